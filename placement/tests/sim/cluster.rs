@@ -111,7 +111,7 @@ type Make = fn() -> Box<dyn Invariant>;
 
 const ALL: [(&str, Make); 9] = [
     ("heal", || Box::new(heal::Heal)),
-    ("leaders in order", || Box::new(one_leader::InOrder)),
+    ("leaders in order", || Box::<one_leader::InOrder>::default()),
     ("one acting leader", || Box::new(one_leader::OneActing)),
     ("one ledger", || Box::<one_ledger::OneLedger>::default()),
     ("one owner", || Box::<one_actor_owner::OneOwner>::default()),

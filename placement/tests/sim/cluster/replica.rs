@@ -12,7 +12,7 @@ use placement::grpc::{PlacementService, ServiceOptions};
 use placement::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
 use placement::metrics::Metrics;
 use placement::raft::{
-    Leadership, Ledgers, NamespaceRecord, NodeStatus, Replica, ReplicaOptions, Store, Suspension, node_id,
+    Leadership, Ledgers, NamespaceRecord, NodeId, NodeStatus, Replica, ReplicaOptions, Store, Suspension, node_id,
 };
 use prometheus_client::registry::Registry;
 use runtime::{BoxError, CancellationToken};
@@ -224,7 +224,13 @@ impl Process {
     }
 
     pub fn leads(&self) -> bool {
-        matches!(&*self.replica.leadership().borrow(), Leadership::Leading { .. })
+        self.leader_id().is_some()
+    }
+
+    /// Term and node id, while a majority follows this replica.
+    pub fn leader_id(&self) -> Option<(u64, NodeId)> {
+        let Leadership::Leading { term, .. } = *self.replica.leadership().borrow() else { return None };
+        Some((term, self.replica.number()))
     }
 
     pub fn ledgers(&self) -> Ledgers {

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use placement::core::Record;
 use placement::hub::HubHandle;
-use placement::raft::{NamespaceRecord, NodeId, PeerServer, Replica, Transport};
+use placement::raft::{NamespaceRecord, PeerServer, Replica, Transport};
 use proto::raft::v1::{self as wire, entry, reply, request};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::chance::{between, per_mille, roll};
-use super::fleet::{id, index};
+use super::fleet::index;
 use super::link::{Line, queues, serve};
 use super::{CHAOS, Fault};
 use crate::world::ms;
@@ -36,8 +36,6 @@ pub const KEEPALIVE: Duration = Duration::from_secs(5);
 const BREAKS: u64 = 5;
 /// Seconds that the fastest clock gains in a thousand seconds (docs/adr/0002-streams-on-followers.md).
 const MOST_DRIFT: u64 = 50;
-/// An election takes longer. A replica that leads sooner after its start was elected before it stopped.
-const RESUMED: Duration = Duration::from_millis(500);
 
 /// A running replica, as its peers reach it.
 pub struct Listener {
@@ -49,7 +47,6 @@ pub struct Listener {
 
 struct Station {
     listener: Listener,
-    since: Duration,
     calls: JoinSet<()>,
     links: u64,
 }
@@ -64,12 +61,8 @@ struct State {
     suspended: BTreeSet<usize>,
     /// All calls, also those that no caller waits for.
     calls: JoinSet<()>,
-    had_suspension: bool,
     /// When the last lease of each replica began, or when it last led.
     leased: BTreeMap<usize, Duration>,
-    /// Term and node id of all leaders so far.
-    leaders: BTreeSet<(u64, NodeId)>,
-    disorder: Option<String>,
 }
 
 impl State {
@@ -108,7 +101,7 @@ impl Network {
     }
 
     pub fn up(&self, index: usize, listener: Listener) {
-        let station = Station { listener, since: self.now(), calls: JoinSet::new(), links: 0 };
+        let station = Station { listener, calls: JoinSet::new(), links: 0 };
         self.state.lock().stations.insert(index, station);
     }
 
@@ -157,9 +150,7 @@ impl Network {
     }
 
     pub fn suspend(&self, index: usize) {
-        let mut state = self.state.lock();
-        state.suspended.insert(index);
-        state.had_suspension = true;
+        self.state.lock().suspended.insert(index);
     }
 
     pub fn resume(&self, index: usize) {
@@ -220,28 +211,6 @@ impl Network {
             if tokio::time::timeout_at(until, freed).await.is_err() {
                 return false;
             }
-        }
-    }
-
-    /// A leader that was elected after a higher one.
-    pub fn disorder(&self) -> Option<String> {
-        self.state.lock().disorder.clone()
-    }
-
-    /// Records leaders, by what they send and report. A vote that was granted before a suspension may elect a replica
-    /// after it, which does no harm; so the order is checked only until the first suspension.
-    pub fn look_at(&self, index: usize) {
-        let mut state = self.state.lock();
-        let Some(station) = state.stations.get(&index) else { return };
-        let (status, me) = (station.listener.replica.status(), station.listener.replica.number());
-        let is_resumed = self.now() < station.since + RESUMED;
-        if state.had_suspension || status.leader != Some(id(index)) || !state.leaders.insert((status.term, me)) {
-            return;
-        }
-        let last = state.leaders.last().copied();
-        if let Some((term, other)) = last.filter(|last| *last != (status.term, me) && !is_resumed) {
-            let here = status.term;
-            state.disorder = Some(format!("replica {index} became leader of term {here} after {other} of term {term}"));
         }
     }
 
@@ -357,9 +326,6 @@ impl Transport for End {
         Box::pin(async move {
             let (from, network) = (self.from, &self.network);
             let appends = matches!(request.body, Some(request::Body::Append(_)));
-            if appends {
-                network.look_at(from);
-            }
             if let Some(forged) = self.forged(to, appends) {
                 return forged;
             }

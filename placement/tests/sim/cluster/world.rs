@@ -319,7 +319,6 @@ impl Cluster {
             Report::Ended(stream, lost) => self.ended(stream, lost),
             Report::Led(index, leads) => {
                 self.note(Report::Led(index, leads));
-                self.network.look_at(index);
                 self.note_lead(index, leads);
                 if leads && self.chaos == Chaos::Elections {
                     self.contest(index);
