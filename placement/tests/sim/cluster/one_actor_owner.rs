@@ -1,10 +1,10 @@
 //! No two sidecars run the same actor, neither by their current tables nor while their turns end after the loss of a
 //! replica.
 //!
-//! Ignores cases that the protocol cannot prevent (docs/adr/0002-streams-on-followers.md): frozen sidecars; replicas
-//! that were suspended for longer than a host is held (see `suspension`); turns of 1.16 that continue under a LOCK
-//! while the leader changes; actor types that a sidecar gave up itself, if its replica was lost before the next table;
-//! and sidecars of which a new leader knows only the end of an earlier stream.
+//! Ignores cases that the protocol cannot prevent (docs/adr/0002-streams-on-followers.md): frozen sidecars; turns that
+//! outlast a hold because a replica was suspended (see `suspension`); turns of 1.16 that continue under a LOCK while
+//! the leader changes; actor types that a sidecar gave up itself, if its replica was lost before the next table; and
+//! sidecars of which a new leader knows only the end of an earlier stream.
 
 use std::time::Duration;
 

@@ -4,8 +4,8 @@
 //! Its monotonic clock counts the time.
 //!
 //! A suspended replica cannot end its streams, and sidecars send no pings. So an actor may run twice if the suspension
-//! is longer than a hold; [`Cluster::may_run_stale_actors`] ignores exactly that case. But when the replica is
-//! resumed after its lease and the grace period, it must end its streams at once.
+//! and the last turns of a sidecar together take longer than a hold; [`Cluster::may_run_stale_actors`] ignores exactly
+//! that case. But when the replica is resumed after its lease and the grace period, it must end its streams at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,8 +33,8 @@ impl Cluster {
         (self.network.is_suspended(index) && leased + LEASE + GRACE + AT_ONCE < self.now()).then_some(leased)
     }
 
-    /// Whether this sidecar may run actors that were given to others, because its replica could not end its stream
-    /// within the hold.
+    /// Whether this sidecar may run actors that were given to others, because its replica ended its stream too late
+    /// for its turns to end within the hold.
     pub fn may_run_stale_actors(&self, member: &Member) -> bool {
         let stream = member.sidecar.stream;
         let overdue = stream.and_then(|stream| self.overdue.streams.get(&stream)).map(|(_, leased)| *leased);

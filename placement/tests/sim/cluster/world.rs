@@ -143,6 +143,8 @@ struct Line {
     arrivals: [Duration; 2],
     messages: u64,
     opened: Duration,
+    /// Whether the replica sent an order, which proves that it accepted the stream.
+    has_orders: bool,
     /// Whether the replica ended it.
     ended: bool,
 }

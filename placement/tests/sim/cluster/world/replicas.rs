@@ -5,7 +5,7 @@ use std::time::Duration;
 use placement::core::StreamId;
 use testkit::disk::{Disk, Harm};
 
-use super::{Cluster, Happening, KEEPALIVE, PARKED, Seen};
+use super::{Cluster, Happening, KEEPALIVE, Line, PARKED, Seen};
 use crate::cluster::chance::{between, roll};
 use crate::cluster::replica::{Process, Start};
 use crate::cluster::{CHAOS, Chaos, Fault, REPLICAS};
@@ -185,9 +185,9 @@ impl Cluster {
     fn mark_overdue(&mut self, index: usize) {
         let Some(leased) = self.outlived_lease(index) else { return };
         let by = self.now() + ms(100);
-        // Streams that were opened shortly before may be accepted later, with a new lease.
-        let taken = self.suspended_at[&index].saturating_sub(PARKED);
-        let carried = self.lines.iter().filter(|(_, l)| l.replica == index && !l.ended && l.opened < taken);
+        // A stream that was opened shortly before and has no order yet may be accepted later, with a new lease.
+        let is_accepted = |line: &Line| line.has_orders || line.opened + PARKED < self.suspended_at[&index];
+        let carried = self.lines.iter().filter(|(_, line)| line.replica == index && !line.ended && is_accepted(line));
         self.overdue.streams.extend(carried.map(|(stream, _)| (*stream, (by, leased))));
     }
 

@@ -60,13 +60,16 @@ impl Cluster {
             arrivals: [now; 2],
             messages: 0,
             opened: now,
+            has_orders: false,
             ended: false,
         };
         self.lines.insert(stream, line);
     }
 
     pub(super) fn ordered(&mut self, stream: StreamId, order: &Order) -> Seen {
-        let Some(who) = self.lines.get(&stream).map(|line| line.who) else { return Seen::Nothing };
+        let Some(line) = self.lines.get_mut(&stream) else { return Seen::Nothing };
+        line.has_orders = true;
+        let who = line.who;
         let given = if let Order::Update(table) = order {
             Seen::Given { namespace: self.members[who].namespace, version: table.version }
         } else {
