@@ -310,6 +310,17 @@ async fn a_broken_connection_is_retried() {
     assert_eq!(sentry.requests().len(), 1);
 }
 
+/// A Service may give the next connection to another replica.
+#[tokio::test]
+async fn a_request_without_an_answer_is_repeated_on_a_new_connection() {
+    let mut world = World::new();
+    let serving = Serving { silent: 1, ..Serving::with(&world.ca) };
+    let sentry = FakeSentry::start_as(&mut world.tasks, serving, Arc::clone(&world.ca)).await;
+    let before_the_last_attempt = Duration::from_secs(12);
+    timeout(before_the_last_attempt, world.ready(world.options(&sentry))).await.expect("a second connection");
+    assert_eq!(sentry.requests().len(), 1);
+}
+
 #[tokio::test]
 async fn a_token_that_cannot_be_read_ends_the_task_naming_the_file() {
     let mut world = World::new();

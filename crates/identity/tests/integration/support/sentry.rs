@@ -41,11 +41,13 @@ pub struct Serving<'a> {
     pub port: u16,
     /// Number of connections that it closes after their handshake, before it serves any.
     pub broken: usize,
+    /// Number of connections that it then keeps open without an answer.
+    pub silent: usize,
 }
 
 impl<'a> Serving<'a> {
     pub fn with(ca: &'a Ca) -> Self {
-        Self { ca, id: SENTRY, port: 0, broken: 0 }
+        Self { ca, id: SENTRY, port: 0, broken: 0, silent: 0 }
     }
 }
 
@@ -58,7 +60,7 @@ pub struct FakeSentry {
 impl FakeSentry {
     /// `signer` signs the certificates that it issues.
     pub async fn start_as(tasks: &mut JoinSet<()>, serving: Serving<'_>, signer: Arc<Ca>) -> Self {
-        let Serving { ca, id, port, broken } = serving;
+        let Serving { ca, id, port, broken, silent } = serving;
         let tls = tls::server_auth_only(ca.svid_rx(id), Alpn::H2);
         let mut incoming = Incoming::bind(([127, 0, 0, 1], port).into(), Some(tls)).await.unwrap();
         let sentry = Self {
@@ -76,8 +78,13 @@ impl FakeSentry {
             for _ in 0..broken {
                 drop(incoming.accept().await);
             }
+            let mut kept = Vec::new();
+            for _ in 0..silent {
+                kept.push(incoming.accept().await);
+            }
             let server = Server::builder().add_service(service);
             server.serve_with_incoming(incoming).await.unwrap();
+            drop(kept);
         });
         sentry
     }
