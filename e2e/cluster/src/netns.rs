@@ -64,7 +64,18 @@ pub fn create() -> Result<()> {
             .with_context(|| format!("this machine already has a route to {range}"))?;
     }
     output(command("sysctl").args(["-q", "-w", "net.ipv4.ip_forward=1"]))?;
-    Ok(())
+    refuse_connections_to_deleted_pods()
+}
+
+/// Answers with a TCP reset if a pod connects to the address of a deleted one. The kernel would answer by ICMP, but
+/// drops most of these answers while the pod retries several addresses, and daprd then waits for up to 20 s.
+fn refuse_connections_to_deleted_pods() -> Result<()> {
+    // Only packets with a route reach the chain FORWARD. This one applies after those of existing pods.
+    ip_inside(&format!("route add {POD_RANGE} dev node0 table 100"))?;
+    ip_inside("rule add not iif lo table 100 priority 40000")?;
+    let connects = ["--out-interface", "node0", "--destination", POD_RANGE, "--protocol", "tcp", "--syn"];
+    let reset = ["--jump", "REJECT", "--reject-with", "tcp-reset"];
+    output(command("iptables").args(["--wait", "--append", "FORWARD"]).args(connects).args(reset)).map(drop)
 }
 
 /// Removes the namespace, its interfaces, and the routes to it.
