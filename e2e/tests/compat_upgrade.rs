@@ -35,9 +35,10 @@ const RATE: u32 = 20;
 const ACTORS_WAIT: Duration = Duration::from_secs(10);
 /// Sidecars of 1.17 finish their turns once more whenever another sidecar returns.
 const LONGER_WITH_1_17: Duration = Duration::from_secs(5);
-/// With HA, pods are replaced one after the other: the second of three costs upstream's placement its majority, and
-/// this one starts with the third.
-const LONGER_WITH_HA: Duration = Duration::from_secs(10);
+/// With HA, the three pods of placement start on the same node as the new pods of all other services.
+const LONGER_WITH_HA: Duration = Duration::from_secs(5);
+/// Selects the pods of upstream's placement.
+const UPSTREAMS_PLACEMENT: &str = "app=dapr-placement-server,!dapr.io/implementation";
 /// Sidecars compare their resources with those of the operator once a minute.
 const OBSERVED: Duration = Duration::from_secs(70);
 /// Time limit for the reminder to fire after that.
@@ -73,8 +74,8 @@ enum Change {
 }
 
 impl Change {
-    /// Applies the CRDs before the chart, as docs/upgrade.md says.
-    fn make(self, cluster: &Cluster, values: &Path) -> Result<()> {
+    /// Follows docs/upgrade.md: applies the CRDs before the chart, and with HA replaces all pods of placement at once.
+    fn make(self, cluster: &Cluster, values: &Path, ha: bool) -> Result<()> {
         if self != Self::Rollback {
             apply_crds(cluster)?;
         }
@@ -90,8 +91,13 @@ impl Change {
                 helm.arg("--set").arg(format!("dapr_scheduler.implementation={scheduler}"));
             }
         }
-        helm.args(["--namespace", SYSTEM]).args(WAIT);
-        up::with_progress(&cluster.admin(), || output(&mut helm)).map(drop)
+        helm.args(["--namespace", SYSTEM]);
+        if ha && self != Self::Rollback {
+            output(&mut helm)?;
+            cluster.kubectl(&["delete", "pods", "--namespace", SYSTEM, "--selector", UPSTREAMS_PLACEMENT])?;
+            return compat::control_plane_is_rolled_out(cluster);
+        }
+        up::with_progress(&cluster.admin(), || output(helm.args(WAIT))).map(drop)
     }
 }
 
@@ -198,9 +204,9 @@ impl Installed {
         load.start_without_failures(RATE).await?;
         say(format!("changing the control plane: {change:?}"));
         let (began, clock) = (OffsetDateTime::now_utc(), Instant::now());
-        let (cluster, values) = (trial.cluster.clone(), values.to_owned());
+        let (cluster, values, ha) = (trial.cluster.clone(), values.to_owned(), self.ha);
         let changed = async {
-            spawn_blocking(move || change.make(&cluster, &values)).await??;
+            spawn_blocking(move || change.make(&cluster, &values, ha)).await??;
             let changed = OffsetDateTime::now_utc();
             say("the control plane is changed; observing the applications");
             sleep(OBSERVED).await;
