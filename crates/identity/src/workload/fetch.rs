@@ -103,15 +103,14 @@ fn is_retryable(status: &Status) -> bool {
 
 /// Requests an SVID. Waits while sentry is unreachable.
 pub(super) async fn fetch(options: &WorkloadOptions, tls: &Arc<ClientConfig>) -> Result<Svid, FetchError> {
-    let address = &options.sentry_address;
-    let channel = dial(address, tls).await?;
+    let channel = dial(&options.sentry_address, tls).await?;
     let kind = options.key;
     let Request { key, csr_pem } = tokio::task::spawn_blocking(move || csr::new_request(kind))
         .await
         .map_err(|error| csr_error(&error))?
         .map_err(|error| csr_error(&error))?;
     let request = request(options, csr_pem).await?;
-    let chain = call(channel, address, tls, request).await?;
+    let chain = call(channel, request).await?;
     Ok(Svid::from_pem(&chain, key)?)
 }
 
@@ -151,28 +150,19 @@ async fn dial(address: &str, tls: &Arc<ClientConfig>) -> Result<Channel, Address
     }
 }
 
-/// After a timeout, connects to `address` again: its Service may select another replica than the silent one.
-async fn call(
-    mut channel: Channel,
-    address: &str,
-    tls: &Arc<ClientConfig>,
-    request: SignCertificateRequest,
-) -> Result<Vec<u8>, FetchError> {
+async fn call(channel: Channel, request: SignCertificateRequest) -> Result<Vec<u8>, FetchError> {
+    let mut client = CaClient::new(channel);
     let mut tried = 0;
     loop {
         tried += 1;
-        let answer = timeout(ATTEMPT_LIMIT, CaClient::new(channel.clone()).sign_certificate(request.clone()))
-            .await
-            .unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("no answer within 3s")));
-        match answer {
+        // A silent replica is not asked again: the next fetch has a new connection, which may reach another one.
+        let answer = timeout(ATTEMPT_LIMIT, client.sign_certificate(request.clone())).await;
+        match answer.map_err(|_elapsed| FetchError::Late)? {
             Ok(response) => return Ok(response.into_inner().workload_certificate),
             Err(status) if tried < ATTEMPTS && is_retryable(&status) => {
                 tracing::debug!(code = %status.code(), error = status.message(), tried, "call failed, trying again");
                 // Otherwise a crowd that was refused together would return together.
                 sleep(jittered(BACKOFF * tried)).await;
-                if status.code() == Code::DeadlineExceeded {
-                    channel = dial(address, tls).await?;
-                }
             }
             Err(status) => return Err(FetchError::Refused(Box::new(status))),
         }
