@@ -46,7 +46,8 @@ spec:
         imagePullPolicy: {{ .Values.global.imagePullPolicy }}
         {{- include "dapr.probes" (dict "scope" . "port" 8080) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
-        {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "10m" "memory" "32Mi") | nindent 8 }}
+        {{- /* On a busy node the request is the pod's share of the CPU, and all actors wait for this pod. */}}
+        {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "100m" "memory" "32Mi") | nindent 8 }}
         volumeMounts:
         {{- include "dapr.identityMounts" . | nindent 8 }}
         {{- with .Values.global.extraVolumeMounts.placement }}
