@@ -61,11 +61,11 @@ e2e: prerequisites ## Tests against a real cluster, which this brings up
 	$(E2E) test
 
 .PHONY: test-compat
-test-compat: prerequisites ## Older sidecars, failures and an upgrade from upstream, with the services as released (100 minutes)
-	DAPRCP_PROFILE=release $(E2E) test --compat --skip matrix::
+test-compat: prerequisites ## Older sidecars, failures and upgrades from upstream, with the services as released (two hours)
+	DAPRCP_PROFILE=release $(E2E) test --compat
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Upgrades from upstream's 1.17 and 1.18, with and without HA, and back (an hour)
+test-upgrades: prerequisites ## Of those, only the upgrades from upstream's 1.17 and 1.18, with and without HA, and back (40 minutes)
 	DAPRCP_PROFILE=release $(E2E) test --compat --only compat_upgrade
 
 .PHONY: bench-actors

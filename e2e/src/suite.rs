@@ -41,7 +41,7 @@ pub struct Test {
     /// Run only this file of tests, for example `watch_services`. Can be repeated. Default: all of these.
     #[arg(long = "only", value_name = "FILE")]
     pub only: Vec<String>,
-    /// Leave out tests whose path contains this, for example `matrix::`. Can be repeated.
+    /// Leave out tests whose path contains this, for example `with_ha`. Can be repeated.
     #[arg(long, value_name = "TEXT")]
     pub skip: Vec<String>,
     #[command(flatten)]

@@ -338,30 +338,25 @@ async fn replace(control_plane: ControlPlane, ha: bool) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs upstream's control plane, 15 minutes: run `make test-compat`"]
+#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
 async fn upstreams_1_18_is_replaced_under_load_and_comes_back() -> Result<()> {
     replace(ControlPlane::Upstream, false).await
 }
 
-/// The other installations from which users come. `make test-upgrades` runs them, `make test-compat` leaves them out.
-mod matrix {
-    use super::*;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
+async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(ControlPlane::Upstream117, false).await
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "builds and installs upstream's control plane, 15 minutes: run `make test-upgrades`"]
-    async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
-        replace(ControlPlane::Upstream117, false).await
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
+async fn upstreams_1_17_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(ControlPlane::Upstream117, true).await
+}
 
-    #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "builds and installs upstream's control plane, 15 minutes: run `make test-upgrades`"]
-    async fn upstreams_1_17_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-        replace(ControlPlane::Upstream117, true).await
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "builds and installs upstream's control plane, 15 minutes: run `make test-upgrades`"]
-    async fn upstreams_1_18_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-        replace(ControlPlane::Upstream, true).await
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
+async fn upstreams_1_18_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(ControlPlane::Upstream, true).await
 }
