@@ -46,6 +46,12 @@ fn more_than_one_replica_has_a_budget_and_is_spread() {
     }
 }
 
+/// With 10m, the pod needs seconds to start on a busy node, and all actors wait for it.
+#[test]
+fn placement_requests_enough_cpu_to_start_at_once() {
+    assert_eq!(container(&render(&[]), "dapr-placement-server")["resources"]["requests"]["cpu"], "100m");
+}
+
 #[test]
 fn resources_that_are_given_are_not_mixed_with_defaults() {
     let objects = render(&["--set", "dapr_sentry.resources.limits.memory=20Mi"]);
