@@ -50,8 +50,13 @@ const UNREADABLE: Duration = Duration::from_secs(2);
 const CLUSTER_WIDE: &str = "clusterroles,clusterrolebindings,mutatingwebhookconfigurations,\
     validatingwebhookconfigurations,validatingadmissionpolicies,validatingadmissionpolicybindings";
 
-/// Part of the message with which the guard refuses a pod without its sidecar.
-const GUARD_REFUSES: &str = "the pod has no Dapr sidecar";
+/// Parts of the messages with which a pod is refused while upstream's injector stops. Its controller creates it again.
+const REFUSALS: [&str; 2] = [
+    // From the guard, because that injector closes its port before the Service removes its address.
+    "the pod has no Dapr sidecar",
+    // From that injector, which closes its trust anchors before it has answered all reviews.
+    "denied the request: trust anchors is closed",
+];
 
 /// Only one test can change the control plane at a time.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -231,8 +236,8 @@ impl Installed {
         say(format!("meanwhile: {interruptions:?}"));
         let Interruptions { without_sidecar, unreadable } = interruptions;
         ensure!(unreadable <= UNREADABLE, "Subscriptions could not be read for {unreadable:?}");
-        // Upstream's injector closes its port before the Service removes its address, so the guard may refuse a pod.
-        let bare: Vec<_> = without_sidecar.iter().filter(|answer| !answer.contains(GUARD_REFUSES)).collect();
+        let is_refusal = |answer: &str| REFUSALS.iter().any(|refusal| answer.contains(refusal));
+        let bare: Vec<_> = without_sidecar.iter().filter(|answer| !is_refusal(answer)).collect();
         ensure!(bare.is_empty(), "pods would have got no sidecar: {bare:?}");
         ensure!(Bundle::read(access).await?.ca() == bundle.ca(), "the CA changed");
         let after = disturbances(&sidecars).await?;
