@@ -33,12 +33,8 @@ const RATE: u32 = 20;
 /// Longest accepted time until an actor answers while placement is replaced. Calls wait until the pod is replaced, and
 /// until sidecars have finished their running turns.
 const ACTORS_WAIT: Duration = Duration::from_secs(10);
-/// Sidecars of 1.17 finish their turns once more whenever another sidecar returns.
-const LONGER_WITH_1_17: Duration = Duration::from_secs(5);
-/// With HA, the three pods of placement start on the same node as the new pods of all other services.
-const LONGER_WITH_HA: Duration = Duration::from_secs(5);
-/// Selects the pods of upstream's placement.
-const UPSTREAMS_PLACEMENT: &str = "app=dapr-placement-server,!dapr.io/implementation";
+/// Sidecars of 1.17 finish their turns once more whenever another sidecar returns. With HA, three pods start on one node.
+const LONGER_WITH_1_17_OR_HA: Duration = Duration::from_secs(5);
 /// Sidecars compare their resources with those of the operator once a minute.
 const OBSERVED: Duration = Duration::from_secs(70);
 /// Time limit for the reminder to fire after that.
@@ -79,7 +75,7 @@ enum Change {
 }
 
 impl Change {
-    /// Follows docs/upgrade.md: applies the CRDs before the chart, and with HA replaces all pods of placement at once.
+    /// Follows docs/upgrade.md: applies the CRDs before the chart, and with HA replaces placement last and at once.
     fn make(self, cluster: &Cluster, values: &Path, ha: bool) -> Result<()> {
         if self != Self::Rollback {
             apply_crds(cluster)?;
@@ -97,13 +93,23 @@ impl Change {
             }
         }
         helm.args(["--namespace", SYSTEM]);
-        if ha && self != Self::Rollback {
-            output(&mut helm)?;
-            cluster.kubectl(&["delete", "pods", "--namespace", SYSTEM, "--selector", UPSTREAMS_PLACEMENT])?;
-            return compat::control_plane_is_rolled_out(cluster);
-        }
-        up::with_progress(&cluster.admin(), || output(helm.args(WAIT))).map(drop)
+        let mut change = || up::with_progress(&cluster.admin(), || output(helm.args(WAIT))).map(drop);
+        if ha && self != Self::Rollback { replace_placement_after(cluster, change) } else { change() }
     }
+}
+
+/// Keeps the pods of upstream's placement during `upgrade`, then replaces all of them together.
+fn replace_placement_after(cluster: &Cluster, upgrade: impl FnOnce() -> Result<()>) -> Result<()> {
+    let update = |strategy: Value| {
+        let patch = json!({ "spec": { "updateStrategy": strategy } }).to_string();
+        cluster.kubectl(&["patch", "statefulset", "dapr-placement-server", "--namespace", SYSTEM, "--patch", &patch])
+    };
+    update(json!({ "type": "OnDelete", "rollingUpdate": null }))?;
+    upgrade()?;
+    say("replacing the pods of placement");
+    cluster.kubectl(&["delete", "pods", "--namespace", SYSTEM, "--selector", "app=dapr-placement-server"])?;
+    update(Value::Null)?;
+    compat::control_plane_is_rolled_out(cluster)
 }
 
 fn crds() -> String {
@@ -177,10 +183,8 @@ impl Installed {
     }
 
     fn actors_wait(&self) -> Duration {
-        let is_1_17 = self.control_plane == ControlPlane::Upstream117;
-        let with_1_17 = if is_1_17 { LONGER_WITH_1_17 } else { Duration::ZERO };
-        let with_ha = if self.ha { LONGER_WITH_HA } else { Duration::ZERO };
-        ACTORS_WAIT + with_1_17 + with_ha
+        let is_longer = self.ha || self.control_plane == ControlPlane::Upstream117;
+        if is_longer { ACTORS_WAIT + LONGER_WITH_1_17_OR_HA } else { ACTORS_WAIT }
     }
 
     async fn is_replaced_and_comes_back(&self, trial: &Trial) -> Result<()> {
