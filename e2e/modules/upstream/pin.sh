@@ -25,6 +25,8 @@ start() {
     awk '/^require \(/, /^\)/ { if ($2 ~ /^v[0-9]/) print $1, $2 }' "$upstream" | sort
     echo ")"
   } >"$work/next.mod"
+  # `finish` recognises requirements by their indentation.
+  edit -fmt
   cp "$(go env GOMODCACHE)/$dapr@v$1/go.sum" "$work/next.sum"
   chmod u+w "$work/next.sum"
   add_sums "$dapr@v$1"
