@@ -1,5 +1,6 @@
 //! Flags and environment variables, with upstream's names and defaults.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use runtime::{RunsAsRoot, is_truthy};
 
 use crate::core::{Limits, STREAMS_GONE_AFTER, Settings};
 use crate::hub::HubOptions;
-use crate::raft::{Members, ReplicaOptions};
+use crate::raft::{Discovery, Members, ReplicaOptions};
 
 /// Upstream's default for `--metrics-listen-address`, which it ignores too.
 const ANY: &str = "0.0.0.0";
@@ -34,6 +35,13 @@ pub struct Args {
     /// once; remove it afterwards.
     #[arg(long, value_name = "ID", default_value = "")]
     pub force_new_cluster: String,
+    /// IP address of this replica, which it tells the others. They then reach it although DNS has an outdated address.
+    #[arg(long, value_name = "IP")]
+    pub peer_ip: Option<IpAddr>,
+    /// Address that leads to the Raft port of any replica, such as a Service. Replicas with --peer-ip meet there if all
+    /// have moved.
+    #[arg(long, value_name = "HOST:PORT", value_parser = ::raft::peer_address)]
+    pub peer_service: Option<String>,
     /// Accepted for compatibility. Without --raft-logstore-path the Raft log is in memory.
     #[arg(long, default_value_t = true)]
     pub inmem_store_enabled: bool,
@@ -203,6 +211,7 @@ impl Args {
             replica: ReplicaOptions {
                 force_new_cluster: self.force_new_cluster == self.id,
                 snapshot_after: None,
+                discovery: Discovery { own_ip: self.peer_ip, any_member: self.peer_service.clone() },
                 members: members(&self.initial_cluster),
                 id: self.id,
                 log_path,

@@ -366,6 +366,7 @@ impl Hub {
         metrics.log_entries.set(status.log);
         metrics.quorum.set(i64::from(status.quorum));
         metrics.voters.set(gauge(status.voters));
+        metrics.missing_voters.set(gauge(status.missing.len()));
         metrics.votes.set(i64::from(status.votes));
     }
 }

@@ -7,7 +7,7 @@
 //! |---|---|---|---|---|
 //! | `placement.identity` | X.509 SVID, trust anchors | sentry | every task that uses TLS | stop |
 //! | `placement.raft-leadership` | the current leader | Raft | hub, service | stop, Raft fails or is silent for 30 s |
-//! | `placement.raft-membership` | founding and joining a cluster | peers | Raft | stop, the cluster is lost |
+//! | `placement.raft-membership` | founding and joining a cluster, addresses of peers | peers | Raft | stop, the cluster is lost |
 //! | `placement.raft-candidacy` | no election while a majority has a leader | peers | Raft | stop |
 //! | `placement.raft-departed` | removal of lost members | Raft | Raft | stop |
 //! | `placement.raft-server` | Raft port | peers | Raft | stop |
@@ -117,6 +117,8 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
         file.written();
     };
     let (replica, replica_tasks) = Replica::start(config.replica.clone(), security.clone(), done).await?;
+    let member = replica.node();
+    health.member(move || member.is_ready());
     let parts = HubParts { replica: replica.clone(), clock: Clock::start(), metrics: metrics.clone() };
     let (hub, handle) = Hub::new(config.hub, parts);
     let routes = state::routes(handle.clone(), replica.clone(), config.metadata_enabled);

@@ -104,6 +104,7 @@ pub struct Metrics {
     pub log: Log,
     pub quorum: Gauge,
     pub voters: Gauge,
+    pub missing_voters: Gauge,
     pub votes: Gauge,
     pub failed_namespaces: Counter,
 }
@@ -138,6 +139,7 @@ impl Metrics {
             log: Log::register(own),
             quorum: Gauge::default(),
             voters: Gauge::default(),
+            missing_voters: Gauge::default(),
             votes: Gauge::default(),
             failed_namespaces: Counter::default(),
         };
@@ -180,6 +182,8 @@ impl Metrics {
         r.register("raft_log_entries", "Entries in the log of this replica", self.log_entries.clone());
         r.register("raft_quorum", "1 if a majority is reachable", self.quorum.clone());
         r.register("raft_voters", "Raft members with a vote", self.voters.clone());
+        let missing = "On the leader, listed replicas that have no vote or do not answer";
+        r.register("raft_missing_voters", missing, self.missing_voters.clone());
         r.register("raft_votes", "1 if this replica has a vote", self.votes.clone());
         let failed = "Times that a panic in placement ended all streams of a namespace";
         r.register("failed_namespaces", failed, self.failed_namespaces.clone());

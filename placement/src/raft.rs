@@ -24,10 +24,10 @@ use tokio::time::Instant;
 
 use crate::core::Ledger;
 pub use ::raft::{
-    CandidacyTask, DepartedTask, Members, MembershipTask, NodeId, NotReplicated, Status as NodeStatus, Store,
-    Suspension, Transport, Work, seed_thread,
+    CandidacyTask, DepartedTask, Discovery, Members, MembershipTask, NodeId, NotReplicated, Status as NodeStatus,
+    Store, Suspension, Transport, Work, seed_thread,
 };
-use ::raft::{Channels, Machine, Member, Node, OpenError, Options, StartError};
+use ::raft::{Channels, Machine, Member, Node, OpenError, Options, Shrinking, StartError};
 use ledgers::ReplicatedState;
 pub use ledgers::{Ledgers, NamespaceRecord};
 pub use port::PeerServer;
@@ -48,6 +48,8 @@ pub struct ReplicaOptions {
     pub id: String,
     /// Value of `--initial-cluster`.
     pub members: Members,
+    /// Values of `--peer-ip` and `--peer-service`.
+    pub discovery: Discovery,
     /// Value of `--raft-logstore-path`; `None` keeps the log in memory.
     pub log_path: Option<PathBuf>,
     /// Whether `--force-new-cluster` names this replica.
@@ -125,6 +127,8 @@ impl Replica {
         let options = Options {
             me: Member { name: options.id, address },
             members: options.members,
+            discovery: options.discovery,
+            shrinking: Shrinking::WhenMembersStop,
             founding_delay,
             force_new_cluster: options.force_new_cluster,
             snapshot_after: options.snapshot_after,

@@ -1,11 +1,12 @@
 //! Flags and environment variables, with upstream's names and defaults.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Parser;
 use identity::workload::{AnchorSource, Host, SentryAccess, TokenError, TokenSource, WorkloadOptions};
 use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
-use raft::{MAX_SNAPSHOT, Members};
+use raft::{Discovery, MAX_SNAPSHOT, Members};
 use runtime::args::{KubeArgs, LogArgs};
 
 use crate::address::Broadcast;
@@ -61,6 +62,13 @@ pub struct Args {
     /// effect once; remove it afterwards.
     #[arg(long, value_name = "ID", default_value = "")]
     pub force_new_cluster: String,
+    /// IP address of this replica, which it tells the others. They then reach it although DNS has an outdated address.
+    #[arg(long, value_name = "IP")]
+    pub peer_ip: Option<IpAddr>,
+    /// Address that leads to the Raft port of any replica, such as a Service. Replicas with --peer-ip meet there if all
+    /// have moved.
+    #[arg(long, value_name = "HOST:PORT", value_parser = raft::peer_address)]
+    pub peer_service: Option<String>,
     /// Accepted for compatibility: the identity is in memory only.
     #[arg(long, value_name = "FOLDER", default_value = "", hide = true)]
     pub identity_directory_write: String,
@@ -239,6 +247,8 @@ pub struct StoreOptions {
     pub id: String,
     /// `--etcd-initial-cluster`, without schemes.
     pub members: Members,
+    /// `--peer-ip` and `--peer-service`.
+    pub discovery: Discovery,
     /// Folder of the file with the jobs.
     pub folder: PathBuf,
     /// Size limits of jobs.
@@ -321,7 +331,8 @@ impl Args {
         };
         let snapshot_after = self.store.etcd_snapshot_count.max(1);
         let force_new_cluster = self.force_new_cluster == self.id;
-        Ok(StoreOptions { id: self.id.clone(), members, folder, quotas, snapshot_after, force_new_cluster })
+        let discovery = Discovery { own_ip: self.peer_ip, any_member: self.peer_service.clone() };
+        Ok(StoreOptions { id: self.id.clone(), members, discovery, folder, quotas, snapshot_after, force_new_cluster })
     }
 
     fn workload(

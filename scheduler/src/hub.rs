@@ -224,7 +224,9 @@ impl Hub {
     fn update_metrics(&mut self) {
         let metrics = &self.parts.metrics;
         let size = self.parts.replica.machine.with(|state| state.jobs().size());
-        metrics.etcd.report(&self.parts.replica.node.status(), size, self.writer.quota());
+        let status = self.parts.replica.node.status();
+        metrics.count_voters(&status);
+        metrics.etcd.report(&status, size, self.writer.quota());
         metrics.etcd.set_pending(self.writer.pending());
         if let Some(leader) = &self.leader
             && self.reported.elapsed() >= LIMITS_INTERVAL

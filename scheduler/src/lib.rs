@@ -8,7 +8,7 @@
 //! | `scheduler.raft-leadership` | the current leader | Raft | hub, requests | stop, Raft fails or is silent for 30 s |
 //! | `scheduler.raft-succession` | early elections | Raft | Raft | stop, Raft fails |
 //! | `scheduler.raft-candidacy` | no election while a majority has a leader | other replicas | Raft | stop |
-//! | `scheduler.raft-membership` | founding and joining a cluster | other replicas | Raft | stop, the cluster is lost |
+//! | `scheduler.raft-membership` | founding and joining a cluster, addresses of replicas | other replicas | Raft | stop, the cluster is lost |
 //! | `scheduler.raft-departed` | removal of members that are gone | Raft | Raft | stop |
 //! | `scheduler.peers` | the port for other replicas | other replicas | Raft, hub | stop |
 //! | `scheduler.uplink` | the link to the leader | the leader | hub | stop |
@@ -52,7 +52,7 @@ use std::time::Duration;
 use grpc_server::Admission;
 use identity::server::Incoming;
 use identity::{PeerRule, Security};
-use raft::{Channels, Member, Node, Options, PeerService, Store, SuccessionTask};
+use raft::{Channels, Member, Node, Options, PeerService, Shrinking, Store, SuccessionTask};
 use runtime::health::{Health, Target};
 use runtime::{BoxError, TaskSet, admin};
 use tokio::net::TcpListener;
@@ -173,7 +173,8 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let peers = spawn_identity(&mut tasks, &config, &health)?;
 
     let capacity = capacity::of(&config.store.folder.join(STORE_FILE));
-    let (replica, raft_tasks) = open_store(&config.store, &peers, capacity).await?;
+    let shrinking = scaling::shrinking(config.kube.as_ref(), &config.store.id);
+    let (replica, raft_tasks) = open_store(&config.store, shrinking, &peers, capacity).await?;
     spawn_health(&mut tasks, health_listener, &health, replica.clone());
     let (hub, hub_handle) = Hub::new(HubParts {
         replica: replica.clone(),
@@ -225,6 +226,8 @@ fn spawn_identity(tasks: &mut TaskSet, config: &Config, health: &Health) -> Resu
 }
 
 fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, replica: Replica) {
+    let member = replica.node.clone();
+    health.member(move || member.is_ready());
     let (health, up) = (health.clone(), health.target("healthz-server"));
     up.ready();
     tasks.spawn("scheduler.health", |stop| async move {
@@ -269,10 +272,11 @@ async fn spawn_cli(tasks: &mut TaskSet, config: &Config, leader: LeaderClient) -
 /// Opens the store and starts this replica's member of the cluster.
 async fn open_store(
     options: &StoreOptions,
+    shrinking: Shrinking,
     peers: &Peers,
     capacity: usize,
 ) -> Result<(Replica, raft::Tasks), BoxError> {
-    let StoreOptions { id, members, folder, snapshot_after, force_new_cluster, .. } = options.clone();
+    let StoreOptions { id, members, discovery, folder, snapshot_after, force_new_cluster, .. } = options.clone();
     let (file, upstream) = (folder.join(STORE_FILE), folder.join(UPSTREAM_FOLDER));
     takeover::set_aside_if_outdated(&file, &upstream)?;
     if !file.try_exists()? {
@@ -285,6 +289,8 @@ async fn open_store(
         founding_delay: if members.len() > 1 { FOUNDING_DELAY } else { Duration::ZERO },
         me: Member { name: id, address },
         members,
+        discovery,
+        shrinking,
         force_new_cluster,
         snapshot_after: Some(snapshot_after),
     };

@@ -60,6 +60,8 @@ pub struct Metrics {
     pub etcd: Etcd,
     /// 1 on the leader.
     leader: Gauge,
+    voters: Gauge,
+    missing_voters: Gauge,
     /// 1 while the jobs of upstream's scheduler cannot be taken over.
     pub takeover_blocked: Gauge,
     pub parked: Counter,
@@ -81,6 +83,8 @@ impl Metrics {
             limits: Limits::default(),
             etcd: Etcd::register(registry),
             leader: Gauge::default(),
+            voters: Gauge::default(),
+            missing_voters: Gauge::default(),
             takeover_blocked: Gauge::default(),
             parked: Counter::default(),
         };
@@ -97,6 +101,9 @@ impl Metrics {
         r.register("sidecar_errors", "Refused identities and broken streams", metrics.errors.clone());
         r.register_collector(Box::new(metrics.limits.clone()));
         r.register("leader", "1 if this replica leads", metrics.leader.clone());
+        r.register("raft_voters", "Raft members with a vote", metrics.voters.clone());
+        let help = "On the leader, listed replicas that have no vote or do not answer";
+        r.register("raft_missing_voters", help, metrics.missing_voters.clone());
         let help = "1 if the jobs of upstream's scheduler cannot be taken over";
         r.register("takeover_blocked", help, metrics.takeover_blocked.clone());
         r.register("parked_jobs", "Jobs whose schedule cannot be read any more", metrics.parked.clone());
@@ -107,6 +114,11 @@ impl Metrics {
         self.leader.set(leads.into());
         self.etcd.set_leader(leads);
         self.limits.set([]);
+    }
+
+    pub fn count_voters(&self, status: &raft::Status) {
+        self.voters.set(i64::try_from(status.voters).unwrap_or(i64::MAX));
+        self.missing_voters.set(i64::try_from(status.missing.len()).unwrap_or(i64::MAX));
     }
 
     pub fn count_streams(&self, open: usize) {

@@ -1,7 +1,7 @@
 //! `/readyz`: whether there is a leader with a majority, and it has all jobs.
 //!
-//! `/healthz` only shows that the process runs. If it waited for a leader, Kubernetes would not continue the update
-//! of the StatefulSet.
+//! `/healthz` only shows that the process runs. The readiness probe of the pod is `/healthz?member`, which is also 200
+//! if there is no leader: Kubernetes would otherwise not continue the update of the StatefulSet.
 
 use axum::extract::State;
 use axum::http::StatusCode;

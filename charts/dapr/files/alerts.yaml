@@ -95,6 +95,12 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.pod }} does not reach a majority of placement's replicas, or has no vote."
+  - alert: DaprPlacementVotersMissing
+    expr: max(dapr_placement_raft_missing_voters) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} of placement's replicas have no vote or do not answer. Another loss may stop all actors."
   - alert: DaprPlacementReplicaDisconnected
     expr: dapr_placement_leader_status == 1 and dapr_placement_linked_replicas < dapr_placement_raft_voters - 1
     for: 1m
@@ -151,6 +157,12 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "The jobs of upstream's scheduler cannot be taken over, so no jobs, reminders and workflows run."
+  - alert: DaprSchedulerVotersMissing
+    expr: max(dapr_scheduler_raft_missing_voters) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} of the scheduler's replicas have no vote or do not answer. Another loss may stop all jobs."
   - alert: DaprSchedulerReplicaCutOff
     expr: etcd_server_has_leader < 1 and on (pod) dapr_scheduler_leader
     for: 5m

@@ -103,17 +103,18 @@ The default applies to empty names, which `--reuse-values` takes from the values
 {{- end -}}
 {{- end -}}
 
-{{/* dict "scope" . "port" 8080 */}}
+{{/* dict "scope" . "port" 8080, and "member" true for members of a Raft cluster */}}
 {{- define "dapr.probes" -}}
+{{- $query := ternary "?certificate&member" "?certificate" (hasKey . "member") -}}
 {{- $values := .scope.Values -}}
 {{- $port := .port -}}
 {{- range $kind := list "livenessProbe" "readinessProbe" }}
 {{- $probe := index $values $kind }}
 {{ $kind }}:
   httpGet:
-    {{- /* Once its certificate has expired, a replica is not ready, but continues to serve open connections. Upstream's
-    services ignore the query. */}}
-    path: /healthz{{ eq $kind "readinessProbe" | ternary "?certificate" "" }}
+    {{- /* Once its certificate has expired, a replica is not ready, but continues to serve open connections. A member
+    is not ready before it votes, if there is a leader. Upstream's services ignore the query. */}}
+    path: /healthz{{ eq $kind "readinessProbe" | ternary $query "" }}
     port: {{ $port }}
   initialDelaySeconds: {{ ternary $values.debug.initialDelaySeconds $probe.initialDelaySeconds (eq $values.debug.enabled true) }}
   periodSeconds: {{ $probe.periodSeconds }}
@@ -129,6 +130,19 @@ startupProbe:
   periodSeconds: 1
   failureThreshold: 600
 {{- end }}
+{{- end -}}
+
+{{/*
+dict "scope" . "component" "PLACEMENT" "service" name "port" 8201: how Raft members find each other while DNS has outdated
+addresses. Variables instead of flags, because an older image would refuse unknown flags.
+*/}}
+{{- define "dapr.peerEnv" -}}
+- name: DAPRCP_{{ .component }}_PEER_IP
+  valueFrom:
+    fieldRef:
+      fieldPath: status.podIP
+- name: DAPRCP_{{ .component }}_PEER_SERVICE
+  value: {{ printf "%s.%s.svc%s:%v" .service .scope.Release.Namespace .scope.Values.global.dnsSuffix .port | quote }}
 {{- end -}}
 
 {{/* dict "own" resources "cpu" "10m" "memory" "32Mi": the given resources, or these requests if there are none. */}}

@@ -1,9 +1,9 @@
 //! Removes members that are permanently gone: no list names them any more, and they do not answer.
 //!
-//! A silent member may return, so it keeps its vote while the leader's own list names it. The task also finishes
-//! changes of members that an earlier leader began.
+//! A silent member may return, so it keeps its vote while the leader's own list names it, or its roster wants it.
+//! The task also finishes changes of members that an earlier leader began.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use runtime::{BoxError, CancellationToken};
@@ -65,8 +65,12 @@ impl DepartedTask {
     }
 
     async fn remove_gone(&self) {
-        let gone = self.silent.iter().filter(|(_, since)| since.elapsed() >= GONE_AFTER);
-        let gone: BTreeSet<_> = gone.map(|(id, _)| *id).collect();
+        let mut silent = self.node.members();
+        silent.retain(|id, _| self.silent.get(id).is_some_and(|since| since.elapsed() >= GONE_AFTER));
+        if silent.is_empty() {
+            return;
+        }
+        let gone = self.node.local().unwanted(&silent).await;
         if !gone.is_empty()
             && let Err(error) = self.node.remove(&gone).await
         {

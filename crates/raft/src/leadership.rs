@@ -9,10 +9,10 @@ use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::LEASE;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
 use crate::types::{ClusterId, Member, Metrics, Raft};
+use crate::{LEASE, VOTER_LEASE};
 
 /// Interval of checks whether the proof of leadership has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -66,6 +66,8 @@ pub struct Status {
     pub voters: usize,
     /// Whether this node has a vote. It has none while it catches up.
     pub votes: bool,
+    /// Names of listed members that have no vote or do not answer; empty on followers.
+    pub missing: Vec<String>,
     /// Whether the node is proven to lead, or follows a leader.
     pub quorum: bool,
     /// Entries that the slowest member lacks; 0 on followers.
@@ -75,15 +77,19 @@ pub struct Status {
 }
 
 impl Status {
-    pub(crate) fn read(metrics: &Metrics, liveness: &Liveness, cluster: Option<ClusterId>) -> Self {
+    pub(crate) fn read(metrics: &Metrics, liveness: &Liveness, local: &LocalNode) -> Self {
         let members = metrics.membership_config.membership();
         let leader = metrics.current_leader.and_then(|id| members.get_node(&id));
         let last = metrics.last_log_index.unwrap_or_default();
         let slowest = metrics.replication.iter().flat_map(|r| r.values()).map(|at| at.map_or(0, |id| id.index)).min();
         let follows = leader.is_some() && liveness.follows_leader() && liveness.core_silence() < STATE_EXPIRES;
         let leads = metrics.state == ServerState::Leader;
+        let followers = liveness.followers(liveness.now().saturating_sub(VOTER_LEASE));
+        let present = || members.voter_ids().filter(|id| *id == metrics.id || followers.contains(id));
+        let is_missing = |name: &&String| !present().any(|id| members.get_node(&id).is_some_and(|m| m.name == **name));
         Self {
-            cluster: cluster.map(|id| id.to_string()),
+            missing: local.addresses.listed().filter(|name| leads && is_missing(name)).cloned().collect(),
+            cluster: local.cluster().map(|id| id.to_string()),
             term: metrics.current_term,
             leader: leader.map(|leader: &Member| leader.name.clone()),
             voters: members.voter_ids().count(),

@@ -5,9 +5,9 @@
 //!
 //! | part | does |
 //! |---|---|
-//! | [`core`] | decisions without I/O: leases, founding, removed votes |
+//! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness |
 //! | [`Node`] | a running member: its state, and proposals of records |
-//! | `start`, `stopping` | start of a member; hand-over of leadership before it stops |
+//! | `start`, `replacement`, `stopping` | start of a member, also as a new cluster; hand-over of leadership before it stops |
 //! | [`Leadership`], `liveness` | whether this node leads, and when each member last accepted its messages |
 //! | `membership`, `departed`, `membership_changes` | founding and joining a cluster; removal of members |
 //! | [`UplinkTask`] | connects a follower to the leader, for messages of the service |
@@ -15,7 +15,7 @@
 //! | [`SuccessionTask`] | elections without openraft's random delay |
 //! | [`Store`], [`Machine`] | log, vote and snapshots; the service's state |
 //! | `transport`, `network`, `server`, `service` | the Raft port. Each request names cluster and member |
-//! | `local_node`, `addresses` | identity of this node; addresses of the others |
+//! | `local_node`, `addresses`, `discovery` | identity of this node; addresses of the others, also without DNS |
 //! | `openraft_runtime`, `random`, [`Suspension`] | tokio for openraft, in which a simulation can seed and suspend |
 #![allow(clippy::result_large_err, reason = "openraft's storage errors are that large, and rare")]
 
@@ -24,6 +24,7 @@ mod candidacy;
 mod codec;
 pub mod core;
 mod departed;
+mod discovery;
 mod gate;
 mod incoming_snapshot;
 mod leadership;
@@ -37,6 +38,7 @@ mod node;
 mod openraft_runtime;
 mod options;
 mod random;
+mod replacement;
 mod server;
 mod service;
 mod start;
@@ -57,7 +59,7 @@ pub use leadership::{Leadership, LeadershipTask, Status};
 pub use machine::{Application, Machine, StateMachine};
 pub use membership::MembershipTask;
 pub use node::{Node, NotReplicated};
-pub use options::Options;
+pub use options::{Discovery, Options, Roster, Shrinking};
 pub use random::seed_thread;
 pub use server::{bind, serve};
 pub use service::PeerService;
@@ -65,7 +67,7 @@ pub use start::{StartError, Tasks};
 pub use store::{Identity, OpenError, Settling, Store};
 pub use succession::SuccessionTask;
 pub use suspension::Suspension;
-pub use transport::{Channels, Transport};
+pub use transport::{Channels, Transport, peer_address};
 pub use types::{ClusterId, Member, NodeId, Record, StorageError, Types, Work};
 pub use uplink::{Follower, Uplink, UplinkTask};
 

@@ -12,7 +12,7 @@ use openraft::ServerState;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::core::{Acknowledgements, Moment};
+use crate::core::{Acknowledgements, Answer, Leaderless, Moment};
 use crate::types::{ClusterId, Metrics, NodeId};
 use crate::{LEASE, VOTER_LEASE};
 
@@ -33,6 +33,9 @@ struct Signs {
     core: Moment,
     /// When this node last accepted a leader's message.
     leader: Option<Moment>,
+    /// The leader's commit index when this node began to follow it; `None` while it gets a snapshot.
+    goal: Option<u64>,
+    leaderless: Leaderless,
     /// From members that follow this node.
     acknowledgements: Acknowledgements,
     claim: Option<Claim>,
@@ -64,9 +67,32 @@ impl Liveness {
         self.now().saturating_sub(self.signs.lock().core)
     }
 
-    /// This node accepted a leader's message.
-    pub fn leader_contacted(&self) {
-        self.signs.lock().leader = Some(self.now());
+    /// This node accepted a leader's message with this commit index.
+    pub fn leader_contacted(&self, committed: Option<u64>) {
+        let continues = self.follows_leader() && committed.is_some();
+        let mut signs = self.signs.lock();
+        signs.goal = signs.goal.filter(|_| continues).or(committed);
+        signs.leader = Some(self.now());
+    }
+
+    /// Whether this node has applied what was committed when it began to follow its leader.
+    pub fn has_caught_up(&self, applied: Option<u64>) -> bool {
+        self.signs.lock().goal.is_some_and(|goal| applied >= Some(goal))
+    }
+
+    /// This node votes, and has a leader.
+    pub fn settled(&self) {
+        self.signs.lock().leaderless.has_leader();
+    }
+
+    /// See [`Leaderless::answered`].
+    pub fn members_answered(&self, answers: &[Answer], patience: Duration) {
+        self.signs.lock().leaderless.answered(answers, self.now(), patience);
+    }
+
+    /// Whether no member has a leader, and none is to be expected.
+    pub fn is_leaderless(&self) -> bool {
+        self.signs.lock().leaderless.is_certain()
     }
 
     /// Whether this node accepted a leader's message recently, and so votes for no other member.
@@ -145,10 +171,24 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_member_catches_up_with_the_leader_as_it_was_after_the_last_pause_or_snapshot() {
+        let liveness = Liveness::start();
+        let has_caught_up = || [9, 10, 30].map(|applied| liveness.has_caught_up(Some(applied)));
+        liveness.leader_contacted(Some(10));
+        liveness.leader_contacted(Some(20));
+        assert_eq!(has_caught_up(), [false, true, true]);
+        tokio::time::advance(VOTER_LEASE).await;
+        liveness.leader_contacted(Some(30));
+        assert_eq!(has_caught_up(), [false, false, true]);
+        liveness.leader_contacted(None);
+        assert_eq!(has_caught_up(), [false; 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_leader_is_followed_until_another_one_may_be_elected_and_then_lost() {
         let (liveness, moment) = (Liveness::start(), Duration::from_millis(1));
         assert!(!liveness.follows_leader() && !liveness.leader_lost_for(Duration::ZERO), "there was none");
-        liveness.leader_contacted();
+        liveness.leader_contacted(None);
         tokio::time::advance(VOTER_LEASE.saturating_sub(moment)).await;
         assert!(liveness.follows_leader() && !liveness.leader_lost_for(Duration::ZERO));
         tokio::time::advance(moment).await;

@@ -1,12 +1,15 @@
 //! Identity of this node: its id, name and cluster.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
 use parking_lot::Mutex;
 use proto::raft::v1 as wire;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
 use crate::addresses::Addresses;
 use crate::codec;
-use crate::options::Options;
+use crate::options::{Options, Shrinking};
 use crate::store::{Identity, Store};
 use crate::types::{ClusterId, Contact, Member, NodeId, StorageError};
 
@@ -15,7 +18,12 @@ use crate::types::{ClusterId, Contact, Member, NodeId, StorageError};
 pub struct LocalNode {
     pub id: NodeId,
     pub member: Member,
+    /// `ip:port` of this node; empty if it is not known.
+    pub direct: String,
     pub addresses: Addresses,
+    /// See [`Discovery`](crate::Discovery).
+    pub any_member: Option<String>,
+    pub shrinking: Shrinking,
     /// The node had a log of its cluster when it started.
     had_log: bool,
     /// `--force-new-cluster` made the node continue alone, so the rest of its old cluster cannot claim it.
@@ -27,8 +35,13 @@ pub struct LocalNode {
 
 impl LocalNode {
     pub fn new(identity: Identity, options: &Options) -> Self {
+        let port = options.me.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        let direct = options.discovery.own_ip.zip(port).map(SocketAddr::from);
         Self {
             id: identity.node,
+            direct: direct.map(|address| address.to_string()).unwrap_or_default(),
+            any_member: options.discovery.any_member.clone(),
+            shrinking: options.shrinking.clone(),
             member: options.me.clone(),
             addresses: Addresses::new(options.me.name.clone(), options.members.clone()),
             had_log: identity.cluster.is_some(),
@@ -71,12 +84,25 @@ impl LocalNode {
         Ok(true)
     }
 
+    /// Those of `members` that are not wanted any more.
+    pub async fn unwanted(&self, members: &BTreeMap<NodeId, Member>) -> BTreeSet<NodeId> {
+        let names = members.values().map(|member| member.name.clone());
+        let names = match &self.shrinking {
+            Shrinking::WhenUnwanted(roster) => roster.unwanted(names.collect()).await,
+            Shrinking::WhenMembersStop | Shrinking::WhenUnlisted => {
+                names.filter(|name| !self.addresses.lists(name)).collect()
+            }
+        };
+        members.iter().filter(|(_, member)| names.contains(&member.name)).map(|(id, _)| *id).collect()
+    }
+
     pub fn request_to(&self, to: &Contact, body: wire::request::Body) -> wire::Request {
         wire::Request {
             cluster: self.cluster().map(ClusterId::bytes).unwrap_or_default(),
             to_node: to.node,
             to_name: to.member.name.clone(),
             from: Some(codec::member(&self.member)),
+            direct: self.direct.clone(),
             body: Some(body),
         }
     }

@@ -159,6 +159,16 @@ impl<A: Application> Machine<A> {
         self.applied.notified().await;
     }
 
+    /// The members at the end of the log. Only for the start, when blocking is allowed.
+    pub(crate) fn last_members(&self) -> Result<Membership<NodeId, Member>, StorageError> {
+        let state = self.state.lock();
+        let next = state.last_applied.map_or(0, |id| id.index + 1);
+        let entries = self.store.entries(next.., usize::MAX).map_err(|e| StorageIOError::read_logs(&e))?;
+        let members =
+            |entry: Entry<Types>| if let EntryPayload::Membership(of) = entry.payload { Some(of) } else { None };
+        Ok(entries.into_iter().rev().find_map(members).unwrap_or_else(|| state.membership.membership().clone()))
+    }
+
     /// Starts a new cluster with only this member and its whole log. All entries count, because it is not known which
     /// were committed.
     pub(crate) fn replace_cluster(&self, node: NodeId, me: &Member) -> Result<ClusterId, StorageError> {

@@ -11,8 +11,10 @@ use runtime::{BoxError, CancellationToken};
 use tokio::time::Instant;
 
 use crate::GONE_AFTER;
+use crate::addresses::PATIENCE;
 use crate::codec;
 use crate::core::{Answer, ClusterView, Step, Wait, majority, next_step};
+use crate::discovery::keep_in_touch;
 use crate::node::Node;
 use crate::random::mix;
 use crate::types::{ClusterId, Contact, Member, NodeId};
@@ -26,8 +28,6 @@ const JOIN_LIMIT: Duration = Duration::from_secs(2);
 
 /// Members that start together find each other within this time. Afterwards a warning names the missing ones.
 const LONG_WAIT: Duration = Duration::from_secs(30);
-/// Time in which the other members can hold two elections.
-const MIN_FORCED_DELAY: Duration = Duration::from_secs(5);
 
 /// The cluster cannot continue.
 #[derive(Debug, thiserror::Error)]
@@ -88,9 +88,11 @@ impl MembershipTask {
 
     /// Runs until stopped. Fails if the cluster cannot continue.
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
+        let node = self.node.clone();
         tokio::select! {
             biased;
             () = stop.cancelled() => Ok(()),
+            never = keep_in_touch(&node) => match never {},
             ended = self.stay_a_member() => ended,
         }
     }
@@ -100,6 +102,7 @@ impl MembershipTask {
         loop {
             if self.is_settled() {
                 tries = 0;
+                self.node.liveness().settled();
                 // A lost leader announces nothing: its messages only stop.
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 continue;
@@ -125,11 +128,13 @@ impl MembershipTask {
     async fn attempt(&mut self) -> Result<(), BoxError> {
         let others = self.probe_others().await;
         self.check_log(&others)?;
+        let is_blank = self.node.store().is_blank().await?;
+        self.check_readiness(&others, is_blank);
         if self.node.leads_until().is_some() {
             self.node.keep_own_address().await;
             return Ok(());
         }
-        if self.node.store().is_blank().await? {
+        if is_blank {
             return self.found_or_join(&others).await;
         }
         let Some((member, leader)) = leader_among(&others) else {
@@ -163,6 +168,27 @@ impl MembershipTask {
         others
     }
 
+    /// Notes whether there is a leader that this node could follow. One of another cluster does not count: it may have
+    /// to be stopped before the cluster of this log continues.
+    fn check_readiness(&self, others: &[Probed], is_blank: bool) {
+        let local = self.node.local();
+        let answers_itself = |leader: &wire::Member| {
+            leader.name == local.member.name
+                || others.iter().any(|other| other.member.name == leader.name && other.state.is_some())
+        };
+        let answer = |other: &Probed| match (other.answer(), &other.state) {
+            (Answer::Leads | Answer::Belongs, Some(state)) => {
+                let has_leader = state.leads || state.leader.as_ref().is_some_and(|leader| !answers_itself(leader));
+                let may_join = is_blank || ClusterId::parse(&state.cluster) == local.cluster();
+                if has_leader && may_join { Answer::Leads } else { Answer::Belongs }
+            }
+            (answer, _) => answer,
+        };
+        let own = if is_blank { Answer::Blank } else { Answer::Belongs };
+        let answers: Vec<_> = others.iter().map(answer).chain([own]).collect();
+        self.node.liveness().members_answered(&answers, local.addresses.patience());
+    }
+
     /// Checks whether the member to which this log belongs runs elsewhere.
     fn check_log(&self, others: &[Probed]) -> Result<(), CopiedLog> {
         let (me, members) = (self.node.local().id, self.node.members());
@@ -183,7 +209,7 @@ impl MembershipTask {
                     self.join(member, leader).await?;
                 }
             }
-            Step::Found if self.started.elapsed() < self.founding_delay() => {}
+            Step::Found if self.started.elapsed() < self.founding_delay(others) => {}
             Step::Found => self.node.found().await?,
             Step::Wait(reason) => self.wait(reason),
         }
@@ -213,10 +239,15 @@ impl MembershipTask {
         }
     }
 
-    /// A member that is forced to found a cluster first gives the others time to elect a leader.
-    fn founding_delay(&self) -> Duration {
+    /// A member that is forced to found a cluster first gives the others time to be found, and to elect a leader.
+    fn founding_delay(&self, others: &[Probed]) -> Duration {
         let options = self.node.options();
-        if options.force_new_cluster { options.founding_delay.max(MIN_FORCED_DELAY) } else { options.founding_delay }
+        let are_all_blank = others.iter().all(|other| other.answer() == Answer::Blank);
+        match (options.force_new_cluster, are_all_blank) {
+            (true, true) => options.founding_delay.max(PATIENCE),
+            (true, false) => options.founding_delay.max(self.node.local().addresses.patience()),
+            (false, _) => options.founding_delay,
+        }
     }
 
     async fn join(&self, member: &Member, leader: &wire::ProbeReply) -> Result<(), BoxError> {

@@ -11,6 +11,7 @@ use tonic::Status;
 
 use crate::core::losing_votes;
 use crate::network::Peers;
+use crate::options::Shrinking;
 use crate::types::{Member, Metrics, NodeId, Raft};
 
 /// Interval of checks which members have answered.
@@ -117,9 +118,27 @@ impl MembershipChanges {
         Ok(())
     }
 
-    /// Removes a member that is about to stop, and all lost members, if the cluster then survives one more loss: see
-    /// [`losing_votes`].
+    /// A member is about to stop. Removes it and lost members, as far as [`Shrinking`] allows.
     pub(crate) async fn remove_stopping(&self, node: NodeId) -> Result<(), Status> {
+        match self.peers.local.shrinking {
+            Shrinking::WhenMembersStop => self.remove_lost(node).await,
+            Shrinking::WhenUnlisted | Shrinking::WhenUnwanted(_) => self.remove_unwanted(node).await,
+        }
+    }
+
+    /// Removes those of the lost voters that are not wanted any more.
+    async fn remove_unwanted(&self, node: NodeId) -> Result<(), Status> {
+        let members = self.members().await?.nodes().map(|(id, member)| (*id, member.clone())).collect();
+        let unwanted = self.peers.local.unwanted(&members).await;
+        if unwanted.is_empty() {
+            return Ok(());
+        }
+        let gone = &unwanted & &self.lost_voters(node).await?;
+        if gone.is_empty() { Ok(()) } else { self.remove(&gone).await }
+    }
+
+    /// Removes all lost voters if the cluster then survives one more loss: see [`losing_votes`].
+    async fn remove_lost(&self, node: NodeId) -> Result<(), Status> {
         let lost = self.lost_voters(node).await?;
         let _changing = self.changing.lock().await;
         // Others may have joined meanwhile, and continue.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
@@ -48,11 +49,8 @@ impl Peers {
     }
 
     pub(crate) async fn call(&self, to: &Contact, body: request::Body, limit: Duration) -> Result<reply::Body, Status> {
-        let request = self.local.request_to(to, body);
         let address = self.local.addresses.of(&to.member);
-        let answer = tokio::time::timeout(limit, self.transport.send(&address, request)).await;
-        let reply = answer.map_err(|_elapsed| Status::deadline_exceeded("no answer from the peer"))??;
-        reply.body.ok_or_else(unexpected)
+        within(limit, self.transport.send(&address, self.local.request_to(to, body))).await
     }
 
     /// Like [`Peers::call`], for requests without data in the reply.
@@ -70,16 +68,59 @@ impl Peers {
 
     /// Asks the member at this address for its state. Returns `None` if it does not answer.
     pub(crate) async fn probe(&self, member: &Member) -> Option<wire::ProbeReply> {
+        self.probe_at(member, &self.local.addresses.of(member)).await
+    }
+
+    /// Like [`Peers::probe`]. Also tries the member's other address, and uses it from now on if only that one works.
+    pub(crate) async fn find(&self, member: &Member) -> Option<wire::ProbeReply> {
+        let spare = self.local.addresses.spare(member);
+        if let Some(state) = self.probe(member).await {
+            return Some(state);
+        }
+        let spare = spare?;
+        let state = self.probe_at(member, &spare).await?;
+        self.local.addresses.prefer(member, &spare);
+        Some(state)
+    }
+
+    /// Exchanges direct addresses with whichever member answers at the address of all, if there is one.
+    pub(crate) async fn probe_any(&self) {
+        if let Some(address) = &self.local.any_member {
+            let request = self.probe_request(&Member::default());
+            self.read_state(address, self.transport.send_apart(address, request)).await;
+        }
+    }
+
+    async fn probe_at(&self, member: &Member, address: &str) -> Option<wire::ProbeReply> {
+        self.read_state(address, self.transport.send(address, self.probe_request(member))).await
+    }
+
+    fn probe_request(&self, member: &Member) -> wire::Request {
         let to = Contact { node: 0, member: member.clone() };
-        match self.call(&to, request::Body::Probe(wire::ProbeRequest {}), PROBE_LIMIT).await {
-            Ok(reply::Body::Probe(state)) => Some(state),
+        self.local.request_to(&to, request::Body::Probe(wire::ProbeRequest {}))
+    }
+
+    async fn read_state(&self, address: &str, reply: Reply<'_>) -> Option<wire::ProbeReply> {
+        match within(PROBE_LIMIT, reply).await {
+            Ok(reply::Body::Probe(state)) => {
+                self.local.addresses.told(&state.name, &state.direct);
+                Some(state)
+            }
             Ok(_) => None,
             Err(error) => {
-                tracing::debug!(%error, member = member.name, "member does not answer");
+                tracing::debug!(%error, address, "member does not answer");
                 None
             }
         }
     }
+}
+
+type Reply<'a> = BoxFuture<'a, Result<wire::Reply, Status>>;
+
+async fn within(limit: Duration, reply: Reply<'_>) -> Result<reply::Body, Status> {
+    let answer = tokio::time::timeout(limit, reply).await;
+    let reply = answer.map_err(|_elapsed| Status::deadline_exceeded("no answer from the peer"))??;
+    reply.body.ok_or_else(unexpected)
 }
 
 fn unexpected() -> Status {
@@ -233,13 +274,12 @@ impl RaftNetwork<Types> for Peer {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use futures::future::BoxFuture;
     use openraft::SnapshotMeta;
     use parking_lot::Mutex;
 
     use super::*;
     use crate::incoming_snapshot::{IncomingSnapshot, Progress};
-    use crate::options::Options;
+    use crate::options::{Discovery, Options, Shrinking};
     use crate::store::Identity;
 
     /// A member that gets a snapshot. It restarts before the second part, and then has only the later ones.
@@ -280,6 +320,8 @@ mod tests {
         let options = Options {
             me: me.clone(),
             members: [].into(),
+            discovery: Discovery::default(),
+            shrinking: Shrinking::WhenUnlisted,
             founding_delay: Duration::ZERO,
             force_new_cluster: false,
             snapshot_after: None,

@@ -116,12 +116,29 @@ impl Node {
 
     /// State of this node for operators.
     pub fn status(&self) -> Status {
-        Status::read(&self.raft().metrics().borrow(), self.liveness(), self.local().cluster())
+        Status::read(&self.raft().metrics().borrow(), self.liveness(), self.local())
+    }
+
+    /// Whether another member may be stopped, as far as this one is concerned: it votes and has caught up, or no
+    /// leader is to be expected.
+    pub fn is_ready(&self) -> bool {
+        let (status, metrics) = (self.status(), self.metrics());
+        let (applied, members) = (metrics.last_applied, &metrics.membership_config);
+        // While the voters change, the former self of this member may still be needed for a majority.
+        let has_vote =
+            status.votes && members.membership().get_joint_config().len() == 1 && *members.log_id() <= applied;
+        let follows = status.quorum && has_vote && self.liveness().has_caught_up(applied.map(|id| id.index));
+        follows || self.leads_until().is_some() || self.liveness().is_leaderless()
+    }
+
+    /// Address at which a member is reached now.
+    pub fn address_of(&self, member: &Member) -> String {
+        self.local().addresses.of(member)
     }
 
     /// Address of the leader, if another member leads.
     pub fn leader(&self) -> Option<String> {
-        self.leading_member().map(|leader| self.local().addresses.of(&leader.member))
+        self.leading_member().map(|leader| self.address_of(&leader.member))
     }
 
     pub(crate) fn leading_member(&self) -> Option<Contact> {

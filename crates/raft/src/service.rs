@@ -51,10 +51,14 @@ impl PeerService {
 
     /// Handles one request. Any member may probe this one; all other requests must come from its cluster.
     pub async fn answer(&self, request: wire::Request) -> Result<wire::Reply, Status> {
-        if request.to_name != self.local.member.name {
+        let is_probe = matches!(request.body, Some(request::Body::Probe(_)));
+        let is_for_any = is_probe && request.to_name.is_empty();
+        if !is_for_any && request.to_name != self.local.member.name {
             return Err(Status::not_found(format!("this is {}, not {}", self.local.member.name, request.to_name)));
         }
-        let is_probe = matches!(request.body, Some(request::Body::Probe(_)));
+        if let Some(from) = &request.from {
+            self.local.addresses.told(&from.name, &request.direct);
+        }
         let _member = if is_probe { None } else { Some(self.admit(&request).await?) };
         let body = match request.body.ok_or_else(|| Status::invalid_argument("request without body"))? {
             request::Body::Probe(wire::ProbeRequest {}) => reply::Body::Probe(self.state()),
@@ -103,15 +107,18 @@ impl PeerService {
             leader: leader.and_then(known),
             voters: members.voter_ids().filter_map(|id| Some((id, known(id)?))).collect::<BTreeMap<_, _>>(),
             stops: self.gate.is_shut(),
+            name: self.local.member.name.clone(),
+            direct: self.local.direct.clone(),
         }
     }
 
     async fn append(&self, rpc: wire::AppendRequest) -> Result<wire::AppendReply, Status> {
         let rpc = codec::read_append(rpc).map_err(incomplete)?;
         self.refuse_own_vote(&rpc.vote)?;
+        let committed = rpc.leader_commit.map(|id| id.index);
         let reply = self.raft.append_entries(rpc).await.map_err(stopped)?;
         if !matches!(reply, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
-            self.liveness.leader_contacted();
+            self.liveness.leader_contacted(committed);
         }
         Ok(codec::append_reply(&reply))
     }

@@ -22,7 +22,7 @@ use crate::service::PeerService;
 use crate::store::Store;
 use crate::transport::Transport;
 use crate::types::{NodeId, Raft, StorageError};
-use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE};
+use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE, replacement};
 
 /// Entries after which a snapshot is made.
 const SNAPSHOT_AFTER: u64 = 2000;
@@ -38,6 +38,9 @@ pub enum StartError {
     /// The settings are invalid.
     #[error("invalid Raft settings")]
     Config(#[from] openraft::ConfigError),
+    /// With `--force-new-cluster`, the node got no certificate.
+    #[error("cannot ask the other members whether their cluster lives")]
+    Transport(#[from] tonic::Status),
     /// Raft stopped during the start.
     #[error("raft stopped")]
     Fatal(#[from] Fatal<NodeId>),
@@ -66,13 +69,23 @@ impl Node {
     ) -> Result<(Self, Machine<A>, Tasks), StartError> {
         let mut identity = store.identify()?;
         let machine = Machine::open(store.clone())?;
-        if !options.force_new_cluster {
-            store.forget_replacement()?;
-        } else if identity.cluster.is_some() && !store.was_replaced()? {
-            let cluster = machine.replace_cluster(identity.node, &options.me)?;
-            tracing::warn!(%cluster, replaced = ?identity.cluster, "started a new cluster from this member's log");
-            identity = store.identify()?;
+        if options.force_new_cluster && identity.cluster.is_some() {
+            let peers = Peers::new(Arc::new(LocalNode::new(identity, &options)), Liveness::start(), transport.clone());
+            if store.was_forced()? {
+                tracing::warn!("--force-new-cluster has no effect, because the last start had it too: remove it");
+            } else {
+                tracing::info!("asking the other members before a new cluster is started");
+                transport.ready().await?;
+                if replacement::is_lost(&peers, &machine.last_members()?).await {
+                    let cluster = machine.replace_cluster(identity.node, &options.me)?;
+                    tracing::warn!(%cluster, replaced = ?identity.cluster, "started a new cluster from this member's log");
+                    identity = store.identify()?;
+                } else {
+                    tracing::warn!("--force-new-cluster has no effect, because the cluster has a majority: remove it");
+                }
+            }
         }
+        store.set_forced(options.force_new_cluster)?;
         let (local, liveness) = (Arc::new(LocalNode::new(identity, &options)), Liveness::start());
         let peers = Peers::new(local.clone(), liveness.clone(), transport);
         let config = Arc::new(config(options.snapshot_after.unwrap_or(SNAPSHOT_AFTER))?);

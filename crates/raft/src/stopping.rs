@@ -91,9 +91,8 @@ impl Node {
         drop(metrics.wait_for(suffice).await);
     }
 
-    /// Announces that this node stops. The leader removes all stopped members if the others then survive one more loss
-    /// than with their votes: two of five, but not one of three. So a cluster shrinks to one member if the others are
-    /// stopped. If all stop, none waits for another.
+    /// Announces that this node stops. The leader removes it as [`Shrinking`](crate::Shrinking) says. If all members
+    /// stop, none waits for another.
     pub async fn leave(&self) {
         let leaving = async {
             let mut alone = 0;

@@ -34,7 +34,8 @@ const CACHE_BYTES: usize = 1 << 20;
 // Keys of `META`.
 const NODE: &str = "node";
 const CLUSTER: &str = "cluster";
-const REPLACED: &str = "replaced";
+/// Exists if the last start was with `--force-new-cluster`.
+const FORCED: &str = "replaced";
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 const COMMITTED: &str = "committed";
@@ -250,18 +251,22 @@ impl Store {
         self.run(save).await.map_err(|e| StorageIOError::write_snapshot(None, &e).into())
     }
 
-    /// Whether [`Store::replace_cluster`] was called since the last [`Store::forget_replacement`].
-    pub(crate) fn was_replaced(&self) -> Result<bool, StorageError> {
-        self.raw(REPLACED).map(|mark| mark.is_some()).map_err(|e| StorageIOError::read(&e).into())
+    /// Whether the last start was with `--force-new-cluster`.
+    pub(crate) fn was_forced(&self) -> Result<bool, StorageError> {
+        self.raw(FORCED).map(|mark| mark.is_some()).map_err(|e| StorageIOError::read(&e).into())
     }
 
-    /// Allows that the cluster is replaced again.
-    pub(crate) fn forget_replacement(&self) -> Result<(), StorageError> {
-        let forget = self.write(Durability::Immediate, |write| {
-            write.open_table(META)?.remove(REPLACED)?;
+    pub(crate) fn set_forced(&self, is_forced: bool) -> Result<(), StorageError> {
+        let set = self.write(Durability::Immediate, |write| {
+            let mut meta = write.open_table(META)?;
+            if is_forced {
+                meta.insert(FORCED, [].as_slice())?;
+            } else {
+                meta.remove(FORCED)?;
+            }
             Ok(())
         });
-        forget.map_err(|e| StorageIOError::write(&e).into())
+        set.map_err(|e| StorageIOError::write(&e).into())
     }
 
     /// Makes this the log of a new cluster that starts with `snapshot`, which replaces all entries. If there were none,
@@ -279,7 +284,7 @@ impl Store {
             meta.insert(PURGED, last.as_slice())?;
             meta.insert(COMMITTED, last.as_slice())?;
             meta.insert(CLUSTER, cluster.bytes().as_ref())?;
-            meta.insert(REPLACED, [].as_slice())?;
+            meta.insert(FORCED, [].as_slice())?;
             Ok(())
         });
         replaced.map_err(|e| StorageIOError::write(&e).into())

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use identity::client::{Connector, endpoint};
+use identity::client::{AddressError, Connector, endpoint};
 use identity::{Security, SpiffeId};
 use parking_lot::Mutex;
 use proto::raft::v1 as wire;
 use proto::raft::v1::raft_client::RaftClient;
+use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -20,18 +21,36 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_LIMIT: Duration = Duration::from_secs(2);
 /// Members in the same Kubernetes cluster accept connections within milliseconds.
 const DIAL_LIMIT: Duration = Duration::from_secs(1);
+/// A channel that was not used for so long is closed when another one is opened: its member has moved.
+const UNUSED_LIMIT: Duration = Duration::from_mins(1);
 
 /// Transport of requests: gRPC, or a simulated network.
 pub trait Transport: Send + Sync {
     /// Sends `request` to `address` and returns the reply. May wait forever; callers set a time limit.
     fn send(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>>;
+
+    /// Like [`Transport::send`], over a connection of its own. So a load balancer chooses the receiver anew.
+    fn send_apart(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>> {
+        self.send(address, request)
+    }
+
+    /// Waits until other members would accept requests.
+    fn ready(&self) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// Checks a flag with the `host:port` of members.
+pub fn peer_address(text: &str) -> Result<String, AddressError> {
+    endpoint(text).map(|_| text.to_owned())
 }
 
 /// Transport over gRPC, with one channel for each address.
 pub struct Channels {
     security: Security,
     identity: SpiffeId,
-    open: Mutex<HashMap<String, RaftClient<Channel>>>,
+    /// With the time of the last use.
+    open: Mutex<HashMap<String, (RaftClient<Channel>, Instant)>>,
 }
 
 impl Channels {
@@ -44,9 +63,17 @@ impl Channels {
     /// member.
     fn client(&self, address: &str) -> Result<RaftClient<Channel>, Status> {
         let mut open = self.open.lock();
-        if let Some(client) = open.get(address) {
+        if let Some((client, used)) = open.get_mut(address) {
+            *used = Instant::now();
             return Ok(client.clone());
         }
+        open.retain(|_, (_, used)| used.elapsed() < UNUSED_LIMIT);
+        let client = self.new_client(address)?;
+        open.insert(address.to_owned(), (client.clone(), Instant::now()));
+        Ok(client)
+    }
+
+    fn new_client(&self, address: &str) -> Result<RaftClient<Channel>, Status> {
         let endpoint = endpoint(address).map_err(|e| Status::unavailable(e.to_string()))?;
         let endpoint = endpoint
             .connect_timeout(DIAL_LIMIT)
@@ -54,11 +81,8 @@ impl Channels {
             .keep_alive_timeout(PING_LIMIT)
             .keep_alive_while_idle(true);
         let connector = Connector::new(self.security.client(self.identity.clone()));
-        let client = RaftClient::new(endpoint.connect_with_connector_lazy(connector))
-            .max_decoding_message_size(MAX_MESSAGE)
-            .max_encoding_message_size(MAX_MESSAGE);
-        open.insert(address.to_owned(), client.clone());
-        Ok(client)
+        let client = RaftClient::new(endpoint.connect_with_connector_lazy(connector));
+        Ok(client.max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE))
     }
 }
 
@@ -66,5 +90,14 @@ impl Transport for Channels {
     fn send(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>> {
         let client = self.client(address);
         Box::pin(async move { Ok(client?.deliver(request).await?.into_inner()) })
+    }
+
+    fn send_apart(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>> {
+        let client = self.new_client(address);
+        Box::pin(async move { Ok(client?.deliver(request).await?.into_inner()) })
+    }
+
+    fn ready(&self) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(async { self.security.ready().await.map_err(|error| Status::unavailable(error.to_string())) })
     }
 }

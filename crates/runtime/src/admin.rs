@@ -27,6 +27,8 @@ const GRACE: Duration = Duration::from_secs(5);
 const BACKLOG: u32 = 4096;
 /// Query of readiness probes. Liveness probes lack it, because a restart would end working connections.
 const CERTIFICATE: &str = "certificate";
+/// Further query of the readiness probes of Raft members.
+const MEMBER: &str = "member";
 
 /// The listener could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +74,8 @@ fn open(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Serves `/healthz` (200 if every target is ready, otherwise 503, without a body) and the routes of `more` until
-/// `stop`. With the query `certificate` it is also 503 if the certificate has expired.
+/// `stop`. With the query `certificate` it is also 503 if the certificate has expired, and with `member` as
+/// [`Health::member`] says.
 pub async fn serve_health(
     listener: TcpListener,
     health: Health,
@@ -89,8 +92,12 @@ pub fn health_router(health: Health) -> Router {
 
 async fn healthz(State(health): State<Health>, RawQuery(query): RawQuery) -> StatusCode {
     let mut waiting = health.waiting_for();
-    if query.as_deref() == Some(CERTIFICATE) && health.certificate_seconds().is_some_and(|seconds| seconds < 0) {
+    let asks = |check| query.as_deref().is_some_and(|query| query.split('&').any(|asked| asked == check));
+    if asks(CERTIFICATE) && health.certificate_seconds().is_some_and(|seconds| seconds < 0) {
         waiting.push(CERTIFICATE);
+    }
+    if asks(MEMBER) && !health.is_ready_as_member() {
+        waiting.push(MEMBER);
     }
     if waiting.is_empty() {
         return StatusCode::OK;

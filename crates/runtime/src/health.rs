@@ -18,9 +18,11 @@ use time::OffsetDateTime;
 pub struct Health {
     targets: Arc<Mutex<BTreeMap<&'static str, bool>>>,
     certificate: Arc<OnceLock<NotAfter>>,
+    member: Arc<OnceLock<IsReady>>,
 }
 
 type NotAfter = Box<dyn Fn() -> Option<i64> + Send + Sync>;
+type IsReady = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// The readiness of one part of the service. Dropping it makes the part not ready for good.
 #[derive(Debug)]
@@ -55,6 +57,17 @@ impl Health {
     /// each probe and each scrape.
     pub fn certificate(&self, not_after: impl Fn() -> Option<i64> + Send + Sync + 'static) {
         let _first = self.certificate.set(Box::new(not_after));
+    }
+
+    /// For a member of a Raft cluster. `is_ready` says whether another member may be stopped, and is called at each
+    /// readiness probe.
+    pub fn member(&self, is_ready: impl Fn() -> bool + Send + Sync + 'static) {
+        let _first = self.member.set(Box::new(is_ready));
+    }
+
+    /// True for a service that is no member of a cluster.
+    pub(crate) fn is_ready_as_member(&self) -> bool {
+        self.member.get().is_none_or(|is_ready| is_ready())
     }
 
     /// Seconds until the certificate expires, negative afterwards. `None` without a certificate.

@@ -42,6 +42,13 @@
   path: /spec/template/spec/containers/dapr-placement-server/args/--initial-cluster
   why: as --id
 
+# Raft members find each other while DNS has outdated addresses.
+- object: StatefulSet/*
+  path: /spec/template/spec/containers/*/env/DAPRCP_*_PEER_*
+  why: a replica tells the others its IP address
+- object: Service/dapr-placement-server-peers
+  why: replicas that have all moved meet at an address that never changes
+
 # Addresses and arguments that upstream gets wrong.
 - object: Configuration/daprsystem
   path: /spec/mtls/sentryAddress
@@ -78,7 +85,7 @@
   why: the runtime's seccomp profile, which the Pod Security level restricted asks for
 - object: "*"
   path: /spec/template/spec/containers/dapr-*/readinessProbe/httpGet/path
-  why: a replica whose certificate has expired is not ready, but is not restarted either
+  why: a replica whose certificate has expired is not ready, but is not restarted either; nor is a Raft member without its vote
 - object: "*"
   path: /spec/template/spec/containers/dapr-*/startupProbe/*
   why: a service that waits for another one at its start is not restarted meanwhile

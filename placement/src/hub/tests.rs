@@ -49,6 +49,7 @@ fn options() -> ReplicaOptions {
     ReplicaOptions {
         id: "p0".into(),
         members: [("p0".into(), "127.0.0.1:0".into())].into(),
+        discovery: crate::raft::Discovery::default(),
         log_path: None,
         force_new_cluster: false,
         snapshot_after: None,

@@ -11,6 +11,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use proto::jobs::v1::from_upstream::Part;
 use proto::jobs::v1::upstream_client::UpstreamClient;
 use proto::jobs::v1::{FromUpstream, LogEnd, ReadUpstream, UnusableJob};
+use raft::Member;
 use runtime::{Backoff, BoxError, CancellationToken};
 use tonic::Status;
 
@@ -91,8 +92,9 @@ impl TakeoverTask {
 
     /// Reads the folder of a replica, which may be this one. `None` if it has none.
     async fn read(&self, name: &str, address: &str) -> Result<Option<Content>, Status> {
-        let parts =
-            if name == self.replica.node.member().name { self.folder.open().await } else { self.ask(address).await };
+        let node = &self.replica.node;
+        let address = node.address_of(&Member { name: name.to_owned(), address: address.to_owned() });
+        let parts = if name == node.member().name { self.folder.open().await } else { self.ask(&address).await };
         let content = match parts {
             Ok(parts) => read_end(parts).await,
             Err(status) => Err(status),

@@ -34,8 +34,15 @@ async fn serve(ca: &TestCa, server: &mut JoinSet<()>) -> String {
     let peers = Peers { security: Security::Plaintext, identity: SpiffeId::parse(SCHEDULER).expect("an identity") };
     let me = Member { name: "0".into(), address: "127.0.0.1:0".into() };
     let members = Members::from([(me.name.clone(), me.address.clone())]);
-    let options =
-        Options { me, members, founding_delay: Duration::ZERO, force_new_cluster: false, snapshot_after: None };
+    let options = Options {
+        me,
+        members,
+        discovery: raft::Discovery::default(),
+        shrinking: raft::Shrinking::WhenUnlisted,
+        founding_delay: Duration::ZERO,
+        force_new_cluster: false,
+        snapshot_after: None,
+    };
     let transport = Arc::new(Channels::new(peers.security.clone(), peers.identity.clone()));
     let started = Node::start(options, Store::open(None).expect("a store"), transport).await;
     let (node, machine, _tasks) = started.expect("a node");

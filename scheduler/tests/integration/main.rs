@@ -3,6 +3,7 @@
 mod authorization;
 mod dispatch;
 mod kv;
+mod members;
 mod metric_names;
 mod process;
 mod purity;

@@ -21,6 +21,8 @@ fn streams_limits_and_the_store_have_upstreams_names() {
         r#"dapr_scheduler_concurrency_pending{concurrency_key="type:an \"odd\" key"} 2"#,
         "# TYPE dapr_scheduler_concurrency_throttled_total counter",
         r#"dapr_scheduler_concurrency_throttled_total{concurrency_key="type"} 6"#,
+        "dapr_scheduler_raft_voters 0",
+        "dapr_scheduler_raft_missing_voters 0",
         "etcd_server_has_leader 0",
         "etcd_mvcc_db_total_size_in_bytes 0",
         "# TYPE etcd_server_proposals_committed_total gauge",
@@ -73,7 +75,8 @@ fn each_new_leader_is_counted_once_and_a_lost_one_is_missing() {
     let metrics = Metrics::register(&mut registry);
     let report = |term, leader: Option<&str>| {
         let (leader, quorum) = (leader.map(Into::into), leader.is_some());
-        let status = Status { cluster: None, term, leader, voters: 3, votes: true, quorum, lag: 0, log: 0 };
+        let status =
+            Status { cluster: None, term, leader, voters: 3, votes: true, missing: Vec::new(), quorum, lag: 0, log: 0 };
         metrics.etcd.report(&status, 5, 9);
         let text = runtime::metrics::exposition(&registry).expect("writing to a string cannot fail");
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());

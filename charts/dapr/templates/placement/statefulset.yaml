@@ -44,7 +44,7 @@ spec:
       - name: dapr-placement-server
         image: {{ include "dapr.controlPlaneImage" (dict "scope" . "name" .Values.image.name "default" "placement") | quote }}
         imagePullPolicy: {{ .Values.global.imagePullPolicy }}
-        {{- include "dapr.probes" (dict "scope" . "port" 8080) | nindent 8 }}
+        {{- include "dapr.probes" (dict "scope" . "port" 8080 "member" true) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
         {{- /* On a busy node the request is the pod's share of the CPU, and all actors wait for this pod. */}}
         {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "100m" "memory" "32Mi") | nindent 8 }}
@@ -126,6 +126,7 @@ token for sentry.
     fieldRef:
       fieldPath: metadata.name
 {{ include "dapr.namespaceEnv" . }}
+{{ include "dapr.peerEnv" (dict "scope" . "component" "PLACEMENT" "service" "dapr-placement-server-peers" "port" .Values.ports.raftRPCPort) }}
 {{- end -}}
 
 {{/* With HA, Raft's log is on a volume claim. dapr.claims keeps the existing ones when HA is turned on or off. */}}

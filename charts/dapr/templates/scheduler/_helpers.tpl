@@ -74,6 +74,9 @@ set only if its value is not the default.
     fieldRef:
       fieldPath: metadata.name
 {{ include "dapr.namespaceEnv" . }}
+{{- if eq .Values.implementation "rust" }}
+{{ include "dapr.peerEnv" (dict "scope" . "component" "SCHEDULER" "service" "dapr-scheduler-server-a" "port" .Values.ports.etcdGRPCPeerPort) }}
+{{- end }}
 - name: POD_IP
   valueFrom:
     fieldRef:

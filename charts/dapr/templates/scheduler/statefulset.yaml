@@ -44,7 +44,7 @@ spec:
       - name: dapr-scheduler-server
         image: {{ include "dapr.schedulerImage" (dict "scope" . "name" .Values.image.name "default" "scheduler") | quote }}
         imagePullPolicy: {{ .Values.global.imagePullPolicy }}
-        {{- include "dapr.probes" (dict "scope" . "port" 8080) | nindent 8 }}
+        {{- include "dapr.probes" (dict "scope" . "port" 8080 "member" true) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.securityContext.runAsNonRoot)) | nindent 8 }}
         {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "25m" "memory" "64Mi") | nindent 8 }}
         volumeMounts:

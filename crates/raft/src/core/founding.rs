@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use super::majority;
+
 /// Answer of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
@@ -25,7 +27,7 @@ pub struct ClusterView<'a> {
     pub me: &'a str,
     /// Answers of the other members in its list, by name.
     pub others: BTreeMap<&'a str, Answer>,
-    /// `--force-new-cluster`: found a cluster even if others are silent or have no leader.
+    /// `--force-new-cluster`: found a cluster even if others are silent, or a minority of them has logs.
     pub forced: bool,
 }
 
@@ -59,10 +61,10 @@ pub fn next_step(view: &ClusterView<'_>) -> Step {
     if let Some(leader) = names_of(Answer::Leads).pop() {
         return Step::Join(leader);
     }
-    if view.forced {
+    let (belong, silent) = (names_of(Answer::Belongs), names_of(Answer::Silent));
+    if view.forced && belong.len() < majority(view.others.len() + 1) {
         return Step::Found;
     }
-    let (belong, silent) = (names_of(Answer::Belongs), names_of(Answer::Silent));
     if !belong.is_empty() {
         return Step::Wait(Wait::Leaderless(belong));
     }
@@ -107,7 +109,9 @@ mod tests {
     }
 
     #[test]
-    fn a_forced_member_does_not_wait() {
+    fn a_forced_member_waits_only_for_a_majority_with_logs() {
+        let leaderless = Step::Wait(Wait::Leaderless(vec!["a".into(), "c".into()]));
+        assert_eq!(next_of("b", &[("a", Answer::Belongs), ("c", Answer::Belongs)], true), leaderless);
         assert_eq!(next_of("b", &[("a", Answer::Belongs), ("c", Answer::Silent)], true), Step::Found);
     }
 }

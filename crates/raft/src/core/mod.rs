@@ -1,10 +1,14 @@
-//! Decisions without clock, network or disk: how long a leader leads, which member founds a cluster, and which members
-//! lose their votes.
+//! Decisions without clock, network or disk: how long a leader leads, which member founds a cluster, which members
+//! lose their votes, and when a member without a leader is ready.
 
 mod founding;
 mod lease;
 mod leaving;
+mod readiness;
+mod replacing;
 
 pub use founding::{Answer, ClusterView, Step, Wait, next_step};
 pub use lease::{Acknowledgements, Moment};
 pub use leaving::{losing_votes, majority};
+pub use readiness::Leaderless;
+pub use replacing::{OldCluster, old_cluster};

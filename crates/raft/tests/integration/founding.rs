@@ -188,6 +188,44 @@ async fn a_cluster_without_a_majority_continues_only_by_force() {
     assert!(members.iter().all(|member| member.node.status().cluster == cluster));
 }
 
+/// As after a rollback to the settings of a recovery, with or without a volume.
+#[tokio::test(start_paused = true)]
+async fn force_does_not_split_a_cluster_that_has_a_majority() {
+    for keeps_log in [true, false] {
+        let (net, disks) = (Net::default(), THREE.map(|_| Disk::default()));
+        let mut members = cluster_on(&net, &THREE, &disks).await;
+        let cluster = members[0].node.status().cluster;
+        members.remove(0).kill().await;
+        // Names lead nowhere for as long as DNS caches them.
+        net.cut_off("a");
+        let store = if keeps_log { stored(&disks[0]) } else { blank() };
+        let forced = raft::Options { force_new_cluster: true, ..options("a", &THREE) };
+        let mend = async {
+            let_pass(Duration::from_secs(30)).await;
+            net.mend();
+        };
+        members.push(tokio::join!(Running::start(&net, forced, &store), mend).0);
+        whole(&members, 3).await;
+        assert!(members.iter().all(|member| member.node.status().cluster == cluster));
+    }
+}
+
+/// It was set because a member was missing at the first start, and nobody removed it.
+#[tokio::test(start_paused = true)]
+async fn force_that_founded_a_cluster_has_no_effect_at_the_next_start() {
+    let (net, disk) = (Net::default(), Disk::default());
+    let forced = || raft::Options { force_new_cluster: true, ..options("a", &THREE) };
+    let mut members = vec![Running::start(&net, forced(), &stored(&disk)).await];
+    for name in ["b", "c"] {
+        members.push(Running::start(&net, options(name, &THREE), &blank()).await);
+    }
+    whole(&members, 3).await;
+    let cluster = members[0].node.status().cluster;
+    members.remove(0).kill().await;
+    net.cut_off("a");
+    assert_eq!(Running::start(&net, forced(), &stored(&disk)).await.node.status().cluster, cluster);
+}
+
 /// It heard of a leader once, but got no entry before the others were lost.
 #[tokio::test(start_paused = true)]
 async fn a_member_that_has_only_a_vote_founds_a_cluster_by_force() {
@@ -197,6 +235,8 @@ async fn a_member_that_has_only_a_vote_founds_a_cluster_by_force() {
     store.save_vote(&Vote::new(7, 3)).await.expect("written");
     let forced = raft::Options { force_new_cluster: true, ..options("a", &THREE) };
     let forced = Running::start(&Net::default(), forced, &store).await;
+    // The others are silent for longer than DNS caches their names.
+    let_pass(Duration::from_secs(35)).await;
     until("it leads", || forced.leads()).await;
     forced.write("goes on").await;
 }

@@ -5,5 +5,6 @@ mod leases;
 mod members;
 mod port;
 mod replication;
+mod rollouts;
 mod storage;
 mod support;

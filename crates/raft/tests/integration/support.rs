@@ -1,6 +1,8 @@
 //! Members of a cluster in this process, with a network and disks that can fail.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +11,10 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::raft::v1 as wire;
-use raft::{Application, Leadership, Machine, Member, Members, Node, Options, PeerService, Store, Tasks, Transport};
+use raft::{
+    Application, Discovery, Leadership, Machine, Member, Members, Node, Options, PeerService, Shrinking, Store, Tasks,
+    Transport,
+};
 use runtime::{BoxError, CancellationToken};
 use testkit::disk::Disk;
 use tokio::sync::oneshot;
@@ -19,6 +24,8 @@ use tonic::Status;
 pub const DEADLINE: Duration = Duration::from_secs(20);
 /// Names of three members.
 pub const THREE: [&str; 3] = ["a", "b", "c"];
+/// An address that leads to any of the running members.
+pub const ANY_MEMBER: &str = "any:1";
 
 /// How long a message of over [`LARGE`] bytes travels in a slow network.
 const LARGE_DELAY: Duration = Duration::from_millis(500);
@@ -54,13 +61,17 @@ pub struct Net(Arc<Mutex<Lines>>);
 struct Lines {
     /// Running calls. The receiver continues with a request after the caller has given up.
     calls: JoinSet<()>,
-    services: HashMap<String, PeerService>,
+    services: BTreeMap<String, PeerService>,
     /// Names of isolated members.
     cut_off: BTreeSet<String>,
     /// Names of members that nobody reaches.
     unreached: BTreeSet<String>,
     /// Names of members whose answers need some time.
     slow: BTreeSet<String>,
+    /// Snapshots that began to be sent.
+    snapshots: usize,
+    /// Requests that were sent to [`ANY_MEMBER`].
+    balanced: usize,
     /// Large messages need some time.
     is_slow: bool,
 }
@@ -84,9 +95,21 @@ impl Net {
         self.0.lock().is_slow = true;
     }
 
+    /// What answered at `from` answers at `to` instead.
+    pub fn redirect(&self, from: &str, to: &str) {
+        let services = &mut self.0.lock().services;
+        let service = services.remove(from).expect("it answers");
+        services.insert(to.to_owned(), service);
+    }
+
     /// The address does not answer any more.
     pub fn remove(&self, address: &str) {
         self.0.lock().services.remove(address);
+    }
+
+    /// How often a member began to send a snapshot.
+    pub fn snapshots(&self) -> usize {
+        self.0.lock().snapshots
     }
 
     /// All members reach each other again.
@@ -110,8 +133,17 @@ impl Transport for Net {
             let (reply, answer) = oneshot::channel();
             let (is_cut, answers_late) = {
                 let mut lines = self.0.lock();
+                let begins = matches!(&request.body, Some(wire::request::Body::Snapshot(part)) if part.offset == 0);
+                lines.snapshots += usize::from(begins);
                 let answers_late = lines.slow.contains(&request.to_name);
-                let service = lines.services.get(&address).cloned();
+                let service = if address == ANY_MEMBER {
+                    lines.balanced += 1;
+                    // Not in turn: callers that also take turns would each reach the same member every time.
+                    let chance = BuildHasherDefault::<DefaultHasher>::default().hash_one(lines.balanced) % 60;
+                    lines.services.values().cycle().nth(usize::try_from(chance).expect("small")).cloned()
+                } else {
+                    lines.services.get(&address).cloned()
+                };
                 let is_cut = [&from, &request.to_name].into_iter().any(|name| lines.cut_off.contains(name))
                     || lines.unreached.contains(&request.to_name);
                 if let Some(service) = service.filter(|_| !is_cut) {
@@ -139,6 +171,8 @@ pub struct Running {
     pub machine: Machine<Records>,
     pub service: PeerService,
     net: Net,
+    /// Where it answers.
+    address: String,
     tasks: JoinSet<Result<(), BoxError>>,
 }
 
@@ -151,6 +185,8 @@ pub fn options(name: &str, members: &[&str]) -> Options {
     Options {
         me: Member { name: name.to_owned(), address: format!("{name}:1") },
         members: listed(members),
+        discovery: Discovery::default(),
+        shrinking: Shrinking::WhenMembersStop,
         founding_delay: Duration::ZERO,
         force_new_cluster: false,
         snapshot_after: None,
@@ -169,18 +205,20 @@ pub fn stored(disk: &Disk) -> Store {
 }
 
 impl Running {
+    /// A member that knows its IP address answers only there, as if DNS had an outdated one for its name.
     pub async fn start(net: &Net, options: Options, store: &Store) -> Self {
-        let address = options.me.address.clone();
+        let direct = options.discovery.own_ip.map(|ip| SocketAddr::new(ip, 1).to_string());
+        let address = direct.unwrap_or_else(|| options.me.address.clone());
         let started = Node::start(options, store.clone(), Arc::new(net.clone())).await;
         let (node, machine, parts) = started.expect("the node starts");
         let Tasks { leadership, membership, candidacy, departed, service } = parts;
-        net.0.lock().services.insert(address, service.clone());
+        net.0.lock().services.insert(address.clone(), service.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(leadership.run(CancellationToken::new()));
         tasks.spawn(membership.run(CancellationToken::new()));
         tasks.spawn(candidacy.run(CancellationToken::new()));
         tasks.spawn(departed.run(CancellationToken::new()));
-        Self { node, machine, service, net: net.clone(), tasks }
+        Self { node, machine, service, net: net.clone(), address, tasks }
     }
 
     pub fn leads(&self) -> bool {
@@ -210,7 +248,7 @@ impl Running {
 
     /// Ends the node like a killed process.
     pub async fn kill(self) {
-        self.net.0.lock().services.remove(&self.node.member().address);
+        self.net.0.lock().services.remove(&self.address);
         drop(self.tasks);
         self.node.shutdown().await;
     }

@@ -12,7 +12,8 @@ use placement::grpc::{PlacementService, ServiceOptions};
 use placement::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
 use placement::metrics::Metrics;
 use placement::raft::{
-    Leadership, Ledgers, NamespaceRecord, NodeId, NodeStatus, Replica, ReplicaOptions, Store, Suspension, node_id,
+    Discovery, Leadership, Ledgers, NamespaceRecord, NodeId, NodeStatus, Replica, ReplicaOptions, Store, Suspension,
+    node_id,
 };
 use prometheus_client::registry::Registry;
 use runtime::{BoxError, CancellationToken};
@@ -76,6 +77,7 @@ fn options(index: usize, fleet: &Fleet, forced: bool, seed: u64) -> ReplicaOptio
     ReplicaOptions {
         id: id(index),
         members: fleet.members(),
+        discovery: Discovery::default(),
         log_path: None,
         force_new_cluster: forced,
         snapshot_after: Some(SNAPSHOT_AFTER.start + roll(seed, &[8]) % spread),

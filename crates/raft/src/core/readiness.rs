@@ -1,0 +1,82 @@
+//! Decides whether a member without a leader is ready.
+//!
+//! Kubernetes stops the next member when the last one is ready. So a member must not be ready before it votes again.
+//! But if there is no leader, only the next step of the rollout may bring one: at the first start, when upstream's
+//! replicas are replaced, or with `--force-new-cluster`.
+
+use std::time::Duration;
+
+use super::{Answer, Moment, majority};
+
+/// Members that can elect a leader do so within this time.
+const ELECTIONS: Duration = Duration::from_secs(10);
+
+/// Whether the cluster of a member lacks a leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Leaderless {
+    /// This process has heard of a leader. If most members are silent afterwards, it is cut off or they have failed.
+    had_leader: bool,
+    since: Option<Moment>,
+    is_certain: bool,
+}
+
+impl Leaderless {
+    /// This member or another one has a leader.
+    pub fn has_leader(&mut self) {
+        *self = Self { had_leader: true, since: None, is_certain: false };
+    }
+
+    /// `answers`: of all members, this one included. `patience`: for how long a running member may seem silent.
+    pub fn answered(&mut self, answers: &[Answer], now: Moment, patience: Duration) {
+        if answers.contains(&Answer::Leads) {
+            return self.has_leader();
+        }
+        let lasts = now.saturating_sub(*self.since.get_or_insert(now));
+        let silent = answers.iter().filter(|answer| **answer == Answer::Silent).count();
+        self.is_certain = if answers.len() - silent < majority(answers.len()) {
+            !self.had_leader && lasts >= patience
+        } else {
+            lasts >= ELECTIONS || !answers.contains(&Answer::Belongs)
+        };
+    }
+
+    /// Whether no leader is to be expected, so that the member is ready without a vote.
+    pub fn is_certain(&self) -> bool {
+        self.is_certain
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Answer::{Belongs, Blank, Leads, Silent};
+    use super::*;
+
+    /// After how many seconds with these answers the member is ready.
+    fn ready_after(mut state: Leaderless, answers: &[Answer]) -> Option<u64> {
+        (0..100).find(|second| {
+            state.answered(answers, Moment::from_secs(*second), Duration::from_secs(35));
+            state.is_certain()
+        })
+    }
+
+    #[test]
+    fn a_member_without_a_vote_is_ready_only_if_no_leader_is_to_be_expected() {
+        for (answers, expected, case) in [
+            ([Blank, Leads, Silent], None, "it is about to join"),
+            ([Blank, Blank, Blank], Some(0), "first start"),
+            ([Blank, Blank, Silent], Some(0), "the second of upstream's replicas is replaced"),
+            ([Blank, Silent, Silent], Some(35), "the first one is, or DNS is outdated"),
+            ([Blank, Belongs, Belongs], Some(10), "an election, or a lost majority"),
+        ] {
+            assert_eq!(ready_after(Leaderless::default(), &answers), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_cut_off_from_its_leader_is_not_ready() {
+        let mut state = Leaderless::default();
+        state.has_leader();
+        assert_eq!(ready_after(state, &[Belongs, Silent, Silent]), None);
+        assert_eq!(ready_after(state, &[Belongs, Blank, Blank]), Some(10));
+    }
+}
