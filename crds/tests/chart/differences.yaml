@@ -95,6 +95,9 @@
 - object: "*"
   path: /spec/template/spec/topologySpreadConstraints/*
   why: replicas go to different nodes, also within one zone
+- object: StatefulSet/dapr-scheduler-server
+  path: /spec/template/spec/containers/dapr-scheduler-server/env/DAPR_HOST_IP/*
+  why: the scheduler announces the address of its pod; a guess prefers IPv4, which on EKS with IPv6 only serves egress
 - object: StatefulSet/dapr-placement-server
   path: /spec/template/spec/automountServiceAccountToken
   why: placement sends no request to the API server

@@ -77,6 +77,11 @@ set only if its value is not the default.
 {{- if eq .Values.implementation "rust" }}
 {{ include "dapr.peerEnv" (dict "scope" . "component" "SCHEDULER" "service" "dapr-scheduler-server-a" "port" .Values.ports.etcdGRPCPeerPort) }}
 {{- end }}
+{{- /* The address that sidecars are told. A pod may have others, which only its own node reaches. */}}
+- name: DAPR_HOST_IP
+  valueFrom:
+    fieldRef:
+      fieldPath: status.podIP
 - name: POD_IP
   valueFrom:
     fieldRef:
