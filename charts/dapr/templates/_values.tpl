@@ -17,6 +17,10 @@ Neither .Values nor the values of a parent chart are changed.
 {{- /* Helm removes only those keys with `null` that the chart has by default. */ -}}
 {{- include "dapr.overlay" (dict "into" $v "from" $v) -}}
 {{- $without := ternary $index.without dict (eq (toString $v.valuesVersion) .Chart.Version) -}}
+{{- /* Every chart that has this key also has both fsGroups. So if reused values lack one, `null` has removed it. */ -}}
+{{- if and (not $without) (hasKey (dig "dapr_scheduler" "securityContext" dict $v) "runAsNonRoot") -}}
+{{- $without = dict "dapr_placement" (dict "fsGroup" "") "dapr_scheduler" (dict "securityContext" (dict "fsGroup" "")) -}}
+{{- end -}}
 {{- $missing := dict "into" $v "defaults" $index.defaults "known" $index.known "without" $without -}}
 {{- include "dapr.fill" $missing -}}
 {{- with .Values.dapr -}}

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::render::{Objects, WORKLOADS, arguments, container, object, pod, render};
+use crate::render::{Copy, Objects, WORKLOADS, arguments, container, crate_folder, object, pod, render, render_chart};
 
 fn budgets(objects: &Objects) -> Vec<&str> {
     let budgets = objects.keys().filter(|(kind, _, _)| kind == "PodDisruptionBudget");
@@ -44,6 +44,57 @@ fn more_than_one_replica_has_a_budget_and_is_spread() {
     for (workload, spread) in [("dapr-sentry", true), ("dapr-placement-server", true), ("dapr-operator", false)] {
         assert_eq!(pod(&objects, workload)["topologySpreadConstraints"].is_array(), spread, "{workload}");
     }
+}
+
+#[test]
+fn replicas_prefer_different_nodes_and_those_of_the_scheduler_also_without_ha() {
+    let (default, ha) = (render(&[]), render(&["--set", "global.ha.enabled=true"]));
+    let all = WORKLOADS.map(|workload| (&ha, workload));
+    for (objects, workload) in all.into_iter().chain([(&default, "dapr-scheduler-server")]) {
+        let expected = json!([{
+            "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
+            "labelSelector": { "matchLabels": { "app": workload } },
+        }]);
+        assert_eq!(pod(objects, workload)["topologySpreadConstraints"], expected, "{workload}");
+    }
+}
+
+/// OpenShift assigns them from a range of the namespace, and refuses others.
+#[test]
+fn with_null_for_fs_group_no_pod_names_a_user_or_a_group() {
+    for prefix in ["", "dapr."] {
+        let values = format!("{prefix}dapr_placement.fsGroup=null,{prefix}dapr_scheduler.securityContext.fsGroup=null");
+        let objects = render(&["--set", &values]);
+        for workload in WORKLOADS {
+            let text = pod(&objects, workload).to_string();
+            assert!(["fsGroup", "runAsUser", "runAsGroup"].iter().all(|field| !text.contains(field)), "{text}");
+        }
+    }
+}
+
+/// `--reuse-values` replaces the defaults of this chart by the values of the installed one.
+#[test]
+fn reused_values_keep_a_removed_fs_group_removed_and_get_it_if_their_chart_had_none() {
+    for (version, expected) in [("1.18.3", Value::Null), ("1.16.5", Value::Null), ("1.11.2", json!(65532))] {
+        let old = std::fs::read_to_string(crate_folder().join(format!("tests/upstream/values/{version}.yaml")));
+        let old = old.unwrap();
+        let kept: Vec<_> = old.lines().filter(|line| !line.contains("fsGroup:")).collect();
+        let chart = Copy::of_the_chart();
+        std::fs::write(chart.folder().join("values.yaml"), kept.join("\n")).unwrap();
+        let objects = render_chart(&chart.folder(), &[]);
+        for workload in ["dapr-placement-server", "dapr-scheduler-server"] {
+            assert_eq!(pod(&objects, workload)["securityContext"]["fsGroup"], expected, "{version} {workload}");
+        }
+    }
+}
+
+/// A pod may have further addresses that other nodes cannot reach.
+#[test]
+fn the_scheduler_announces_the_address_of_its_pod() {
+    let objects = render(&[]);
+    let variables = container(&objects, "dapr-scheduler-server")["env"].as_array().unwrap();
+    let own = json!({ "name": "DAPR_HOST_IP", "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } } });
+    assert!(variables.contains(&own), "{variables:?}");
 }
 
 /// With 10m, the pod needs seconds to start on a busy node, and all actors wait for it.

@@ -34,8 +34,10 @@ spec:
       {{- if include "dapr.needsNoToken" .Values.global }}
       automountServiceAccountToken: false
       {{- end }}
+      {{- if ne (toString .Values.fsGroup) "" }}
       securityContext:
-        fsGroup: {{ .Values.fsGroup }}
+        fsGroup: {{ include "dapr.text" .Values.fsGroup }}
+      {{- end }}
       {{- with .Values.global.initContainers.placement }}
       initContainers:
         {{- toYaml . | nindent 6 }}

@@ -34,8 +34,10 @@ spec:
     spec:
       serviceAccountName: dapr-scheduler
       enableServiceLinks: false
+      {{- if ne (toString .Values.securityContext.fsGroup) "" }}
       securityContext:
-        fsGroup: {{ .Values.securityContext.fsGroup }}
+        fsGroup: {{ include "dapr.text" .Values.securityContext.fsGroup }}
+      {{- end }}
       {{- with .Values.global.initContainers.scheduler }}
       initContainers:
         {{- toYaml . | nindent 6 }}
