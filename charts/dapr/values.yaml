@@ -128,8 +128,10 @@ global:
     apiServerPorts: [443, 6443]
     # Ports of the cluster's DNS; OpenShift's pods listen on 5353.
     dnsPorts: [53]
-    # Addresses of the API server; empty: any address.
+    # Addresses of the API server, for connections to it; empty: any address.
     apiServerCIDRs: []
+    # NetworkPolicy peers from which the API server's calls of webhooks come; empty: any address.
+    webhookFrom: []
     # NetworkPolicy peers that may scrape metrics; empty: any pod.
     metricsFrom: []
     # Further egress rules of every policy, for example to an external etcd.

@@ -3,11 +3,12 @@
 {{- $v := .V }}
 {{- $policy := $v.global.networkPolicy }}
 {{- /* A NetworkPolicy cannot select the API server as a pod, so the values have its addresses. */}}
-{{- $anyPod := list (dict "namespaceSelector" dict) }}
 {{- $apiServers := list }}
 {{- range $policy.apiServerCIDRs }}
 {{- $apiServers = append $apiServers (dict "ipBlock" (dict "cidr" .)) }}
 {{- end }}
+{{- /* No selector matches sidecars on the network of their host. The services authenticate every client. */}}
+{{- $anywhere := list }}
 {{- $pods := dict }}
 {{- range list "dapr-sentry" "dapr-placement-server" "dapr-scheduler-server" }}
 {{- $_ := set $pods . (list (dict "podSelector" (dict "matchLabels" (dict "app" .)))) }}
@@ -22,12 +23,12 @@
 {{- /* Sidecars list and watch resources. The API server calls the webhook that converts Subscriptions. */}}
 {{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_operator "app" "dapr-operator"
   "ingress" (list
-    (dict "ports" (list $v.dapr_operator.ports.targetPort) "peers" $anyPod)
-    (dict "ports" (list 19443) "peers" $apiServers))
+    (dict "ports" (list $v.dapr_operator.ports.targetPort) "peers" $anywhere)
+    (dict "ports" (list 19443) "peers" $policy.webhookFrom))
   "egress" (append $toAPIServer $toSentry)) }}
 ---
 {{- /* Sidecars and the control plane request certificates. Any client may read the OIDC documents. */}}
-{{- $fromCallers := list (dict "ports" (list $v.dapr_sentry.ports.targetPort) "peers" $anyPod) }}
+{{- $fromCallers := list (dict "ports" (list $v.dapr_sentry.ports.targetPort) "peers" $anywhere) }}
 {{- if $v.dapr_sentry.oidc.enabled }}
 {{- $fromCallers = append $fromCallers (dict "ports" (list 9080) "peers" list) }}
 {{- end }}
@@ -36,9 +37,9 @@
   "egress" $toAPIServer) }}
 {{- if $v.dapr_sidecar_injector.enabled }}
 ---
-{{- /* Only the API server calls the webhook. */}}
+{{- /* The API server calls the webhook, on managed clusters through a proxy or a tunnel. */}}
 {{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_sidecar_injector "app" "dapr-sidecar-injector"
-  "ingress" (list (dict "ports" (list 4000) "peers" $apiServers))
+  "ingress" (list (dict "ports" (list 4000) "peers" $policy.webhookFrom))
   "egress" (append $toAPIServer $toSentry)) }}
 {{- end }}
 {{- if include "dapr.placementEnabled" $v.global }}
@@ -46,7 +47,7 @@
 {{- /* Sidecars report their actor types. Replicas exchange Raft messages. */}}
 {{- $raft := dict "ports" (list $v.dapr_placement.ports.raftRPCPort) "peers" (index $pods "dapr-placement-server") }}
 {{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_placement "app" "dapr-placement-server"
-  "ingress" (list (dict "ports" (list $v.dapr_placement.ports.apiPort) "peers" $anyPod) $raft)
+  "ingress" (list (dict "ports" (list $v.dapr_placement.ports.apiPort) "peers" $anywhere) $raft)
   "egress" (list $raft $toSentry)) }}
 {{- end }}
 {{- if $v.global.scheduler.enabled }}
@@ -54,7 +55,7 @@
 {{- /* Sidecars schedule and receive jobs. Replicas replicate them. */}}
 {{- $etcd := dict "ports" (list 2379 2380) "peers" (index $pods "dapr-scheduler-server") }}
 {{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_scheduler "app" "dapr-scheduler-server"
-  "ingress" (list (dict "ports" (list 50006) "peers" $anyPod) $etcd)
+  "ingress" (list (dict "ports" (list 50006) "peers" $anywhere) $etcd)
   "egress" (concat $toAPIServer (list $toSentry $etcd))) }}
 {{- end }}
 {{- if $policy.cilium }}

@@ -85,12 +85,47 @@ fn values_narrow_and_widen_the_flows() {
         "--set",
         "global.networkPolicy.enabled=true,global.networkPolicy.apiServerCIDRs={10.0.0.1/32}",
         "--set-json",
+        r#"global.networkPolicy.webhookFrom=[{"ipBlock":{"cidr":"10.1.0.0/16"}}]"#,
+        "--set-json",
         r#"global.networkPolicy.metricsFrom=[{"podSelector":{}}]"#,
         "--set-json",
         r#"global.networkPolicy.extraEgress=[{"ports":[{"port":2379}]}]"#,
     ]);
     let injector = object(&objects, "NetworkPolicy", "dapr-sidecar-injector");
-    assert_eq!(injector["spec"]["ingress"][0]["from"][0]["ipBlock"]["cidr"], "10.0.0.1/32");
+    assert_eq!(injector["spec"]["ingress"][0]["from"][0]["ipBlock"]["cidr"], "10.1.0.0/16");
+    let operator = object(&objects, "NetworkPolicy", "dapr-operator");
+    assert_eq!(operator["spec"]["ingress"][1]["from"], injector["spec"]["ingress"][0]["from"]);
+    assert_eq!(injector["spec"]["egress"][1]["to"][0]["ipBlock"]["cidr"], "10.0.0.1/32");
     assert_eq!(injector["spec"]["ingress"][1]["from"][0]["podSelector"], serde_json::json!({}));
     assert!(ports(&injector["spec"]["egress"]).contains(&2379));
+}
+
+/// The peers of the rule that lets `port` in; `Null` for any address.
+fn allowed_to(objects: &Objects, workload: &str, port: u64) -> Value {
+    let rules = object(objects, "NetworkPolicy", workload)["spec"]["ingress"].as_array().unwrap();
+    rules.iter().find(|rule| rule["ports"][0]["port"] == port).unwrap()["from"].clone()
+}
+
+/// With konnectivity or an overlay network, its calls come from other addresses than those on which it listens.
+#[test]
+fn the_addresses_of_the_api_server_do_not_restrict_the_callers_of_webhooks() {
+    let values = "global.networkPolicy.enabled=true,global.networkPolicy.apiServerCIDRs={10.0.0.1/32}";
+    let objects = render(&["--set", values]);
+    for (workload, port) in [("dapr-sidecar-injector", 4000), ("dapr-operator", 19443)] {
+        assert_eq!(allowed_to(&objects, workload, port), Value::Null, "{workload}");
+    }
+}
+
+/// No selector matches pods on the network of another node.
+#[test]
+fn sidecars_on_the_network_of_their_host_reach_all_services() {
+    let objects = policies();
+    for (workload, port) in [
+        ("dapr-operator", 6500),
+        ("dapr-sentry", 50001),
+        ("dapr-placement-server", 50005),
+        ("dapr-scheduler-server", 50006),
+    ] {
+        assert_eq!(allowed_to(&objects, workload, port), Value::Null, "{workload}");
+    }
 }
