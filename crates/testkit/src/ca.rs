@@ -21,6 +21,20 @@ pub struct Leaf {
 }
 
 impl TestCa {
+    /// Answers a certificate signing request in PEM as sentry does: with a chain for the SPIFFE ID `id`, valid for a day.
+    pub fn sign(&self, request: &[u8], id: &str) -> String {
+        let key = rcgen::KeyPair::from_pem(&self.issuer_key_pem()).expect("a key");
+        let issuer = rcgen::Issuer::from_ca_cert_pem(&self.issuer_pem(), key).expect("an issuer");
+        let request = rcgen::CertificateSigningRequestParams::from_pem(&String::from_utf8_lossy(request));
+        let now = rcgen::date_time_ymd(1970, 1, 1) + std::time::UNIX_EPOCH.elapsed().expect("it is later");
+        let mut leaf = rcgen::CertificateParams::default();
+        leaf.subject_alt_names = vec![rcgen::SanType::URI(id.try_into().expect("an ID is ASCII"))];
+        leaf.not_before = now - std::time::Duration::from_mins(15);
+        leaf.not_after = now + std::time::Duration::from_hours(24);
+        let leaf = leaf.signed_by(&request.expect("a request").public_key, &issuer).expect("a certificate");
+        leaf.pem() + &self.issuer_pem()
+    }
+
     /// A new certificate authority.
     pub fn new() -> Self {
         let key = || KeyPair::generate_for(&PKCS_ED25519).expect("Ed25519 keys can be generated");

@@ -20,6 +20,7 @@ pub mod log;
 pub mod process;
 #[cfg(feature = "ring")]
 pub mod ring;
+pub mod rpcs;
 #[cfg(feature = "seeds")]
 pub mod seeds;
 #[cfg(feature = "tls")]
@@ -92,7 +93,7 @@ const IMPURE: [&str; 17] = [
 /// may.
 pub fn assert_core_is_pure(manifest_dir: &str) {
     let core = Path::new(manifest_dir).join("src/core");
-    let files = rust_files(&core);
+    let files = files(&core, "rs");
     assert!(!files.is_empty(), "{} holds no Rust files", core.display());
     for file in files.iter().filter(|file| !file.ends_with("tests.rs")) {
         let text = std::fs::read_to_string(file).expect("a source file is readable");
@@ -105,12 +106,12 @@ pub fn assert_core_is_pure(manifest_dir: &str) {
     }
 }
 
-fn rust_files(folder: &Path) -> Vec<PathBuf> {
+fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
     entries
         .filter_map(|entry| Some(entry.ok()?.path()))
-        .flat_map(|path| if path.is_dir() { rust_files(&path) } else { vec![path] })
-        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+        .flat_map(|path| if path.is_dir() { files(&path, extension) } else { vec![path] })
+        .filter(|path| path.extension().is_some_and(|found| found == extension))
         .collect()
 }
 

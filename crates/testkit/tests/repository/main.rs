@@ -4,6 +4,7 @@ mod behaviours;
 mod flags;
 mod modules;
 mod references;
+mod services;
 
 use std::fs;
 use std::path::{Path, PathBuf};
