@@ -1,7 +1,8 @@
 //! The gRPC API for sidecars.
 //!
-//! App id and namespace of a caller come from its certificate; a request for another namespace is refused. Lists
-//! are filtered by scope here, because sidecars must not see the Secrets of other apps.
+//! App id and namespace of a caller come from its certificate; a request for another namespace is refused. Objects
+//! are filtered by scope here, and Configurations by the pods that name them, because sidecars must not see the Secrets
+//! of other apps.
 //!
 //! All sixteen methods have requests of at most three strings and replies of JSON bytes. So one table of methods
 //! over shared bytes ([`frame`]) replaces a generated service, which would copy each message for each stream.
@@ -29,6 +30,7 @@ use tonic::Status;
 use self::reply::{Reply, Stream};
 use self::request::{Method, RequestMessage};
 use crate::core::api_kind::ApiKind;
+use crate::core::app_configuration::Assignment;
 use crate::core::frame;
 use crate::core::index::{Caller, Found, Phase};
 use crate::core::object::{AppIdentity, ObjectKey};
@@ -180,9 +182,11 @@ impl Connection {
             Method::GetConfiguration => self.configuration(caller, message, &agent).await,
             Method::GetResiliency => {
                 self.check_watched(&caller, "error getting resiliency")?;
-                let action = "error getting resiliency".to_owned();
-                let json = self.get(&caller, ApiKind::Resiliency, message.first, action).await?;
-                Ok(self.reply(&caller, [json].into_iter()))
+                let key = ObjectKey { namespace: caller.namespace.clone(), name: message.first };
+                match self.store.get(ApiKind::Resiliency, &caller, &key.name).await? {
+                    Found::Version(version) => Ok(self.reply(&caller, [version.json.clone()].into_iter())),
+                    Found::Refused(_) | Found::Nothing | Found::Waiting => Err(Refusal::NoResiliency(key)),
+                }
             }
             // No identity has an empty namespace.
             Method::ListSubscriptions => Err(Refusal::NoIdentity),
@@ -220,9 +224,10 @@ impl Connection {
     }
 
     async fn configuration(&self, caller: Caller, request: RequestMessage, agent: &str) -> Result<Reply, Refusal> {
-        let RequestMessage { first: name, second: namespace, third: pod } = request;
+        let RequestMessage { first: name, third: pod, .. } = request;
         self.check_watched(&caller, "error getting configuration")?;
         let key = ObjectKey { namespace: caller.namespace.clone(), name };
+        self.check_assigned(&caller, &key).await?;
         let stored = self.store.stored(ApiKind::Configuration, &key).await?;
         // Sidecars of 1.18 and later do not send the name of their pod.
         if let Some(v1_16) = stored.as_ref().and_then(|object| object.v1_16.as_ref())
@@ -233,21 +238,34 @@ impl Connection {
                 return Ok(self.reply(&caller, [v1_16.clone()].into_iter()));
             }
         }
-        let action = format!("error getting configuration {namespace}/{}", key.name);
-        let json = self.get(&caller, ApiKind::Configuration, key.name, action).await?;
+        let json = self.current_configuration(&caller, key).await?;
         Ok(self.reply(&caller, [json].into_iter()))
     }
 
-    async fn get(&self, caller: &Caller, kind: ApiKind, name: String, action: String) -> Result<Bytes, Refusal> {
-        let key = ObjectKey { namespace: caller.namespace.clone(), name };
-        let found = self.store.get(kind, &key).await?;
+    /// A Configuration has no scopes, but contains the values of Secrets.
+    async fn check_assigned(&self, caller: &Caller, key: &ObjectKey) -> Result<(), Refusal> {
+        let app_id = &caller.sidecar.app_id;
+        let refusal = match self.store.assignment(caller, &key.name).await? {
+            Assignment::Named => return Ok(()),
+            Assignment::NotNamed => Refusal::NotAssigned { key: key.clone(), app_id: app_id.clone() },
+            Assignment::NoPod => Refusal::NoPod { key: key.clone(), app_id: app_id.clone() },
+        };
+        if let Some(left_out) = self.store.request_log.next(key.namespace.to_string()) {
+            tracing::warn!(
+                namespace = %key.namespace, name = cut(&key.name), %app_id, remote = %self.peer.remote_addr(), left_out,
+                "Configuration refused to a sidecar: no pod of its app names it"
+            );
+        }
+        Err(refusal)
+    }
+
+    async fn current_configuration(&self, caller: &Caller, key: ObjectKey) -> Result<Bytes, Refusal> {
+        let found = self.store.get(ApiKind::Configuration, caller, &key.name).await?;
         let given = match &found {
             Found::Version(version) => Some(version),
             Found::Refused(_) | Found::Nothing | Found::Waiting => None,
         };
-        if kind == ApiKind::Configuration {
-            self.store.configured(caller, &key.name, given);
-        }
+        self.store.configured(caller, &key.name, given);
         match found {
             Found::Version(version) => Ok(version.json.clone()),
             Found::Refused(reason) => {
@@ -259,7 +277,7 @@ impl Connection {
                 }
                 Err(Refusal::ConfigurationSecrets(reason.to_string()))
             }
-            Found::Nothing | Found::Waiting => Err(Refusal::NotFound { action, kind: kind.name(), name: key.name }),
+            Found::Nothing | Found::Waiting => Err(Refusal::NoConfiguration(key)),
         }
     }
 

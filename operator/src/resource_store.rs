@@ -25,7 +25,7 @@ use self::event_stream::StreamQueue;
 use self::secret_work::{SecretWork, SecretWorkQueue};
 use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
-use crate::core::app_configuration::DaprPod;
+use crate::core::app_configuration::{Assignment, DaprPod};
 use crate::core::index::{Caller, Effects, Found, Index, Listing, Phase, Stored, Synced};
 use crate::core::object::{Object, ObjectKey};
 use crate::core::object_problem::ProblemReport;
@@ -42,6 +42,8 @@ pub use sizes::Sizes;
 
 /// How long a call waits for an answer. Sidecars give up an attempt after 5 s.
 const HOLD_LIMIT: Duration = Duration::from_secs(30);
+/// How long a request for a Configuration waits for the watch to deliver a pod that names it.
+const POD_LIMIT: Duration = Duration::from_secs(2);
 /// How long the operator waits for Subscriptions alone. The API server may need the operator's own webhook to list
 /// them, and finds it once the operator is ready.
 const SUBSCRIPTIONS_LIMIT: Duration = Duration::from_secs(15);
@@ -303,10 +305,22 @@ impl ResourceStore {
         self.hold(kind, &caller.namespace, ask).await?
     }
 
-    /// Ignores scopes. Waits for the first list and for Secrets.
-    pub async fn get(&self, kind: ApiKind, key: &ObjectKey) -> Result<Found, Unavailable> {
-        let ask = |index: &mut Index, _now| Some(index.get(kind, &key.name)).filter(|found| *found != Found::Waiting);
-        self.hold(kind, &key.namespace, ask).await
+    /// Waits for the first list and for Secrets.
+    pub async fn get(&self, kind: ApiKind, caller: &Caller, name: &str) -> Result<Found, Unavailable> {
+        let app = &caller.sidecar.app_id;
+        let ask = |index: &mut Index, _now| Some(index.get(kind, name, app)).filter(|found| *found != Found::Waiting);
+        self.hold(kind, &caller.namespace, ask).await
+    }
+
+    /// Whether the caller may read this Configuration. Waits for the first list of pods, and briefly for a new pod.
+    pub async fn assignment(&self, caller: &Caller, name: &str) -> Result<Assignment, Unavailable> {
+        let (kind, namespace) = (ApiKind::Configuration, &caller.namespace);
+        let ask = |index: &mut Index, _now| index.assignment(&caller.sidecar.app_id, name);
+        let named = |index: &mut Index, now| ask(index, now).filter(|found| *found == Assignment::Named);
+        match tokio::time::timeout(POD_LIMIT, self.hold(kind, namespace, named)).await {
+            Ok(named) => named,
+            Err(_elapsed) => self.hold(kind, namespace, ask).await,
+        }
     }
 
     /// Also if its Secrets are missing. Waits for the first list.

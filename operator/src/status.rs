@@ -1,8 +1,10 @@
 //! Errors of the API. Codes and texts are upstream's where sidecars or tests rely on them
 //! (docs/compatibility/operator.md#refusals).
 
+use identity::AppId;
 use tonic::{Code, Status};
 
+use crate::core::object::ObjectKey;
 use crate::resource_store::Unavailable;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,13 +23,17 @@ pub enum Refusal {
         action: &'static str,
         namespace: String,
     },
-    #[error("{action}: {kind}.dapr.io \"{name}\" not found")]
-    NotFound {
-        /// Beginning of the text, as in "error getting resiliency".
-        action: String,
-        kind: &'static str,
-        name: String,
-    },
+    #[error("error getting configuration {0}: Configuration.dapr.io \"{name}\" not found", name = .0.name)]
+    NoConfiguration(ObjectKey),
+    /// Also if its scopes lack the caller.
+    #[error("resiliency {0} not found")]
+    NoResiliency(ObjectKey),
+    /// No pod of the app names the Configuration, which may or may not exist.
+    #[error("configuration {key} is not assigned to app {app_id}")]
+    NotAssigned { key: ObjectKey, app_id: AppId },
+    /// The watch of pods may be late, so the same call may succeed later.
+    #[error("configuration {key} is not assigned to app {app_id}: no pod of this app has dapr.io/enabled")]
+    NoPod { key: ObjectKey, app_id: AppId },
     #[error("error processing configuration secrets: {0}")]
     ConfigurationSecrets(String),
     /// The same call may succeed later.
@@ -46,11 +52,14 @@ pub enum Refusal {
 impl Refusal {
     fn code(&self) -> Code {
         match self {
-            Self::NoIdentity | Self::OtherNamespace { .. } | Self::Configuration(_) => Code::PermissionDenied,
+            Self::NoIdentity | Self::OtherNamespace { .. } | Self::Configuration(_) | Self::NotAssigned { .. } => {
+                Code::PermissionDenied
+            }
+            Self::NoResiliency(_) => Code::NotFound,
             // Upstream's code. Sidecars fail at once, which is right: retrying does not help.
-            Self::Unwatched { .. } | Self::NotFound { .. } | Self::ConfigurationSecrets(_) => Code::Unknown,
+            Self::Unwatched { .. } | Self::NoConfiguration(_) | Self::ConfigurationSecrets(_) => Code::Unknown,
             // Sidecars retry these.
-            Self::Unavailable(_) | Self::ShuttingDown => Code::Unavailable,
+            Self::Unavailable(_) | Self::NoPod { .. } | Self::ShuttingDown => Code::Unavailable,
             Self::TooLarge => Code::ResourceExhausted,
             Self::Malformed(_) => Code::InvalidArgument,
             // To a newer sidecar this means that there are no objects of the kind.
@@ -81,11 +90,10 @@ mod tests {
                 "failed to authorize configuration update request: rpc error: code = PermissionDenied desc = identity does not match requested namespace exp=a got=b",
             ),
             (
-                Refusal::NotFound {
-                    action: "error getting configuration a/c".into(),
-                    kind: "Configuration",
+                Refusal::NoConfiguration(ObjectKey {
+                    namespace: identity::Namespace::parse("a").unwrap(),
                     name: "c".into(),
-                },
+                }),
                 Code::Unknown,
                 "error getting configuration a/c: Configuration.dapr.io \"c\" not found",
             ),

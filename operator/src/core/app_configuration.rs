@@ -30,8 +30,23 @@ pub fn dapr_pod(pod: &str, annotations: &BTreeMap<String, String>) -> Option<Dap
     }
     Some(DaprPod {
         app_id: get("dapr.io/app-id").unwrap_or(pod).to_owned(),
-        configuration: get("dapr.io/config").map(ToOwned::to_owned),
+        configuration: get("dapr.io/config").and_then(first_name).map(ToOwned::to_owned),
     })
+}
+
+/// daprd reads the annotation as a CSV record, and loads only the first Configuration.
+fn first_name(names: &str) -> Option<&str> {
+    names.split(',').next().map(|name| name.trim_matches('"')).filter(|name| !name.is_empty())
+}
+
+/// Whether an app may read a Configuration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Assignment {
+    /// A pod of the app names it.
+    Named,
+    NotNamed,
+    /// No pod of the app is known.
+    NoPod,
 }
 
 #[derive(Debug, Default)]
@@ -87,6 +102,16 @@ impl AppConfigurations {
     pub fn is_named(&self, app: &AppId, configuration: &str) -> bool {
         let mut named = self.apps.get(app.as_str()).into_iter().flat_map(BTreeMap::keys).flatten();
         named.any(|name| name == configuration)
+    }
+
+    pub fn assignment(&self, app: &AppId, configuration: &str) -> Assignment {
+        if self.is_named(app, configuration) {
+            Assignment::Named
+        } else if self.apps.contains_key(app.as_str()) {
+            Assignment::NotNamed
+        } else {
+            Assignment::NoPod
+        }
     }
 
     pub fn is_empty(&self) -> bool {

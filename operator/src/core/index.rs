@@ -194,6 +194,7 @@ impl Index {
         self.pods_synced = true;
         let mut effects = Effects::at(now);
         self.catch_up_all(ApiKind::Configuration, &mut effects);
+        effects.wakes.insert(ApiKind::Configuration);
         effects
     }
 

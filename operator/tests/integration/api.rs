@@ -5,7 +5,7 @@ use std::time::Duration;
 use operator::core::api_kind::ApiKind;
 use operator::core::app_configuration;
 use operator::core::index::{Caller, Phase};
-use operator::core::object::{AppIdentity, ObjectKey};
+use operator::core::object::AppIdentity;
 use operator::core::secret_index::SecretState;
 use operator::sidecar_page::{self, ImageTags};
 use proto::operator::v1::operator_client::OperatorClient;
@@ -17,15 +17,11 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 
-use crate::support::Rig;
+use crate::support::{Rig, key};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
 type Sidecar = OperatorClient<Channel>;
-
-fn key(name: &str) -> ObjectKey {
-    ObjectKey { namespace: identity::Namespace::parse("fuse").unwrap(), name: name.to_owned() }
-}
 
 /// Opens a stream of events for the namespace `fuse`.
 macro_rules! stream {

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use operator::core::api_kind::ApiKind;
 use proto::operator::v1::operator_client::OperatorClient;
 use proto::operator::v1::{self as pb};
+use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::support::Rig;
+use crate::support::{Rig, key};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -22,6 +24,7 @@ async fn rig_with_objects() -> Rig {
             rig.apply(kind, &format!(r#"{{"metadata":{{"name":"x","namespace":"{namespace}"}},"spec":{{}}}}"#));
         }
     }
+    rig.pod("app-0", "app", "x");
     rig
 }
 
@@ -99,7 +102,7 @@ async fn streams(sidecar: &mut OperatorClient<Channel>, namespace: &str) -> Vec<
 async fn assert_denied(sidecar: &mut OperatorClient<Channel>, namespace: &str, reason: &str) {
     let mut answers = unary(sidecar, namespace).await;
     answers.extend(streams(sidecar, namespace).await);
-    assert_eq!(answers.len(), 16);
+    testkit::rpcs::assert_complete("Operator", answers.iter().map(|(method, _)| *method));
     for (method, answer) in answers {
         let status = answer.expect_err(method);
         let expected = match method {
@@ -168,6 +171,103 @@ async fn a_trust_domain_and_further_path_segments_do_not_matter() {
         let reply = rig.client(id).list_components(request).await.unwrap().into_inner();
         assert_eq!(reply.components.len(), 1, "{id}");
     }
+}
+
+/// Applies an object of every kind that only `app` may see. Its pod names the Configuration.
+fn apply_for(rig: &Rig, app: &str, name: &str, version: u32) {
+    rig.pod(app, app, name);
+    for kind in ApiKind::ALL {
+        let metadata = json!({ "name": name, "namespace": "fuse", "resourceVersion": version.to_string() });
+        let mut object = json!({ "metadata": metadata, "spec": {} });
+        if kind != ApiKind::Configuration {
+            object["scopes"] = json!([app]);
+        }
+        rig.apply(kind, &object.to_string());
+    }
+}
+
+/// Opens a stream of `fuse`. The future returns the object of its first event.
+macro_rules! opened {
+    ($sidecar:ident.$method:ident($request:ident).$field:ident) => {{
+        let mut stream = $sidecar.$method(pb::$request { namespace: "fuse".into() }).await.unwrap().into_inner();
+        (stringify!($method), async move { stream.message().await.unwrap().unwrap().$field }.boxed())
+    }};
+}
+
+#[tokio::test]
+async fn no_method_shows_an_app_the_objects_of_another() {
+    let rig = Rig::synced().await;
+    apply_for(&rig, "owner", "x", 1);
+    rig.pod("app", "app", "y");
+    let mut sidecar = rig.sidecar("app");
+    let answers = unary(&mut sidecar, "fuse").await;
+    for (method, answer) in &answers {
+        let answer = answer.as_ref().map_err(|status| (status.code(), status.message()));
+        match *method {
+            "get_configuration" => {
+                assert_eq!(answer, Err((Code::PermissionDenied, "configuration fuse/x is not assigned to app app")));
+            }
+            "get_resiliency" => assert_eq!(answer, Err((Code::NotFound, "resiliency fuse/x not found"))),
+            "list_subscriptions" => assert_eq!(answer.unwrap_err().0, Code::PermissionDenied),
+            _ => assert_eq!(answer, Ok(&Some(Vec::new())), "{method}"),
+        }
+    }
+    for (method, answer) in unary(&mut rig.sidecar("owner"), "fuse").await {
+        assert!(method == "list_subscriptions" || answer.unwrap().unwrap().len() == 1, "{method}");
+    }
+    let streams = [
+        opened!(sidecar.component_update(ComponentUpdateRequest).component),
+        opened!(sidecar.subscription_update(SubscriptionUpdateRequest).subscription),
+        opened!(sidecar.http_endpoint_update(HttpEndpointUpdateRequest).http_endpoints),
+        opened!(sidecar.mcp_server_update(McpServerUpdateRequest).mcp_server),
+        opened!(sidecar.configuration_update(ConfigurationUpdateRequest).configuration),
+        opened!(sidecar.resiliency_update(ResiliencyUpdateRequest).resiliency),
+        opened!(sidecar.workflow_access_policy_update(WorkflowAccessPolicyUpdateRequest).policy),
+    ];
+    let methods = answers.iter().map(|(method, _)| *method).chain(streams.iter().map(|(method, _)| *method));
+    testkit::rpcs::assert_complete("Operator", methods);
+    for kind in ApiKind::ALL {
+        rig.store.delete(kind, &key("x"));
+    }
+    apply_for(&rig, "owner", "x", 2);
+    apply_for(&rig, "app", "y", 3);
+    for (method, first) in streams {
+        let object: Value = serde_json::from_slice(&timeout(DEADLINE, first).await.expect(method)).unwrap();
+        assert_eq!(object["metadata"]["name"], "y", "{method}");
+    }
+}
+
+fn configuration(name: &str) -> pb::GetConfigurationRequest {
+    pb::GetConfigurationRequest { name: name.into(), namespace: "fuse".into(), pod_name: "app-0".into() }
+}
+
+/// Sidecars of 1.16 get their own form of a Configuration with a timeout.
+#[tokio::test]
+async fn a_configuration_that_no_pod_of_the_app_names_is_refused_in_every_form_and_whether_or_not_it_exists() {
+    let rig = Rig::synced().await;
+    let spec = json!({ "tracing": { "otel": { "timeout": "10s" } } });
+    let object = json!({ "metadata": { "name": "theirs", "namespace": "fuse" }, "spec": spec });
+    rig.apply(ApiKind::Configuration, &object.to_string());
+    rig.pod("app-0", "app", "own,theirs");
+    let ask = async |name| rig.sidecar("app").get_configuration(configuration(name)).await.unwrap_err().code();
+    let codes = tokio::join!(ask("theirs"), ask("missing"), ask("own"));
+    assert_eq!(codes, (Code::PermissionDenied, Code::PermissionDenied, Code::Unknown));
+}
+
+/// A sidecar exits after a refusal, but repeats a call after `Unavailable`.
+#[tokio::test]
+async fn a_sidecar_that_is_faster_than_the_watch_of_pods_gets_its_configuration() {
+    let rig = Rig::synced().await;
+    rig.apply(ApiKind::Configuration, r#"{"metadata":{"name":"new","namespace":"fuse"},"spec":{}}"#);
+    let (mut sidecar, mut later) = (rig.sidecar("app"), rig.sidecar("app"));
+    assert_eq!(sidecar.get_configuration(configuration("new")).await.unwrap_err().code(), Code::Unavailable);
+    rig.pod("old", "app", "old");
+    let rollout = async {
+        // The answer to a later call on a new connection shows that the first one waits.
+        later.list_components(pb::ListComponentsRequest { namespace: "fuse".into() }).await.unwrap();
+        rig.pod("app-0", "app", "new");
+    };
+    tokio::join!(sidecar.get_configuration(configuration("new")), rollout).0.unwrap();
 }
 
 fn namespace_of(json: &Bytes) -> String {

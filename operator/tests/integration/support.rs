@@ -7,6 +7,8 @@ use grpc_server::Admission;
 use identity::server::Incoming;
 use identity::{PeerRule, client, tls};
 use operator::core::api_kind::ApiKind;
+use operator::core::app_configuration::dapr_pod;
+use operator::core::object::ObjectKey;
 use operator::grpc::Api;
 use operator::metrics::Metrics;
 use operator::raw_object::RawObject;
@@ -21,6 +23,11 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use testkit::ca::TestCa;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
+
+/// The key of an object in the namespace `fuse`.
+pub fn key(name: &str) -> ObjectKey {
+    ObjectKey { namespace: identity::Namespace::parse("fuse").unwrap(), name: name.to_owned() }
+}
 
 pub struct Rig {
     pub store: Arc<ResourceStore>,
@@ -96,6 +103,13 @@ impl Rig {
     pub fn apply(&self, kind: ApiKind, json: &str) {
         let raw: RawObject = serde_json::from_str(json).unwrap();
         self.store.apply(kind, raw.stored(kind).unwrap());
+    }
+
+    /// Creates or changes a pod of `app` in the namespace `fuse`.
+    pub fn pod(&self, name: &str, app: &str, configuration: &str) {
+        let annotations = [("dapr.io/enabled", "true"), ("dapr.io/app-id", app), ("dapr.io/config", configuration)];
+        let annotations = annotations.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        self.store.apply_pod(&key(name), dapr_pod(name, &annotations.into()));
     }
 
     /// The number of open streams of a kind.

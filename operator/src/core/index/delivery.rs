@@ -112,6 +112,7 @@ impl Index {
         if apps.is_empty() {
             return effects;
         }
+        effects.wakes.insert(ApiKind::Configuration);
         let of_apps = self.sidecars.iter().filter(|(id, _)| apps.contains(id.app_id.as_str()));
         let ids: Vec<SidecarId> = of_apps.map(|(id, _)| id.clone()).collect();
         for id in ids {

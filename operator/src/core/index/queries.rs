@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use identity::AppId;
+
 use super::{Found, Index, Listing, Phase};
 use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
+use crate::core::app_configuration::Assignment;
 use crate::core::entry::State;
 use crate::core::object::Object;
 use crate::core::object_version::ObjectVersion;
@@ -53,12 +56,17 @@ impl Index {
         Listing::Shown(shown)
     }
 
-    /// Ignores the scopes of the object.
-    pub fn get(&self, kind: ApiKind, name: &str) -> Found {
+    /// `None` until the pods are listed.
+    pub fn assignment(&self, app: &AppId, configuration: &str) -> Option<Assignment> {
+        self.pods_synced.then(|| self.pods.assignment(app, configuration))
+    }
+
+    /// An object whose scopes lack the app is not found.
+    pub fn get(&self, kind: ApiKind, name: &str, app: &AppId) -> Found {
         if !self.objects.is_synced(kind) {
             return Found::Waiting;
         }
-        let Some(entry) = self.objects.entries(kind).get(name) else {
+        let Some(entry) = self.objects.entries(kind).get(name).filter(|entry| entry.is_for(app)) else {
             return Found::Nothing;
         };
         match (&entry.state, entry.announced_version()) {

@@ -168,7 +168,9 @@ fn an_edit_that_cannot_be_read_takes_nothing_away_and_is_reported() {
     assert_eq!(events(&effects), []);
     assert_eq!(effects.reports.len(), 1);
     assert_eq!(events(&index.reset(ApiKind::Configuration, vec![bad.clone()], NOW)), []);
-    let Found::Version(version) = index.get(ApiKind::Configuration, "c") else { panic!("the last good one is served") };
+    let Found::Version(version) = index.get(ApiKind::Configuration, "c", &sidecar("a").app_id) else {
+        panic!("the last good one is served")
+    };
     assert_eq!(version.object.resource_version, "1");
     assert_eq!(index.unreadable(ApiKind::Configuration), 1);
     let mended = index.apply(ApiKind::Configuration, configuration("c", 3, 3), NOW);
@@ -186,7 +188,9 @@ fn an_edit_that_cannot_be_read_takes_nothing_away_and_is_reported() {
 fn a_sidecar_does_not_inherit_the_configuration_of_the_one_before() {
     let (mut index, id) = (synced(), sidecar("a"));
     index.apply(ApiKind::Configuration, configuration("c", 1, 1), NOW);
-    let Found::Version(given) = index.get(ApiKind::Configuration, "c") else { panic!("it can be read") };
+    let Found::Version(given) = index.get(ApiKind::Configuration, "c", &sidecar("a").app_id) else {
+        panic!("it can be read")
+    };
     index.configured(&id, "c", Some(&given), NOW);
     index.list(ApiKind::HttpEndpoint, &id, Phase::Start, NOW);
     assert_eq!(events(&index.subscribe(ApiKind::Configuration, &id, stream(1), NOW)), []);

@@ -26,6 +26,7 @@ async fn a_missing_secret_of_headers_concerns_only_sidecars_that_get_headers() {
     let metadata = json!({ "name": "traced", "namespace": "fuse", "resourceVersion": "1" });
     rig.apply(ApiKind::Configuration, &json!({ "metadata": metadata, "spec": { "tracing": tracing } }).to_string());
     rig.secret("gone", None);
+    rig.pod("app-0", "app", "traced");
     let mut sidecar = rig.sidecar("app");
     let request = |pod_name: &str| pb::GetConfigurationRequest {
         name: "traced".into(),

@@ -38,9 +38,9 @@ impl Rig {
     }
 }
 
-/// A request for a Configuration that does not exist, which the operator answers at once.
-fn no_configuration() -> pb::GetConfigurationRequest {
-    pb::GetConfigurationRequest { name: "none".into(), namespace: "fuse".into(), ..Default::default() }
+/// A request for a Resiliency that does not exist, which the operator answers at once.
+fn no_resiliency() -> pb::GetResiliencyRequest {
+    pb::GetResiliencyRequest { name: "none".into(), namespace: "fuse".into() }
 }
 
 /// A request of the operator's service whose message arrives when `message` resolves.
@@ -81,7 +81,7 @@ async fn a_stream_that_is_requested_during_a_stop_is_refused_and_leaves_no_subsc
     let mut opened = JoinSet::new();
     opened.spawn(channel.ready().await.unwrap().call(opening));
     // The answer to a later call shows that the request is there.
-    sidecar.get_configuration(no_configuration()).await.unwrap_err();
+    sidecar.get_resiliency(no_resiliency()).await.unwrap_err();
 
     rig.stop.cancel();
     let status = timeout(DEADLINE, open.message()).await.expect("it ends").unwrap_err();
@@ -168,7 +168,7 @@ async fn a_list_waits_for_the_streams_that_were_requested_before_it() {
     let mut list = JoinSet::new();
     list.spawn(async move { names(&mut lister).await });
     for _later_call in 0..20 {
-        sidecar.get_configuration(no_configuration()).await.unwrap_err();
+        sidecar.get_resiliency(no_resiliency()).await.unwrap_err();
     }
     assert!(list.try_join_next().is_none(), "a change made now would reach the sidecar by neither");
 

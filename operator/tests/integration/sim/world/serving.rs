@@ -66,7 +66,7 @@ impl World {
                 if let Some(v1_16) = stored.and_then(|object| object.v1_16.as_ref()).filter(|_| is_1_16) {
                     return Some(Answer::Object(text(v1_16)));
                 }
-                let found = index.get(ApiKind::Configuration, configuration);
+                let found = index.get(ApiKind::Configuration, configuration, &caller.sidecar.app_id);
                 let given = match &found {
                     Found::Waiting => return None,
                     Found::Version(version) => Some(version),
