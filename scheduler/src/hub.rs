@@ -82,10 +82,8 @@ pub struct Hub {
     handle: HubHandle,
     /// The list of replicas for sidecars.
     hosts: watch::Sender<Addresses>,
-    /// Number of this replica in [`Addresses`]. Changes whenever it has ended its streams.
+    /// Number of this replica in [`Addresses`]. Differs at each start.
     generation: u64,
-    /// Whether new streams are accepted: the lease is valid.
-    accepts: watch::Sender<bool>,
     tracker: DeliveryTracker,
     streams: Streams,
     last_stream: u64,
@@ -111,15 +109,13 @@ impl Hub {
     pub fn new(parts: HubParts) -> (Self, HubHandle) {
         let (inbox_tx, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (hosts, hosts_rx) = watch::channel(Addresses::new());
-        let (accepts, accepts_rx) = watch::channel(false);
-        let handle = HubHandle { inbox: inbox_tx, hosts: hosts_rx, accepts: accepts_rx };
+        let handle = HubHandle { inbox: inbox_tx, hosts: hosts_rx };
         let hub = Self {
             leadership: parts.replica.node.leadership(),
             inbox,
             handle: handle.clone(),
             hosts,
             generation: rand::random(),
-            accepts,
             tracker: DeliveryTracker::default(),
             streams: Streams::new(parts.metrics.clone()),
             last_stream: 0,
@@ -145,7 +141,7 @@ impl Hub {
         {
             return Err(error);
         }
-        self.end_streams(&Refusal::Closing);
+        self.end_streams();
         // A sidecar of 1.16 or 1.17 exits if the stream for this list ends without one.
         if self.hosts.borrow().is_empty() {
             self.set_hosts([(self.parts.address.clone(), self.generation)].into());
@@ -201,8 +197,12 @@ impl Hub {
             self.report(event);
         }
         for stream in self.tracker.overloaded() {
-            tracing::info!(?stream, "stream closed: too many jobs that were replaced or deleted have no result yet");
-            self.close_stream(stream);
+            tracing::info!(?stream, "not waiting for results any more: too many replaced or deleted jobs have none");
+            let (ids, events) = self.tracker.give_up(stream);
+            self.streams.give_up(stream, &ids);
+            for event in events {
+                self.report(event);
+            }
         }
         self.step(Event::Tick);
         self.check_hosts();
@@ -210,15 +210,14 @@ impl Hub {
         self.update_metrics();
     }
 
-    /// Closes silent connections, asks the leader to renew the lease, and closes streams whose lease has ended.
+    /// Closes silent connections, and asks the leader whether it still leads.
     fn check_connections(&mut self) {
         for replica in self.followers.lost() {
             tracing::info!(replica, "follower disconnected");
             self.lose_follower(replica);
         }
         self.leader_link.close_if_silent();
-        self.leader_link.request_lease();
-        self.check_lease();
+        self.leader_link.ask();
     }
 
     fn update_metrics(&mut self) {
@@ -311,8 +310,6 @@ impl Hub {
     }
 
     fn handle_input(&mut self, input: Input) {
-        // The process may have been suspended until after the end of the lease.
-        self.check_lease();
         match input {
             Input::Write(write) if self.leader.is_some() => self.writer.push(write),
             Input::Write(Write { reply: Some(reply), .. }) => drop(reply.send(Err(Refusal::NotLeading))),
@@ -347,8 +344,8 @@ impl Hub {
         }
     }
 
-    fn end_streams(&mut self, refusal: &Refusal) {
-        for stream in self.streams.end(refusal) {
+    fn end_streams(&mut self) {
+        for stream in self.streams.end() {
             self.tracker.close(stream);
             self.report(Event::Closed { stream });
         }
@@ -356,12 +353,12 @@ impl Hub {
 
     /// Ends all streams before the process stops. `ended` is dropped once the leader knows it.
     fn leave(&mut self, ended: oneshot::Sender<()>) {
-        self.end_streams(&Refusal::Closing);
+        self.end_streams();
         // Leadership may have been handed over a moment ago.
         self.check_leadership();
         if self.leader.is_none() {
             self.leaving.push(ended);
-            self.leader_link.request_lease();
+            self.leader_link.ask();
         }
     }
 

@@ -142,7 +142,7 @@ impl DeliveryTracker {
         *self.outdated.entry(delivery.job.spec.target.audience.namespace.clone()).or_default() += 1;
     }
 
-    /// Streams with outdated deliveries of a namespace that has too many of them. The hub closes these streams.
+    /// Streams with outdated deliveries of a namespace that has too many of them.
     pub fn overloaded(&self) -> Vec<StreamId> {
         let is_over = |namespace: &Arc<str>| self.outdated.get(namespace).is_some_and(|count| *count > MAX_OUTDATED);
         if !self.outdated.keys().any(is_over) {
@@ -152,6 +152,16 @@ impl DeliveryTracker {
             |delivery: &Delivery| delivery.is_outdated && is_over(&delivery.job.spec.target.audience.namespace);
         let overloaded = self.streams.iter().filter(|(_, stream)| stream.deliveries.values().any(counts));
         overloaded.map(|(id, _)| *id).collect()
+    }
+
+    /// Forgets the outdated deliveries of a stream, which stays open. Returns their ids, and the events for the leader.
+    pub fn give_up(&mut self, stream: StreamId) -> (Vec<u64>, Vec<Event>) {
+        let Some(known) = self.streams.get(&stream) else { return (Vec::new(), Vec::new()) };
+        let ids: Vec<_> = known.deliveries.iter().filter(|(_, it)| it.is_outdated).map(|(id, _)| *id).collect();
+        let was_paused = known.is_paused;
+        let mut events = vec![self.pause(stream, &ids)];
+        events.extend((!was_paused).then(|| self.resume(stream)));
+        (ids, events)
     }
 
     /// Compares all deliveries with the jobs, after changes were missed.

@@ -2,8 +2,8 @@
 //!
 //! A job is in one place at a time. It waits in a [queue](super::job_queues) for its time and for a stream, or at a
 //! [limit](super::limiter) for other jobs with its concurrency key, or it is under way on a stream. After the result,
-//! it rests until the log contains its next state. A job has two deliveries under way only if the process of a replica
-//! was suspended and its streams outlived their lease.
+//! it rests until the log contains its next state. A job has two deliveries under way only if a replica did not report
+//! its streams in time, and they still have the job.
 //!
 //! A replica that lost its majority for a moment may lead again in the same term. Raft then still commits results that
 //! the replica had proposed before, perhaps when their jobs are under way again. The next delivery then waits for the
@@ -48,7 +48,7 @@ pub const SIZE_AT_ONCE: usize = 1 << 20;
 pub struct Dispatcher {
     /// `None` once all stored jobs are read.
     loading: Option<Loading>,
-    /// How long the streams of an unreachable replica may stay open.
+    /// How long the deliveries of an unreachable replica are not repeated.
     hold: Duration,
     queues: JobQueues,
     /// Jobs that an earlier leader may have delivered, on streams that were not reported yet.
@@ -71,7 +71,7 @@ pub struct Dispatcher {
 
 impl Dispatcher {
     /// Starts a leadership, which needs all stored jobs ([`Event::Stored`]). The streams of an unreachable replica
-    /// close within `hold`.
+    /// count as closed after `hold`.
     pub fn new(now: Now, hold: Duration) -> Self {
         Self {
             loading: Some(Loading::default()),

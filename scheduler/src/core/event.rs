@@ -35,11 +35,11 @@ pub enum Event {
     },
     /// The sidecar reads the stream again.
     Reading { stream: StreamId },
-    /// The stream is closed. The sidecar has cancelled its unfinished deliveries.
+    /// The stream is closed, so its unfinished deliveries get no results.
     Closed { stream: StreamId },
     /// A replica has connected to the leader and will report these streams. All others that it had are closed.
     ReplicaConnected { replica: u64, streams: BTreeSet<StreamId> },
-    /// The connection of a replica is lost. Its streams may stay open until it notices.
+    /// The connection of a replica is lost. Its streams may still be open.
     ReplicaLost { replica: u64 },
     /// Too many deliveries wait on the connection of a replica: it gets no more for now.
     ReplicaCongested { replica: u64 },

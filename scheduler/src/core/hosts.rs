@@ -1,7 +1,7 @@
 //! The list of replicas that sidecars get from `WatchHosts`.
 //!
 //! After each change, every sidecar closes all its connections and opens new ones. So the list changes rarely: a
-//! replica that reconnects within [`GRACE`] stays in it. But if it has ended its streams,
+//! replica that reconnects within [`GRACE`] stays in it. But if it has restarted,
 //! [some sidecars](needs_repeats) need the same list again.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ const GRACE: Duration = Duration::from_secs(2);
 /// How long the first list waits for all configured replicas.
 const REPLICAS_WAIT_LIMIT: Duration = Duration::from_secs(3);
 
-/// Each replica by its address, with a number that changes whenever it has ended its streams.
+/// Each replica by its address, with a number that changes whenever it has restarted.
 pub type Addresses = BTreeMap<Arc<str>, u64>;
 
 /// Whether a sidecar opens no streams before it gets the next list, once a single one has ended: those of 1.16 up to

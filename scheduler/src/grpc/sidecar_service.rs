@@ -133,7 +133,6 @@ impl Scheduler for SidecarService {
         self.authorize(&request, &initial.namespace, &initial.app_id)?;
         let watch = wire::watch(&initial)?;
         Reservation::of(&request).map_or(Ok(()), |memory| memory.reserve(STREAM_SIZE + initial.encoded_len()))?;
-        self.hub.until_accepting().await?;
         let (outbox, deliveries) = outbox();
         let results = Box::new(request.into_inner());
         self.hub.send(Input::StreamOpened { watch: watch.into(), outbox, results }).await;

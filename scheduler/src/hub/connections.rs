@@ -2,7 +2,7 @@
 //!
 //! A follower keeps one gRPC stream to the leader, on the port for replicas. It first reports all streams of its
 //! sidecars, then forwards their events, and the leader sends deliveries. The follower also asks whether the leader
-//! still leads, and closes the streams of its sidecars if it gets no reply. A new connection starts from the beginning.
+//! still leads, and closes the connection if it gets no reply. A new connection starts from the beginning.
 
 use proto::jobs::v1::links_client::LinksClient;
 use proto::jobs::v1::links_server::{Links, LinksServer};

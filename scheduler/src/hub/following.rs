@@ -1,5 +1,7 @@
-//! What the hub does with its connection to the leader: reports its own streams, delivers jobs on them, and closes them
-//! if no replica is proven to lead.
+//! What the hub does with its connection to the leader: reports its own streams, and delivers jobs on them.
+//!
+//! Streams stay open without a leader. Ending one would not cancel its running calls, and the sidecar would open no
+//! other before they are over (`docs/compatibility/scheduler.md#what-sidecars-do`).
 
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
@@ -10,7 +12,6 @@ use super::input::Uplink;
 use super::messages;
 use crate::codec;
 use crate::core::StreamId;
-use crate::status::Refusal;
 
 impl Hub {
     /// This replica has connected to the leader: reports all streams.
@@ -29,7 +30,7 @@ impl Hub {
             self.leader_link.send(messages::reports(&event));
         }
         self.leader_link.send([FollowerMessage::Announced(true)]);
-        self.leader_link.request_lease();
+        self.leader_link.ask();
     }
 
     pub(super) fn leader_disconnected(&mut self, connection: u64) {
@@ -39,13 +40,14 @@ impl Hub {
     }
 
     pub(super) fn handle_leader_message(&mut self, connection: u64, message: LeaderMessage) {
+        // If the process was suspended, the leader may have sent a delivery elsewhere since.
+        self.leader_link.close_if_silent();
         if !self.leader_link.is_current(connection) {
             return;
         }
         match message {
             LeaderMessage::Leads(asked) => {
-                self.leader_link.renew_lease(asked);
-                self.check_lease();
+                self.leader_link.confirmed(asked);
                 // A new leader is asked after all streams were reported to it. The callers wait until their senders are
                 // dropped.
                 self.leaving.clear();
@@ -63,23 +65,6 @@ impl Hub {
             LeaderMessage::Hosts(Hosts { generations }) => {
                 self.set_hosts(generations.into_iter().map(|(address, number)| (address.into(), number)).collect());
             }
-        }
-    }
-
-    /// Closes all streams once their lease has ended: the leader may then deliver their jobs elsewhere.
-    pub(super) fn check_lease(&mut self) {
-        if self.leader.is_some() && self.parts.replica.node.leads_until().is_some() {
-            self.leader_link.renew_own_lease();
-        }
-        let has_lease = self.leader_link.has_lease();
-        let has_changed = self.accepts.send_if_modified(|accepts| std::mem::replace(accepts, has_lease) != has_lease);
-        if !has_lease {
-            self.end_streams(&Refusal::NoLeader);
-        }
-        if has_changed && !has_lease {
-            self.generation = rand::random();
-            // The leader learns of it with the next connection.
-            self.leader_link.close();
         }
     }
 }

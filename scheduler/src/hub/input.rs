@@ -1,7 +1,6 @@
 //! Messages to the hub, and the handle that sends them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
@@ -19,9 +18,6 @@ use crate::status::Refusal;
 
 /// Size limit of the records in a log entry, which also has a header.
 pub const MAX_WRITE: usize = raft::MAX_RECORD - 32;
-
-/// How long a new stream waits for a leader.
-const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);
 
 /// Requests of a sidecar on its stream.
 pub type Results = Streaming<WatchJobsRequest>;
@@ -117,7 +113,6 @@ impl Write {
 pub struct HubHandle {
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) hosts: watch::Receiver<Addresses>,
-    pub(super) accepts: watch::Receiver<bool>,
 }
 
 impl HubHandle {
@@ -158,14 +153,5 @@ impl HubHandle {
         let (ended, wait) = oneshot::channel();
         self.send(Input::EndStreams(ended)).await;
         drop(wait.await);
-    }
-
-    /// Waits until new streams are accepted.
-    pub async fn until_accepting(&self) -> Result<(), Refusal> {
-        let mut accepts = self.accepts.clone();
-        match tokio::time::timeout(LEADER_WAIT_LIMIT, accepts.wait_for(|accepts| *accepts)).await {
-            Ok(accepted) => accepted.map(|_| ()).map_err(|_stopped| Refusal::Closing),
-            Err(_elapsed) => Err(Refusal::NoLeader),
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! This replica's connection to the leader, and the lease of its streams, which the leader renews.
+//! This replica's connection to the leader. It is closed if the leader does not confirm that it leads.
 
 use std::time::Duration;
 
@@ -7,25 +7,23 @@ use proto::jobs::v1::to_leader::FollowerMessage;
 use tokio::time::Instant;
 
 use super::input::Uplink;
-use super::times::{LEASE, SILENCE_LIMIT};
+use super::times::SILENCE_LIMIT;
 
 pub struct LeaderLink {
     uplink: Option<Uplink>,
-    /// When the connection was opened.
-    opened: Instant,
+    /// When the connection was opened, or the leader was last proven to lead.
+    last_sign: Instant,
     /// Origin of the times in requests to the leader.
     origin: Instant,
-    /// When a replica was last proven to lead, this one or another one.
-    last_proof: Option<Instant>,
 }
 
 impl LeaderLink {
     pub fn new() -> Self {
-        Self { uplink: None, opened: Instant::now(), origin: Instant::now(), last_proof: None }
+        Self { uplink: None, last_sign: Instant::now(), origin: Instant::now() }
     }
 
     pub fn open(&mut self, uplink: Uplink) {
-        (self.uplink, self.opened) = (Some(uplink), Instant::now());
+        (self.uplink, self.last_sign) = (Some(uplink), Instant::now());
     }
 
     pub fn close(&mut self) {
@@ -33,8 +31,7 @@ impl LeaderLink {
     }
 
     pub fn close_if_silent(&mut self) {
-        let silent_since = self.last_proof.unwrap_or(self.origin).max(self.opened);
-        if silent_since.elapsed() > SILENCE_LIMIT {
+        if self.last_sign.elapsed() > SILENCE_LIMIT {
             self.close();
         }
     }
@@ -54,28 +51,13 @@ impl LeaderLink {
     }
 
     /// Asks the leader whether it still leads.
-    pub fn request_lease(&mut self) {
+    pub fn ask(&mut self) {
         let asked = u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.send([FollowerMessage::Asked(asked)]);
     }
 
-    /// The leader led when it was asked, or later. So the lease starts at the time of the request.
-    pub fn renew_lease(&mut self, asked: u64) {
-        self.last_proof = self.last_proof.max(Some(self.origin + Duration::from_micros(asked)));
-    }
-
-    /// For a replica that leads: it needs no other to renew its lease.
-    pub fn renew_own_lease(&mut self) {
-        self.last_proof = Some(Instant::now());
-    }
-
-    /// Time since a replica was last proven to lead; `None` if none ever was.
-    pub fn silence(&self) -> Option<Duration> {
-        self.last_proof.map(|proof| proof.elapsed())
-    }
-
-    /// Whether streams may stay open.
-    pub fn has_lease(&self) -> bool {
-        self.silence().is_some_and(|silence| silence < LEASE)
+    /// The leader led when it was asked, or later.
+    pub fn confirmed(&mut self, asked: u64) {
+        self.last_sign = self.last_sign.max(self.origin + Duration::from_micros(asked));
     }
 }

@@ -13,7 +13,7 @@ use super::Hub;
 use super::follower_queue::FollowerQueue;
 use super::input::Write;
 use super::messages;
-use super::times::{HOLD, hold_of_new_leader};
+use super::times::{FIRST_HOLD, HOLD};
 use crate::clock;
 use crate::codec::{self, Unreadable};
 use crate::core::{Command, Dispatcher, Event, Hosts, Job, MAX_AT_ONCE, Outcome, StreamId};
@@ -48,8 +48,7 @@ impl Hub {
         let now = clock::read();
         // The dispatcher gets only later changes as events.
         self.read_updates();
-        let hold = hold_of_new_leader(self.leader_link.silence());
-        let dispatcher = Dispatcher::new(now, HOLD).released_after(now, hold);
+        let dispatcher = Dispatcher::new(now, HOLD).released_after(now, FIRST_HOLD);
         let hosts = Hosts::new(self.hosts.borrow().clone(), self.parts.configured_replicas, now.uptime);
         self.leader_link.close();
         self.leader = Some(Leader { term, dispatcher, unread: Some(Arc::default()), reported: BTreeSet::new(), hosts });

@@ -82,12 +82,12 @@ impl Streams {
     }
 
     /// Closes all streams, and returns them.
-    pub fn end(&mut self, refusal: &Refusal) -> Vec<StreamId> {
+    pub fn end(&mut self) -> Vec<StreamId> {
         let ended: Vec<_> = self.open.keys().copied().collect();
         for stream in &ended {
             if let Some(open) = self.open.remove(stream) {
                 open.reader.abort();
-                open.outbox.end(refusal.clone());
+                open.outbox.end(Refusal::Closing);
                 self.count_undelivered(open.under_way.into_values());
             }
         }
@@ -118,6 +118,13 @@ impl Streams {
         if let Some(Started { at, kind }) = started {
             self.metrics.answered(kind, outcome, at.elapsed());
         }
+    }
+
+    /// No results are expected for these deliveries any more.
+    pub fn give_up(&mut self, stream: StreamId, ids: &[u64]) {
+        let Some(open) = self.open.get_mut(&stream) else { return };
+        let started: Vec<_> = ids.iter().filter_map(|id| open.under_way.remove(id)).collect();
+        self.count_undelivered(started.into_iter());
     }
 
     /// Finds sidecars that have stopped or started reading since the last call.

@@ -1,6 +1,7 @@
 //! Three processes that stop, fail, move and pause.
 
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -9,13 +10,14 @@ use testkit::process::Process;
 use testkit::{free_port, wait_until};
 
 use crate::ONE_CLUSTER;
-use crate::sidecar::DEADLINE;
+use crate::sidecar::{DEADLINE, Sidecar, once};
 
 /// The readiness probe of the chart.
 const PROBE: &str = "/healthz?certificate&member";
 
 struct Replica {
     process: Process,
+    port: u16,
     health: u16,
     metrics: u16,
     _folder: TempDir,
@@ -38,7 +40,7 @@ impl Replica {
             "--listen-address=127.0.0.1".into(),
             "--etcd-client-port=0".into(),
         ]);
-        Self { process: Process::start(&mut command, folder.path()), health, metrics, _folder: folder }
+        Self { process: Process::start(&mut command, folder.path()), port, health, metrics, _folder: folder }
     }
 
     async fn status(&self) -> Option<Value> {
@@ -53,6 +55,10 @@ impl Replica {
     async fn until_metric(&self, line: &str) {
         let has_it = || async { get(self.metrics, "/", &[]).await.ok()?.2.lines().any(|l| l == line).then_some(()) };
         wait_until(line, DEADLINE, has_it).await;
+    }
+
+    async fn sidecar(&self) -> Sidecar {
+        Sidecar::connect(([127, 0, 0, 1], self.port).into(), "app").await.expect("it listens")
     }
 }
 
@@ -98,4 +104,33 @@ async fn a_replica_that_moved_is_ready_only_once_it_has_told_its_address_and_vot
     assert_eq!(reached.status().await.expect("it runs")["votes"], true);
     leader.until_metric("dapr_scheduler_raft_missing_voters 0").await;
     leader.until_metric("dapr_scheduler_raft_voters 3").await;
+}
+
+/// daprd opens no other stream before the running calls of an ended one are over.
+#[tokio::test]
+async fn a_stream_and_its_running_job_outlive_a_pause_of_the_majority() {
+    let _alone = ONE_CLUSTER.lock().await;
+    let ([paused @ .., running], _) = cluster().await;
+    let mut sidecar = running.sidecar().await;
+    let (jobs, mut stream) = (sidecar.jobs(), sidecar.watch(&[]).await);
+    sidecar.schedule(&jobs, "long", once("0s")).await.expect("it is stored");
+    let long = stream.next().await;
+
+    paused.iter().for_each(|replica| replica.process.signal("STOP"));
+    running.until_answer("/readyz", 503).await;
+    // Takes real time, longer than all limits for the loss of a leader: a stream that stays open announces nothing.
+    let during = tokio::time::timeout(Duration::from_secs(4), stream.try_next()).await;
+    let opened = tokio::time::timeout(Duration::from_secs(5), running.sidecar().await.try_watch(&["other"])).await;
+    paused.iter().for_each(|replica| replica.process.signal("CONT"));
+    assert!(during.is_err(), "the stream has ended, or got a job: {during:?}");
+    drop(opened.expect("a new stream does not wait for a leader").expect("it is accepted"));
+
+    sidecar.schedule(&jobs, "next", once("0s")).await.expect("it is stored");
+    let next = stream.next().await;
+    assert_eq!(next.name, "next");
+    for id in [long.id, next.id] {
+        stream.answer(id, 0).await;
+    }
+    let gone = || async { sidecar.clone().list(jobs.clone()).await.is_empty().then_some(()) };
+    wait_until("both results count", DEADLINE, gone).await;
 }

@@ -57,12 +57,8 @@ const END: SignedDuration = SignedDuration::from_secs(900);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mistake {
     None,
-    /// A leader does not wait until streams that it cannot reach have ended.
+    /// A leader does not wait for replicas to report their streams.
     NoHold,
-    /// A new leader waits after a hand-over only as long as after the loss of a leader.
-    ShortHold,
-    /// Replicas do not end their streams when the lease is over.
-    NoLease,
     /// Deliveries that a sidecar does not read are not taken back.
     KeepUnread,
     /// The leader does not repeat a record that could not be written.
@@ -107,6 +103,8 @@ struct World {
     dispatcher: Option<Dispatcher>,
     /// The place of the replica that leads, or that led last.
     leader: usize,
+    /// When it was elected.
+    elected: Timestamp,
     /// When it last had a majority.
     proven: Timestamp,
     /// Key of the first job that a new leader has not read yet.
@@ -150,6 +148,7 @@ impl World {
             is_disk_full: false,
             dispatcher: None,
             leader: 0,
+            elected: start(),
             proven: start(),
             next_job: None,
             replicas: Default::default(),
@@ -200,7 +199,7 @@ impl World {
             }
             self.check_leadership();
             self.connect();
-            self.check_leases();
+            self.check_links();
             self.check_streams();
             self.write();
             self.replicate();
@@ -378,8 +377,6 @@ fn mistakes_are_noticed() {
     let _alone = ONE_CLUSTER.blocking_lock();
     for (mistake, invariant) in [
         (Mistake::NoHold, ONE_OWNER),
-        (Mistake::ShortHold, ONE_OWNER),
-        (Mistake::NoLease, ONE_OWNER),
         (Mistake::KeepUnread, IN_TIME),
         (Mistake::NoRetry, IN_TIME),
         (Mistake::ForgetAnswers, IN_TIME),

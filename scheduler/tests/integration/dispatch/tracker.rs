@@ -51,7 +51,7 @@ fn of_a_job_that_was_delivered_twice_the_last_answer_is_kept_until_the_log_has_i
 }
 
 #[test]
-fn a_stream_that_never_answers_for_jobs_that_are_replaced_is_closed_at_some_point() {
+fn deliveries_of_replaced_jobs_that_never_get_results_are_forgotten_and_their_stream_stays() {
     let (mut tracker, [stream, _], mut jobs, mut job) = tracker();
     for _ in 0..=10_000 {
         assert!(tracker.overloaded().is_empty());
@@ -66,6 +66,11 @@ fn a_stream_that_never_answers_for_jobs_that_are_replaced_is_closed_at_some_poin
         assert!(under_way.iter().all(|job| job.spec.content.is_empty()), "they take little memory");
     }
     assert_eq!(tracker.overloaded(), [stream]);
-    tracker.close(stream);
-    assert!(tracker.overloaded().is_empty());
+    let current = tracker.start(stream, job, &jobs).expect("the stream is open");
+    let (ids, events) = tracker.give_up(stream);
+    assert!(
+        matches!(&events[..], [Event::Stalled { unwritten, .. }, Event::Reading { .. }] if unwritten.len() == ids.len())
+    );
+    assert_eq!((ids.len(), tracker.overloaded()), (10_001, vec![]));
+    tracker.answer(stream, current, scheduler::core::Outcome::Success).expect("it still waits for a result");
 }

@@ -154,10 +154,10 @@ impl World {
         }
     }
 
-    /// A sidecar opens a stream. Only a replica with a lease accepts it.
+    /// A sidecar opens a stream.
     fn open(&mut self, replica: usize) {
         let Replica { condition, is_leaving, .. } = self.replicas[replica];
-        if !condition.is_awake() || is_leaving || !self.has_lease(replica) {
+        if !condition.is_awake() || is_leaving {
             return;
         }
         self.replicas[replica].last_stream += 1;
@@ -185,7 +185,7 @@ impl World {
         self.tell(place(stream), Event::Closed { stream });
     }
 
-    pub(super) fn end_streams(&mut self, replica: usize) {
+    fn end_streams(&mut self, replica: usize) {
         for stream in self.at(replica) {
             self.close(stream);
         }

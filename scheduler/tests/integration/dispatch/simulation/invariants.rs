@@ -16,7 +16,8 @@ const LATEST: SignedDuration = SignedDuration::from_secs(5);
 pub const NONE_LOST: &str = "no job is lost";
 /// Due jobs are delivered in time, and every job to its end.
 pub const IN_TIME: &str = "in time";
-/// No two streams have the same job at the same time, and none gets a tick whose result another one has.
+/// No two streams have the same job at the same time, and none gets a tick whose result another one has,
+/// unless a leader has waited in vain for the replica of that one.
 pub const ONE_OWNER: &str = "one owner";
 /// Each job has exactly its ticks: none too early, after its expiry, or beyond its repeats, and none left out.
 pub const ALL_TICKS: &str = "all ticks";
@@ -33,6 +34,8 @@ pub struct Invariants {
     worked_on: BTreeMap<Version, Timestamp>,
     /// Deliveries with a result, as long as their streams are open.
     answered: BTreeMap<Trigger, StreamId>,
+    /// Jobs that were under way on a replica that a leader has waited for in vain.
+    given_up: BTreeSet<Version>,
     /// Jobs that must be delivered to their end.
     owed: BTreeMap<Version, Arc<Job>>,
     /// The name of the invariant, and what happened.
@@ -67,6 +70,11 @@ impl Invariants {
     /// Takes note of the end of a stream. If the log lacks a result from it, the delivery is repeated.
     pub fn close(&mut self, stream: StreamId) {
         self.answered.retain(|_, other| *other != stream);
+    }
+
+    /// Takes note of jobs that may run twice from now on.
+    pub fn give_up(&mut self, jobs: &[Arc<Job>]) {
+        self.given_up.extend(jobs.iter().map(|job| job.version));
     }
 
     /// Checks the jobs of a new leader.
@@ -106,13 +114,17 @@ impl Invariants {
 
     /// Checks a job on which a sidecar begins to work, while others work on the jobs `under_way`.
     pub fn check_work(&mut self, job: &Arc<Job>, under_way: &[&Arc<Job>]) {
+        self.ticks.entry(job.version).or_default().insert(job.progress.counter.count);
+        if self.given_up.contains(&job.version) {
+            return;
+        }
+        let under_way: Vec<_> = under_way.iter().copied().filter(|job| !self.given_up.contains(&job.version)).collect();
         if under_way.iter().any(|other| other.version == job.version) {
             self.blame(ONE_OWNER, format!("{} is delivered while it is under way", job.name()));
         }
         if self.answered.contains_key(&job.trigger()) {
             self.blame(ONE_OWNER, format!("{} is delivered again after its result", job.name()));
         }
-        self.ticks.entry(job.version).or_default().insert(job.progress.counter.count);
         let limited = || under_way.iter().copied().chain([job]).filter(|job| is_limited(job));
         let with_key = limited().filter(|job| job.spec.concurrency_key.is_some()).count();
         let limited = (limited().count(), with_key);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use rand::Rng;
 use scheduler::core::{Dispatcher, Event};
-use scheduler::hub::times::{HOLD, LEASE, SILENCE_LIMIT, hold_of_new_leader};
+use scheduler::hub::times::{FIRST_HOLD, HOLD, SILENCE_LIMIT};
 
 use super::replica::{Condition, Link, Replica, receive};
 use super::{MOST, Mistake, World};
@@ -91,11 +91,9 @@ impl World {
         (self.leader, self.proven, self.leap) = (place, self.now, self.any_leap());
         self.replicas[place].catch_up(&self.log);
         self.invariants.check_copy(self.replicas[place].state.jobs(), &self.jobs);
-        let (hold, first_hold) = match self.mistake {
-            Mistake::NoHold => (Duration::ZERO, Duration::ZERO),
-            Mistake::ShortHold => (HOLD, hold_of_new_leader(Some(Duration::MAX))),
-            _ => (HOLD, hold_of_new_leader(Some(self.silence(place)))),
-        };
+        self.elected = self.now;
+        let (hold, first_hold) =
+            if self.mistake == Mistake::NoHold { (Duration::ZERO, Duration::ZERO) } else { (HOLD, FIRST_HOLD) };
         let now = self.read_clocks();
         self.dispatcher = Some(Dispatcher::new(now, hold).released_after(now, first_hold));
         self.next_job = Some(Arc::default());
@@ -209,25 +207,26 @@ impl World {
 
     /// Time since a replica last heard of a leader.
     fn silence(&self, place: usize) -> Duration {
-        self.now.duration_since(self.replicas[place].leased).unsigned_abs()
+        self.now.duration_since(self.replicas[place].answered).unsigned_abs()
     }
 
-    /// Whether the streams of a replica may be open.
-    pub(super) fn has_lease(&self, place: usize) -> bool {
-        self.silence(place) < LEASE
-    }
-
-    /// Renews leases, and ends the streams of replicas without one. A suspended replica does that when it continues.
-    /// What its sidecars do until then is not judged, because nobody can prevent it.
-    pub(super) fn check_leases(&mut self) {
+    /// Notices broken links, and replicas that a leader has waited for in vain. Their streams stay open, so their jobs
+    /// may then run twice. While there is no leader, no job may.
+    pub(super) fn check_links(&mut self) {
+        let has_waited =
+            self.dispatcher.is_some() && self.now.duration_since(self.elected).unsigned_abs() >= FIRST_HOLD;
         for place in 0..MOST {
             match self.replicas[place].link {
-                Link::Complete if self.replicas[place].condition.is_awake() => self.replicas[place].leased = self.now,
+                Link::Complete if self.replicas[place].condition.is_awake() => self.replicas[place].answered = self.now,
                 Link::Broken if self.random.random() => self.miss(place),
                 _ => {}
             }
-            if !self.has_lease(place) && self.mistake != Mistake::NoLease {
-                self.end_streams(place);
+            if has_waited && self.silence(place) >= FIRST_HOLD {
+                for event in self.replicas[place].tracker.report_all() {
+                    if let Event::Opened { under_way, .. } = event {
+                        self.invariants.give_up(&under_way);
+                    }
+                }
             }
         }
     }

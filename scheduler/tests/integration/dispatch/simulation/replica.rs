@@ -52,7 +52,7 @@ pub enum Link {
     New,
     /// The leader can send jobs.
     Open,
-    /// The replica has reported all its streams, and the leader renews their lease.
+    /// The replica has reported all its streams, and the leader answers it.
     Complete,
 }
 
@@ -70,8 +70,8 @@ pub struct Replica {
     /// Number of log entries in `state`.
     pub applied: usize,
     pub link: Link,
-    /// When the lease of its streams was last renewed.
-    pub leased: Timestamp,
+    /// When a leader last answered it.
+    pub answered: Timestamp,
     /// Whether the leader noticed that the link broke.
     pub is_missed: bool,
     /// Whether it has reported all its streams to the leader, perhaps over an earlier link.
