@@ -20,7 +20,7 @@ use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
 use crate::openraft_runtime::MIN_CALL_LIMIT;
 use crate::transport::Transport;
-use crate::types::{Contact, Member, NodeId, Types};
+use crate::types::{ClusterId, Contact, Member, NodeId, Types};
 
 /// Members in the same Kubernetes cluster answer within milliseconds.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
@@ -59,6 +59,12 @@ impl Peers {
             reply::Body::Done(wire::Done {}) => Ok(()),
             _ => Err(unexpected()),
         }
+    }
+
+    /// Whether this member answers, and belongs to no other cluster than this node.
+    async fn reaches(&self, to: &Contact) -> bool {
+        let state = self.probe_node(to.node, &to.member).await;
+        state.is_some_and(|state| state.cluster.is_empty() || ClusterId::parse(&state.cluster) == self.local.cluster())
     }
 
     /// Like [`Peers::probe`], but returns `None` if another node has the address.
@@ -211,6 +217,18 @@ impl Peer {
         }
     }
 
+    /// Sends a snapshot. If that fails, returns only when the member answers again: openraft reads the whole snapshot
+    /// for each attempt, and applies no entry meanwhile.
+    async fn send_or_wait(&self, vote: Vote<NodeId>, snapshot: Snapshot<Types>) -> Result<Vote<NodeId>, Status> {
+        let sent = self.send(vote, &snapshot).await;
+        drop(snapshot);
+        while sent.is_err() && !self.peers.reaches(&self.target).await {
+            // A member that returns announces nothing.
+            tokio::time::sleep(RETRY).await;
+        }
+        sent
+    }
+
     /// Sends heartbeats, which openraft does not send to a member while it gets a snapshot. Without them the member
     /// would stand for election, and the leader could not count on it.
     async fn send_heartbeats(&self, vote: Vote<NodeId>) -> Infallible {
@@ -259,7 +277,7 @@ impl RaftNetwork<Types> for Peer {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             never = self.send_heartbeats(vote) => match never {},
-            sent = self.send(vote, &snapshot) => {
+            sent = self.send_or_wait(vote, snapshot) => {
                 sent.map(|vote| SnapshotResponse { vote }).map_err(|status| Unreachable::new(&status).into())
             }
         }

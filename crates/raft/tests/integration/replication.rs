@@ -134,3 +134,20 @@ async fn a_voter_that_gets_a_large_snapshot_does_not_replace_its_leader() {
     assert!(leads.leads());
     assert_eq!(leads.node.status().term, term);
 }
+
+/// For each attempt the leader reads the whole snapshot, and applies no entry meanwhile.
+#[tokio::test(start_paused = true)]
+async fn a_lost_member_is_not_sent_one_snapshot_after_another() {
+    let (net, disk) = (Net::default(), Disk::default());
+    let mut members = Vec::new();
+    for (name, store) in [("a", blank()), ("b", blank()), ("c", stored(&disk))] {
+        members.push(Running::start(&net, brief(name, &THREE), &store).await);
+    }
+    whole(&members, 3).await;
+    members.pop().expect("c").kill().await;
+    let written = write_many(leader(&members).await, 1).await;
+    let_pass(Duration::from_mins(1)).await;
+    assert_eq!(net.snapshots(), 1);
+    let returns = Running::start(&net, brief("c", &THREE), &stored(&disk)).await;
+    until("it has all records", || returns.records() == written).await;
+}
