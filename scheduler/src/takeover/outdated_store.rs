@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::DATABASE;
 use super::bolt::Bolt;
@@ -13,7 +13,7 @@ use super::bolt::Bolt;
 /// A file beside the store contains the last write in the folder at that time. If this comparison is impossible, the
 /// store stays in use.
 pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
-    let [note, draft, former] = ["upstream", "draft", "former"].map(|end| store.with_added_extension(end));
+    let [note, draft] = ["upstream", "draft"].map(|end| store.with_added_extension(end));
     let found = match last_write(folder) {
         Ok(found) => found,
         Err(error) => {
@@ -29,6 +29,7 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
         if found == NOTHING || before == found {
             return Ok(());
         }
+        let former = free_name(store)?;
         fs::rename(store, &former)?;
         tracing::warn!(file = %former.display(), "upstream's scheduler has run since: setting the jobs of this replica aside");
     }
@@ -39,6 +40,16 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     file.write_all(found.as_bytes())?;
     file.sync_all()?;
     fs::rename(draft, note)
+}
+
+/// A name for `store` that no earlier one has: they may hold the only copy of their jobs.
+fn free_name(store: &Path) -> io::Result<PathBuf> {
+    let (mut name, mut number) = (store.with_added_extension("former"), 1);
+    while name.try_exists()? {
+        number += 1;
+        name = store.with_added_extension(format!("former.{number}"));
+    }
+    Ok(name)
 }
 
 const NOTHING: &str = "nothing";
@@ -89,6 +100,22 @@ mod tests {
         assert!(is_kept());
         fs::remove_dir_all(&folder).expect("it is there");
         assert!(is_kept());
+    }
+
+    #[test]
+    fn no_store_that_was_set_aside_is_overwritten() {
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/folders");
+        let data = tempfile::tempdir().expect("a folder");
+        let (store, folder) = (data.path().join("jobs.redb"), data.path().join("upstream"));
+        fs::create_dir_all(folder.join("member/snap")).expect("a folder");
+        set_aside_if_outdated(&store, &folder).expect("the disk works");
+        for (jobs, upstreams) in [("first", "stopped"), ("second", "killed"), ("third", "stopped")] {
+            fs::write(&store, jobs).expect("a file");
+            fs::copy(golden.join(upstreams).join(DATABASE), folder.join(DATABASE)).expect("a copy");
+            set_aside_if_outdated(&store, &folder).expect("the disk works");
+        }
+        let read = |end| fs::read_to_string(store.with_added_extension(end)).unwrap_or_default();
+        assert_eq!(["former", "former.2", "former.3"].map(read), ["first", "second", "third"]);
     }
 
     #[test]
