@@ -1,9 +1,8 @@
-//! Deletes the jobs of deleted namespaces, also of those that were deleted while no scheduler ran.
+//! Deletes the jobs of deleted namespaces. [`Orphans`] decides when.
 //!
 //! A namespace counts as deleted if neither the watch nor a single request finds it, because jobs of a new namespace
 //! may arrive before its event.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,19 +10,18 @@ use informer::{Collection, Event, Informer, Object, is_missing};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::ApiResource;
 use kube::{Api, Client};
+use parking_lot::Mutex;
 use runtime::health::Target;
 use runtime::{BoxError, CancellationToken};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
-use crate::core::{Jobs, Selection};
+use crate::clock;
+use crate::core::{Fate, Jobs, Orphans, Selection};
 use crate::job_store::JobStore;
 use crate::status::Refusal;
 
 /// Interval of clean-ups without an event. Another replica may have been the leader at the last event.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Names of all namespaces; `None` until they are listed.
-type Known = Option<BTreeSet<String>>;
 
 /// Deletes jobs only while this replica leads.
 pub struct NamespacesTask {
@@ -40,20 +38,18 @@ impl NamespacesTask {
     /// Runs until `stop` is cancelled. `up` becomes ready after the first list, also if it fails: nothing else needs
     /// it.
     pub async fn run(self, up: Target, stop: CancellationToken) -> Result<(), BoxError> {
-        let (known, mut changes) = watch::channel(Known::None);
+        let (orphans, changed) = (Mutex::new(Orphans::default()), Notify::new());
         let collection = Collection::new(&ApiResource::erase::<Namespace>(&())).metadata_only();
         let name = |object: &Object<'_>| Some(object.key.name.clone());
         let update = |event| {
-            known.send_modify(|known| match event {
-                Event::Apply(name) => {
-                    known.get_or_insert_default().insert(name);
-                }
-                Event::Delete(key) => {
-                    known.get_or_insert_default().remove(&key.name);
-                }
-                Event::Reset(names) => *known = Some(names.into_iter().collect()),
-                Event::Absent => *known = None,
-            });
+            let (mut orphans, now) = (orphans.lock(), clock::read().uptime);
+            match event {
+                Event::Apply(name) => orphans.created(name),
+                Event::Delete(key) => orphans.deleted(key.name, now),
+                Event::Reset(names) => orphans.listed(names.into_iter().collect(), now),
+                Event::Absent => *orphans = Orphans::default(),
+            }
+            changed.notify_one();
         };
         let informer = Informer::new(self.client.clone(), collection);
         let mut health = informer.health();
@@ -61,12 +57,9 @@ impl NamespacesTask {
             drop(health.wait_for(|health| health.is_synced || health.last_error.is_some()).await);
             up.ready();
             while !stop.is_cancelled() {
-                let names = changes.borrow_and_update().clone();
-                if let Some(names) = names {
-                    self.clean(&names).await;
-                }
-                // The next clean-up is due after a change or a timeout. The channel cannot be closed.
-                drop(tokio::time::timeout(CLEAN_INTERVAL, changes.changed()).await);
+                self.clean(&orphans).await;
+                // The next clean-up is due after a change or a timeout.
+                drop(tokio::time::timeout(CLEAN_INTERVAL, changed.notified()).await);
             }
         };
         tokio::select! {
@@ -76,21 +69,31 @@ impl NamespacesTask {
         }
     }
 
-    async fn clean(&self, known: &BTreeSet<String>) {
+    async fn clean(&self, orphans: &Mutex<Orphans>) {
         let Ok(used) = self.jobs.read(Jobs::namespaces) else { return };
-        for namespace in used.iter().filter(|namespace| !known.contains(&***namespace)) {
-            let found = Api::<Namespace>::all(self.client.clone()).get(namespace).await;
-            let deleted = match found {
+        orphans.lock().retain(|name| used.iter().any(|namespace| **namespace == *name));
+        for namespace in used.iter().filter(|namespace| orphans.lock().is_missing(namespace)) {
+            let fate = match Api::<Namespace>::all(self.client.clone()).get(namespace).await {
                 Ok(_) => continue,
-                Err(kube::Error::Api(status)) if is_missing(&status, namespace) => self.delete(namespace).await,
+                Err(kube::Error::Api(status)) if is_missing(&status, namespace) => {
+                    orphans.lock().judge(namespace, clock::read().uptime)
+                }
                 Err(error) => {
                     tracing::debug!(%error, %namespace, "namespace cannot be read, keeping its jobs");
                     continue;
                 }
             };
-            match deleted {
-                Ok(()) => tracing::info!(%namespace, "jobs deleted with their namespace"),
-                Err(error) => tracing::warn!(%error, %namespace, "jobs of a deleted namespace cannot be deleted yet"),
+            match fate {
+                Fate::Kept => {}
+                Fate::Found => {
+                    tracing::warn!(%namespace, "namespace does not exist: its jobs are deleted in seven days")
+                }
+                Fate::Deleted => match self.delete(namespace).await {
+                    Ok(()) => tracing::info!(%namespace, "jobs deleted with their namespace"),
+                    Err(error) => {
+                        tracing::warn!(%error, %namespace, "jobs of a deleted namespace cannot be deleted yet")
+                    }
+                },
             }
         }
     }

@@ -363,36 +363,45 @@ async fn large_jobs_that_come_at_once_are_listed_in_one_response() {
     assert_eq!(sidecar.list(sidecar.jobs()).await.len(), 20);
 }
 
-/// Runs the clean-up of namespaces until these jobs are deleted.
-async fn clean_until_deleted(server: &Server, api: &ApiServer, mut sidecar: Sidecar, jobs: &JobMetadata) {
-    let task = NamespacesTask::new(api.client(), server.scheduler.jobs.clone());
+/// Runs the clean-up of namespaces, and deletes these ones once it watches them, until the jobs of the last are deleted.
+async fn delete_namespaces(server: &Server, api: &ApiServer, mut sidecar: Sidecar, names: &[&str]) {
+    api.serve("/api/v1", "namespaces");
+    for name in names {
+        api.put("namespaces", "", name, &serde_json::json!({}));
+    }
+    let (task, health) = (NamespacesTask::new(api.client(), server.scheduler.jobs.clone()), Health::new());
+    let up = health.target("scheduler-controller");
     let cleaned = async {
+        testkit::wait_until("they are listed", DEADLINE, || async { health.is_ready().then_some(()) }).await;
+        for name in names {
+            api.delete("namespaces", "", name);
+        }
+        let jobs = JobMetadata { namespace: names[names.len() - 1].into(), ..sidecar.jobs() };
         while !sidecar.list(jobs.clone()).await.is_empty() {
             tokio::task::yield_now().await;
         }
     };
     tokio::select! {
-        ended = task.run(Health::new().target("scheduler-controller"), CancellationToken::new()) => ended.expect("it runs"),
+        ended = task.run(up, CancellationToken::new()) => ended.expect("it runs"),
         cleaned = tokio::time::timeout(DEADLINE, cleaned) => cleaned.expect("they are deleted in time"),
     }
 }
 
+/// Jobs are restored into a new cluster before the namespaces of their apps exist.
 #[tokio::test]
-async fn jobs_of_a_namespace_that_was_deleted_while_nobody_looked_are_deleted() {
+async fn jobs_are_deleted_with_their_namespace_but_not_if_it_never_existed() {
     let server = Server::start().await;
     let mut sidecar = server.sidecar("app").await;
-    let (gone, kept) = (sidecar.jobs(), JobMetadata { namespace: "ns-2".into(), ..sidecar.jobs() });
-    for metadata in [&gone, &kept] {
+    // They are cleaned in this order.
+    let [restored, gone] = ["a", "b"].map(|name| JobMetadata { namespace: name.into(), ..sidecar.jobs() });
+    for metadata in [&restored, &gone] {
         sidecar.schedule(metadata, "job", once("1h")).await.expect("it is stored");
     }
-    let api = ApiServer::new();
-    api.serve("/api/v1", "namespaces");
-    api.put("namespaces", "", "ns-2", &serde_json::json!({}));
-    clean_until_deleted(&server, &api, sidecar.clone(), &gone).await;
-    assert_eq!(sidecar.list(kept).await, ["job"]);
+    delete_namespaces(&server, &ApiServer::new(), sidecar.clone(), &["b"]).await;
+    assert_eq!(sidecar.list(restored).await, ["job"]);
 }
 
-/// A list may be older than the namespace, so a request for this one decides.
+/// A namespace may have been created again since its event, so a request for this one decides.
 #[tokio::test]
 async fn jobs_are_kept_if_the_api_server_does_not_say_whether_their_namespace_exists() {
     let server = Server::start().await;
@@ -403,13 +412,12 @@ async fn jobs_are_kept_if_the_api_server_does_not_say_whether_their_namespace_ex
         sidecar.schedule(metadata, "job", once("1h")).await.expect("it is stored");
     }
     let api = ApiServer::new();
-    api.serve("/api/v1", "namespaces");
     api.fail(|asked| match asked.path.rsplit('/').next() {
         Some("a") => Some(Fault::Status(500)),
         Some("b") => Some(Fault::Proxy(404, "no such route")),
         _ => None,
     });
-    clean_until_deleted(&server, &api, sidecar.clone(), &gone).await;
+    delete_namespaces(&server, &api, sidecar.clone(), &["a", "b", "c"]).await;
     for kept in [failed, proxied] {
         assert_eq!(sidecar.list(kept).await, ["job"]);
     }
