@@ -179,7 +179,9 @@ fn an_edit_that_cannot_be_read_takes_nothing_away_and_is_reported() {
 
     let mut fresh = synced();
     fresh.apply(ApiKind::Configuration, bad, NOW);
-    let Found::Version(version) = fresh.get(ApiKind::Configuration, "c") else { panic!("what can be read is served") };
+    let Found::Version(version) = fresh.get(ApiKind::Configuration, "c", &sidecar("a").app_id) else {
+        panic!("what can be read is served")
+    };
     assert!(!String::from_utf8_lossy(&version.json).contains("timeout"));
 }
 
