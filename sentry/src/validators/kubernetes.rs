@@ -7,6 +7,7 @@ use identity::{SpiffeId, TrustDomain};
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, TokenReviewStatus};
 use kube::api::PostParams;
 use kube::{Api, Client};
+use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use runtime::Backoff;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -38,6 +39,8 @@ const ATTEMPT: Duration = Duration::from_millis(1400);
 const LEAST_LEFT: Duration = Duration::from_millis(20);
 /// Pauses between attempts. They vary by a quarter.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_millis(400) };
+/// The longest time in `Retry-After` of the API server. A proxy may name hours.
+const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 
 enum AttemptError {
     Refused(Refusal),
@@ -65,6 +68,8 @@ pub struct KubernetesValidator {
     cluster: ClusterCache,
     sentry: SpiffeId,
     reviews_at_once: FairSemaphore,
+    /// The API server has asked for no reviews before this time.
+    paused_until: Mutex<Instant>,
     metrics: Metrics,
 }
 
@@ -77,7 +82,8 @@ impl std::fmt::Debug for KubernetesValidator {
 impl KubernetesValidator {
     /// `sentry`: sentry's own SPIFFE ID.
     pub fn new(client: Client, cluster: ClusterCache, sentry: SpiffeId, metrics: Metrics) -> Self {
-        Self { reviews: Api::all(client), cluster, sentry, reviews_at_once: FairSemaphore::new(REVIEWS), metrics }
+        let (reviews_at_once, paused_until) = (FairSemaphore::new(REVIEWS), Mutex::new(Instant::now()));
+        Self { reviews: Api::all(client), cluster, sentry, reviews_at_once, paused_until, metrics }
     }
 
     pub(super) async fn authenticate(
@@ -139,7 +145,28 @@ impl KubernetesValidator {
 
     async fn review_permit(&self, context: CallContext) -> Option<Permit> {
         let _waiting = Waiting::begin(&self.metrics.waiting);
-        self.reviews_at_once.acquire(context.address, context.deadline).await
+        let permit = self.reviews_at_once.acquire(context.address, context.deadline).await?;
+        timeout_at(context.deadline, self.end_of_pause()).await.ok()?;
+        Some(permit)
+    }
+
+    /// Running reviews may prolong the pause meanwhile.
+    async fn end_of_pause(&self) {
+        loop {
+            let until = *self.paused_until.lock();
+            if until <= Instant::now() {
+                return;
+            }
+            sleep_until(until).await;
+        }
+    }
+
+    /// Pauses all reviews if the error names a time to wait.
+    fn pause_after(&self, error: &kube::Error) {
+        let kube::Error::Api(status) = error else { return };
+        let seconds = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);
+        let mut until = self.paused_until.lock();
+        *until = (*until).max(Instant::now() + Duration::from_secs(seconds.into()).min(LONGEST_PAUSE));
     }
 
     async fn attempt(&self, requested: &IdentityRequest<'_>, token: &str) -> Result<Caller, AttemptError> {
@@ -163,7 +190,7 @@ impl KubernetesValidator {
             spec: TokenReviewSpec { audiences: Some(self.audiences().into()), token: Some(token.into()) },
             ..TokenReview::default()
         };
-        match self.reviews.create(&PostParams::default(), &review).await {
+        match self.reviews.create(&PostParams::default(), &review).await.inspect_err(|error| self.pause_after(error)) {
             Ok(review) => Ok(verdict(review.status.unwrap_or_default())),
             // These codes refer to the request itself, so another attempt would fail too.
             Err(kube::Error::Api(status)) if matches!(status.code, 400 | 413 | 422) => {

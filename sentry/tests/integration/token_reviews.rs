@@ -17,7 +17,7 @@ use crate::support::cluster::{Cluster, Review, sidecar};
 use crate::support::names;
 use crate::support::process::PATIENCE;
 
-const SIDECAR: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const SIDECAR: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
 const NEVER: Review = Review::Late(Duration::from_hours(1));
 /// How long daprd waits for an answer.
 const DAPRD_WAITS: Duration = Duration::from_secs(3);
@@ -60,6 +60,28 @@ async fn only_an_error_of_the_review_itself_refuses_the_sidecar() {
         cluster.service.sign(SIDECAR, sidecar()).await.unwrap();
     }
     assert_eq!(cluster.service.metric(r#"dapr_sentry_transient_failures_total{reason="token_review"}"#), Some(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_review_of_any_sidecar_is_sent_before_the_time_that_the_api_server_names() {
+    let cluster = Cluster::start().await;
+    cluster.next_reviews([Review::RetryAfter(5)]);
+    let called = Instant::now();
+    let status = cluster.service.sign(SIDECAR, sidecar()).await.unwrap_err();
+    assert_eq!(status.code(), Code::Unavailable, "{status}");
+    assert!((CALL_LIMIT..DAPRD_WAITS).contains(&called.elapsed()));
+    cluster.service.sign([10, 0, 0, 2].into(), sidecar()).await.unwrap();
+    assert_eq!(called.elapsed().as_secs(), 5);
+}
+
+/// `increase` does not see the events before the first sample of a series.
+#[tokio::test(start_paused = true)]
+async fn the_series_of_the_alert_exist_before_the_first_request() {
+    let cluster = Cluster::start().await;
+    for reason in ["unavailable", "internal"] {
+        let series = format!(r#"dapr_sentry_sign_requests_total{{validator="kubernetes",reason="{reason}"}}"#);
+        assert_eq!(cluster.service.metric(&series), Some(0), "{reason}");
+    }
 }
 
 /// At most 16 reviews of one address run at once.

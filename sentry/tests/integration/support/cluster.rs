@@ -16,11 +16,13 @@ use tokio::time::sleep;
 
 use super::api::{pod, token};
 use super::request;
-use super::service::{Service, authenticated, failure};
+use super::service::{Service, authenticated, failure, json_answer};
 
 #[derive(Debug, Clone, Copy)]
 pub enum Review {
     Refused(StatusCode),
+    /// Status 429, with this number of seconds.
+    RetryAfter(u32),
     Late(Duration),
 }
 
@@ -85,6 +87,10 @@ where
 async fn review(asked: Value, answer: Option<Review>) -> Response<Body> {
     match answer {
         Some(Review::Refused(status)) => return failure(status),
+        Some(Review::RetryAfter(seconds)) => {
+            let status = json!({"kind": "Status", "code": 429, "details": {"retryAfterSeconds": seconds}});
+            return json_answer(StatusCode::TOO_MANY_REQUESTS, &status);
+        }
         Some(Review::Late(delay)) => sleep(delay).await,
         None => {}
     }

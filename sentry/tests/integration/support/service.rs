@@ -75,7 +75,7 @@ impl Service {
 }
 
 /// An answer of the API server.
-fn json_answer(status: StatusCode, body: &Value) -> Response<Body> {
+pub fn json_answer(status: StatusCode, body: &Value) -> Response<Body> {
     let body = Body::from(body.to_string().into_bytes());
     Response::builder().status(status).header("content-type", "application/json").body(body).unwrap()
 }
