@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use informer::Health;
 use parking_lot::Mutex;
@@ -18,17 +19,33 @@ pub struct Ages(Arc<Mutex<BTreeMap<&'static str, Confirmations>>>);
 
 #[derive(Debug, Default)]
 struct Confirmations {
-    watched: Vec<watch::Receiver<Health>>,
+    watched: Vec<Watched>,
     /// When the object was last read by its name.
     read: Option<Instant>,
 }
 
+#[derive(Debug)]
+struct Watched {
+    health: watch::Receiver<Health>,
+    /// Whether the injector is meant to work without the permission for this watch.
+    is_optional: bool,
+}
+
 impl Ages {
     pub fn watch(&self, kind: &'static str, health: watch::Receiver<Health>) {
+        self.add(kind, Watched { health, is_optional: false });
+    }
+
+    /// Like [`Self::watch`], but the watch has no age while it is forbidden and has never listed anything.
+    pub fn watch_if_allowed(&self, kind: &'static str, health: watch::Receiver<Health>) {
+        self.add(kind, Watched { health, is_optional: true });
+    }
+
+    fn add(&self, kind: &'static str, new: Watched) {
         let mut kinds = self.0.lock();
         let watched = &mut kinds.entry(kind).or_default().watched;
-        watched.retain(is_running);
-        watched.push(health);
+        watched.retain(Watched::is_running);
+        watched.push(new);
     }
 
     /// An object of this kind was read by its name.
@@ -40,15 +57,22 @@ impl Ages {
 impl Confirmations {
     /// Age of the oldest confirmation, in seconds.
     fn age(&self, now: Instant) -> Option<f64> {
-        let running = self.watched.iter().filter(|health| is_running(health));
-        let stalest = running.map(|health| health.borrow().stale_for(now)).max()?;
+        let stalest = self.watched.iter().filter_map(|watched| watched.age(now)).max()?;
         let since_read = self.read.map_or(stalest, |read| now.saturating_duration_since(read));
         Some(stalest.min(since_read).as_secs_f64())
     }
 }
 
-fn is_running(health: &watch::Receiver<Health>) -> bool {
-    health.has_changed().is_ok()
+impl Watched {
+    fn is_running(&self) -> bool {
+        self.health.has_changed().is_ok()
+    }
+
+    fn age(&self, now: Instant) -> Option<Duration> {
+        let health = self.health.borrow();
+        let is_unused = self.is_optional && health.is_forbidden && !health.is_synced;
+        (self.is_running() && !is_unused).then(|| health.stale_for(now))
+    }
 }
 
 impl Collector for Ages {

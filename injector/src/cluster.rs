@@ -152,7 +152,7 @@ async fn watch_namespaces(client: Client, state: watch::Sender<Arc<ClusterState>
     let collection = Collection::new(&ApiResource::erase::<Namespace>(&())).metadata_only();
     let informer = Informer::new(client, collection);
     let mut health = informer.health();
-    ages.watch("Namespace", informer.health());
+    ages.watch_if_allowed("Namespace", informer.health());
     let map = |object: &Object<'_>| Some((object.key.name.clone(), NamespaceDefaults::of(&json(object))?));
     let apply = |event: Event<(String, NamespaceDefaults)>| {
         change(&state, |state| {
@@ -190,7 +190,7 @@ async fn watch_components(
     let collection = Collection::new(&dapr("Component", "components")).page_of(COMPONENTS_AT_ONCE);
     let everywhere = Informer::new(client.clone(), collection.clone());
     let mut health = everywhere.health();
-    ages.watch("Component", everywhere.health());
+    ages.watch_if_allowed("Component", everywhere.health());
     let apply = &|listed, event| change(&state, |state| apply_components(state, listed, event));
     let each_namespace = async {
         if health.wait_for(|health| health.is_forbidden && !health.is_synced).await.is_ok() {

@@ -138,6 +138,10 @@ impl Metrics {
             metrics.ca_bundle_writes.clone(),
         );
         metrics.server.register(registry, "dapr_injector_webhook");
+        // `increase` in the alert would miss the pods before the first sample of a series.
+        for (outcome, reason) in Outcome::WITHOUT_SIDECAR {
+            metrics.reviews.get_or_create(&ReviewLabels { outcome, reason }).inc_by(0);
+        }
         metrics
     }
 
@@ -205,6 +209,17 @@ mod tests {
         let mut registry = Registry::default();
         metrics(&Metrics::register(&mut registry));
         runtime::metrics::exposition(&registry).unwrap()
+    }
+
+    /// `increase` does not see the events before the first sample of a series.
+    #[test]
+    fn the_series_of_the_alert_exist_before_the_first_review() {
+        let text = text(|_| {});
+        for (outcome, reason) in [("unlisted", ""), ("almost_asked", ""), ("denied", "app_id"), ("denied", "too_large")]
+        {
+            let line = format!("dapr_injector_reviews_total{{outcome=\"{outcome}\",reason=\"{reason}\"}} 0\n");
+            assert!(text.contains(&line), "{line}{text}");
+        }
     }
 
     #[test]

@@ -107,6 +107,12 @@ impl Metrics {
             server: ServerMetrics::default(),
             expiry: Arc::clone(&expiry),
         };
+        // `increase` in the alert would miss the requests before the first sample of a series.
+        for validator in ["kubernetes", "jwks", "insecure"] {
+            for reason in ["unavailable", "internal"] {
+                metrics.outcomes.get_or_create(&Outcome { validator, reason }).inc_by(0);
+            }
+        }
         metrics.register_upstream(registry);
         metrics.register_own(registry);
         metrics.register_rotation(registry);

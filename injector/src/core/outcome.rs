@@ -22,6 +22,19 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// The [names](Self::name) of all outcomes for a pod that asked for a sidecar and got none.
+    pub const WITHOUT_SIDECAR: [(&'static str, &'static str); 9] = [
+        ("almost_asked", ""),
+        ("unlisted", ""),
+        ("denied", "undecodable"),
+        ("denied", "no_request"),
+        ("denied", "unreadable_pod"),
+        ("denied", "too_large"),
+        ("denied", "no_trust_anchors"),
+        ("denied", "unknown_components"),
+        ("denied", "app_id"),
+    ];
+
     /// Values of the labels `outcome` and `reason`, also used in the audit log.
     pub fn name(&self) -> (&'static str, &'static str) {
         match self {
@@ -70,7 +83,7 @@ pub enum Denial {
 }
 
 impl Denial {
-    /// Value of the label `reason`.
+    /// Value of the label `reason`. [`Outcome::WITHOUT_SIDECAR`] must have each.
     fn name(&self) -> &'static str {
         match self {
             Self::Undecodable(_) => "undecodable",

@@ -40,11 +40,15 @@ impl Rig {
 
     /// Seconds since the system Configuration was last known to be current.
     fn age(&self) -> f64 {
+        self.age_of("Configuration").unwrap()
+    }
+
+    fn age_of(&self, kind: &str) -> Option<f64> {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(self.ages.clone()));
         let text = exposition(&registry).unwrap();
-        let start = "dapr_injector_cache_age_seconds{kind=\"Configuration\"} ";
-        text.lines().find_map(|line| line.strip_prefix(start)).unwrap().parse().unwrap()
+        let start = format!("dapr_injector_cache_age_seconds{{kind=\"{kind}\"}} ");
+        text.lines().find_map(|line| line.strip_prefix(&start)).map(|age| age.parse().unwrap())
     }
 
     async fn knows(&self, mtls: Mtls) {
@@ -246,6 +250,22 @@ async fn the_right_to_list_components_in_some_namespaces_is_enough_for_their_pod
         assert_eq!(wait_until("they are listed", DEADLINE, listed).await, 1);
     }
     assert_eq!(rig.cluster.state().components_of("shop"), None);
+}
+
+/// `DaprInjectorCannotWatch` fires above 300 s.
+#[tokio::test(start_paused = true)]
+async fn with_rights_in_some_namespaces_only_the_watches_of_these_have_an_age() {
+    let server = server();
+    let cluster_wide = ["/apis/dapr.io/v1alpha1/components", "/api/v1/namespaces"];
+    server.fail(move |asked| cluster_wide.contains(&asked.path.as_str()).then_some(Fault::Status(403)));
+    let rig = Rig::on(server);
+    tokio::time::sleep(Duration::from_hours(1)).await;
+    assert!(rig.age_of("Component").unwrap() < 300.0);
+    assert_eq!(rig.age_of("Namespace"), None);
+    rig.server.fail(|_| Some(Fault::Status(403)));
+    rig.server.end_watches();
+    tokio::time::sleep(Duration::from_hours(1)).await;
+    assert!(rig.age_of("Component").unwrap() > 300.0);
 }
 
 /// Every pod can reach the webhook's port.
