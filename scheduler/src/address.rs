@@ -3,6 +3,8 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
+use runtime::admin::host_port;
+
 /// Addresses for documentation. Connecting a UDP socket to one sends nothing, but selects the source address.
 const ELSEWHERE: [&str; 2] = ["192.0.2.1:80", "[2001:db8::1]:80"];
 
@@ -11,6 +13,7 @@ const ELSEWHERE: [&str; 2] = ["192.0.2.1:80", "[2001:db8::1]:80"];
 pub struct Broadcast {
     /// `--override-broadcast-host-port`, used unchanged.
     pub given: Option<String>,
+    /// `DAPR_HOST_IP`, which the chart sets to the address of the pod.
     pub host_ip: Option<String>,
 }
 
@@ -20,12 +23,14 @@ impl Broadcast {
             return Ok(given);
         }
         let is_loopback = matches!(listen_address, "localhost" | "127.0.0.1" | "::1" | "[::1]");
+        let only_address =
+            listen_address.trim_matches(['[', ']']).parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
         let host = match self.host_ip {
-            _ if is_loopback => listen_address.trim_matches(['[', ']']).to_owned(),
+            _ if is_loopback => listen_address.to_owned(),
             Some(ip) => ip,
-            None => own_ip()?.to_string(),
+            None => only_address.map_or_else(own_ip, Ok)?.to_string(),
         };
-        Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+        Ok(host_port(&host, port))
     }
 }
 
@@ -61,5 +66,15 @@ mod tests {
         assert_eq!(told(None, Some("10.0.0.1"), "localhost"), "localhost:7");
         assert_eq!(told(None, None, "[::1]"), "[::1]:7");
         assert_eq!(told(None, Some("fd00::1"), "0.0.0.0"), "[fd00::1]:7");
+    }
+
+    #[test]
+    fn a_replica_that_listens_on_one_address_announces_it() {
+        let told = |host_ip: Option<&str>, listen| {
+            Broadcast { given: None, host_ip: host_ip.map(Into::into) }.address(listen, 7).expect("an address")
+        };
+        assert_eq!(told(None, "fd00::7"), "[fd00::7]:7");
+        assert_eq!(told(None, "10.0.0.7"), "10.0.0.7:7");
+        assert_eq!(told(Some("[fd00::1]"), "fd00::7"), "[fd00::1]:7");
     }
 }

@@ -1,6 +1,7 @@
 //! The server of the Raft port.
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use futures::Stream;
@@ -25,15 +26,15 @@ const ERROR_RESETS: usize = 1024;
 /// How often binding the address is tried, as in upstream.
 const BIND_TRIES: u32 = 240;
 const BIND_WAIT_MS: std::ops::RangeInclusive<u64> = 250..=750;
-/// The DNS name of a new pod exists before this attempt, about 10 s after the first.
+/// The attempt after which a warning is logged, about 10 s after the first.
 const BIND_IS_LATE: u32 = 20;
 
-/// Resolves and binds this member's address. Its DNS name may not exist yet.
+/// Listens on this member's address, which the machine may not have yet.
 pub async fn bind(address: &str) -> Result<TcpListener, BoxError> {
     let mut tries = 0;
     loop {
         tries += 1;
-        match admin::bind(address).await {
+        match listen(address).await {
             Ok(listener) => return Ok(listener),
             Err(error) if tries == BIND_TRIES => {
                 return Err(format!("cannot listen on raft address {address}: {error}").into());
@@ -44,9 +45,18 @@ pub async fn bind(address: &str) -> Result<TcpListener, BoxError> {
             Err(error) => tracing::debug!(%error, address, "Raft address cannot be bound"),
         }
         let wait = rand_08::thread_rng().gen_range(BIND_WAIT_MS);
-        // No event signals that a DNS name exists.
+        // No event signals that the address is free.
         tokio::time::sleep(Duration::from_millis(wait)).await;
     }
+}
+
+/// A member with a DNS name listens on all addresses: in a dual-stack cluster, its own `/etc/hosts` and the DNS that
+/// its peers ask may give addresses of different families.
+async fn listen(address: &str) -> Result<TcpListener, BoxError> {
+    let (host, port) = address.rsplit_once(':').ok_or("the port is missing")?;
+    let is_literal = host == "localhost" || host.starts_with('[') || host.parse::<IpAddr>().is_ok();
+    let listener = admin::listen(if is_literal { host } else { "" }, port.parse()?).await;
+    listener.map_err(|error| runtime::error_chain(&error).into())
 }
 
 /// Serves other members, and further services of the application, until stopped.
@@ -74,5 +84,30 @@ where
     tokio::select! {
         served = served => served.map_err(Into::into),
         () = overdue => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_with_a_name_listens_on_both_families() {
+        // No IP address for Rust. The C library resolves it to 127.0.0.1 without DNS.
+        let listener = bind("127.1:0").await.expect("a free port");
+        let port = listener.local_addr().expect("bound").port();
+        for host in ["127.0.0.1", "::1"] {
+            TcpStream::connect((host, port)).await.expect(host);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_with_an_ip_address_or_localhost_listens_only_there() {
+        for address in ["127.0.0.1:0", "[::1]:0", "localhost:0"] {
+            let listener = bind(address).await.expect("a free port");
+            assert!(listener.local_addr().expect("bound").ip().is_loopback(), "{address}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 mod limited_listener;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,17 +40,24 @@ pub struct ListenError {
     source: io::Error,
 }
 
-/// An empty `address` means all addresses, IPv6 and IPv4 where both exist.
+/// An empty `address`, `0.0.0.0` and `::` mean all addresses, IPv6 and IPv4 where both exist, as in Go.
 pub async fn listen(address: &str, port: u16) -> Result<TcpListener, ListenError> {
-    let fail = |source| ListenError { address: format!("{address}:{port}"), source };
-    if !address.is_empty() {
-        return bind((address.trim_matches(['[', ']']), port)).await.map_err(fail);
+    let host = address.trim_matches(['[', ']']);
+    let fail = |source| ListenError { address: host_port(host, port), source };
+    if !host.is_empty() && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+        return bind((host, port)).await.map_err(fail);
     }
     match open(SocketAddr::from(([0u16; 8], port))) {
         Ok(listener) => Ok(listener),
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(fail(error)),
         Err(_) => open(SocketAddr::from(([0u8; 4], port))).map_err(fail),
     }
+}
+
+/// `host:port`, with brackets around an IPv6 address. `host` may already have them.
+pub fn host_port(host: &str, port: u16) -> String {
+    let host = host.trim_matches(['[', ']']);
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Like [`TcpListener::bind`], with a longer listen queue.
@@ -67,6 +74,10 @@ pub async fn bind(name: impl ToSocketAddrs) -> io::Result<TcpListener> {
 
 fn open(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv6() { TcpSocket::new_v6()? } else { TcpSocket::new_v4()? };
+    if address.is_ipv6() {
+        // The default depends on `net.ipv6.bindv6only`.
+        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    }
     // Allows a restart while connections of the previous process are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
@@ -222,7 +233,9 @@ mod tests {
         let client = async {
             let mut silent = Vec::new();
             for _ in 0..65 {
-                silent.push(tokio::net::TcpStream::connect(address).await.expect("the server listens"));
+                let socket = TcpSocket::new_v4().expect("a socket");
+                socket.bind(([127, 0, 0, 2], 0).into()).expect("an address of this machine");
+                silent.push(socket.connect(address).await.expect("the server listens"));
             }
             let end = tokio::time::timeout(Duration::from_secs(5), silent[0].read(&mut [0; 1])).await;
             assert!(matches!(end.expect("it is ended"), Ok(0) | Err(_)));
@@ -294,5 +307,26 @@ mod tests {
             let error = listen(address, port).await.expect_err("it is in use");
             assert_eq!(error.to_string(), format!("cannot listen on {address}:{port}"));
         }
+    }
+
+    /// Go does so, and upstream's arguments rely on it.
+    #[tokio::test]
+    async fn an_unspecified_address_of_one_family_listens_on_both() {
+        for address in ["", "0.0.0.0", "::", "[::]"] {
+            let listener = listen(address, 0).await.expect("a port is free");
+            let port = listener.local_addr().expect("it is bound").port();
+            for host in ["127.0.0.1", "::1"] {
+                let connected = tokio::net::TcpStream::connect((host, port)).await;
+                connected.unwrap_or_else(|error| panic!("{address:?} is not reached at {host}: {error}"));
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn an_ipv6_address_in_use_is_named_with_brackets() {
+        let taken = listen("[::1]", 0).await.expect("a port is free");
+        let port = taken.local_addr().expect("it is bound").port();
+        let error = listen("::1", port).await.expect_err("it is in use");
+        assert_eq!(error.to_string(), format!("cannot listen on [::1]:{port}"));
     }
 }

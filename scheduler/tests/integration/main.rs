@@ -2,6 +2,7 @@
 
 mod authorization;
 mod dispatch;
+mod ipv6;
 mod kv;
 mod members;
 mod metric_names;

@@ -78,7 +78,9 @@ impl Discovery {
             return true;
         }
         let host = if request.forwarded_host.is_empty() { request.host } else { request.forwarded_host };
-        self.allowed_hosts.iter().any(|allowed| allowed == "*" || allowed == host || allowed == without_port(host))
+        let name = without_port(host);
+        let spellings = ["*", host, name, name.trim_matches(['[', ']'])];
+        self.allowed_hosts.iter().any(|allowed| spellings.contains(&allowed.as_str()))
     }
 
     fn document(&self, request: &DiscoveryRequest<'_>) -> DiscoveryResponse {

@@ -78,6 +78,16 @@ fn allowed_hosts_with_and_without_port_and_the_wildcard() {
 }
 
 #[test]
+fn an_allowed_ipv6_address_needs_no_brackets() {
+    for allowed in ["fd00::1", "[fd00::1]"] {
+        let discovery = Discovery { allowed_hosts: vec![allowed.into()], ..discovery() };
+        for (host, expected) in [("[fd00::1]:9080", 200), ("[fd00::1]", 200), ("[fd00::2]:9080", 403)] {
+            assert_eq!(status(&discovery, &DiscoveryRequest { host, ..REQUEST }), expected, "{allowed} {host}");
+        }
+    }
+}
+
+#[test]
 fn a_forwarded_host_is_used_only_with_a_list_of_allowed_hosts() {
     let forwarded = DiscoveryRequest { forwarded_host: "evil.example", ..REQUEST };
     assert_eq!(document(&discovery(), &forwarded)["issuer"], "https://a.example:9080");
