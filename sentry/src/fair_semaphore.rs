@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use client_limits::{Bounds, KeyedSemaphores};
+use client_limits::{Bounds, KeyedSemaphores, is_local_proxy};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -20,7 +20,8 @@ pub struct FairSemaphore {
 #[derive(Debug)]
 pub struct Permit {
     _of_all: OwnedSemaphorePermit,
-    _of_address: OwnedSemaphorePermit,
+    /// `None` for a proxy in this pod, through which all clients come.
+    _of_address: Option<OwnedSemaphorePermit>,
 }
 
 impl FairSemaphore {
@@ -32,7 +33,7 @@ impl FairSemaphore {
     pub async fn acquire(&self, address: IpAddr, deadline: Instant) -> Option<Permit> {
         let own = self.of_address.of(address);
         let permit = async {
-            let of_address = own.acquire_owned().await.ok()?;
+            let of_address = if is_local_proxy(address) { None } else { Some(own.acquire_owned().await.ok()?) };
             let of_all = Arc::clone(&self.all).acquire_owned().await.ok()?;
             Some(Permit { _of_all: of_all, _of_address: of_address })
         };
@@ -63,5 +64,13 @@ mod tests {
         assert!(semaphore.acquire(address(3), deadline).await.is_none(), "the total limit is reached");
         drop(held);
         assert!(semaphore.acquire(address(1), Instant::now() + Duration::from_secs(1)).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_clients_behind_a_mesh_proxy_can_have_all_permits() {
+        let semaphore = FairSemaphore::new(Bounds { total: 2, per_address: 1 });
+        let acquire = || semaphore.acquire([127, 0, 0, 6].into(), Instant::now() + Duration::from_secs(1));
+        let permits = [acquire().await, acquire().await, acquire().await];
+        assert_eq!(permits.each_ref().map(Option::is_some), [true, true, false]);
     }
 }

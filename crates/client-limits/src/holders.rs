@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::is_local_proxy;
+
 /// Limits of what clients hold, in the unit of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
     /// For all addresses together.
     pub total: usize,
-    /// For all clients of one address together.
+    /// For all clients of one address together, unless it is that of a [proxy](is_local_proxy).
     pub per_address: usize,
 }
 
@@ -142,7 +144,7 @@ impl<A: Activity, H> Holders<A, H> {
         }
         loop {
             let would_hold = self.held_by(address) + amount;
-            let victim = if would_hold > self.bounds.per_address {
+            let victim = if would_hold > self.bounds.per_address && !is_local_proxy(address) {
                 self.first_of(address, now)
             } else if self.held + amount > self.bounds.total {
                 self.first_of_all(would_hold, now)
@@ -261,6 +263,16 @@ mod tests {
 
     fn address(last: u8) -> IpAddr {
         IpAddr::from([10, 0, 0, last])
+    }
+
+    #[test]
+    fn the_clients_behind_a_mesh_proxy_have_only_the_total_limit() {
+        for proxy in ["127.0.0.6", "::6", "127.0.0.1", "::1", "::ffff:127.0.0.6"] {
+            let mut holders = Holders::<_, ()>::new(Bounds { total: 5, per_address: 2 });
+            let newcomer = Newcomer { address: proxy.parse().unwrap(), amount: 1, activity: Displaceable::Never };
+            let admitted = (0..9).filter_map(|_| holders.admit(newcomer, Instant::now()).id);
+            assert_eq!(admitted.count(), 5, "{proxy}");
+        }
     }
 
     /// Holders, named by the order in which they came.

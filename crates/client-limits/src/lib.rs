@@ -7,9 +7,11 @@
 mod holders;
 mod keyed_semaphores;
 mod limiter;
+mod proxy;
 mod sampled_counter;
 
 pub use holders::{Activity, Bounds, Displaceable, Holders, Id, Newcomer, Outcome};
 pub use keyed_semaphores::KeyedSemaphores;
 pub use limiter::{Limiter, Permit};
+pub use proxy::is_local_proxy;
 pub use sampled_counter::SampledCounter;

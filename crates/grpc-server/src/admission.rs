@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client_limits::Bounds;
+use client_limits::{Bounds, is_local_proxy};
 use identity::Peer;
 use parking_lot::Mutex;
 
@@ -124,7 +124,7 @@ impl Admission {
         Self { open: Arc::new(Mutex::new(Open::new(connections))), ..self }
     }
 
-    /// Limits the connections of one identity from one address. Default: 128.
+    /// Limits the connections of one identity from one address, except that of a proxy in this pod. Default: 128.
     #[must_use]
     pub fn per_peer(self, connections: usize) -> Self {
         Self { per_peer: connections, ..self }
@@ -191,10 +191,10 @@ impl Admission {
         if let Some(anonymous) = &self.anonymous {
             return anonymous.admit(peer, &self.counters).map(Arc::new).map(Admitted::Anonymous);
         }
-        let key: Key = (peer.uri().map(|uri| uri.to_string().into()), peer.remote_addr().ip());
+        let key: Key = (peer.uri().map(|uri| uri.to_string().into()), peer.remote_addr().ip().to_canonical());
         let tenant = Tenant::of(peer);
         let mut open = self.open.lock();
-        if open.by_peer.get(&key).is_some_and(|of_peer| *of_peer >= self.per_peer) {
+        if !is_local_proxy(key.1) && open.by_peer.get(&key).is_some_and(|of_peer| *of_peer >= self.per_peer) {
             self.counters.refuse_for_peer(key.0.as_deref(), key.1);
             return None;
         }
@@ -250,6 +250,15 @@ mod tests {
         assert!(admission.admit(&peer("10.0.0.2:1")).is_some());
         drop(held);
         assert!(admission.admit(&peer("10.0.0.1:2")).is_some());
+    }
+
+    #[test]
+    fn peers_behind_a_mesh_proxy_have_only_the_limit_of_their_tenant() {
+        for proxy in ["127.0.0.6:1", "[::6]:1", "[::ffff:127.0.0.6]:1"] {
+            let admission = Admission::default().total(90).per_peer(3);
+            let held: Vec<_> = std::iter::from_fn(|| admission.admit(&peer(proxy))).collect();
+            assert_eq!(held.len(), 60, "{proxy}");
+        }
     }
 
     #[test]

@@ -7,11 +7,10 @@ use http::StatusCode;
 use http::header::DATE;
 use testkit::wait_until;
 use tokio::io::AsyncReadExt as _;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use crate::support::{Client, DEADLINE, Server};
+use crate::support::{ADDRESS, Client, DEADLINE, Server, tcp_from};
 
 const ANOTHER_ADDRESS: [u8; 4] = [127, 0, 0, 2];
 
@@ -22,7 +21,7 @@ async fn an_address_with_too_many_connections_gets_no_other_until_one_ends() {
     for client in &clients {
         assert_eq!(client.call("/").await.expect("an answer"), StatusCode::OK);
     }
-    let mut refused = TcpStream::connect(server.address).await.expect("it listens");
+    let mut refused = tcp_from(ADDRESS, &server).await;
     let end = timeout(DEADLINE, refused.read(&mut [0; 1])).await.expect("it is closed");
     assert_eq!(end.expect("it is closed in order"), 0);
     assert_eq!(server.admission.counters().refused_for_peer(), 1);

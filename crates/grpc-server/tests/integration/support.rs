@@ -138,15 +138,23 @@ pub struct Client {
     connection: JoinSet<Result<(), h2::Error>>,
 }
 
+/// Not 127.0.0.1, to which the limits for one address do not apply.
+pub const ADDRESS: [u8; 4] = [127, 0, 0, 3];
+
+pub async fn tcp_from(address: [u8; 4], server: &Server) -> tokio::net::TcpStream {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind((address, 0).into()).expect("an address of this machine");
+    socket.connect(server.address).await.expect("it listens")
+}
+
 impl Client {
+    /// Connects from [`ADDRESS`].
     pub async fn connect(server: &Server) -> Self {
-        Self::connect_from([127, 0, 0, 1], server).await
+        Self::connect_from(ADDRESS, server).await
     }
 
     pub async fn connect_from(address: [u8; 4], server: &Server) -> Self {
-        let socket = TcpSocket::new_v4().expect("a socket");
-        socket.bind((address, 0).into()).expect("an address of this machine");
-        let tcp = socket.connect(server.address).await.expect("it listens");
+        let tcp = tcp_from(address, server).await;
         let (requests, serving) = h2::client::handshake(tcp).await.expect("it accepts bytes");
         let mut connection = JoinSet::new();
         connection.spawn(serving);
