@@ -5,7 +5,7 @@
 
 use tonic::{Code, Status};
 
-use crate::core::{AlreadyExists, InvalidJob, InvalidName, NoRoom};
+use crate::core::{AlreadyExists, ForeignType, InvalidJob, InvalidName, NoRoom};
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +16,8 @@ pub enum Refusal {
     NoIdentity,
     #[error("identity does not match request")]
     ForeignIdentity,
+    #[error(transparent)]
+    ForeignType(#[from] ForeignType),
     #[error("unknown job type: <nil>")]
     NoTarget,
     /// Upstream's process ends when it gets such a request.
@@ -71,7 +73,7 @@ impl From<Refusal> for Status {
             | Refusal::DuplicateType(_)
             | Refusal::TooManyNamed { .. } => Code::InvalidArgument,
             Refusal::NoIdentity => Code::Unauthenticated,
-            Refusal::ForeignIdentity => Code::PermissionDenied,
+            Refusal::ForeignIdentity | Refusal::ForeignType(_) => Code::PermissionDenied,
             Refusal::Exists(_) => Code::AlreadyExists,
             Refusal::NotFound(_) => Code::NotFound,
             Refusal::NoRoom(_) | Refusal::TooLarge { .. } => Code::ResourceExhausted,

@@ -33,6 +33,23 @@ pub fn target(metadata: Option<&JobMetadata>) -> Result<Target, Refusal> {
     Ok(Target { audience, actor_id: actor_id.into() })
 }
 
+/// The actor type of a reminder; `None` for a job of an app.
+pub fn actor_type(metadata: &JobMetadata) -> Option<&str> {
+    match metadata.target.as_ref()?.r#type.as_ref()? {
+        job_target_metadata::Type::Actor(actor) => Some(&actor.r#type),
+        job_target_metadata::Type::Job(_) => None,
+    }
+}
+
+/// The actor types that a stream receives or limits.
+pub fn actor_types(initial: &WatchJobsRequestInitial) -> impl Iterator<Item = &str> {
+    let limited = initial.concurrency_limits.iter().filter_map(|limit| {
+        let Some(concurrency_limit::Target::Actor(actor)) = &limit.target else { return None };
+        Some(&actor.r#type)
+    });
+    initial.actor_types.iter().chain(limited).map(String::as_str)
+}
+
 /// Decodes metadata. Requests keep its bytes, which may have fields of newer sidecars.
 pub fn metadata(bytes: &[u8]) -> Result<JobMetadata, Refusal> {
     JobMetadata::decode(bytes).map_err(|_| Refusal::Malformed)

@@ -10,6 +10,7 @@
 //! | [`workload::Task`] | trust anchors, own certificate | anchor file, sentry's answers | both, through watch channels | stop, or refused first certificate |
 //! | [`server::Incoming`] | listener, handshakes | sockets | connections | when dropped |
 
+mod actor_type;
 mod anchors;
 mod bundle;
 mod caller;
@@ -29,6 +30,7 @@ pub mod tls;
 mod trust_domain;
 pub mod workload;
 
+pub use actor_type::may_host;
 pub use anchors::{AnchorsError, ChainError, TrustAnchors};
 pub use bundle::covers;
 pub use caller::Caller;

@@ -1,6 +1,6 @@
 //! Checks every message of a sidecar: identity, size, and reserved actor types.
 
-use identity::{AppId, Caller, Namespace};
+use identity::{AppId, Caller, Namespace, may_host};
 
 use super::bounds::{Excess, LONGEST_NAME, MOST_TYPE_BYTES, MOST_TYPES};
 use super::message::Operation;
@@ -75,20 +75,6 @@ fn check_size(claim: &Claim<'_>) -> Result<(), Excess> {
     let lengths = || claim.entities.iter().map(|entity| logged_bytes(entity));
     Excess::check("bytes in one actor type", lengths().max().unwrap_or_default(), LONGEST_NAME)?;
     Excess::check("bytes in all actor types", lengths().sum(), MOST_TYPE_BYTES)
-}
-
-/// Actor types below `dapr.internal` are reserved for the app that they name. Compares prefixes, because app ids may
-/// contain dots.
-fn may_host(entity: &str, namespace: &str, app_id: &str) -> bool {
-    let Some(rest) = entity.strip_prefix("dapr.internal") else { return true };
-    if !(rest.is_empty() || rest.starts_with('.')) {
-        return true;
-    }
-    rest.strip_prefix('.')
-        .and_then(|r| r.strip_prefix(namespace))
-        .and_then(|r| r.strip_prefix('.'))
-        .and_then(|r| r.strip_prefix(app_id))
-        .is_some_and(|r| r.is_empty() || r.starts_with('.'))
 }
 
 #[cfg(test)]

@@ -1,15 +1,19 @@
 //! Placement with mTLS: which clients are accepted, its own certificate, elections, and the first table of a 1.18
 //! sidecar.
 
+use std::future::poll_fn;
+
 use placement::args::Environment;
 use proto::placement::v1::{Host, PlacementOrder};
 use rustls::pki_types::ServerName;
 use testkit::{free_port, wait_until};
 use tokio::net::TcpStream;
+use tonic::codegen::{Service as _, http};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::support::sentry::{Sentry, channel};
+use crate::support::sentry::{PLACEMENT, Sentry, channel};
 use crate::support::{DEADLINE, Server, Stream, hosts_of, says};
 
 /// The object identifier of Ed25519 keys.
@@ -56,16 +60,46 @@ async fn a_sidecar_with_the_identity_of_its_certificate_completes_a_round() {
 
 #[tokio::test]
 async fn a_sidecar_with_another_identity_than_its_certificate_is_refused() {
+    testkit::rpcs::assert_complete("Placement", ["report_dapr_status"]);
     let (sentry, server) = secured().await;
     let others = [
         (Host { id: "other".into(), ..app() }, Code::PermissionDenied),
         (Host { namespace: "elsewhere".into(), ..app() }, Code::PermissionDenied),
+        (Host { entities: vec!["dapr.internal.default.other.workflow".into()], ..app() }, Code::PermissionDenied),
         (Host { namespace: String::new(), ..app() }, Code::InvalidArgument),
         (Host { id: String::new(), ..app() }, Code::InvalidArgument),
     ];
     for (first, code) in others {
         let refused = opened(&sentry, &server, first.clone()).await.err().map(|status| status.code());
         assert_eq!(refused, Some(code), "{first:?}");
+    }
+}
+
+/// The status in the headers of the answer to a request without a message; `Err` if the connection is refused.
+async fn call(mut channel: Channel, path: &str) -> Result<Option<Code>, tonic::transport::Error> {
+    let request = http::Request::post(path).header("content-type", "application/grpc");
+    poll_fn(|context| channel.poll_ready(context)).await?;
+    let response = channel.call(request.body(tonic::body::Body::empty()).expect("a request")).await?;
+    Ok(Status::from_header_map(response.headers()).map(|status| status.code()))
+}
+
+/// These methods trust their caller.
+#[tokio::test]
+async fn no_sidecar_reaches_an_rpc_of_the_replicas() {
+    let (sentry, raft) = (Sentry::start().await, free_port());
+    let (flags, cluster) = (sentry.flags(), format!("--initial-cluster=p=127.0.0.1:{raft}"));
+    let [tls, anchors, address] = flags.each_ref().map(String::as_str);
+    let server = Server::start(&["--id=p", &cluster, tls, anchors, address]).await;
+    let connect = |port, id| channel(port, Some(sentry.client(id)));
+    wait_until("a replica is answered", DEADLINE, || async { call(connect(raft, PLACEMENT), "/").await.ok() }).await;
+    for rpc in testkit::rpcs::all() {
+        for id in [APP, "spiffe://localhost/ns/other/dapr-placement", "spiffe://public/ns/default/dapr-placement"] {
+            assert!(call(connect(raft, id), &rpc.path).await.is_err(), "{id} reaches {}", rpc.path);
+        }
+        if rpc.service != "Placement" {
+            let answer = call(connect(server.placement.address.port(), APP), &rpc.path).await;
+            assert_eq!(answer.expect("an answer"), Some(Code::Unimplemented), "{}", rpc.path);
+        }
     }
 }
 

@@ -20,6 +20,7 @@ mod orphans;
 mod plan;
 mod point_in_time;
 mod request;
+mod reserved_types;
 #[cfg(test)]
 pub(crate) mod sample;
 mod schedule;
@@ -43,6 +44,7 @@ pub use now::Now;
 pub use orphans::{Fate, Orphans};
 pub use plan::{Begin, Counter, Outcome, Plan, Progress};
 pub use request::{FailurePolicy, InvalidJob, MAX_TEXT_LENGTH, Request};
+pub use reserved_types::{ForeignType, is_activity_result};
 pub use schedule::{FieldError, MAX_MISSED, Schedule, ScheduleError};
 pub use selection::Selection;
 pub use sizes::{NoRoom, Quotas, Sizes};

@@ -32,12 +32,11 @@ impl Selection {
         self
     }
 
-    /// Jobs of all targets whose app id or actor id begins with that of `target`; without an actor id, its type.
+    /// Reminders of all actors of the type whose id begins with that of `target`. An app id or an actor type is never
+    /// a prefix, which would reach the jobs of other apps.
     pub fn with_id_prefix(target: &Target) -> Self {
-        let mut prefix = Self::of(target).prefix;
-        prefix.truncate(prefix.len() - 2);
-        let audience = (!target.actor_id.is_empty()).then(|| target.audience.clone());
-        Self { prefix, audience, actor_id: None }
+        let prefix = target.audience.prefix() + &target.actor_id;
+        Self { prefix, audience: Some(target.audience.clone()), actor_id: None }
     }
 
     /// Jobs of apps, and reminders of actors, in a namespace.

@@ -14,11 +14,11 @@ use proto::scheduler::v1::{
 };
 use tokio_stream::wrappers::WatchStream;
 use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::budget::Reservation;
 use super::{LeaderClient, LeaderService};
-use crate::core::{Addresses, SentHosts};
+use crate::core::{Addresses, ForeignType, SentHosts, is_activity_result};
 use crate::hub::{HubHandle, Input};
 use crate::metrics::Metrics;
 use crate::outbox::{Deliveries, outbox};
@@ -57,7 +57,30 @@ impl SidecarService {
 
     fn authorize_job<T>(&self, request: &Request<T>, metadata: Option<&JobMetadata>) -> Result<(), Status> {
         let (namespace, app_id) = metadata.map_or(("", ""), |metadata| (&*metadata.namespace, &*metadata.app_id));
-        self.authorize(request, namespace, app_id)
+        self.authorize(request, namespace, app_id)?;
+        let actor_type = metadata.and_then(wire::actor_type);
+        actor_type.map_or(Ok(()), |name| ForeignType::check(name, namespace, app_id).map_err(|e| self.refuse(e)))
+    }
+
+    /// Returns the refusal for a request that may create its job but not replace one.
+    fn authorize_new_job(
+        &self,
+        request: &Request<ScheduleJobRequest>,
+        metadata: &JobMetadata,
+    ) -> Result<Option<ForeignType>, Status> {
+        let JobMetadata { namespace, app_id, .. } = metadata;
+        self.authorize(request, namespace, app_id)?;
+        let Some(actor_type) = wire::actor_type(metadata) else { return Ok(None) };
+        match ForeignType::check(actor_type, namespace, app_id) {
+            Ok(()) => Ok(None),
+            Err(foreign) if is_activity_result(actor_type, namespace, &request.get_ref().name) => Ok(Some(foreign)),
+            Err(foreign) => Err(self.refuse(foreign)),
+        }
+    }
+
+    fn refuse(&self, foreign: ForeignType) -> Status {
+        self.metrics.identity_refused();
+        Refusal::from(foreign).into()
     }
 }
 
@@ -71,11 +94,16 @@ impl Scheduler for SidecarService {
         request: Request<ScheduleJobRequest>,
     ) -> Result<Response<ScheduleJobResponse>, Status> {
         let metadata = wire::metadata(&request.get_ref().metadata)?;
-        self.authorize_job(&request, Some(&metadata))?;
+        let if_exists = self.authorize_new_job(&request, &metadata)?.filter(|_| request.get_ref().overwrite);
+        let mut request = request.into_inner();
+        request.overwrite &= if_exists.is_none();
         let local = |jobs, request| async move { LeaderService(jobs).schedule_job(request).await };
-        let answer = self.leader.schedule(path!("ScheduleJob"), request.into_inner(), local).await;
+        let answer = self.leader.schedule(path!("ScheduleJob"), request, local).await;
         self.metrics.scheduled(wire::target(Some(&metadata)).ok().as_ref(), answer.is_err());
-        answer
+        answer.map_err(|status| match if_exists {
+            Some(foreign) if status.code() == Code::AlreadyExists => self.refuse(foreign),
+            _ => status,
+        })
     }
 
     async fn get_job(&self, request: Request<GetJobRequest>) -> Result<Response<GetJobResponse>, Status> {
@@ -131,6 +159,9 @@ impl Scheduler for SidecarService {
         let first = request.get_mut().message().await?.and_then(|first| first.watch_job_request_type);
         let Some(WatchJobRequestType::Initial(initial)) = first else { return Err(Refusal::NoInitial.into()) };
         self.authorize(&request, &initial.namespace, &initial.app_id)?;
+        for actor_type in wire::actor_types(&initial) {
+            ForeignType::check(actor_type, &initial.namespace, &initial.app_id).map_err(|e| self.refuse(e))?;
+        }
         let watch = wire::watch(&initial)?;
         Reservation::of(&request).map_or(Ok(()), |memory| memory.reserve(STREAM_SIZE + initial.encoded_len()))?;
         let (outbox, deliveries) = outbox();

@@ -1,116 +1,189 @@
 //! With mTLS an app can only act for itself, in every method.
 
-use std::sync::Arc;
-use std::time::Duration;
+mod cluster;
 
-use grpc_server::Admission;
-use identity::server::Incoming;
-use identity::{PeerRule, Security, SpiffeId, client, tls};
+use std::future::poll_fn;
+
 use prost::Message as _;
-use proto::scheduler::v1::scheduler_client::SchedulerClient;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use proto::scheduler::v1::{
-    DeleteByMetadataRequest, DeleteByNamePrefixRequest, DeleteJobRequest, GetJobRequest, JobMetadata, ListJobsRequest,
-    ScheduleJobRequest, WatchJobsRequest, WatchJobsRequestInitial,
+    ConcurrencyLimit, ConcurrencyLimitActor, DeleteByMetadataRequest, DeleteByNamePrefixRequest, DeleteJobRequest,
+    GetJobRequest, JobMetadata, ListJobsRequest, ScheduleJobRequest, WatchJobsRequestInitial, concurrency_limit,
+    job_target_metadata,
 };
-use raft::{Channels, Member, Members, Node, Options, Store};
-use runtime::CancellationToken;
-use scheduler::core::Quotas;
-use scheduler::grpc::{LeaderClient, SidecarServer, SidecarService};
-use scheduler::hub::{Hub, HubParts};
-use scheduler::job_store::JobStore;
-use scheduler::metrics::Metrics;
-use scheduler::peers::Peers;
-use scheduler::replica::Replica;
-use testkit::ca::TestCa;
-use tokio::task::JoinSet;
+use tonic::codegen::Service as _;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-const SCHEDULER: &str = "spiffe://cluster.local/ns/dapr-system/dapr-scheduler";
+use self::cluster::{Cluster, SCHEDULER};
+use crate::server::Server;
+use crate::sidecar::{Sidecar, once};
 
-/// Serves sidecars with mTLS. There is no leader, as callers are checked before one is needed.
-async fn serve(ca: &TestCa, server: &mut JoinSet<()>) -> String {
-    let peers = Peers { security: Security::Plaintext, identity: SpiffeId::parse(SCHEDULER).expect("an identity") };
-    let me = Member { name: "0".into(), address: "127.0.0.1:0".into() };
-    let members = Members::from([(me.name.clone(), me.address.clone())]);
-    let options = Options {
-        me,
-        members,
-        discovery: raft::Discovery::default(),
-        shrinking: raft::Shrinking::WhenUnlisted,
-        founding_delay: Duration::ZERO,
-        force_new_cluster: false,
-        snapshot_after: None,
-    };
-    let transport = Arc::new(Channels::new(peers.security.clone(), peers.identity.clone()));
-    let started = Node::start(options, Store::open(None).expect("a store"), transport).await;
-    let (node, machine, _tasks) = started.expect("a node");
-    let replica = Replica { node: node.clone(), machine };
-    let metrics = Metrics::register(&mut runtime::metrics::Registry::default());
-    let (_hub, handle) = Hub::new(HubParts {
-        replica: replica.clone(),
-        address: "".into(),
-        configured_replicas: 1,
-        quotas: Quotas { total: 0, each: 0 },
-        metrics: metrics.clone(),
-    });
-    let leader = LeaderClient::new(JobStore::new(replica, handle.clone()), node, peers);
-    let service = SidecarService::new(leader, handle, true, metrics);
-    let tls = tls::server_mtls(ca.svid(SCHEDULER), ca.anchors(), PeerRule::AnySpiffeId);
-    let incoming = Incoming::bind(([127, 0, 0, 1], 0).into(), Some(tls)).await.expect("it listens");
-    let address = incoming.local_addr().expect("an address").to_string();
-    server.spawn(async move {
-        let stop = CancellationToken::new();
-        grpc_server::serve(incoming, SidecarServer::new(service), Admission::default(), stop).await.expect("it serves");
-    });
-    address
+const BILLING: &str = "dapr.internal.ns.billing.workflow";
+
+async fn overwrite(sidecar: &mut Sidecar, metadata: &JobMetadata, name: &str) -> Result<(), Status> {
+    let metadata = metadata.encode_to_vec().into();
+    let request = ScheduleJobRequest { name: name.into(), job: Some(once("1h")), metadata, overwrite: true };
+    sidecar.client.schedule_job(request).await.map(drop)
 }
 
-/// The status of each method for a request in the name of this app.
-async fn refusals(client: &SchedulerClient<Channel>, namespace: &str, app_id: &str) -> [Status; 7] {
-    let mut client = client.clone();
-    let (namespace, app_id) = (namespace.to_owned(), app_id.to_owned());
-    let initial = WatchJobsRequestInitial {
-        namespace: namespace.clone(),
-        app_id: app_id.clone(),
-        ..WatchJobsRequestInitial::default()
-    };
-    let watch = WatchJobsRequest { watch_job_request_type: Some(WatchJobRequestType::Initial(initial)) };
-    let metadata = JobMetadata { namespace, app_id, ..JobMetadata::default() };
-    let schedule = ScheduleJobRequest { metadata: metadata.encode_to_vec().into(), ..ScheduleJobRequest::default() };
-    let (name, metadata) = (String::new(), Some(metadata));
-    let get = GetJobRequest { name: name.clone(), metadata: metadata.clone() };
-    let delete = DeleteJobRequest { name: name.clone(), metadata: metadata.clone() };
-    let by_metadata = DeleteByMetadataRequest { metadata: metadata.clone(), id_prefix_match: None };
-    let by_name = DeleteByNamePrefixRequest { name_prefix: name, metadata: metadata.clone() };
-    [
-        client.schedule_job(schedule).await.map(drop),
-        client.get_job(get).await.map(drop),
-        client.delete_job(delete).await.map(drop),
-        client.list_jobs(ListJobsRequest { metadata }).await.map(drop),
-        client.delete_by_metadata(by_metadata).await.map(drop),
-        client.delete_by_name_prefix(by_name).await.map(drop),
-        client.watch_jobs(tokio_stream::once(watch)).await.map(drop),
-    ]
-    .map(|answer| answer.expect_err("it is refused"))
+async fn delete_by_prefix(sidecar: &mut Sidecar, metadata: &JobMetadata) -> Result<(), Status> {
+    let request = DeleteByMetadataRequest { metadata: Some(metadata.clone()), id_prefix_match: Some(true) };
+    sidecar.client.delete_by_metadata(request).await.map(drop)
+}
+
+/// The answer of each method to a request about the job `job` with this metadata.
+async fn answers(sidecar: &mut Sidecar, of: &JobMetadata) -> [(&'static str, Result<(), Status>); 7] {
+    let (namespace, app_id) = (of.namespace.clone(), of.app_id.clone());
+    let mut initial = WatchJobsRequestInitial { namespace, app_id, ..WatchJobsRequestInitial::default() };
+    if let Some(job_target_metadata::Type::Actor(actor)) = of.target.clone().and_then(|target| target.r#type) {
+        initial.actor_types.push(actor.r#type);
+    }
+    let metadata = Some(of.clone());
+    let get = GetJobRequest { name: "job".into(), metadata: metadata.clone() };
+    let delete = DeleteJobRequest { name: "job".into(), metadata: metadata.clone() };
+    let by_name = DeleteByNamePrefixRequest { name_prefix: "j".into(), metadata: metadata.clone() };
+    let answers = [
+        ("schedule_job", overwrite(sidecar, of, "job").await),
+        ("get_job", sidecar.client.get_job(get).await.map(drop)),
+        ("list_jobs", sidecar.client.list_jobs(ListJobsRequest { metadata }).await.map(drop)),
+        ("delete_job", sidecar.client.delete_job(delete).await.map(drop)),
+        ("delete_by_metadata", delete_by_prefix(sidecar, of).await),
+        ("delete_by_name_prefix", sidecar.client.delete_by_name_prefix(by_name).await.map(drop)),
+        ("watch_jobs", sidecar.open(WatchJobRequestType::Initial(initial)).await.map(drop)),
+    ];
+    // `WatchHosts` has an empty request, and tells everybody the same.
+    testkit::rpcs::assert_complete("Scheduler", answers.iter().map(|(method, _)| *method).chain(["watch_hosts"]));
+    answers
+}
+
+async fn assert_refused(sidecar: &mut Sidecar, of: &JobMetadata, code: Code, text: &str) {
+    for (method, answer) in answers(sidecar, of).await {
+        let status = answer.expect_err(method);
+        assert_eq!(status.code(), code, "{method}: {status}");
+        assert!(status.message().ends_with(text), "{method}: {status}");
+    }
 }
 
 #[tokio::test]
 async fn every_method_refuses_an_app_or_namespace_that_is_not_the_callers() {
-    let (ca, mut server) = (TestCa::new(), JoinSet::new());
-    let address = serve(&ca, &mut server).await;
-    let caller = tls::client_mtls(ca.svid("spiffe://public/ns/ns/app"), ca.anchors(), PeerRule::AnySpiffeId);
-    let client = SchedulerClient::new(client::channel(&address, Some(caller)).expect("an address"));
+    let cluster = Cluster::start().await;
+    let mut sidecar = cluster.sidecar("ns", "app");
     for (namespace, app_id, code, text) in [
         ("ns", "other", Code::PermissionDenied, "identity does not match request"),
         ("other", "app", Code::PermissionDenied, "identity does not match request"),
         ("ns", "", Code::InvalidArgument, "missing namespace or appID in request"),
         ("", "app", Code::InvalidArgument, "missing namespace or appID in request"),
     ] {
-        for status in refusals(&client, namespace, app_id).await {
-            assert_eq!(status.code(), code, "{status}");
-            assert!(status.message().ends_with(text), "{status}");
+        for own in [sidecar.jobs(), sidecar.reminders("type", "1")] {
+            let metadata = JobMetadata { namespace: namespace.into(), app_id: app_id.into(), ..own };
+            assert_refused(&mut sidecar, &metadata, code, text).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_method_refuses_the_workflows_of_another_app() {
+    let cluster = Cluster::start().await;
+    let mut billing = cluster.sidecar("ns", "billing");
+    let own = billing.reminders(BILLING, "1");
+    for (method, answer) in answers(&mut billing, &own).await {
+        answer.expect(method);
+    }
+    billing.schedule(&own, "job", once("1h")).await.expect("it is stored");
+    for (namespace, app_id) in [("ns", "shop"), ("ns", "bill"), ("other", "billing")] {
+        let mut stranger = cluster.sidecar(namespace, app_id);
+        // The third one has the same keys as the first.
+        for kind in [BILLING, "dapr.internal", &format!("{BILLING}||1"), "dapr.internal.ns"] {
+            let text = format!("actor type {kind} is not allowed for app ID {app_id} in namespace {namespace}");
+            let metadata = stranger.reminders(kind, "1");
+            assert_refused(&mut stranger, &metadata, Code::PermissionDenied, &text).await;
+        }
+    }
+    assert_eq!(billing.list(own).await, ["job"]);
+}
+
+/// The lowest limit of all streams applies.
+#[tokio::test]
+async fn no_app_limits_the_workflows_of_another_even_without_mtls() {
+    let server = Server::start().await;
+    let target = Some(concurrency_limit::Target::Actor(ConcurrencyLimitActor { r#type: BILLING.into() }));
+    let initial = WatchJobsRequestInitial {
+        namespace: "ns".into(),
+        app_id: "shop".into(),
+        concurrency_limits: vec![ConcurrencyLimit { max_concurrent: 1, name: None, target }],
+        ..WatchJobsRequestInitial::default()
+    };
+    let opened = server.sidecar("shop").await.open(WatchJobRequestType::Initial(initial)).await;
+    assert_eq!(opened.err().map(|status| status.code()), Some(Code::PermissionDenied));
+}
+
+#[tokio::test]
+async fn deletion_by_prefix_reaches_neither_workflows_nor_jobs_of_another_app() {
+    let cluster = Cluster::start().await;
+    let (mut billing, mut bill) = (cluster.sidecar("ns", "billing"), cluster.sidecar("ns", "bill"));
+    let targets = [billing.reminders(BILLING, "1"), billing.jobs()];
+    for target in &targets {
+        billing.schedule(target, "job", once("1h")).await.expect("it is stored");
+    }
+    let kinds = ["", "dapr", "dapr.internal.ns.bill"].map(|kind| bill.reminders(kind, ""));
+    for metadata in kinds.into_iter().chain([bill.jobs()]) {
+        delete_by_prefix(&mut bill, &metadata).await.expect("there is nothing to delete");
+    }
+    for target in targets {
+        assert_eq!(billing.list(target).await, ["job"]);
+    }
+}
+
+/// daprd 1.17 and 1.18 do that if they cannot reach the workflow, and always ask to overwrite.
+#[tokio::test]
+async fn an_activity_may_leave_its_result_for_a_workflow_of_another_app_but_replaces_none() {
+    let cluster = Cluster::start().await;
+    let (mut shop, mut billing) = (cluster.sidecar("ns", "shop"), cluster.sidecar("ns", "billing"));
+    let workflow = shop.reminders(BILLING, "1");
+    overwrite(&mut shop, &workflow, "activity-result-a").await.expect("it is new");
+    shop.schedule(&workflow, "activity-result-b", once("1h")).await.expect("it is new");
+    let again = shop.schedule(&workflow, "activity-result-b", once("1h")).await;
+    assert_eq!(again.expect_err("it exists").code(), Code::AlreadyExists);
+    for (kind, name) in [
+        (BILLING, "activity-result-a"),
+        (BILLING, "new-event-a"),
+        ("dapr.internal.ns.billing.activity", "activity-result-c"),
+        ("dapr.internal.other.billing.workflow", "activity-result-c"),
+    ] {
+        let metadata = shop.reminders(kind, "1");
+        let refused = overwrite(&mut shop, &metadata, name).await.expect_err(name);
+        assert_eq!(refused.code(), Code::PermissionDenied, "{kind} {name}");
+    }
+    assert_eq!(billing.list(billing.reminders(BILLING, "1")).await, ["activity-result-a", "activity-result-b"]);
+}
+
+/// The status in the headers of the answer to a request without a message; `Err` if the connection is refused.
+async fn call(mut channel: Channel, path: &str) -> Result<Option<Code>, tonic::transport::Error> {
+    let request = http::Request::post(path).header("content-type", "application/grpc");
+    poll_fn(|context| channel.poll_ready(context)).await?;
+    let response = channel.call(request.body(tonic::body::Body::empty()).expect("a request")).await?;
+    Ok(Status::from_header_map(response.headers()).map(|status| status.code()))
+}
+
+/// These methods trust their caller.
+#[tokio::test]
+async fn no_sidecar_reaches_an_rpc_of_the_replicas() {
+    let cluster = Cluster::start().await;
+    let as_replica = || async { call(cluster.channel(cluster.peer_port, SCHEDULER), "/").await.ok() };
+    testkit::wait_until("a replica is answered", crate::sidecar::DEADLINE, as_replica).await;
+    for rpc in testkit::rpcs::all() {
+        for id in [
+            "spiffe://localhost/ns/default/app",
+            "spiffe://localhost/ns/other/dapr-scheduler",
+            "spiffe://public/ns/default/dapr-scheduler",
+        ] {
+            let answer = call(cluster.channel(cluster.peer_port, id), &rpc.path).await;
+            assert!(answer.is_err(), "{id} reaches {}", rpc.path);
+        }
+        if rpc.service != "Scheduler" {
+            let answer = call(cluster.channel(cluster.port(), "spiffe://public/ns/ns/app"), &rpc.path).await;
+            assert_eq!(answer.expect("an answer"), Some(Code::Unimplemented), "{}", rpc.path);
         }
     }
 }

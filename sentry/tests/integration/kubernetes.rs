@@ -123,6 +123,7 @@ async fn every_caller_gets_its_own_identity() {
 #[tokio::test]
 #[allow(clippy::too_many_lines, reason = "one table of attempts")]
 async fn no_caller_gets_another_identity_than_its_own() {
+    testkit::rpcs::assert_complete("CA", ["sign_certificate"]);
     let api = Api::start().await;
     populate(&api);
     let sentry = api.sentry().ready().await;

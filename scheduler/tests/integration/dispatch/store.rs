@@ -108,18 +108,21 @@ fn deletion_by_metadata_takes_the_exact_actor_or_all_whose_id_begins_so() {
     assert_eq!(left_after(&Selection::of(&actor("t", "x"))), ["tt||x||n", "t||xy||n", "t||x||y||n"]);
     assert_eq!(left_after(&Selection::of(&actor("t", ""))), ["tt||x||n"]);
     assert_eq!(left_after(&Selection::with_id_prefix(&actor("t", "x"))), ["tt||x||n"]);
-    assert!(left_after(&Selection::with_id_prefix(&actor("t", ""))).is_empty());
+    assert_eq!(left_after(&Selection::with_id_prefix(&actor("t", ""))), ["tt||x||n"]);
 }
 
 #[test]
-fn deletion_by_the_beginning_of_an_app_id_takes_jobs_of_its_namespace() {
+fn deletion_by_prefix_takes_no_job_of_another_app() {
     let mut model = Model::new();
     for target in [app("shop"), app("shop-2"), app("other"), in_namespace("ns-2", app("shop")), actor("shop", "1")] {
         model.schedule(&target, "job", every("@hourly"));
     }
     model.delete(&Selection::with_id_prefix(&app("shop")));
     let left: Vec<_> = model.jobs.all().map(|job| &*job.spec.key).collect();
-    assert_eq!(left, ["actorreminder||ns||shop||1||job", "app||ns-2||shop||job", "app||ns||other||job"]);
+    assert_eq!(
+        left,
+        ["actorreminder||ns||shop||1||job", "app||ns-2||shop||job", "app||ns||other||job", "app||ns||shop-2||job"]
+    );
 }
 
 #[test]
