@@ -252,12 +252,13 @@ fn services(objects: &Objects) -> Vec<(&str, &Value)> {
 }
 
 #[test]
-fn there_are_seven_services_with_prometheus_annotations_on_all_but_the_webhooks() {
+fn services_have_prometheus_annotations_except_those_of_webhooks_and_peers() {
     let objects = render(&[]);
     let services = services(&objects);
-    assert_eq!(services.len(), 7);
+    assert_eq!(services.len(), 8);
     for (name, annotations) in services {
-        assert_eq!(annotations["prometheus.io/scrape"] == "true", name != "dapr-webhook", "{name}");
+        let is_scraped = name != "dapr-webhook" && name != "dapr-placement-server-peers";
+        assert_eq!(annotations["prometheus.io/scrape"] == "true", is_scraped, "{name}");
     }
 }
 
