@@ -116,12 +116,16 @@ async fn a_stream_and_its_running_job_outlive_a_pause_of_the_majority() {
     sidecar.schedule(&jobs, "long", once("0s")).await.expect("it is stored");
     let long = stream.next().await;
 
-    paused.iter().for_each(|replica| replica.process.signal("STOP"));
+    for replica in &paused {
+        replica.process.signal("STOP");
+    }
     running.until_answer("/readyz", 503).await;
     // Takes real time, longer than all limits for the loss of a leader: a stream that stays open announces nothing.
     let during = tokio::time::timeout(Duration::from_secs(4), stream.try_next()).await;
     let opened = tokio::time::timeout(Duration::from_secs(5), running.sidecar().await.try_watch(&["other"])).await;
-    paused.iter().for_each(|replica| replica.process.signal("CONT"));
+    for replica in &paused {
+        replica.process.signal("CONT");
+    }
     assert!(during.is_err(), "the stream has ended, or got a job: {during:?}");
     drop(opened.expect("a new stream does not wait for a leader").expect("it is accepted"));
 
