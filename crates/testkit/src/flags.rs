@@ -26,11 +26,15 @@ pub fn assert_go_spellings(command: &Command, parse: impl Fn(&[&str]) -> Result<
     }
 }
 
-/// The default, or a value that is valid for numbers and texts.
+/// The default, or a value that is valid for addresses, or for numbers and texts.
 fn sample(arg: &Arg) -> String {
     match arg.get_default_values() {
         [value, ..] => value.to_str().expect("defaults are text").to_owned(),
-        [] => "1".to_owned(),
+        [] => match arg.get_value_names() {
+            Some([name]) if name.as_str() == "IP" => "::1".to_owned(),
+            Some([name]) if name.as_str() == "HOST:PORT" => "localhost:1".to_owned(),
+            _ => "1".to_owned(),
+        },
     }
 }
 
