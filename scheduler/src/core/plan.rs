@@ -74,13 +74,10 @@ impl Request {
         self.check_parts()?;
         let schedule = self.schedule.as_deref().map(Schedule::parse).transpose()?;
         let begin = self.begin(now)?;
-        if let (Some(schedule), Some(text)) = (schedule, &self.schedule) {
-            if !schedule.advances() && self.repeats.is_none() {
-                return Err(InvalidJob::Endless(text.clone()));
-            }
-            if schedule.next(begin.time(), now).is_none() {
-                return Err(InvalidJob::NeverMatches(text.clone()));
-            }
+        if let (Some(schedule), Some(text)) = (schedule, &self.schedule)
+            && schedule.next(begin.time(), now).is_none()
+        {
+            return Err(InvalidJob::NeverMatches(text.clone()));
         }
         let expiry = match &self.ttl {
             Some(text) => Some(point_in_time::parse(text, begin.time()).map_err(|_| InvalidJob::Ttl)?),
@@ -118,8 +115,9 @@ impl Plan {
             (None, ..) => None,
             (Some(text), last, begin) => {
                 let schedule = Schedule::parse(text)?;
-                let ends = schedule.advances() || repeats.is_some();
-                schedule.next(last.unwrap_or(begin.time()), now).filter(|_| ends)
+                // SDKs send a period of zero for a reminder that is due once.
+                let has_next = schedule.advances() || repeats.is_some() || last.is_none();
+                schedule.next(last.unwrap_or(begin.time()), now).filter(|_| has_next)
             }
         };
         let tick = tick.filter(|tick| self.expiry.is_none_or(|expiry| *tick <= expiry));

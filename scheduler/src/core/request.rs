@@ -75,9 +75,6 @@ pub enum InvalidJob {
     /// No date matches all fields, for example 30 February. Upstream fires such a job continuously.
     #[error("schedule never comes due: {0}")]
     NeverMatches(String),
-    /// Upstream fires such a job continuously.
-    #[error("schedule without an interval must have repeats: {0}")]
-    Endless(String),
 }
 
 impl Request {

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use runtime::duration::GoDuration;
-use scheduler::core::{
-    Audience, Counter, FailurePolicy, InvalidJob, Outcome, Plan, Recipients, Request, Schedule, Target,
-};
+use scheduler::core::{Audience, Counter, FailurePolicy, Outcome, Plan, Recipients, Request, Schedule, Target};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -155,7 +153,11 @@ fn jobs_have_upstreams_refusals_ticks_and_retries() {
         let difference = match (case.request().plan(received), &case.error) {
             (Err(ours), Some(theirs)) if ours.to_string() == *theirs => continue,
             // Upstream fires such a job without end.
-            (Err(InvalidJob::Endless(_)), _) if case.schedule.as_deref() == Some("@every 0s") => continue,
+            (Ok(plan), None) if case.schedule.as_deref() == Some("@every 0s") && case.repeats.is_none() => {
+                let (times, _) = case.play(&plan, received);
+                assert!(times.first() == case.times.first() && case.times.starts_with(&times), "{case:?}");
+                continue;
+            }
             (Err(ours), theirs) => format!("{ours} instead of {theirs:?}"),
             (Ok(plan), None) => {
                 let expiry = plan.expiry.map(|expiry| expiry.to_string());

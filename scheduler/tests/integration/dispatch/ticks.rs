@@ -126,11 +126,13 @@ fn a_schedule_that_never_matches_is_refused_at_once() {
 }
 
 #[test]
-fn an_interval_that_does_not_advance_needs_repeats() {
-    let now = Model::new().now;
+fn an_interval_of_zero_without_repeats_means_once() {
     for schedule in ["@every 0s", "@every -1s"] {
-        let refusal = limited(schedule, None, Some("1h")).plan(now).unwrap_err();
-        assert_eq!(refusal.to_string(), format!("schedule without an interval must have repeats: {schedule}"));
+        for ttl in [None, Some("24h0m0s")] {
+            let at_once = limited(schedule, None, ttl);
+            assert_eq!(times(Request { due_time: Some("2s".into()), ..at_once.clone() }, 5), [2000], "{schedule}");
+            assert_eq!(times(at_once, 5), [0], "{schedule}");
+        }
     }
 }
 
