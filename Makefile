@@ -21,6 +21,9 @@ HELM ?= helm
 REVISION ?=
 CHART_VERSION = 1.18.3$(if $(REVISION),+$(REVISION))
 
+# Files in e2e/tests that `make e2e` or `make test-compat` runs instead of all: ONLY=compat_nodes.
+ONLY ?=
+
 # Seeds that a simulation plays: a number, or a range like 5000..6000.
 SEEDS ?= 10000
 SIM := cargo test --package placement --test sim
@@ -32,11 +35,13 @@ help: ## List the targets
 
 .PHONY: prerequisites
 prerequisites:
+	@if [ "$$(uname -s)" != Linux ]; then echo "the local cluster and the tests need Linux, for example in a virtual machine" >&2; exit 1; fi
 	@missing=""; for tool in cargo go cc; do command -v $$tool >/dev/null || missing="$$missing $$tool"; done; \
+	command -v micromamba mamba conda >/dev/null || missing="$$missing micromamba"; \
 	if [ -n "$$missing" ]; then echo "missing:$$missing (see README, \"What the machine needs\")" >&2; exit 1; fi
 
 .PHONY: run
-run: prerequisites ## Bring a real cluster up, install the chart, call every building block, print the table
+run: prerequisites ## Bring a kind cluster up, install the chart, call every building block, print the table
 	@echo "building the harness (the first build takes some minutes)"
 	$(E2E) run
 
@@ -58,11 +63,11 @@ fuzz: ## Property tests with more cases than usual (PROPTEST_CASES)
 
 .PHONY: e2e
 e2e: prerequisites ## Tests against a real cluster, which this brings up
-	$(E2E) test
+	$(E2E) test $(addprefix --only ,$(ONLY))
 
 .PHONY: test-compat
 test-compat: prerequisites ## Older sidecars, failures and upgrades from upstream, with the services as released (two hours)
-	DAPRCP_PROFILE=release $(E2E) test --compat
+	DAPRCP_PROFILE=release $(E2E) test --compat $(addprefix --only ,$(ONLY))
 
 .PHONY: test-upgrades
 test-upgrades: prerequisites ## Of those, only the upgrades from upstream's 1.17 and 1.18, with and without HA, and back (40 minutes)
@@ -70,7 +75,7 @@ test-upgrades: prerequisites ## Of those, only the upgrades from upstream's 1.17
 
 .PHONY: bench-actors
 bench-actors: prerequisites ## Actors with real sidecars while placement is disturbed (long)
-	$(E2E) up
+	DAPRCP_PROFILE=$${DAPRCP_PROFILE:-cluster} $(E2E) up
 	$(E2E) actors
 
 .PHONY: sim
@@ -121,6 +126,7 @@ verify: ## Read-only checks: format, lints, docs, licences, known vulnerabilitie
 	RUSTDOCFLAGS="--deny warnings" cargo doc --workspace --no-deps --document-private-items
 	cargo deny check bans licenses sources
 	.ci/advisories
+	.ci/lint-scripts
 
 # `cargo test` gets the packages of `make unit`, because for fewer it would build their dependencies again.
 .PHONY: fix

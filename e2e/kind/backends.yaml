@@ -1,5 +1,7 @@
-# The backends of a kind cluster: published images, with the Service names in the acceptance manifests.
-# `e2e up` creates the Secret `backend` with the passwords in each namespace.
+# The backends, with the Service names in the acceptance manifests. `e2e up` creates the Secret `backend` with the
+# passwords in each namespace. They run on the control-plane node, so that tests can stop the workers.
+#
+# Each container names its command, which the published image and the assembled one both have.
 apiVersion: apps/v1
 kind: Deployment
 metadata: { name: valkey, namespace: cache }
@@ -8,16 +10,20 @@ spec:
   template:
     metadata: { labels: { app: valkey } }
     spec:
+      nodeSelector: { node-role.kubernetes.io/control-plane: "" }
       containers:
         - name: valkey
-          image: docker.io/valkey/valkey:8.1
+          image: docker.io/valkey/valkey:9.1.0
+          command: [valkey-server, --requirepass, $(PASSWORD), --dir, /data, --save, "", --appendonly, "yes"]
           # Without these events a configuration store cannot report changes.
-          args: [--requirepass, $(PASSWORD), --notify-keyspace-events, KEA, --save, ""]
+          args: [--notify-keyspace-events, KEA]
           env:
             - name: PASSWORD
               valueFrom: { secretKeyRef: { name: backend, key: valkey-password } }
-          ports: [{ containerPort: 6379 }]
-          readinessProbe: { tcpSocket: { port: 6379 } }
+          resources: { requests: { cpu: 100m } }
+          readinessProbe: { tcpSocket: { port: 6379 }, periodSeconds: 3 }
+          volumeMounts: [{ name: data, mountPath: /data }]
+      volumes: [{ name: data, emptyDir: {} }]
 ---
 apiVersion: v1
 kind: Service
@@ -25,6 +31,28 @@ metadata: { name: valkey, namespace: cache }
 spec:
   selector: { app: valkey }
   ports: [{ port: 6379 }]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: { name: kafka, namespace: messaging }
+data:
+  server.properties: |
+    process.roles=broker,controller
+    node.id=1
+    controller.quorum.voters=1@localhost:9094
+    listeners=CLIENT://:9093,BROKER://localhost:9092,CONTROLLER://localhost:9094
+    advertised.listeners=CLIENT://strimzi-kafka-bootstrap.messaging.svc:9093,BROKER://localhost:9092
+    listener.security.protocol.map=CLIENT:PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT
+    inter.broker.listener.name=BROKER
+    controller.listener.names=CONTROLLER
+    log.dirs=/data
+    offsets.topic.replication.factor=1
+    offsets.topic.num.partitions=1
+    transaction.state.log.replication.factor=1
+    transaction.state.log.min.isr=1
+    share.coordinator.state.topic.replication.factor=1
+    share.coordinator.state.topic.min.isr=1
+    group.initial.rebalance.delay.ms=0
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -34,37 +62,29 @@ spec:
   template:
     metadata: { labels: { app: kafka } }
     spec:
-      # A Service named kafka would put KAFKA_PORT into the environment, which the image reads.
-      enableServiceLinks: false
+      nodeSelector: { node-role.kubernetes.io/control-plane: "" }
+      initContainers:
+        - name: format
+          image: docker.io/apache/kafka:4.1.0
+          command: [java, -XX:TieredStopAtLevel=1, -cp, /opt/kafka/libs/*, kafka.tools.StorageTool, format]
+          # The cluster id is any 16 bytes in base64.
+          args: [--ignore-formatted, --cluster-id=ZGFwci1lMmUta2Fma2EtMQ, --config=/config/server.properties]
+          volumeMounts: &mounts [{ name: config, mountPath: /config }, { name: data, mountPath: /data }]
       containers:
         - name: kafka
           image: docker.io/apache/kafka:4.1.0
-          env:
-            - { name: KAFKA_NODE_ID, value: "1" }
-            - { name: KAFKA_PROCESS_ROLES, value: "broker,controller" }
-            - { name: KAFKA_LISTENERS, value: "CLIENT://:9093,BROKER://:9092,CONTROLLER://:9094" }
-            - name: KAFKA_ADVERTISED_LISTENERS
-              value: "CLIENT://strimzi-kafka-bootstrap.messaging.svc:9093,BROKER://localhost:9092"
-            - name: KAFKA_LISTENER_SECURITY_PROTOCOL_MAP
-              value: "CLIENT:PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT"
-            - { name: KAFKA_INTER_BROKER_LISTENER_NAME, value: BROKER }
-            - { name: KAFKA_CONTROLLER_LISTENER_NAMES, value: CONTROLLER }
-            - { name: KAFKA_CONTROLLER_QUORUM_VOTERS, value: "1@localhost:9094" }
-            - { name: KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR, value: "1" }
-            - { name: KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR, value: "1" }
-            - { name: KAFKA_TRANSACTION_STATE_LOG_MIN_ISR, value: "1" }
-            - { name: KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS, value: "0" }
-            - { name: KAFKA_HEAP_OPTS, value: "-Xms96m -Xmx256m" }
-          ports: [{ containerPort: 9093 }]
-          readinessProbe: { tcpSocket: { port: 9093 } }
+          command: [java, -Xms96m, -Xmx256m, -XX:+UseSerialGC, -XX:TieredStopAtLevel=1, -cp, /opt/kafka/libs/*]
+          args: [-Dorg.slf4j.simpleLogger.defaultLogLevel=warn, kafka.Kafka, /config/server.properties]
+          resources: { requests: { cpu: 200m } }
+          readinessProbe: { tcpSocket: { port: 9093 }, periodSeconds: 3 }
+          volumeMounts: *mounts
+      volumes: [{ name: config, configMap: { name: kafka } }, { name: data, emptyDir: {} }]
 ---
 apiVersion: v1
 kind: Service
 metadata: { name: strimzi-kafka-bootstrap, namespace: messaging }
 spec:
   selector: { app: kafka }
-  # The broker itself connects to this name before it is ready.
-  publishNotReadyAddresses: true
   ports: [{ port: 9093 }]
 ---
 apiVersion: apps/v1
@@ -75,15 +95,17 @@ spec:
   template:
     metadata: { labels: { app: openbao } }
     spec:
+      nodeSelector: { node-role.kubernetes.io/control-plane: "" }
       containers:
         - name: openbao
           image: ghcr.io/openbao/openbao:2.7.2
-          args: [server, -dev, -dev-no-store-token, "-dev-listen-address=0.0.0.0:8200"]
+          command: [bao, server, -dev, -dev-no-store-token, "-dev-listen-address=:8200"]
           env:
             - name: BAO_DEV_ROOT_TOKEN_ID
               valueFrom: { secretKeyRef: { name: backend, key: openbao-token } }
-          ports: [{ containerPort: 8200 }]
-          readinessProbe: { httpGet: { path: /v1/sys/health, port: 8200 } }
+            - { name: BAO_API_ADDR, value: "http://localhost:8200" }
+          resources: { requests: { cpu: 20m } }
+          readinessProbe: { httpGet: { path: /v1/sys/health, port: 8200 }, periodSeconds: 3 }
 ---
 apiVersion: v1
 kind: Service
@@ -100,24 +122,31 @@ spec:
   template:
     metadata: { labels: { app: minio } }
     spec:
-      initContainers:
-        # A folder in the data folder is a bucket.
-        - name: bucket
-          image: docker.io/minio/minio:RELEASE.2025-09-07T16-13-09Z
-          command: [mkdir, -p, /data/fuse-exports]
-          volumeMounts: [{ name: data, mountPath: /data }]
+      nodeSelector: { node-role.kubernetes.io/control-plane: "" }
+      # MinIO would read MINIO_PORT and the other variables of its Service.
+      enableServiceLinks: false
       containers:
         - name: minio
-          image: docker.io/minio/minio:RELEASE.2025-09-07T16-13-09Z
-          args: [server, /data]
+          # MinIO publishes no image.
+          image: localhost/backends/minio:2025.01.20
+          command: [minio, server, --certs-dir=/tmp, /data]
           env:
             - name: MINIO_ROOT_USER
               valueFrom: { secretKeyRef: { name: backend, key: minio-access-key } }
             - name: MINIO_ROOT_PASSWORD
               valueFrom: { secretKeyRef: { name: backend, key: minio-secret-key } }
-          ports: [{ containerPort: 9000 }]
-          readinessProbe: { httpGet: { path: /minio/health/ready, port: 9000 } }
+            - { name: MINIO_BROWSER, value: "off" }
+            - { name: MINIO_UPDATE, value: "off" }
+          resources: { requests: { cpu: 20m } }
+          readinessProbe: { httpGet: { path: /minio/health/ready, port: 9000 }, periodSeconds: 3 }
+          # A folder in the data folder is a bucket.
           volumeMounts: [{ name: data, mountPath: /data }]
+      initContainers:
+        # The kubelet creates the folder of a `subPath`.
+        - name: bucket
+          image: localhost/backends/minio:2025.01.20
+          command: [minio, --version]
+          volumeMounts: [{ name: data, mountPath: /bucket, subPath: fuse-exports }]
       volumes: [{ name: data, emptyDir: {} }]
 ---
 apiVersion: v1

@@ -15,9 +15,10 @@ pub struct Arguments {
 }
 
 const LONG: &str = "Run a local Kubernetes cluster with this control plane, real sidecars and real backends.\n\n\
-With Docker and kind, the cluster runs in kind. Otherwise, on Linux as root, it runs on a node that is built from pinned \
-Go modules and has its own network namespace. Otherwise only the API server and the services run, as plain processes. \
-The program prints its choice and the reason.\n\n\
+With Docker or Podman, the cluster is three nodes of kind. As root on Debian, Podman is installed if both are missing. \
+Otherwise only the API server and the services run, as plain processes.\n\n\
+Published images are pulled if their registry, or the one in DAPRCP_MIRROR, answers. Otherwise, or with \
+DAPRCP_PULL=never, they are assembled from prebuilt programs.\n\n\
 Built programs are cached in ${XDG_CACHE_HOME:-$HOME/.cache}/dapr-control-plane, or in the folder DAPRCP_CACHE. The \
 files of the running cluster are in /var/lib/dapr-control-plane, without root in \
 ${XDG_STATE_HOME:-$HOME/.local/state}/dapr-control-plane, or in the folder DAPRCP_STATE.\n\n\
@@ -43,6 +44,11 @@ pub enum Command {
     Bench(Bench),
     /// Run kubectl in the cluster: `e2e kubectl -- get pods -A`.
     Kubectl {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
+    /// Run the Docker or Podman that has the nodes: `e2e engine -- exec -it dapr-e2e-worker bash`.
+    Engine {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },

@@ -10,10 +10,8 @@ use cluster::lock::ClusterLock;
 use cluster::{Cluster, up};
 use e2e::args::{Arguments, Command};
 use e2e::{quickstart, suite};
-use programs::artifacts::{Artifacts, BackendArtifacts, NodeArtifacts};
 use programs::cache::Cache;
-use programs::packages::{self, Purpose};
-use programs::{progress, samples};
+use programs::progress;
 
 fn main() -> ExitCode {
     progress::start();
@@ -49,25 +47,20 @@ fn run(command: Command) -> Result<bool> {
             let _ = writeln!(std::io::stdout(), "{}", up::status()?);
             Ok(true)
         }
-        Command::Build => build().map(|()| true),
+        Command::Build => {
+            up::fill_cache()?;
+            println!("everything is in {}", Cache::of_user()?.root().display());
+            Ok(true)
+        }
         Command::Bench(options) => bench::run(&options).map(|()| true),
         Command::Kubectl { arguments } => {
             become_program(&mut Cluster::current()?.kubectl_command(arguments)).map(|()| true)
         }
+        Command::Engine { arguments } => {
+            become_program(Cluster::current()?.nodes()?.engine.command().args(arguments)).map(|()| true)
+        }
         Command::Helm { arguments } => become_program(Cluster::current()?.helm().args(arguments)).map(|()| true),
     }
-}
-
-/// Builds everything for a local node with the default options, so that a later `up` needs no network.
-fn build() -> Result<()> {
-    packages::ensure(Purpose::Node)?;
-    let cache = Cache::of_user()?;
-    Artifacts::build(&cache)?;
-    NodeArtifacts::build(&cache)?;
-    BackendArtifacts::build(&cache)?;
-    samples::images(&cache)?;
-    println!("everything is in {}", cache.root().display());
-    Ok(())
 }
 
 /// Replaces this process by the program, which then has the terminal and determines the exit code.

@@ -8,6 +8,7 @@ pub mod load;
 pub mod metrics;
 pub mod services;
 mod table;
+pub mod workflows;
 
 use std::fmt::Write;
 use std::ops::Add;
@@ -19,6 +20,7 @@ use cluster::control_plane::{self, ServicePod};
 use cluster::mode::Mode;
 use cluster::scrape::Scrape;
 use cluster::state::Record;
+use programs::ours::{DEBUG, cluster_profile};
 
 use self::building_blocks::Samples;
 use self::table::Row;
@@ -28,7 +30,7 @@ pub fn run(cluster: &Cluster) -> Result<bool> {
     let record = cluster.record();
     if record.mode == Mode::Processes {
         bail!(
-            "this cluster runs no pods, so no application can be tested; use Docker with kind, or Linux as root. \
+            "this cluster runs no pods, so no application can be tested; install Docker or Podman. \
              The control plane runs: KUBECONFIG={} {} get components -A",
             record.kubeconfig.display(),
             record.kubectl.display()
@@ -83,6 +85,12 @@ async fn counters(access: &Access) -> Result<String> {
 fn report(record: &Record, pods: &[ServicePod], rows: &[Row], counters: &str, metrics: &str) -> Result<String> {
     let mut out = String::new();
     writeln!(out, "Control plane in namespace {}\n{}", control_plane::NAMESPACE, services::print(pods))?;
+    if cluster_profile() == DEBUG {
+        writeln!(
+            out,
+            "  These are debug builds. `DAPRCP_PROFILE=release make run` shows the memory of released ones.\n"
+        )?;
+    }
     writeln!(out, "{counters}")?;
     writeln!(out, "Building blocks and backends\n{}", table::print_rows(rows))?;
     writeln!(out, "Metrics\n{metrics}")?;

@@ -4,15 +4,16 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use cluster::control_plane_images::sidecar;
 use cluster::lock::{ClusterLock, LOCK_IS_HELD};
 use cluster::mode::Mode;
 use cluster::options::Up;
-use cluster::up;
+use cluster::{Cluster, nodes, up};
 use programs::cache::Cache;
-use programs::images::Image;
-use programs::modules::{HELM_4, e2e_folder};
+use programs::conda::HELM_4;
+use programs::modules::e2e_folder;
 use programs::ours::cargo;
-use programs::packages::{self, Purpose};
+use programs::packages;
 use programs::upstream::{Part, V1_16, V1_16_PATCHED, V1_17, V1_18};
 
 use crate::quickstart;
@@ -53,15 +54,15 @@ pub fn run(options: &Test) -> Result<bool> {
     // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
     let lock = ClusterLock::acquire()?;
     let files = if options.only.is_empty() { files(options.compat)? } else { options.only.clone() };
-    // Built before the cluster starts, which would share the processors.
-    let older = if options.compat { build_for_long_tests()? } else { Vec::new() };
     let is_built = cargo_test(&files).arg("--no-run").status().context("build the tests")?.success();
     ensure!(is_built, "cargo could not build the tests; its messages are above");
     let cluster = up::up_with_lock(&options.up, &lock)?;
     if cluster.mode() != Mode::Processes && !quickstart::run(&cluster)? {
         return Ok(false);
     }
-    older.into_iter().try_for_each(|image| cluster.load_image(&image))?;
+    if options.compat {
+        prepare_long_tests(&cluster)?;
+    }
     let mut all_succeeded = true;
     for files in in_order(files) {
         all_succeeded &= test(&files, options)?;
@@ -69,15 +70,19 @@ pub fn run(options: &Test) -> Result<bool> {
     Ok(all_succeeded)
 }
 
-/// Builds what only the long tests need, and returns the images of the older sidecars.
-fn build_for_long_tests() -> Result<Vec<Image>> {
-    packages::ensure(Purpose::Build)?;
-    let cache = Cache::of_user()?;
-    HELM_4.build(&cache)?;
+/// Gets what only the long tests need, and adds the older sidecars to the nodes.
+fn prepare_long_tests(cluster: &Cluster) -> Result<()> {
+    packages::ensure(packages::DOCUMENTS)?;
+    let (cache, registries) = (Cache::of_user()?, cluster.registries()?);
+    HELM_4.install(&cache)?;
     for part in [Part::Scheduler, Part::ControlPlane] {
         V1_18.build(&cache, part)?;
     }
-    Ok(vec![V1_17.sidecar_image(&cache)?, V1_16.sidecar_image(&cache)?, V1_16_PATCHED.sidecar_image(&cache)?])
+    let patched = registries.image(&V1_16_PATCHED.sidecar_image_name(), |cache| V1_16_PATCHED.sidecar_image(cache))?;
+    for image in [sidecar(&V1_17, &registries)?, sidecar(&V1_16, &registries)?, patched] {
+        cluster.load(&image, &nodes::ALL)?;
+    }
+    Ok(())
 }
 
 /// Returns the names of the files with tests: the long ones, or all others.

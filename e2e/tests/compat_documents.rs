@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::control_plane_images::IMAGES_FILE;
 use cluster::helm::{NAMESPACE as SYSTEM, RELEASE};
+use cluster::loaded_images::IMAGES_FILE;
 use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::Bundle;
 use e2e::compat::pages::{INSTALL, INSTALLED, README, SECURITY, Step, is_as_shown, steps};
@@ -26,9 +26,8 @@ use tempfile::TempDir;
 use tokio::sync::Mutex;
 
 /// What the pages name, and what is here instead.
-const HERE: [(&str, &str); 4] = [
+const HERE: [(&str, &str); 3] = [
     ("registry.example.com/dapr", "localhost/dapr"),
-    ("registry.k8s.io/pause:3.10", "localhost/dapr/pause:1"),
     // The chart's own page is read in its folder.
     ("dapr . --namespace", "dapr charts/dapr --namespace"),
     ("--filename crds\n", "--filename charts/dapr/crds\n"),
@@ -45,7 +44,7 @@ spec:
   selector: {matchLabels: {app: web}}
   template:
     metadata: {labels: {app: web}}
-    spec: {containers: [{name: web, image: 'localhost/dapr/pause:1'}]}
+    spec: {containers: [{name: web, image: 'registry.k8s.io/pause:3.10'}]}
 ",
     ),
 ];

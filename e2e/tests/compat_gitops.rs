@@ -7,7 +7,7 @@ use cluster::helm::{self, NAMESPACE, RELEASE, WAIT, acceptance_values};
 use e2e::compat::applying_again_changes_nothing;
 use programs::cache::Cache;
 use programs::command::output;
-use programs::modules::HELM_4;
+use programs::conda::HELM_4;
 use programs::ours::{chart_folder, workspace};
 use serde_json::json;
 
@@ -54,7 +54,7 @@ fn the_chart_and_its_crds_are_applied_by_anybody_without_harm() -> Result<()> {
     let cluster = Cluster::current()?;
     applying_again_changes_nothing(&cluster)?;
     take_over_crds(&cluster)?;
-    let program = HELM_4.build(&Cache::of_user()?)?.join("helm");
+    let program = HELM_4.install(&Cache::of_user()?)?.join("helm");
     for _first_and_again in 0..2 {
         let mut upgrade = helm::command(&program, cluster.kubeconfig());
         upgrade.args(["upgrade", RELEASE]).arg(chart_folder()).args(["--namespace", NAMESPACE]);

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
-use cluster::mode::Mode;
 use cluster::process::{Identity, Suspended};
-use cluster::processes::Processes;
-use cluster::{control_plane, wait_for};
+use cluster::{control_plane, wait_for, wait_until};
 use e2e::compat::{restart_operator, scale_operator};
 use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
 use e2e::quickstart::load::Load;
@@ -372,8 +370,7 @@ async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_th
 async fn processes_of_the_operator(trial: &Trial) -> Result<Vec<Identity>> {
     let mut all = Vec::new();
     for pod in trial.access.pod_names(control_plane::NAMESPACE, "dapr-operator").await? {
-        let pids = trial.cluster.container_processes(control_plane::NAMESPACE, &pod, "dapr-operator")?;
-        all.extend(pids.into_iter().filter_map(Identity::of));
+        all.extend(trial.cluster.container_processes(control_plane::NAMESPACE, &pod, "dapr-operator")?);
     }
     ensure!(all.len() >= OPERATORS, "the operator has {} processes", all.len());
     Ok(all)
@@ -381,7 +378,6 @@ async fn processes_of_the_operator(trial: &Trial) -> Result<Vec<Identity>> {
 
 /// Suspends processes for a minute. A later change reaches the sidecar, and no sidecar reloads.
 async fn recovers_from(trial: &Trial, processes: Vec<Identity>, name: &str) -> Result<()> {
-    ensure!(trial.cluster.mode() == Mode::Node, "processes can only be suspended in the cluster mode `node`");
     prepare_reloading_kinds(trial).await?;
     trial.apply_dapr("Component", "kept", component("state.in-memory", json!([]))).await?;
     let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
@@ -420,8 +416,7 @@ async fn no_sidecar_reloads_when_the_operator_is_suspended_for_a_minute() -> Res
 async fn no_sidecar_reloads_when_the_api_server_is_suspended_for_a_minute() -> Result<()> {
     let _turn = TURN.lock().await;
     with_namespace("hot-outage", async |trial| {
-        let api_server = Processes::of(trial.cluster.state())?.identity("kube-apiserver");
-        recovers_from(trial, vec![api_server.context("the API server has no process")?], "the API server").await
+        recovers_from(trial, trial.cluster.api_server_processes()?, "the API server").await
     })
     .await
 }
@@ -438,8 +433,9 @@ async fn changes_behind_an_expired_version_arrive_and_reload_nobody() -> Result<
         let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
         let all = with_applications(&trial.access, vec![watcher.clone()]).await?;
         let suspended = Suspended::suspend(processes_of_the_operator(trial).await?);
-        let admin = trial.cluster.admin();
-        Processes::of(trial.cluster.state())?.restart("kube-apiserver", API_SERVER_READY, || admin.is_ready())?;
+        // The kubelet starts it again.
+        trial.cluster.api_server_processes()?.iter().try_for_each(Identity::kill)?;
+        ensure!(wait_until(API_SERVER_READY, || trial.cluster.admin().is_ready()), "the API server does not return");
         trial.apply_dapr("Component", "new", component("state.in-memory", json!([]))).await?;
         trial.delete_dapr("Component", "old").await?;
         drop(suspended);

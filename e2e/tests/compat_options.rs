@@ -17,8 +17,8 @@ use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications
 use e2e::quickstart::test_blocks;
 use e2e::trial::{Trial, with_namespace};
 use programs::cache::Cache;
+use programs::conda::ETCD;
 use programs::images::Image;
-use programs::modules::ETCD;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -74,7 +74,7 @@ impl Etcd<'_> {
 
     async fn start(&self) -> Result<()> {
         let trial = self.trial;
-        let program = ETCD.build(&Cache::of_user()?)?.join("etcd");
+        let program = ETCD.install(&Cache::of_user()?)?.join("etcd");
         trial.cluster.load_image(&Image::of_program(ETCD_IMAGE, "etcd", &program)?)?;
         let flags = [
             "--data-dir=/data",

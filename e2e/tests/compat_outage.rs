@@ -1,25 +1,23 @@
 //! The API server does not answer for 10 s while 25 unmodified sidecars start. No sidecar exits.
 //!
 //! A node needs more than 10 s to start 25 sidecars. So they start before the outage, until each waits for the token
-//! that its request for a certificate needs. Then the test suspends the API server and creates a file on the node, and
+//! that its request for a certificate needs. Then the test suspends the API server and creates a file on the nodes, and
 //! all sidecars get their tokens and request their certificates at once.
 //!
 //! A sidecar requests a certificate five times, for 2.9 s each, and then exits. So the first ones have less than 5 s
 //! left when the API server answers again. Sidecars that have their certificates continue their start, which takes
 //! processor time from the others: with 50 sidecars on two processors some got no certificate in time.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
-use cluster::mode::Mode;
+use cluster::nodes::{CONTROL_PLANE, Nodes};
 use cluster::pods::{container_statuses, is_ready_with_sidecar, restarts};
 use cluster::process::Suspended;
-use cluster::processes::Processes;
 use cluster::scrape::Scrape;
-use cluster::{control_plane, http, wait_for};
+use cluster::{control_plane, wait_for};
 use e2e::compat;
 use e2e::trial::{App, Sidecar, Trial, namespace_is_gone, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
@@ -28,14 +26,13 @@ use programs::images::Image;
 use programs::progress::say;
 use programs::upstream::{Part, V1_18};
 use serde_json::json;
-use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until};
 
 const NAMESPACE: &str = "outage";
 const APP: &str = "waiting";
 const SIDECARS: usize = 25;
 const OUTAGE: Duration = Duration::from_secs(10);
-/// Time limit for all pods on one node.
+/// Time limit for all pods.
 const LIMIT: Duration = Duration::from_mins(8);
 const IMAGE: &str = "localhost/compat/gated-daprd:1.18.3";
 /// Starts the unmodified daprd, which reads its token from a pipe. The pipe is empty until the file exists.
@@ -59,10 +56,12 @@ struct Counts {
 
 impl Counts {
     /// Reads the metrics from the pods directly, because the API server may not answer.
-    fn read(sentry: &[String]) -> Result<Self> {
+    fn read(nodes: &Nodes, sentry: &[String]) -> Result<Self> {
         let mut all = Scrape::default();
         for address in sentry {
-            all = all.with(Scrape::of(&http::get(address, control_plane::METRICS_PORT, "/metrics")?.body));
+            let url = format!("http://{address}:{}/metrics", control_plane::METRICS_PORT);
+            all = all
+                .with(Scrape::of(&nodes.run(CONTROL_PLANE, &["curl", "--silent", "--fail", "--max-time", "5", &url])?));
         }
         let sum = |name: &str| all.sum(name).unwrap_or(0.0);
         Ok(Self {
@@ -75,13 +74,13 @@ impl Counts {
 
 struct Outage<'a> {
     trial: &'a Trial,
-    /// Folder on the node for the file `open`.
-    gate: TempDir,
+    nodes: Nodes,
+    /// Folder on the nodes for the file `open`.
+    gate: String,
 }
 
 impl<'a> Outage<'a> {
     fn prepare(trial: &'a Trial) -> Result<Self> {
-        ensure!(trial.cluster.mode() == Mode::Node, "the API server can only be suspended in the cluster mode `node`");
         let folder = tempfile::tempdir()?;
         let script = folder.path().join("daprd");
         std::fs::write(&script, GATE)?;
@@ -90,9 +89,7 @@ impl<'a> Outage<'a> {
         image = image.file("/sleep", "/bin/sleep").file("/daprd", &script).file("/daprd.real", daprd);
         image.entrypoint = "/daprd".into();
         trial.cluster.load_image(&image)?;
-        let gate = tempfile::tempdir()?;
-        std::fs::set_permissions(gate.path(), std::fs::Permissions::from_mode(0o755))?;
-        Ok(Self { trial, gate })
+        Ok(Self { trial, nodes: trial.cluster.nodes()?, gate: format!("/tmp/gate-{}", rand::random::<u32>()) })
     }
 
     /// Creates the pods, and waits until all sidecars need their tokens.
@@ -104,7 +101,7 @@ impl<'a> Outage<'a> {
             // The sidecars answer no probe before the outage.
             .annotated("dapr.io/sidecar-liveness-probe-delay-seconds", "900");
         let mut deployment = app.deployment();
-        let volume = json!({ "name": "gate", "hostPath": { "path": self.gate.path(), "type": "Directory" } });
+        let volume = json!({ "name": "gate", "hostPath": { "path": self.gate, "type": "DirectoryOrCreate" } });
         deployment["spec"]["template"]["spec"]["volumes"] = json!([volume]);
         self.trial.apply(deployment).await?;
         wait_for(&format!("{SIDECARS} sidecars need their tokens"), LIMIT, async || {
@@ -132,13 +129,13 @@ impl<'a> Outage<'a> {
 
     /// Suspends the API server, and lets the sidecars start meanwhile. Returns the counts at the start and at the end.
     async fn suspend_api_server(&self, sentry: &[String]) -> Result<[Counts; 2]> {
-        let api_server = Processes::of(self.trial.cluster.state())?.identity("kube-apiserver");
+        let api_server = self.trial.cluster.api_server_processes()?;
+        let before = Counts::read(&self.nodes, sentry)?;
         let began = Instant::now();
-        let suspended = Suspended::suspend(vec![api_server.context("the API server has no process")?]);
-        let before = Counts::read(sentry)?;
-        std::fs::write(self.gate.path().join("open"), "")?;
+        let suspended = Suspended::suspend(api_server);
+        self.nodes.run_on_all(&["install", "-D", "/dev/null", &format!("{}/open", self.gate)])?;
         sleep_until(began + OUTAGE).await;
-        let after = Counts::read(sentry)?;
+        let after = Counts::read(&self.nodes, sentry)?;
         drop(suspended);
         say(format!("the API server did not answer for {:.1} s", began.elapsed().as_secs_f64()));
         Ok([before, after])
@@ -188,7 +185,7 @@ impl<'a> Outage<'a> {
         ensure!(requests >= 3.0 * sidecars, "sentry got only {requests} requests during the outage");
         ensure!((after.signed - before.signed).abs() < 0.5, "sentry signed a certificate without the API server");
         wait_for("sentry signs all certificates", LIMIT, async || {
-            let signed = Counts::read(&sentry)?.signed - before.signed;
+            let signed = Counts::read(&self.nodes, &sentry)?.signed - before.signed;
             ensure!(signed >= sidecars, "it signed {signed}");
             Ok(Some(()))
         })

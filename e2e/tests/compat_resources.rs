@@ -46,7 +46,7 @@ async fn exported_traces_have_plain_and_secret_headers() -> Result<()> {
             { "name": "x-region", "value": "eu" },
             { "name": "authorization", "secretKeyRef": { "name": "collector", "key": "token" } },
         ]);
-        let address = format!("{}:{}", Peer::ADDRESS, collector.port());
+        let address = format!("{}:{}", Peer::address(trial)?, collector.port());
         let otel = json!({ "endpointAddress": address, "protocol": "http", "isSecure": false, "headers": headers });
         let tracing = json!({ "spec": { "tracing": { "samplingRate": "1", "otel": otel } } });
         trial.apply_dapr("Configuration", "traced", tracing).await?;
@@ -109,7 +109,7 @@ async fn every_field_of_a_v1alpha1_subscription_works() -> Result<()> {
         let bulk = json!({ "enabled": true, "maxMessagesCount": 1, "maxAwaitDurationMs": 600_000 });
         subscribe(trial, "batches", "reader", json!({ "bulkSubscribe": bulk })).await?;
         subscribe(trial, "foreign", "another", json!({})).await?;
-        let reader = App::new("reader").annotated("dapr.io/app-channel-address", Peer::ADDRESS);
+        let reader = App::new("reader").annotated("dapr.io/app-channel-address", &Peer::address(trial)?);
         let reader = trial.deploy(&reader.annotated("dapr.io/app-port", &app.port().to_string())).await?.remove(0);
         let message = json!({ "number": 7 });
         let encoded = json!(STANDARD.encode(message.to_string()));
@@ -136,9 +136,10 @@ async fn a_call_to_an_http_endpoint_needs_its_root() -> Result<()> {
     with_namespace("sees-roots", async |trial| {
         let authority = Authority::generate()?;
         let service =
-            Peer::start_with_tls(trial, &authority.server("service", &[Peer::ADDRESS])?, |_| json!("hello")).await?;
+            Peer::start_with_tls(trial, &authority.server("service", &[&Peer::address(trial)?])?, |_| json!("hello"))
+                .await?;
         trial.apply_secret("root", json!({ "ca.crt": authority.certificate() })).await?;
-        let url = format!("https://{}:{}", Peer::ADDRESS, service.port());
+        let url = format!("https://{}:{}", Peer::address(trial)?, service.port());
         let root = json!({ "rootCA": { "secretKeyRef": { "name": "root", "key": "ca.crt" } } });
         trial.apply_dapr("HTTPEndpoint", "with-root", json!({ "spec": { "baseUrl": url, "clientTLS": root } })).await?;
         trial.apply_dapr("HTTPEndpoint", "without-root", json!({ "spec": { "baseUrl": url } })).await?;

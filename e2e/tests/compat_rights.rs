@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
-use cluster::api_server::AUDIT_LOG;
+use cluster::nodes::{AUDIT_LOG, CONTROL_PLANE};
 use serde_json::Value;
 
 const ACCOUNTS: [&str; 4] = ["dapr-operator", "dapr-sentry", "dapr-injector", "dapr-scheduler"];
@@ -59,9 +59,7 @@ fn used(log: &str) -> BTreeSet<String> {
 #[ignore = "needs a cluster that was in use since its start: run `make test-compat`"]
 fn every_right_is_used() -> Result<()> {
     let cluster = Cluster::current()?;
-    let file = cluster.state().path(AUDIT_LOG);
-    let log = std::fs::read_to_string(&file)
-        .with_context(|| format!("read {}, which exists only in the cluster mode `node`", file.display()))?;
+    let log = cluster.nodes()?.run(CONTROL_PLANE, &["cat", AUDIT_LOG])?;
     let (granted, used) = (granted(&cluster)?, used(&log));
     ensure!(!granted.is_empty(), "no roles were found");
     let unused = granted.difference(&used).filter(|right| !RARE.iter().any(|rare| right.ends_with(rare)));

@@ -10,21 +10,17 @@ use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
 use cluster::control_plane::{HEALTH_PORT, NAMESPACE};
 use cluster::helm::acceptance_values_with;
-use cluster::mode::Mode;
-use cluster::netns::Isolated;
 use cluster::options::Up;
-use cluster::process::Identity;
 use cluster::{Cluster, wait_for};
 use e2e::compat;
-use e2e::compat::schedules::{self, Loss};
-use e2e::quickstart::applications::{self, deploy_applications};
+use e2e::compat::schedules::{self, FOLLOWER_LOST, LEADER_LOST, Loss, now};
+use e2e::quickstart::applications::deploy_applications;
 use e2e::quickstart::load::Load;
-use e2e::quickstart::{jobs, test_blocks};
+use e2e::quickstart::{jobs, test_blocks, workflows};
 use e2e::trial::with_namespace;
 use programs::progress::say;
 use rustix::process::Signal;
-use serde_json::{Value, json};
-use time::OffsetDateTime;
+use serde_json::json;
 use tokio::time::sleep;
 
 const SCHEDULER: &str = "dapr-scheduler-server";
@@ -33,9 +29,6 @@ const LIMIT: Duration = Duration::from_mins(3);
 
 /// Number of deliveries after which a job counts as working.
 const DELIVERIES: usize = 3;
-/// Longest time without deliveries after the loss of a replica, in milliseconds: `docs/scheduler.md#what-it-promises`.
-const FOLLOWER_LOST: i64 = 3_100;
-const LEADER_LOST: i64 = 2_100 + 2_500;
 /// How long deliveries are observed after the loss of a replica.
 const OBSERVED: Duration = Duration::from_secs(15);
 /// How long a replica is cut off: longer than all time limits of the scheduler, but shorter than the 15 s after which
@@ -93,36 +86,6 @@ impl Stage {
         .await
     }
 
-    async fn workflow(&self, method: &str, path: &str) -> Result<Value> {
-        let pod = self.access.pod_names(applications::NAMESPACE, "payment-service").await?.pop();
-        let pod = pod.context("payment-service has no pod")?;
-        self.access.ask_json(applications::port_of(&pod), method, &format!("/workflow/{path}"), None).await
-    }
-
-    /// Starts a workflow that waits for an approval after its first activity.
-    async fn begin_workflow(&self, of: &str) -> Result<()> {
-        let id = self.name(of);
-        self.workflow("POST", &format!("{id}/start")).await?;
-        wait_for(&format!("workflow {of} waits for its approval"), LIMIT, async || {
-            let status = self.workflow("GET", &id).await?;
-            ensure!(status["reserved"] == true, "{status}");
-            Ok(Some(()))
-        })
-        .await
-    }
-
-    async fn end_workflow(&self, of: &str) -> Result<()> {
-        let id = self.name(of);
-        let approve = async || self.workflow("POST", &format!("{id}/approve")).await.map(Some);
-        wait_for(&format!("workflow {of} is approved"), LIMIT, approve).await?;
-        wait_for(&format!("workflow {of} ends"), LIMIT, async || {
-            let status = self.workflow("GET", &id).await?;
-            ensure!(status["status"] == "COMPLETED", "{status}");
-            Ok(Some(()))
-        })
-        .await
-    }
-
     /// Installs upstream's scheduler, and waits until it delivers a job.
     async fn upstreams_delivers(&self, of: &str) -> Result<()> {
         install("upstream").await?;
@@ -138,7 +101,7 @@ impl Stage {
         let often = json!({ "schedule": "@every 1s", "repeats": 300, "data": "often" });
         jobs::schedule(&self.access, &self.name("moved-often"), &often).await?;
         self.wait_for_deliveries("moved-often", DELIVERIES, 0).await?;
-        self.begin_workflow("moved").await?;
+        workflows::begin(&self.access, &self.name("moved")).await?;
         let once = json!({ "dueTime": "120s", "data": "once" });
         jobs::schedule(&self.access, &self.name("moved-once"), &once).await?;
 
@@ -148,7 +111,7 @@ impl Stage {
         say(format!("the scheduler in Rust runs; {leader} leads"));
         self.wait_for_deliveries("moved-often", DELIVERIES, changed).await?;
         Load::of(self.access.clone()).await?.wait_for_reminder(LIMIT).await?;
-        self.end_workflow("moved").await?;
+        workflows::end(&self.access, &self.name("moved")).await?;
         say("jobs, reminder and workflow of upstream's scheduler continued");
         Ok(())
     }
@@ -156,7 +119,7 @@ impl Stage {
     /// Sends a signal to the process of a replica, and returns the time.
     fn signal(&self, pod: &str, signal: Signal) -> Result<i64> {
         let processes = self.cluster.container_processes(NAMESPACE, pod, SCHEDULER)?;
-        let process = processes.first().and_then(|id| Identity::of(*id));
+        let process = processes.first();
         let at = now();
         process.with_context(|| format!("{pod} has no process on this machine"))?.signal(signal);
         say(format!("{pod} got {signal:?}"));
@@ -200,9 +163,10 @@ impl Stage {
     async fn cut_off(&self, leader: &str) -> Result<i64> {
         let pods = self.access.pods(NAMESPACE, SCHEDULER).await?;
         let pod = pods.iter().find(|pod| pod.metadata.name.as_deref() == Some(leader));
-        let address = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_deref());
+        let place = pod.and_then(|pod| pod.spec.as_ref()?.node_name.as_ref().zip(pod.status.as_ref()?.pod_ip.as_ref()));
+        let (node, address) = place.with_context(|| format!("{leader} has no address"))?;
+        let isolated = self.cluster.nodes()?.isolate(node, address)?;
         let at = now();
-        let isolated = Isolated::isolate(address.with_context(|| format!("{leader} has no address"))?)?;
         say(format!("{leader} was cut off"));
         sleep(CUT_OFF).await;
         let other = pods.iter().filter_map(|pod| pod.metadata.name.as_deref()).find(|name| *name != leader);
@@ -259,15 +223,10 @@ async fn install(scheduler: &str) -> Result<()> {
     compat::change_control_plane(Up { values, ..compat::ours() }).await
 }
 
-fn now() -> i64 {
-    i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "replaces the scheduler and kills replicas, 20 minutes: run `make test-compat`"]
 async fn the_scheduler_takes_the_place_of_upstreams_and_survives_the_loss_of_replicas() -> Result<()> {
     let stage = Stage { access: Access::running().await?, cluster: Cluster::current()?, run: rand::random() };
-    ensure!(stage.cluster.mode() == Mode::Node, "processes of pods can only be killed with `--mode node`");
     deploy_applications(&stage.access, None).await?;
     let outcome = async {
         stage.is_replaced().await?;

@@ -1,5 +1,7 @@
 //! The state of the control plane after the other tests, none of which may cause a restart.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail, ensure};
 use cluster::access::Access;
 use cluster::control_plane;
@@ -14,6 +16,15 @@ async fn every_service_is_ready_and_none_was_restarted() -> Result<()> {
             let log = control_plane::previous_log(&access, &pod.name).await?;
             bail!("{} was restarted {} times; its log ended with: {log}", pod.name, pod.restarts);
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_replicas_of_each_service_are_on_different_nodes() -> Result<()> {
+    let mut places = BTreeSet::new();
+    for pod in control_plane::pods(&Access::running().await?).await? {
+        ensure!(places.insert((pod.service.name, pod.node.clone())), "{} shares {} with a replica", pod.name, pod.node);
     }
     Ok(())
 }

@@ -82,54 +82,10 @@ pub fn helm_template(arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> 
         .unwrap_or_else(|error| panic!("{}: {error}; set HELM to a Helm 3 program", helm.display()))
 }
 
+/// The program in the variable `HELM`, or else the version that the local cluster uses.
 pub fn helm() -> PathBuf {
-    static HELM: OnceLock<PathBuf> = OnceLock::new();
-    HELM.get_or_init(|| {
-        std::env::var_os("HELM")
-            .map(PathBuf::from)
-            .or_else(helm_on_path)
-            .or_else(cached_helm)
-            .unwrap_or_else(build_helm)
-    })
-    .clone()
-}
-
-fn helm_on_path() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|folder| folder.join("helm")).find(|file| file.is_file())
-}
-
-/// Builds the pinned version, once for each target folder.
-fn build_helm() -> PathBuf {
-    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("helm");
-    let status = Command::new("go")
-        .env("CGO_ENABLED", "0")
-        .args(["build", "-trimpath", "-o"])
-        .arg(&program)
-        .arg("helm.sh/helm/v3/cmd/helm")
-        .current_dir(crate_folder().join("../e2e/modules/helm"))
-        .status();
-    match status {
-        Ok(status) if status.success() => program,
-        outcome => panic!("no helm, and building it from e2e/modules/helm failed ({outcome:?}): set HELM to a Helm 3"),
-    }
-}
-
-/// The Helm that the local cluster's harness built.
-fn cached_helm() -> Option<PathBuf> {
-    let cache = std::env::var_os("DAPRCP_CACHE").map(PathBuf::from).or_else(|| {
-        let base = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-        let base = base.or_else(|| std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache")))?;
-        Some(base.join("dapr-control-plane"))
-    })?;
-    let folders = std::fs::read_dir(cache).ok()?.filter_map(Result::ok);
-    let mut found: Vec<PathBuf> = folders
-        .filter(|entry| entry.file_name().to_string_lossy().starts_with("helm-3"))
-        .map(|entry| entry.path().join("helm"))
-        .filter(|file| file.is_file())
-        .collect();
-    found.sort();
-    found.pop()
+    let pinned = || programs::conda::HELM.install(&programs::cache::Cache::of_user().unwrap()).unwrap().join("helm");
+    std::env::var_os("HELM").map_or_else(pinned, PathBuf::from)
 }
 
 /// What upstream's chart renders for a file of `cases/`.

@@ -19,8 +19,8 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use cluster::access::Access;
+use cluster::control_plane_images::sidecar;
 use cluster::{Cluster, control_plane};
-use programs::cache::Cache;
 use programs::progress::say;
 use programs::upstream::{Release, V1_16, V1_17, V1_18};
 
@@ -72,9 +72,9 @@ pub fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         options.sidecars.is_empty() || options.sidecars.iter().any(|version| version == release.version)
     };
     let releases: Vec<&Release> = RELEASES.iter().filter(wanted).copied().collect();
-    let cache = Cache::of_user()?;
+    let registries = cluster.registries()?;
     for release in &releases {
-        cluster.load_image(&release.sidecar_image(&cache)?)?;
+        cluster.load(&sidecar(release, &registries)?, &cluster::nodes::ALL)?;
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
     let mut all = Vec::new();

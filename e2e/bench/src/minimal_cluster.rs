@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster::api_server::{Admin, ApiServer, LOOPBACK, Network, Ports};
+use cluster::api_server::{Admin, ApiServer, LOOPBACK, Ports};
 use cluster::control_plane_processes::token_for_sentry;
 use cluster::helm::NAMESPACE as CONTROL_PLANE;
 use cluster::processes::{Processes, StopOnDrop};
@@ -50,13 +50,12 @@ pub struct Cluster {
 impl Cluster {
     /// Starts everything except the measured services.
     pub fn start(programs: &Programs) -> Result<Self> {
-        let artifacts = ApiArtifacts::build(&Cache::of_user()?)?;
+        let artifacts = ApiArtifacts::install(&Cache::of_user()?)?;
         let folder = tempfile::tempdir().context("make a folder for the API server")?;
         let state = State::at(folder.path().into());
         let processes = StopOnDrop(Processes::of_command(&state)?);
         let [api, etcd, etcd_peers] = [(); 3].map(|()| testkit::free_port());
-        let network = Network { address: LOOPBACK.into(), netns: None, ports: Ports { api, etcd, etcd_peers } };
-        let admin = ApiServer::start(&artifacts, &processes.0, &state, network)?.admin;
+        let admin = ApiServer::start(&artifacts, &processes.0, &state, Ports { api, etcd, etcd_peers })?.admin;
         apply_crds(&admin)?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let client = runtime.block_on(admin.connect())?;

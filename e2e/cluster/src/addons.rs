@@ -1,45 +1,38 @@
-//! Parts of the cluster besides Kubernetes itself: DNS (CoreDNS) and a default StorageClass.
+//! Makes DNS and volumes of a kind cluster as strict as those of other clusters.
 
-use std::path::Path;
-use std::time::Duration;
-
-use anyhow::Result;
-use programs::artifacts::NodeArtifacts;
-use programs::progress::say;
+use anyhow::{Context, Result};
+use programs::command::output;
+use programs::modules::e2e_folder;
 use serde_json::{Value, json};
 
-use crate::api_server::ApiServer;
-use crate::http;
-use crate::netns::{self, DNS_SERVICE_ADDRESS, NODE_ADDRESS};
-use crate::node::NODE_NAME;
-use crate::processes::{Processes, Program};
-use crate::state::State;
+use crate::api_server::Admin;
+use crate::nodes::{self, Nodes};
 
-/// The control plane takes six. The rest is for tests that install it again, because no volume is reused.
-const VOLUMES: usize = 100;
+/// For each node. The control plane takes two. The rest is for tests that install it again, because none is reused.
+const VOLUMES: usize = 40;
 /// Nominal capacity of a volume. The chart requests up to 16Gi.
 const VOLUME_SIZE: &str = "20Gi";
 const STORAGE_CLASS: &str = "standard";
 
-/// Starts CoreDNS and creates its Service.
-pub fn start_dns(api: &ApiServer<'_>, node: &NodeArtifacts, processes: &Processes, state: &State) -> Result<()> {
-    say("starting CoreDNS");
-    let kubeconfig = api.kubeconfig("coredns", "coredns", None)?;
-    api.admin.apply(&dns_objects())?;
-    let corefile = state.write("coredns/Corefile", corefile(&kubeconfig))?;
-    let coredns = Program::new("coredns", node.coredns.join("coredns"))
-        .args(["-conf".to_owned(), corefile.display().to_string()])
-        .in_netns(&netns::file());
-    processes.start(&coredns)?;
-    processes.wait_ready("coredns", Duration::from_mins(1), || {
-        http::get(NODE_ADDRESS, 8181, "/ready").is_ok_and(|answer| answer.status == 200)
-    })
+/// Replaces the configuration of CoreDNS, and waits until the nodes and DNS are ready.
+pub fn configure_dns(admin: &Admin) -> Result<()> {
+    let file = e2e_folder().join("kind/coredns.yaml");
+    admin.apply(&std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?)?;
+    let kubectl = |line: &str| output(admin.kubectl().arg("--namespace=kube-system").args(line.split(' ')));
+    kubectl("delete pods --selector=k8s-app=kube-dns --force")?;
+    kubectl("wait nodes --all --for=condition=Ready --timeout=5m")?;
+    kubectl("rollout status deploy/coredns --timeout=5m").map(drop)
 }
 
-/// Creates the default StorageClass and its volumes, which are folders in the state folder.
+/// Replaces kind's default StorageClass by one whose volumes are folders that belong to root.
 ///
-/// The volumes are `local`, not `hostPath`, because the kubelet applies a pod's `fsGroup` only to those.
-pub fn add_storage(api: &ApiServer<'_>, state: &State) -> Result<()> {
+/// The volumes are `local`, because the kubelet applies a pod's `fsGroup` only to those. kind's own are `hostPath`
+/// volumes, in which every user may write.
+pub fn replace_storage(admin: &Admin, nodes: &Nodes) -> Result<()> {
+    output(admin.kubectl().args(["delete", "storageclass", STORAGE_CLASS, "--ignore-not-found"]))?;
+    let folders: Vec<String> = (0..VOLUMES).map(|number| format!("/var/volumes/{number}")).collect();
+    let mkdir: Vec<&str> = ["mkdir", "--parents"].into_iter().chain(folders.iter().map(String::as_str)).collect();
+    nodes.run_on_all(&mkdir)?;
     let mut items = vec![json!({
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
@@ -50,19 +43,17 @@ pub fn add_storage(api: &ApiServer<'_>, state: &State) -> Result<()> {
         "provisioner": "kubernetes.io/no-provisioner",
         "volumeBindingMode": "WaitForFirstConsumer",
     })];
-    for number in 0..VOLUMES {
-        let name = format!("local-{number:02}");
-        let folder = state.folder(Path::new("volumes").join(&name))?;
-        items.push(volume(&name, &folder));
+    for node in nodes::ALL {
+        items.extend(folders.iter().enumerate().map(|(number, folder)| volume(node, number, folder)));
     }
-    api.admin.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }))
+    admin.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }))
 }
 
-fn volume(name: &str, folder: &Path) -> Value {
+fn volume(node: &str, number: usize, folder: &str) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": { "name": name },
+        "metadata": { "name": format!("{node}-{number}") },
         "spec": {
             "capacity": { "storage": VOLUME_SIZE },
             "accessModes": ["ReadWriteOnce"],
@@ -70,62 +61,8 @@ fn volume(name: &str, folder: &Path) -> Value {
             "persistentVolumeReclaimPolicy": "Retain",
             "local": { "path": folder },
             "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [
-                { "key": "kubernetes.io/hostname", "operator": "In", "values": [NODE_NAME] },
+                { "key": "kubernetes.io/hostname", "operator": "In", "values": [node] },
             ]}]}},
         },
     })
-}
-
-/// CoreDNS reads the names of the cluster from the API server. Every other name does not exist, because the network
-/// namespace has no way out.
-fn corefile(kubeconfig: &Path) -> String {
-    format!(
-        "cluster.local:53 in-addr.arpa:53 {{\n  bind {NODE_ADDRESS}\n  errors\n  ready {NODE_ADDRESS}:8181\n  \
-         kubernetes cluster.local in-addr.arpa {{\n    kubeconfig {}\n    pods insecure\n    ttl 1\n  }}\n}}\n\
-         .:53 {{\n  bind {NODE_ADDRESS}\n  template ANY ANY {{\n    rcode NXDOMAIN\n  }}\n}}\n",
-        kubeconfig.display()
-    )
-}
-
-fn dns_objects() -> Value {
-    let ports = json!([
-        { "name": "dns", "protocol": "UDP", "port": 53 },
-        { "name": "dns-tcp", "protocol": "TCP", "port": 53 },
-    ]);
-    json!({ "apiVersion": "v1", "kind": "List", "items": [
-        {
-            "apiVersion": "v1",
-            "kind": "Service",
-            "metadata": { "name": "kube-dns", "namespace": "kube-system", "labels": { "k8s-app": "kube-dns" } },
-            "spec": { "clusterIP": DNS_SERVICE_ADDRESS, "ports": ports },
-        },
-        {
-            "apiVersion": "discovery.k8s.io/v1",
-            "kind": "EndpointSlice",
-            "metadata": {
-                "name": "kube-dns-node",
-                "namespace": "kube-system",
-                "labels": { "kubernetes.io/service-name": "kube-dns" },
-            },
-            "addressType": "IPv4",
-            "endpoints": [{ "addresses": [NODE_ADDRESS], "conditions": { "ready": true } }],
-            "ports": ports,
-        },
-        {
-            "apiVersion": "rbac.authorization.k8s.io/v1",
-            "kind": "ClusterRole",
-            "metadata": { "name": "coredns" },
-            "rules": [
-                { "apiGroups": [""], "resources": ["services", "pods", "namespaces"], "verbs": ["list", "watch"] },
-                { "apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": ["list", "watch"] },
-            ],
-        },
-        {
-            "apiVersion": "rbac.authorization.k8s.io/v1",
-            "kind": "ClusterRoleBinding",
-            "metadata": { "name": "coredns" },
-            "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "coredns" },
-            "subjects": [{ "apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "coredns" }],
-        },
-    ]})
 }

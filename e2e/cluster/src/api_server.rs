@@ -1,6 +1,4 @@
-//! The API server with etcd and the controllers, as plain processes.
-//!
-//! They run inside the network namespace of the node, or on loopback if there is no node.
+//! The API server with etcd and the controllers, as plain processes on loopback.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -12,32 +10,19 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use programs::artifacts::ApiArtifacts;
 use programs::command::{output_with_input, succeeds};
 use programs::progress::say;
-use serde_json::json;
 
-use crate::netns::{API_SERVICE_ADDRESS, SERVICE_RANGE};
+use crate::engine::without_proxy;
 use crate::pki::{Authority, Role, Signed, service_account_key};
 use crate::processes::{Processes, Program};
 use crate::state::State;
 
 pub const API_PORT: u16 = 6443;
-/// File in the state folder with the requests of the control plane to the API server.
-pub const AUDIT_LOG: &str = "audit.log";
-const AUDIT_POLICY: &str = "audit-policy.json";
+const SERVICE_RANGE: &str = "10.96.0.0/16";
 /// Time limit for the API server to become ready, even on a busy machine.
 const READY: Duration = Duration::from_mins(2);
 
 /// Address of a cluster without a node.
 pub const LOOPBACK: &str = "127.0.0.1";
-
-/// Network settings of the API server.
-#[derive(Debug, Clone)]
-pub struct Network {
-    /// The server listens on this address, and clients use it.
-    pub address: String,
-    /// Network namespace of all processes.
-    pub netns: Option<PathBuf>,
-    pub ports: Ports,
-}
 
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {
@@ -51,11 +36,9 @@ pub struct Ports {
 impl Ports {
     /// Default ports of Kubernetes and etcd.
     pub const USUAL: Self = Self { api: API_PORT, etcd: 2379, etcd_peers: 2380 };
-}
 
-impl Network {
-    fn server(&self) -> String {
-        format!("https://{}:{}", self.address, self.ports.api)
+    fn server(self) -> String {
+        format!("https://{LOOPBACK}:{}", self.api)
     }
 }
 
@@ -79,13 +62,17 @@ impl Admin {
     pub fn kubectl(&self) -> Command {
         let mut kubectl = Command::new(&self.program);
         kubectl.arg("--kubeconfig").arg(&self.kubeconfig).env(CACHE_VARIABLE, cache_beside(&self.kubeconfig));
+        without_proxy(&mut kubectl);
         kubectl
     }
 
     pub async fn connect(&self) -> Result<kube::Client> {
         let file = Kubeconfig::read_from(&self.kubeconfig).context("read the kubeconfig")?;
         let config = kube::Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await;
-        kube::Client::try_from(config.context("use the kubeconfig")?).context("make a Kubernetes client")
+        let mut config = config.context("use the kubeconfig")?;
+        // kube takes it from `HTTPS_PROXY`, but the cluster is on this machine.
+        config.proxy_url = None;
+        kube::Client::try_from(config).context("make a Kubernetes client")
     }
 
     pub fn is_ready(&self) -> bool {
@@ -105,7 +92,7 @@ pub struct ApiServer<'a> {
     artifacts: &'a ApiArtifacts,
     processes: &'a Processes,
     state: &'a State,
-    network: Network,
+    ports: Ports,
     /// Signs all certificates of the cluster.
     pub authority: Authority,
     pub admin: Admin,
@@ -117,21 +104,16 @@ impl<'a> ApiServer<'a> {
         artifacts: &'a ApiArtifacts,
         processes: &'a Processes,
         state: &'a State,
-        network: Network,
+        ports: Ports,
     ) -> Result<Self> {
         let authority = Authority::generate()?;
-        let server = network.server();
+        let server = ports.server();
         state.write("pki/ca.crt", authority.certificate())?;
         let role = Role { file: "admin.kubeconfig", user: "admin", group: Some("system:masters") };
         let kubeconfig = authority.kubeconfig(state, &role, &server)?;
-        let admin = Admin { program: artifacts.kubectl(), kubeconfig };
-        let api = Self { artifacts, processes, state, network, authority, admin };
+        let admin = Admin { program: artifacts.kubectl.clone(), kubeconfig };
+        let api = Self { artifacts, processes, state, ports, authority, admin };
         api.write_keys()?;
-        let rules = json!([{ "level": "Metadata", "userGroups": ["system:serviceaccounts:dapr-system"] }]);
-        let policy = json!({
-            "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"], "rules": rules,
-        });
-        state.write(AUDIT_POLICY, policy.to_string())?;
         say("starting etcd and the API server");
         processes.start(&api.etcd()?)?;
         processes.start(&api.api_server())?;
@@ -144,45 +126,19 @@ impl<'a> ApiServer<'a> {
         self.processes.start(&self.controller_manager(&kubeconfig))
     }
 
-    pub fn start_scheduler(&self) -> Result<()> {
-        let kubeconfig = self.kubeconfig("kube-scheduler", "system:kube-scheduler", None)?;
-        let flags = [format!("--kubeconfig={}", kubeconfig.display()), "--leader-elect=false".into()];
-        self.processes.start(&self.program("kube-scheduler").args(flags))
-    }
-
     /// Creates a kubeconfig for a component of the cluster.
     pub fn kubeconfig(&self, part: &str, user: &str, group: Option<&str>) -> Result<PathBuf> {
         let file = format!("pki/{part}.kubeconfig");
-        let server = self.network.server();
+        let server = self.ports.server();
         self.authority.kubeconfig(self.state, &Role { file: &file, user, group }, &server)
     }
 
-    /// A program of Kubernetes, to run in the network namespace of the API server.
-    pub fn program(&self, name: &str) -> Program {
-        self.in_netns(Program::new(name, self.artifacts.kubernetes.join(name)))
-    }
-
-    fn in_netns(&self, program: Program) -> Program {
-        match &self.network.netns {
-            Some(netns) => program.in_netns(netns),
-            None => program,
-        }
+    fn program(&self, name: &str) -> Program {
+        Program::new(name, self.artifacts.kubernetes.join(name))
     }
 
     fn write_keys(&self) -> Result<()> {
-        let names = [
-            "kubernetes",
-            "kubernetes.default",
-            "kubernetes.default.svc",
-            "kubernetes.default.svc.cluster.local",
-            "localhost",
-            "127.0.0.1",
-            API_SERVICE_ADDRESS,
-            &self.network.address,
-        ];
-        self.write_pair("apiserver", &self.authority.server("kube-apiserver", &names)?)?;
-        let kubelet_client = self.authority.client("kube-apiserver-kubelet-client", Some("system:masters"))?;
-        self.write_pair("apiserver-kubelet-client", &kubelet_client)?;
+        self.write_pair("apiserver", &self.authority.server("kube-apiserver", &["localhost", LOOPBACK])?)?;
         // The aggregation layer needs a client certificate, even if there are no aggregated servers.
         self.write_pair("front-proxy-client", &self.authority.client("front-proxy-client", None)?)?;
         self.state.write_secret("pki/sa.key", service_account_key()?)?;
@@ -196,18 +152,19 @@ impl<'a> ApiServer<'a> {
     }
 
     fn etcd(&self) -> Result<Program> {
-        let Ports { etcd, etcd_peers, .. } = self.network.ports;
+        let Ports { etcd, etcd_peers, .. } = self.ports;
         let program = Program::new("etcd", self.artifacts.etcd.join("etcd")).args([
             format!("--data-dir={}", self.state.folder("etcd")?.display()),
             // Plain HTTP, because it does not leave the loopback interface.
             format!("--listen-client-urls=http://127.0.0.1:{etcd}"),
             format!("--advertise-client-urls=http://127.0.0.1:{etcd}"),
             format!("--listen-peer-urls=http://127.0.0.1:{etcd_peers}"),
+            "--logger=zap".into(),
             "--log-level=warn".into(),
             // The data of a test cluster need not survive a power failure.
             "--unsafe-no-fsync".into(),
         ]);
-        Ok(self.in_netns(program))
+        Ok(program)
     }
 
     fn pki(&self, flag: &str, file: &str) -> String {
@@ -217,10 +174,10 @@ impl<'a> ApiServer<'a> {
     fn api_server(&self) -> Program {
         let issuer = "https://kubernetes.default.svc.cluster.local";
         self.program("kube-apiserver").args([
-            format!("--etcd-servers=http://127.0.0.1:{}", self.network.ports.etcd),
-            format!("--advertise-address={}", self.network.address),
-            format!("--bind-address={}", self.network.address),
-            format!("--secure-port={}", self.network.ports.api),
+            format!("--etcd-servers=http://127.0.0.1:{}", self.ports.etcd),
+            format!("--advertise-address={LOOPBACK}"),
+            format!("--bind-address={LOOPBACK}"),
+            format!("--secure-port={}", self.ports.api),
             format!("--service-cluster-ip-range={SERVICE_RANGE}"),
             "--authorization-mode=Node,RBAC".into(),
             "--enable-admission-plugins=NodeRestriction".into(),
@@ -229,10 +186,6 @@ impl<'a> ApiServer<'a> {
             self.pki("client-ca-file", "ca.crt"),
             self.pki("tls-cert-file", "apiserver.crt"),
             self.pki("tls-private-key-file", "apiserver.key"),
-            self.pki("kubelet-certificate-authority", "ca.crt"),
-            self.pki("kubelet-client-certificate", "apiserver-kubelet-client.crt"),
-            self.pki("kubelet-client-key", "apiserver-kubelet-client.key"),
-            "--kubelet-preferred-address-types=InternalIP".into(),
             self.pki("requestheader-client-ca-file", "ca.crt"),
             "--requestheader-allowed-names=front-proxy-client".into(),
             "--requestheader-extra-headers-prefix=X-Remote-Extra-".into(),
@@ -243,10 +196,6 @@ impl<'a> ApiServer<'a> {
             self.pki("service-account-key-file", "sa.key"),
             self.pki("service-account-signing-key-file", "sa.key"),
             format!("--service-account-issuer={issuer}"),
-            format!("--audit-policy-file={}", self.state.path(AUDIT_POLICY).display()),
-            format!("--audit-log-path={}", self.state.path(AUDIT_LOG).display()),
-            // Tests read all requests from this one file.
-            "--audit-log-maxsize=0".into(),
         ])
     }
 

@@ -1,60 +1,41 @@
 //! Valkey, Kafka, OpenBao and MinIO under the names in the acceptance manifests.
-//!
-//! They are plain processes outside the cluster. Services without selectors and EndpointSlices point to them, so
-//! applications find them as if they ran in the cluster.
-
-use std::net::TcpStream;
-use std::path::Path;
-use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
-use programs::artifacts::BackendArtifacts;
+use programs::backend_images;
+use programs::cache::Cache;
 use programs::command::output;
-use programs::progress::say;
+use programs::images::Image;
+use programs::modules::e2e_folder;
+use programs::progress::side_by_side;
 use rand::Rng;
 use rand::distr::Alphanumeric;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::api_server::Admin;
-use crate::http;
-use crate::netns::{self, NODE_ADDRESS};
-use crate::processes::{Processes, Program};
+use crate::registry::{Loadable, Registries};
 use crate::state::State;
+use crate::{Cluster, nodes};
 
 /// The namespace of the acceptance manifests.
 pub const APPLICATION_NAMESPACE: &str = "fuse";
 /// The bucket in `component-s3-output.yaml`.
 pub const BUCKET: &str = "fuse-exports";
-/// Time limit for a backend to answer. Kafka takes longest.
-const READY: Duration = Duration::from_secs(90);
-/// Any 16 bytes in base64. Kafka requires a cluster id.
-const KAFKA_CLUSTER_ID: &str = "ZGFwci1lMmUta2Fma2EtMQ";
-const KAFKA_BROKER_PORT: u16 = 9092;
-const KAFKA_CONTROLLER_PORT: u16 = 9094;
 
-/// A backend and its Service.
+/// A backend in `e2e/kind/backends.yaml`.
 #[derive(Debug, Clone, Copy)]
-pub struct Backend {
-    /// Name of the process and of its log.
-    pub name: &'static str,
-    pub namespace: &'static str,
-    pub service: &'static str,
-    /// Port of the Service and of the process.
-    pub port: u16,
+struct Backend {
+    namespace: &'static str,
+    image: &'static str,
+    /// Makes the image if no registry provides it.
+    assemble: fn(&Cache, &str) -> Result<Image>,
 }
 
-/// State, locks and configuration.
-pub const VALKEY: Backend = Backend { name: "valkey", namespace: "cache", service: "valkey", port: 6379 };
-/// Publish and subscribe.
-pub const KAFKA: Backend =
-    Backend { name: "kafka", namespace: "messaging", service: "strimzi-kafka-bootstrap", port: 9093 };
-/// Secrets, with the API of HashiCorp Vault.
-pub const OPENBAO: Backend = Backend { name: "openbao", namespace: "security", service: "openbao", port: 8200 };
-/// Objects, with the API of S3.
-pub const MINIO: Backend = Backend { name: "minio", namespace: "storage", service: "minio", port: 9000 };
-pub const ALL: [Backend; 4] = [VALKEY, KAFKA, OPENBAO, MINIO];
+const ALL: [Backend; 4] = [
+    Backend { namespace: "cache", image: "docker.io/valkey/valkey:9.1.0", assemble: backend_images::valkey },
+    Backend { namespace: "messaging", image: "docker.io/apache/kafka:4.1.0", assemble: backend_images::kafka },
+    Backend { namespace: "security", image: "ghcr.io/openbao/openbao:2.7.2", assemble: backend_images::openbao },
+    Backend { namespace: "storage", image: "localhost/backends/minio:2025.01.20", assemble: backend_images::minio },
+];
 
 /// Passwords and tokens, random for each cluster.
 #[derive(Clone, Serialize, Deserialize)]
@@ -90,109 +71,30 @@ impl Credentials {
     }
 }
 
-/// Starts the backends that do not run, waits for all, and creates their objects.
-pub fn start(admin: &Admin, artifacts: &BackendArtifacts, processes: &Processes, state: &State) -> Result<()> {
-    let credentials = Credentials::of(state)?;
-    if ALL.iter().any(|backend| !processes.is_alive(backend.name)) {
-        say("starting Valkey, Kafka, OpenBao and MinIO");
-    }
-    if !processes.is_alive(KAFKA.name) {
-        processes.start(&kafka(&artifacts.kafka, state)?)?;
-    }
-    processes.start(&valkey(&artifacts.valkey, &credentials, state)?)?;
-    processes.start(&openbao(&artifacts.openbao, &credentials))?;
-    processes.start(&minio(&artifacts.minio, &credentials, state)?)?;
-    admin.apply(&objects())?;
-    admin.apply(&application_objects(&credentials))?;
-    for backend in ALL {
-        processes.wait_ready(backend.name, READY, || answers(backend))?;
+/// Pulls or assembles the images.
+pub fn images(registries: &Registries) -> Result<Vec<Loadable>> {
+    side_by_side(ALL, |backend| registries.image(backend.image, |cache| (backend.assemble)(cache, backend.image)))
+}
+
+/// Creates the backends and the Secrets for applications.
+pub fn start(cluster: &Cluster, images: &[Loadable]) -> Result<()> {
+    side_by_side(images, |image| cluster.load(image, &[nodes::CONTROL_PLANE]))?;
+    let (admin, credentials) = (cluster.admin(), cluster.credentials()?);
+    admin.apply(&backend_secrets(&credentials))?;
+    admin.apply(&manifests()?)?;
+    admin.apply(&application_objects(&credentials))
+}
+
+pub fn wait_until_ready(cluster: &Cluster) -> Result<()> {
+    for Backend { namespace, .. } in ALL {
+        output(&mut cluster.kubectl_command(["rollout", "status", "deploy", "--timeout=5m", "--namespace", namespace]))
+            .with_context(|| format!("a backend is not ready; look: kubectl -n {namespace} describe pods"))?;
     }
     Ok(())
 }
 
-/// Whether the backend is ready.
-pub fn answers(backend: Backend) -> bool {
-    let path = match backend.name {
-        "openbao" => "/v1/sys/health",
-        "minio" => "/minio/health/ready",
-        _ => return TcpStream::connect((NODE_ADDRESS, backend.port)).is_ok(),
-    };
-    http::get(NODE_ADDRESS, backend.port, path).is_ok_and(|answer| answer.status == 200)
-}
-
-fn valkey(server: &Path, credentials: &Credentials, state: &State) -> Result<Program> {
-    let config = format!(
-        "bind {NODE_ADDRESS}\nport {}\nprotected-mode yes\nrequirepass {}\nsave \"\"\nappendonly no\n\
-         dir {}\n# Without these events a configuration store cannot report changes.\nnotify-keyspace-events KEA\n",
-        VALKEY.port,
-        credentials.valkey_password,
-        state.folder("valkey")?.display()
-    );
-    let config = state.write_secret("valkey/valkey.conf", config)?;
-    Ok(Program::new(VALKEY.name, server).args([config.display().to_string()]).in_netns(&netns::file()))
-}
-
-fn openbao(server: &Path, credentials: &Credentials) -> Program {
-    Program::new(OPENBAO.name, server)
-        .args(["server", "-dev", "-dev-no-store-token"])
-        .args([format!("-dev-listen-address={NODE_ADDRESS}:{}", OPENBAO.port)])
-        .env("BAO_DEV_ROOT_TOKEN_ID", &credentials.openbao_token)
-        .in_netns(&netns::file())
-}
-
-fn minio(folder: &Path, credentials: &Credentials, state: &State) -> Result<Program> {
-    let data = state.folder("minio")?;
-    // MinIO treats a folder in its data folder as a bucket.
-    state.folder(Path::new("minio").join(BUCKET))?;
-    Ok(Program::new(MINIO.name, folder.join("minio"))
-        .args(["server".to_owned(), format!("--address={NODE_ADDRESS}:{}", MINIO.port)])
-        .args([data.display().to_string()])
-        .env("MINIO_ROOT_USER", &credentials.minio_access_key)
-        .env("MINIO_ROOT_PASSWORD", &credentials.minio_secret_key)
-        .env("MINIO_BROWSER", "off")
-        .env("MINIO_UPDATE", "off")
-        .in_netns(&netns::file()))
-}
-
-fn kafka(jars: &Path, state: &State) -> Result<Program> {
-    let data = state.folder("kafka/data")?;
-    let config = state.write("kafka/server.properties", kafka_config(&data))?;
-    let classes = format!("{}/*", jars.display());
-    if !data.join("meta.properties").exists() {
-        let mut format = Command::new("java");
-        format.args(["-cp", &classes, "kafka.tools.StorageTool", "format", "-t", KAFKA_CLUSTER_ID, "-c"]).arg(&config);
-        output(&mut format).context("format Kafka's storage")?;
-    }
-    Ok(Program::new(KAFKA.name, "java")
-        .args(["-Xms96m", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"])
-        .args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", &classes, "kafka.Kafka"])
-        .args([config.display().to_string()])
-        .in_netns(&netns::file()))
-}
-
-fn kafka_config(data: &Path) -> String {
-    let client = KAFKA.port;
-    format!(
-        "process.roles=broker,controller\nnode.id=1\n\
-         controller.quorum.voters=1@{NODE_ADDRESS}:{KAFKA_CONTROLLER_PORT}\n\
-         listeners=CLIENT://{NODE_ADDRESS}:{client},BROKER://{NODE_ADDRESS}:{KAFKA_BROKER_PORT},\
-         CONTROLLER://{NODE_ADDRESS}:{KAFKA_CONTROLLER_PORT}\n\
-         advertised.listeners=CLIENT://{}.{}.svc:{client},BROKER://{NODE_ADDRESS}:{KAFKA_BROKER_PORT}\n\
-         listener.security.protocol.map=CLIENT:PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-         inter.broker.listener.name=BROKER\ncontroller.listener.names=CONTROLLER\n\
-         log.dirs={}\nauto.create.topics.enable=true\noffsets.topic.replication.factor=1\n\
-         offsets.topic.num.partitions=1\ntransaction.state.log.replication.factor=1\n\
-         transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
-         share.coordinator.state.topic.min.isr=1\ngroup.initial.rebalance.delay.ms=0\n",
-        KAFKA.service,
-        KAFKA.namespace,
-        data.display()
-    )
-}
-
-fn objects() -> Value {
-    let items: Vec<Value> = ALL.into_iter().flat_map(|b| [namespace(b.namespace), service(b), endpoints(b)]).collect();
-    json!({ "apiVersion": "v1", "kind": "List", "items": items })
+fn manifests() -> Result<String> {
+    std::fs::read_to_string(e2e_folder().join("kind/backends.yaml")).context("read the manifests of the backends")
 }
 
 /// The namespace of the applications, with the Secrets that the acceptance manifests reference.
@@ -206,8 +108,8 @@ pub fn application_objects(credentials: &Credentials) -> Value {
     ]})
 }
 
-/// The namespaces of the backends. Each has a Secret `backend` with the passwords for a backend that runs in a pod.
-pub fn backend_secrets(credentials: &Credentials) -> Value {
+/// The namespaces of the backends. Each has a Secret `backend` with the passwords.
+fn backend_secrets(credentials: &Credentials) -> Value {
     let values = json!({
         "valkey-password": credentials.valkey_password,
         "openbao-token": credentials.openbao_token,
@@ -229,30 +131,6 @@ fn secret(namespace: &str, name: &str, values: &Value) -> Value {
         "kind": "Secret",
         "metadata": { "name": name, "namespace": namespace },
         "stringData": values,
-    })
-}
-
-fn service(backend: Backend) -> Value {
-    json!({
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": { "name": backend.service, "namespace": backend.namespace },
-        "spec": { "ports": [{ "name": backend.name, "port": backend.port }] },
-    })
-}
-
-fn endpoints(backend: Backend) -> Value {
-    json!({
-        "apiVersion": "discovery.k8s.io/v1",
-        "kind": "EndpointSlice",
-        "metadata": {
-            "name": format!("{}-node", backend.service),
-            "namespace": backend.namespace,
-            "labels": { "kubernetes.io/service-name": backend.service },
-        },
-        "addressType": "IPv4",
-        "endpoints": [{ "addresses": [NODE_ADDRESS], "conditions": { "ready": true } }],
-        "ports": [{ "name": backend.name, "port": backend.port }],
     })
 }
 
@@ -279,13 +157,24 @@ mod tests {
 
     #[test]
     fn services_have_the_addresses_in_the_acceptance_manifests() {
-        let folder = programs::modules::e2e_folder().join("acceptance");
-        let manifests: String =
-            fs::read_dir(folder).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
-        for backend in ALL {
-            let address = format!("{}.{}.svc:{}", backend.service, backend.namespace, backend.port);
-            assert!(manifests.contains(&address), "{address}");
+        let files = fs::read_dir(e2e_folder().join("acceptance")).unwrap();
+        let acceptance: String = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+        let objects = crate::manifests::objects(&e2e_folder().join("kind/backends.yaml")).unwrap();
+        let services: Vec<_> = objects.iter().filter(|object| object["kind"] == "Service").collect();
+        assert_eq!(services.len(), ALL.len());
+        for service in services {
+            let [name, namespace] = ["name", "namespace"].map(|key| service["metadata"][key].as_str().unwrap());
+            let address = format!("{name}.{namespace}.svc:{}", service["spec"]["ports"][0]["port"]);
+            assert!(acceptance.contains(&address), "{address}");
         }
-        assert!(manifests.contains(BUCKET));
+        assert!(acceptance.contains(BUCKET) && manifests().unwrap().contains(BUCKET));
+    }
+
+    #[test]
+    fn the_manifests_use_the_images_that_are_loaded() {
+        let manifests = manifests().unwrap();
+        let mut used: Vec<_> = manifests.lines().filter_map(|line| line.trim().strip_prefix("image: ")).collect();
+        used.dedup();
+        assert_eq!(used, ALL.map(|backend| backend.image));
     }
 }

@@ -9,7 +9,7 @@ use kube::Api;
 use kube::api::LogParams;
 
 use crate::access::{Access, Port};
-use crate::process::status_kib;
+use crate::process::{in_cgroup, status_kib};
 use crate::scrape::Scrape;
 
 pub use crate::helm::NAMESPACE;
@@ -42,6 +42,8 @@ pub struct ServicePod {
     /// Whether it is of this repository, not upstream's.
     pub ours: bool,
     pub name: String,
+    /// Name of its node.
+    pub node: String,
     /// Tag of the image.
     pub version: String,
     /// Seconds since the start of the pod.
@@ -95,6 +97,7 @@ fn describe(service: Service, pod: &Pod) -> ServicePod {
         service,
         ours: is_ours(pod),
         name: pod.metadata.name.clone().unwrap_or_default(),
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
         version: image.rsplit_once(':').map_or(image.clone(), |(_, tag)| tag.to_owned()),
         age: started.map_or(0, |started| now - started),
         restarts: status.map_or(0, |s| s.restart_count),
@@ -106,19 +109,8 @@ fn describe(service: Service, pod: &Pod) -> ServicePod {
 
 /// Finds the process with this name in the pod's control group, if it is visible on this machine.
 fn process_of(uid: &str, program: &str) -> Option<PathBuf> {
-    if uid.is_empty() {
-        return None;
-    }
-    // The systemd driver writes the id with underscores.
-    let ids = [uid.to_owned(), uid.replace('-', "_")];
-    for entry in fs::read_dir("/proc").ok()?.flatten() {
-        let folder = entry.path();
-        let read = |name: &str| fs::read_to_string(folder.join(name)).unwrap_or_default();
-        if read("comm").trim_end() == program && ids.iter().any(|id| read("cgroup").contains(id)) {
-            return Some(folder);
-        }
-    }
-    None
+    let mut folders = in_cgroup(uid).into_iter().map(|process| PathBuf::from(format!("/proc/{}", process.pid)));
+    folders.find(|folder| fs::read_to_string(folder.join("comm")).is_ok_and(|name| name.trim_end() == program))
 }
 
 /// `status`: text of `/proc/<pid>/status`.

@@ -1,39 +1,37 @@
-//! Finds the images in the rendered chart, and builds them for the node.
+//! Finds the images in the rendered chart, and adds them to the nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use programs::artifacts::Artifacts;
 use programs::cache::Cache;
 use programs::images::Image;
 use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
-use programs::progress::say;
-use programs::upstream::{Part, V1_18};
+use programs::progress::side_by_side;
+use programs::upstream::{Part, Release, V1_18};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::node::Runtime;
+use crate::loaded_images::Before;
 use crate::options::Up;
-use crate::state::State;
-
-/// File in the state folder with [`NodeImages`].
-pub const IMAGES_FILE: &str = "images.json";
+use crate::registry::{Loadable, Registries};
+use crate::{Cluster, nodes};
 
 /// The image of upstream's scheduler, which the chart can install in place of ours.
 const UPSTREAMS_SCHEDULER: &str = "ghcr.io/dapr/scheduler";
 
+const SIDECAR: &str = "daprd";
+
 /// The programs for the images in the chart.
 #[derive(Debug, Clone)]
 pub struct Binaries {
-    /// Path of each program by its name. Upstream's scheduler is only built when a chart installs it.
-    paths: BTreeMap<String, PathBuf>,
-    /// Whether the services are upstream's.
-    upstream: bool,
+    folder: PathBuf,
+    /// The release of the services, if they are upstream's.
+    upstream: Option<&'static Release>,
     cache: Cache,
 }
 
-/// The images that were new to the node.
+/// The images that were new to the nodes.
 #[derive(Debug, Default)]
 pub struct Imported {
     pub any: bool,
@@ -41,91 +39,56 @@ pub struct Imported {
     pub replaced: BTreeSet<String>,
 }
 
-/// The images that the node has.
-#[derive(Debug)]
-pub struct NodeImages {
-    /// Digest of each image, by its reference.
-    digests: BTreeMap<String, String>,
-    imported: Imported,
-}
-
-impl NodeImages {
-    pub fn load(state: &State) -> Result<Self> {
-        Ok(Self { digests: state.load(IMAGES_FILE)?.unwrap_or_default(), imported: Imported::default() })
-    }
-
-    /// Calls `import`, unless the node has the image.
-    pub fn add(&mut self, reference: &str, digest: &str, import: impl FnOnce() -> Result<()>) -> Result<()> {
-        if self.digests.get(reference).is_some_and(|known| known == digest) {
-            return Ok(());
-        }
-        say(format!("importing image {reference}"));
-        import()?;
-        self.imported.any = true;
-        if self.digests.insert(reference.to_owned(), digest.to_owned()).is_some() {
-            self.imported.replaced.insert(program_of(reference).to_owned());
-        }
-        Ok(())
-    }
-
-    /// Imports an image, unless the node has it.
-    pub fn import(&mut self, image: &Image, runtime: &Runtime, state: &State) -> Result<()> {
-        let archive = state.path("images").join(format!("{}.tar", program_of(&image.reference)));
-        let digest = image.write(&archive)?;
-        self.add(&image.reference, &digest, || runtime.import(&archive))?;
-        std::fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))
-    }
-
-    /// Returns the images that were new.
-    pub fn save(self, state: &State) -> Result<Imported> {
-        state.save(IMAGES_FILE, &self.digests)?;
-        Ok(self.imported)
-    }
-
-    /// A new node has none.
-    pub fn forget(state: &State) -> Result<()> {
-        state.save(IMAGES_FILE, &BTreeMap::<String, String>::new())
-    }
+/// Returns the published sidecar of a release, or else one that is built from its Go module.
+pub fn sidecar(release: &Release, registries: &Registries) -> Result<Loadable> {
+    registries.image(&release.sidecar_image_name(), |cache| release.sidecar_image(cache))
 }
 
 impl Binaries {
-    /// Builds the control plane and the sidecar.
-    pub fn build(options: &Up, artifacts: &Artifacts, cache: &Cache) -> Result<Self> {
+    /// Builds the services.
+    pub fn build(options: &Up, cache: &Cache) -> Result<Self> {
         let upstream = options.control_plane.release();
         let folder = match (&options.binaries, upstream) {
             (Some(folder), _) => folder.clone(),
             (None, None) => build_ours(&CONTROL_PLANE, &cluster_profile())?,
             (None, Some(release)) => release.build(cache, Part::ControlPlane)?,
         };
-        let daprd = upstream.map_or(Ok(artifacts.daprd.clone()), |release| release.build(cache, Part::Daprd))?;
-        let mut paths: BTreeMap<String, PathBuf> =
-            CONTROL_PLANE.iter().map(|&name| (name.to_owned(), folder.join(name))).collect();
-        paths.insert("daprd".into(), daprd.join("daprd"));
-        Ok(Self { paths, upstream: upstream.is_some(), cache: cache.clone() })
+        Ok(Self { folder, upstream, cache: cache.clone() })
     }
 
-    pub fn path(&self, name: &str) -> Result<&Path> {
-        self.paths.get(name).map(PathBuf::as_path).with_context(|| format!("no program for image {name}"))
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
     }
 
-    /// Returns the path of the program in an image. Upstream's scheduler is always that of 1.18.
-    fn program(&self, reference: &str) -> Result<PathBuf> {
+    /// Upstream's scheduler is always that of 1.18, and only built when a chart installs it.
+    fn image(&self, reference: &str, registries: &Registries) -> Result<Loadable> {
         let name = program_of(reference);
-        if name == "scheduler" && (self.upstream || is_upstreams_scheduler(reference)) {
-            return Ok(V1_18.build(&self.cache, Part::Scheduler)?.join(name));
-        }
-        self.path(name).map(Path::to_owned)
+        let of_upstream = |release: &Release, part, cache: &Cache| {
+            Image::of_program(reference, name, &release.build(cache, part)?.join(name))
+        };
+        let image = match name {
+            SIDECAR => {
+                let release = self.upstream.unwrap_or(&V1_18);
+                return registries.image(reference, |cache| of_upstream(release, Part::Daprd, cache));
+            }
+            "scheduler" if self.upstream.is_some() || is_upstreams_scheduler(reference) => {
+                of_upstream(&V1_18, Part::Scheduler, &self.cache)
+            }
+            _ => Image::of_program(reference, name, &self.path(name)),
+        };
+        image.map(Loadable::Assembled)
     }
 
-    /// Builds the images in the rendered chart and adds them to the node, unless it has them.
-    pub fn import(&self, rendered: &str, runtime: &Runtime, state: &State) -> Result<Imported> {
-        let mut images = NodeImages::load(state)?;
-        let names: Vec<&str> = self.paths.keys().map(String::as_str).collect();
-        for reference in references(rendered, &names)? {
-            let program = self.program(&reference)?;
-            images.import(&Image::of_program(&reference, program_of(&reference), &program)?, runtime, state)?;
-        }
-        images.save(state)
+    /// Adds the images in the rendered chart to the nodes, unless they have them.
+    pub fn import(&self, rendered: &str, cluster: &Cluster, registries: &Registries) -> Result<Imported> {
+        let references = references(rendered, &[&CONTROL_PLANE[..], &[SIDECAR]].concat())?;
+        let loaded =
+            side_by_side(&references, |reference| cluster.load(&self.image(reference, registries)?, &nodes::ALL))?;
+        let replaced = references.iter().zip(&loaded).filter(|(_, before)| **before == Before::Other);
+        Ok(Imported {
+            any: loaded.iter().any(|before| *before != Before::Same),
+            replaced: replaced.map(|(reference, _)| program_of(reference).to_owned()).collect(),
+        })
     }
 }
 
@@ -175,28 +138,6 @@ fn is_reference(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_service_is_outdated_when_its_image_was_replaced_under_its_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let state = State::at(folder.path().into());
-        let import = |digest: &str| {
-            let (mut images, mut imported) = (NodeImages::load(&state).unwrap(), false);
-            let added = images.add("localhost/dapr/sentry:1", digest, || {
-                imported = true;
-                Ok(())
-            });
-            added.unwrap();
-            let new = images.save(&state).unwrap();
-            assert_eq!(new.any, imported);
-            (imported, new.replaced.into_iter().collect::<Vec<_>>())
-        };
-        assert_eq!(import("sha256:a"), (true, vec![]));
-        assert_eq!(import("sha256:a"), (false, vec![]));
-        assert_eq!(import("sha256:b"), (true, vec!["sentry".to_owned()]));
-        NodeImages::forget(&state).unwrap();
-        assert_eq!(import("sha256:b"), (true, vec![]));
-    }
 
     #[test]
     fn images_in_containers_and_in_environment_variables_are_found() {

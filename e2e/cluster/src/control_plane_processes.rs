@@ -137,7 +137,7 @@ impl Provided {
 
 fn program(service: Service, container: &Container, provided: &Provided, binaries: &Binaries) -> Result<Program> {
     let anchors = provided.anchors.display().to_string();
-    let mut program = Program::new(service.name, binaries.path(service.name)?)
+    let mut program = Program::new(service.name, binaries.path(service.name))
         .env("KUBECONFIG", provided.kubeconfig.display().to_string())
         // This check is meant for containers. Here the services run as the current user.
         .env("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK", "true");

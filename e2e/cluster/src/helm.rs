@@ -9,6 +9,7 @@ use programs::modules::e2e_folder;
 use programs::ours::workspace;
 
 use crate::api_server::{Admin, CACHE_VARIABLE, cache_beside};
+use crate::engine::without_proxy;
 use crate::mode::Mode;
 use crate::options::Up;
 
@@ -23,6 +24,7 @@ pub const WAIT: [&str; 3] = ["--wait", "--timeout", "10m"];
 pub fn command(program: &Path, kubeconfig: &Path) -> Command {
     let mut helm = Command::new(program);
     helm.env("KUBECONFIG", kubeconfig).env(CACHE_VARIABLE, cache_beside(kubeconfig));
+    without_proxy(&mut helm);
     helm
 }
 

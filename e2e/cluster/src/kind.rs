@@ -1,106 +1,181 @@
-//! Runs the cluster in kind, on machines with Docker and kind.
-//!
-//! The images of the control plane are those of `make images`. The other images are the published ones.
+//! Creates and deletes the kind cluster: one control-plane node and two workers.
 
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
-use programs::command::{output, succeeds};
-use programs::modules::e2e_folder;
-use programs::ours::{CONTROL_PLANE, workspace};
-use programs::progress::say;
+use anyhow::Result;
+use clap::ValueEnum;
+use programs::cache::Cache;
+use programs::command::{logged, output, succeeds};
+use programs::conda::KUBERNETES;
+use programs::modules::{self, e2e_folder};
+use programs::node_image::{self, ETCD_TAG};
+use programs::progress::{say, step};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use crate::api_server::Admin;
-use crate::backends::{self, Credentials};
-use crate::control_plane_images::{Imported, NodeImages};
+use crate::engine::{self, Engine, PROVIDER_VARIABLE, Provider};
+use crate::nodes::{self, AUDIT_LOG};
+use crate::registry::Registries;
 use crate::state::State;
+use crate::{kernel, netns};
 
+/// Name of the cluster and of its network.
 pub const NAME: &str = "dapr-e2e";
+const ASSEMBLED_IMAGE: &str = "localhost/dapr-e2e/node:assembled";
+/// Contains [`AUDIT_LOG`].
+const AUDIT_FOLDER: &str = "/var/log/kubernetes";
+const AUDIT_POLICY: &str = "/etc/kubernetes/audit-policy.yaml";
 
-/// Creates the cluster if it does not exist, and returns its kubeconfig.
-pub fn start(state: &State) -> Result<PathBuf> {
+/// The addresses of pods and Services.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum IpFamily {
+    #[default]
+    Ipv4,
+    Ipv6,
+    /// Both, with IPv6 first.
+    Dual,
+}
+
+/// What a cluster is created from.
+#[derive(Debug)]
+pub struct Sources {
+    kind: PathBuf,
+    image: NodeImage,
+}
+
+#[derive(Debug)]
+enum NodeImage {
+    /// An archive of the published image.
+    Pulled(PathBuf),
+    /// A root file system.
+    Assembled(PathBuf),
+}
+
+impl Sources {
+    /// Pulls or builds whatever is not in the cache.
+    pub fn get(cache: &Cache, registries: &Registries) -> Result<Self> {
+        let image = match registries.pull(&published_image()) {
+            Some(archive) => NodeImage::Pulled(archive),
+            None => NodeImage::Assembled(node_image::root_file_system(cache)?),
+        };
+        Ok(Self { kind: modules::kind(cache)?, image })
+    }
+}
+
+fn published_image() -> String {
+    format!("docker.io/kindest/node:v{}", KUBERNETES.version)
+}
+
+/// Creates the cluster, and returns the kubeconfig of kubeadm's administrator.
+pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &State) -> Result<PathBuf> {
+    kernel::save(state)?;
+    if engine.provider == Provider::Podman {
+        netns::create()?;
+    }
+    if engine::is_restricted() {
+        say(
+            "this machine withholds CAP_SYS_RESOURCE: nodes keep its limit on open files, and no pod is spared by the OOM killer",
+        );
+    }
+    let image = step("loading the image of the nodes", || load(engine, &sources.image))?;
+    let config = state.write("kind.json", config(engine.provider, &sources.image, family).to_string())?;
     let kubeconfig = state.path("admin.kubeconfig");
-    let known = output(Command::new("kind").args(["get", "clusters"]))?;
-    if !known.lines().any(|line| line == NAME) {
-        say("creating a kind cluster");
-        run(Command::new("kind")
-            .args(["create", "cluster", "--name", NAME, "--wait", "120s", "--kubeconfig"])
-            .arg(&kubeconfig))?;
-        NodeImages::forget(state)?;
+    let mut kind = engine.client(&sources.kind);
+    kind.args(["create", "cluster", "--retain", "--name", NAME, "--image", &image, "--config"]).arg(config);
+    kind.arg("--kubeconfig").arg(&kubeconfig).env(PROVIDER_VARIABLE, engine.name());
+    kind.envs(["KIND_EXPERIMENTAL_DOCKER_NETWORK", "KIND_EXPERIMENTAL_PODMAN_NETWORK"].map(|name| (name, NAME)));
+    let log = state.folder("logs")?.join("kind.log");
+    step("creating three nodes with kind", || logged(&mut kind, &log))?;
+    Ok(kubeconfig)
+}
+
+/// Adds the image to the engine, and returns its name.
+fn load(engine: &Engine, image: &NodeImage) -> Result<String> {
+    let run =
+        |arguments: &[&str], file: &Path, name: &[&str]| output(engine.command().args(arguments).arg(file).args(name));
+    match image {
+        NodeImage::Pulled(archive) => run(&["load", "--input"], archive, &[]).map(|_| published_image()),
+        NodeImage::Assembled(root) => {
+            let import = [
+                "import",
+                r#"--change=ENTRYPOINT ["/usr/local/bin/entrypoint", "/sbin/init"]"#,
+                "--change=ENV container=docker",
+                // SIGRTMIN+3, at which systemd stops.
+                "--change=STOPSIGNAL 37",
+            ];
+            run(&import, root, &[ASSEMBLED_IMAGE]).map(|_| ASSEMBLED_IMAGE.to_owned())
+        }
     }
-    let text = output(Command::new("kind").args(["get", "kubeconfig", "--name", NAME]))?;
-    state.write_secret("admin.kubeconfig", text)
 }
 
-/// Builds the images of the control plane, and adds them to the node, unless it has them.
-pub fn load_control_plane(state: &State) -> Result<Imported> {
-    say("building the images of the control plane");
-    let mut make = Command::new("make");
-    make.args(["images", "REGISTRY=localhost/dapr", "PUSH="]).current_dir(workspace());
-    // The flags of a `make` that runs this program do not apply to this one.
-    run(make.env_remove("MAKEFLAGS"))?;
-    let folder = workspace().join("target/images");
-    let list = std::fs::read_to_string(folder.join("images.txt")).context("read the list of the built images")?;
-    let mut images = NodeImages::load(state)?;
-    for name in CONTROL_PLANE {
-        let archive = format!("{name}.tar");
-        let (reference, digest) =
-            image_in(&list, &archive).with_context(|| format!("the list of the built images lacks {archive}"))?;
-        images.add(reference, digest, || {
-            run(Command::new("kind").args(["load", "image-archive", "--name", NAME]).arg(folder.join(&archive)))
-        })?;
+fn config(provider: Provider, image: &NodeImage, family: IpFamily) -> Value {
+    // The search domains of this machine do not concern pods.
+    let mut networking = json!({ "ipFamily": family, "dnsSearch": [], "apiServerAddress": "127.0.0.1" });
+    if provider == Provider::Podman {
+        networking["apiServerAddress"] = netns::INNER_ADDRESS.into();
     }
-    images.save(state)
+    if family == IpFamily::Dual {
+        networking["podSubnet"] = "fd00:10:244::/56,10.244.0.0/16".into();
+        networking["serviceSubnet"] = "fd00:10:96::/112,10.96.0.0/16".into();
+    }
+    let mut containerd = Vec::new();
+    if engine::is_restricted() {
+        containerd.push("[plugins.\"io.containerd.grpc.v1.cri\"]\nrestrict_oom_score_adj = true");
+    }
+    let policy = e2e_folder().join("kind/audit-policy.yaml");
+    let policy = json!({ "hostPath": policy, "containerPath": AUDIT_POLICY, "readOnly": true });
+    json!({
+        "apiVersion": "kind.x-k8s.io/v1alpha4",
+        "kind": "Cluster",
+        "networking": networking,
+        "nodes": [{ "role": "control-plane", "extraMounts": [policy] }, { "role": "worker" }, { "role": "worker" }],
+        "containerdConfigPatches": containerd,
+        "kubeadmConfigPatches": kubeadm_patches(image).map(|patch| patch.to_string()),
+    })
 }
 
-/// Returns reference and digest of an archive in `images.txt`.
-fn image_in<'a>(list: &'a str, archive: &str) -> Option<(&'a str, &'a str)> {
-    let image = list.lines().find_map(|line| line.strip_prefix(archive)?.strip_prefix('\t'))?;
-    image.split('\t').next()?.split_once('@')
+fn kubeadm_patches(image: &NodeImage) -> [Value; 2] {
+    // The data of a test cluster need not survive a power failure.
+    let mut etcd = json!({ "extraArgs": { "unsafe-no-fsync": "true" } });
+    if matches!(image, NodeImage::Assembled(_)) {
+        etcd["imageTag"] = ETCD_TAG.into();
+    }
+    let volume = |name: &str, path: &str, kind: &str| json!({ "name": name, "hostPath": path, "mountPath": path, "pathType": kind });
+    // With a single control-plane node, a lost lease would only restart these.
+    let alone = json!({ "extraArgs": { "leader-elect": "false" } });
+    let cluster = json!({
+        "kind": "ClusterConfiguration",
+        "etcd": { "local": etcd },
+        "controllerManager": alone,
+        "scheduler": alone,
+        "apiServer": {
+            "extraArgs": { "audit-policy-file": AUDIT_POLICY, "audit-log-path": AUDIT_LOG, "audit-log-maxsize": "10000" },
+            "extraVolumes": [volume("audit-policy", AUDIT_POLICY, "File"), volume("audit-log", AUDIT_FOLDER, "DirectoryOrCreate")],
+        },
+    });
+    // All nodes run pods, so that each of three replicas has its own.
+    [cluster, json!({ "kind": "InitConfiguration", "nodeRegistration": { "taints": [] } })]
 }
 
-/// Starts the backends as pods with their published images.
-pub fn start_backends(admin: &Admin, state: &State) -> Result<()> {
-    say("starting Valkey, Kafka, OpenBao and MinIO in the cluster");
-    let credentials = Credentials::of(state)?;
-    admin.apply(&backends::application_objects(&credentials))?;
-    admin.apply(&backends::backend_secrets(&credentials))?;
-    let mut kubectl = admin.kubectl();
-    kubectl.args(["apply", "--server-side", "--force-conflicts", "-f"]);
-    kubectl.arg(e2e_folder().join("kind/backends.yaml"));
-    output(&mut kubectl)?;
-    for backend in backends::ALL {
-        let workload = format!("deployment/{}", backend.name);
-        run(admin.kubectl().args(["rollout", "status", "--timeout=300s", "-n", backend.namespace, &workload]))?;
+/// Removes the nodes with their volumes, their network and the assembled image, as far as they exist.
+pub fn delete(engine: &Engine) -> Result<()> {
+    let exists = |kind: &str, name: &str| succeeds(engine.command().args([kind, "inspect", name]));
+    for node in nodes::ALL.into_iter().filter(|node| exists("container", node)) {
+        // Fails if the node does not run.
+        let _ = engine.run(&["kill", node]);
+        engine.run(&["rm", "--force", "--volumes", node])?;
+    }
+    if engine.provider == Provider::RootlessPodman {
+        // With Podman, kind labels a volume with the name of its node.
+        for node in nodes::ALL {
+            engine.run(&["volume", "prune", "--force", "--filter", &format!("label={node}")])?;
+        }
+    }
+    for (kind, name) in [("network", NAME), ("image", ASSEMBLED_IMAGE)] {
+        if exists(kind, name) {
+            engine.run(&[kind, "rm", name])?;
+        }
     }
     Ok(())
-}
-
-pub fn stop() -> Result<()> {
-    if succeeds(Command::new("kind").arg("version")) {
-        run(Command::new("kind").args(["delete", "cluster", "--name", NAME]))?;
-    }
-    Ok(())
-}
-
-/// Runs a program with its output on the terminal.
-fn run(command: &mut Command) -> Result<()> {
-    let status = command.status()?;
-    if !status.success() {
-        bail!("{} exited with {status}; its messages are above", command.get_program().display());
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_list_of_built_images_has_reference_and_digest_of_each_archive() {
-        let list = "operator.tar\tlocalhost/dapr/operator:1@sha256:a\t9 MB\nsentry.tar\tr:5/sentry:1@sha256:b\t8 MB\n";
-        assert_eq!(image_in(list, "sentry.tar"), Some(("r:5/sentry:1", "sha256:b")));
-        assert_eq!(image_in(list, "injector.tar"), None);
-    }
 }

@@ -2,12 +2,14 @@
 //!
 //! | purpose | module | contents |
 //! |---|---|---|
-//! | start | `up`, `options`, `mode` | starts, updates and removes the cluster; how to run it on this machine |
-//! | | `lock` | prevents that two commands use the cluster at the same time |
-//! | ways to run | `node`, `kind`, `without_node` | own node, Docker, or only an API server |
-//! | parts | `api_server`, `addons`, `backends` | Kubernetes, DNS and storage, Valkey, Kafka, OpenBao and MinIO |
-//! | | `netns`, `pki`, `state` | network, certificates and files of the cluster |
-//! | | `processes`, `process` | the programs of the cluster; identity and signals of a process |
+//! | start | `up`, `options`, `mode` | starts, updates and removes the cluster |
+//! | | `lock`, `state` | one command at a time; the files of the cluster |
+//! | kind | `kind`, `nodes`, `engine` | creates the nodes; commands and failures in them; Docker or Podman |
+//! | | `registry`, `loaded_images` | pulls published images; adds images to the nodes |
+//! | | `addons`, `backends` | DNS and storage; Valkey, Kafka, OpenBao and MinIO |
+//! | | `netns`, `kernel` | the network of Podman; the settings that nodes change |
+//! | without pods | `without_node`, `api_server`, `pki` | an API server as a plain process, and its certificates |
+//! | | `processes`, `process` | long-running programs; identity and signals of a process |
 //! | control plane | `helm`, `control_plane_images` | the chart and its images |
 //! | | `control_plane_processes` | its services as plain processes, if there are no pods |
 //! | access | [`Cluster`], `access` | `kubectl`, Helm, containers; Kubernetes objects and ports of pods |
@@ -27,19 +29,23 @@ pub mod cleanup;
 pub mod control_plane;
 pub mod control_plane_images;
 pub mod control_plane_processes;
+pub mod engine;
 pub mod helm;
 pub mod http;
+pub mod kernel;
 pub mod kind;
+pub mod loaded_images;
 pub mod lock;
 pub mod manifests;
 pub mod mode;
 pub mod netns;
-pub mod node;
+pub mod nodes;
 pub mod options;
 pub mod pki;
 pub mod pods;
 pub mod process;
 pub mod processes;
+pub mod registry;
 mod running;
 pub mod scrape;
 pub mod state;

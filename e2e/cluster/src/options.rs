@@ -5,18 +5,22 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use programs::upstream::{Release, V1_17, V1_18};
 
+use crate::kind::IpFamily;
 use crate::mode::Mode;
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct Up {
-    /// How to run Kubernetes. Default: the first way that this machine supports.
+    /// How to run Kubernetes. Default: with kind, if this machine has Docker or Podman.
     #[arg(long, value_enum)]
     pub mode: Option<Mode>,
+    /// The addresses of pods and Services. A running cluster with other ones is replaced.
+    #[arg(long, value_enum, default_value_t)]
+    pub ip_family: IpFamily,
     /// The control plane to install. Upstream's needs its own chart, because it does not know all flags in this one.
     #[arg(long, value_enum, default_value_t, requires_ifs([("upstream", "chart"), ("upstream-1.17", "chart")]))]
     pub control_plane: ControlPlane,
     /// Folder with the built operator, sentry, placement, injector and scheduler. Default: build them with the
-    /// cargo profile that the variable `DAPRCP_PROFILE` names, or `cluster`.
+    /// cargo profile that the variable `DAPRCP_PROFILE` names, or `dev`.
     #[arg(long, value_name = "FOLDER", conflicts_with = "control_plane")]
     pub binaries: Option<PathBuf>,
     /// Folder or package of the chart to install. Default: the package that `make chart` writes.

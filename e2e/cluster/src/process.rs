@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::wait_until;
 
 /// Time limit for a process to end after SIGTERM.
-pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(15);
+const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
 /// Identifies a process uniquely, even if its id is reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +49,11 @@ impl Identity {
         if wait_until(STOP_DEADLINE, || !self.is_alive()) {
             return Ok(());
         }
+        self.kill()
+    }
+
+    /// Sends SIGKILL, and waits until the process has ended.
+    pub fn kill(&self) -> Result<()> {
         self.signal(Signal::KILL);
         ensure!(wait_until(STOP_DEADLINE, || !self.is_alive()), "process {} does not exit", self.pid);
         Ok(())
@@ -84,6 +89,14 @@ pub fn find(ours: impl Fn(i32) -> bool) -> Vec<Identity> {
         .filter(|pid| ours(*pid))
         .filter_map(Identity::of)
         .collect()
+}
+
+/// Returns the processes in the control group of a container or pod, which has its id in its name.
+pub fn in_cgroup(id: &str) -> Vec<Identity> {
+    // The systemd driver writes the id of a pod with underscores.
+    let ids = [id.to_owned(), id.replace('-', "_")];
+    let groups = |pid: i32| fs::read_to_string(format!("/proc/{pid}/cgroup"));
+    find(|pid| !id.is_empty() && groups(pid).is_ok_and(|groups| ids.iter().any(|id| groups.contains(id))))
 }
 
 fn boot_id() -> Option<String> {

@@ -5,18 +5,16 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use programs::progress::say;
-use rustix::process::Signal;
 
-use crate::process::{Identity, STOP_DEADLINE};
+use crate::process::Identity;
 use crate::state::State;
-use crate::{netns, wait_until};
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -29,13 +27,11 @@ pub struct Program {
     pub args: Vec<String>,
     /// Environment variables besides `PATH` and `HOME`. No others are inherited.
     pub env: Vec<(String, String)>,
-    /// File of the network namespace. `None`: the network namespace of the machine.
-    pub netns: Option<PathBuf>,
 }
 
 impl Program {
     pub fn new(name: &str, path: impl Into<PathBuf>) -> Self {
-        Self { name: name.into(), path: path.into(), args: Vec::new(), env: Vec::new(), netns: None }
+        Self { name: name.into(), path: path.into(), args: Vec::new(), env: Vec::new() }
     }
 
     #[must_use]
@@ -47,13 +43,6 @@ impl Program {
     #[must_use]
     pub fn env(mut self, name: &str, value: impl Into<String>) -> Self {
         self.env.push((name.into(), value.into()));
-        self
-    }
-
-    /// Runs the program in a network namespace.
-    #[must_use]
-    pub fn in_netns(mut self, netns: &Path) -> Self {
-        self.netns = Some(netns.into());
         self
     }
 }
@@ -99,12 +88,9 @@ impl Processes {
         let log =
             File::create(self.log(&program.name)).with_context(|| format!("create the log of {}", program.name))?;
         let mut words: Vec<OsString> = Vec::new();
-        // setsid and nsenter replace themselves by the program, so the process id stays the same.
+        // setsid replaces itself by the program, so the process id stays the same.
         if self.sessions == Sessions::Own {
             words.push("setsid".into());
-        }
-        if let Some(netns) = &program.netns {
-            words.extend(["nsenter".into(), format!("--net={}", netns.display()).into()]);
         }
         words.push(program.path.clone().into());
         let mut command = Command::new(&words[0]);
@@ -138,25 +124,6 @@ impl Processes {
         }
         let _ = fs::remove_file(self.record(name));
         Ok(())
-    }
-
-    /// Kills a program, starts it again with the same arguments, and waits until `ready` returns true.
-    pub fn restart(&self, name: &str, deadline: Duration, ready: impl FnMut() -> bool) -> Result<()> {
-        let identity = self.identity(name).with_context(|| format!("{name} does not run"))?;
-        let read = |file: &str| fs::read_to_string(format!("/proc/{}/{file}", identity.pid));
-        let (words, environment) = (read("cmdline")?, read("environ")?);
-        let mut words = words.split_terminator('\0');
-        let mut program = Program::new(name, words.next().unwrap_or_default()).args(words);
-        for (variable, value) in environment.split_terminator('\0').filter_map(|pair| pair.split_once('=')) {
-            program = program.env(variable, value);
-        }
-        if netns::contains(identity.pid) {
-            program = program.in_netns(&netns::file());
-        }
-        identity.signal(Signal::KILL);
-        ensure!(wait_until(STOP_DEADLINE, || !identity.is_alive()), "{name} does not exit");
-        self.start(&program)?;
-        self.wait_ready(name, deadline, ready)
     }
 
     /// Names of all recorded programs, whether they run or not.
@@ -232,6 +199,8 @@ fn path_for_children() -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
     use crate::process::stat_fields;
 
@@ -248,20 +217,6 @@ mod tests {
         let identity = all.identity("long").unwrap();
         all.stop("long").unwrap();
         assert!(!all.is_alive("long") && !identity.is_alive());
-    }
-
-    #[test]
-    fn a_restarted_program_is_a_new_process_with_the_same_arguments() {
-        let folder = tempfile::tempdir().unwrap();
-        let all = processes(folder.path());
-        all.start(&Program::new("long", "sleep").args(["1000"])).unwrap();
-        let words = |process: &Identity| fs::read_to_string(format!("/proc/{}/cmdline", process.pid)).unwrap();
-        let sleeps = || words(&all.identity("long").unwrap()) == "sleep\x001000\0";
-        assert!(wait_until(STOP_DEADLINE, sleeps));
-        let before = all.identity("long").unwrap();
-        all.restart("long", STOP_DEADLINE, sleeps).unwrap();
-        assert!(!before.is_alive());
-        all.stop("long").unwrap();
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Access to the running cluster for tests and for the quick start.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -9,9 +9,13 @@ use programs::images::Image;
 
 use crate::api_server::Admin;
 use crate::backends::Credentials;
+use crate::engine::Engine;
 use crate::helm;
+use crate::loaded_images::{self, Before};
 use crate::mode::Mode;
-use crate::node::Runtime;
+use crate::nodes::{self, Nodes};
+use crate::process::{Identity, in_cgroup};
+use crate::registry::{Loadable, Registries};
 use crate::state::{Record, State};
 
 /// The cluster that `e2e up` started.
@@ -70,49 +74,44 @@ impl Cluster {
         Admin { program: self.record.kubectl.clone(), kubeconfig: self.record.kubeconfig.clone() }
     }
 
-    /// Adds an image to the nodes, so that pods with `imagePullPolicy: IfNotPresent` can use it.
+    pub fn nodes(&self) -> Result<Nodes> {
+        let provider = self.state.provider()?.context("this cluster has no nodes; it needs Docker or Podman")?;
+        Ok(Nodes { engine: Engine::of(provider, &self.state) })
+    }
+
+    pub fn registries(&self) -> Result<Registries> {
+        Registries::of_user(&self.nodes()?.engine)
+    }
+
+    /// Adds an image to all nodes, so that pods with `imagePullPolicy: IfNotPresent` can use it.
     pub fn load_image(&self, image: &Image) -> Result<()> {
-        let name = image.reference.replace(['/', ':'], "_");
-        let archive = self.state.path("images").join(format!("{name}.tar"));
-        image.write(&archive)?;
-        self.load_archive(&archive)?;
-        std::fs::remove_file(&archive).context("remove the image's archive")
+        self.load(&Loadable::Assembled(image.clone()), &nodes::ALL).map(drop)
     }
 
-    /// Adds the image in an OCI archive to the nodes.
-    pub fn load_archive(&self, archive: &Path) -> Result<()> {
-        match self.record.mode {
-            Mode::Node => Runtime::of(&self.state, &self.containerd()?).import(archive),
-            Mode::Kind => {
-                output(Command::new("kind").args(["load", "image-archive", "--name", crate::kind::NAME]).arg(archive))
-                    .map(drop)
-            }
-            Mode::Processes => anyhow::bail!("this cluster runs no pods"),
-        }
-    }
-
-    /// The container runtime, if the cluster has its own node.
-    pub fn runtime(&self) -> Result<Runtime> {
-        Ok(Runtime::of(&self.state, &self.containerd()?))
+    /// Adds an image to these nodes, unless they have it.
+    pub fn load(&self, image: &Loadable, to: &[&str]) -> Result<Before> {
+        loaded_images::load(image, to, &self.nodes()?, &self.state)
     }
 
     pub fn credentials(&self) -> Result<Credentials> {
         Credentials::of(&self.state)
     }
 
-    /// Returns the ids of the container's processes on this machine.
-    pub fn container_processes(&self, namespace: &str, pod: &str, container: &str) -> Result<Vec<i32>> {
+    /// Returns the processes of a container, which share this machine's kernel.
+    pub fn container_processes(&self, namespace: &str, pod: &str, container: &str) -> Result<Vec<Identity>> {
         let path = format!(
             "jsonpath={{.status.containerStatuses[?(@.name=='{container}')].containerID}}{{.status.initContainerStatuses[?(@.name=='{container}')].containerID}}"
         );
         let id = self.kubectl(&["get", "pod", "--namespace", namespace, pod, "-o", &path])?;
         let id = id.trim().trim_start_matches("containerd://").to_owned();
         anyhow::ensure!(!id.is_empty(), "pod {namespace}/{pod} has no running container {container}");
-        let table = output(self.runtime()?.ctr().args(["tasks", "ps", &id]))?;
-        Ok(table.lines().skip(1).filter_map(|line| line.split_whitespace().next()?.parse().ok()).collect())
+        Ok(in_cgroup(&id))
     }
 
-    fn containerd(&self) -> Result<PathBuf> {
-        self.record.containerd.clone().context("this cluster does not have its own containerd")
+    pub fn api_server_processes(&self) -> Result<Vec<Identity>> {
+        let pod = format!("kube-apiserver-{}", nodes::CONTROL_PLANE);
+        let processes = self.container_processes("kube-system", &pod, "kube-apiserver")?;
+        anyhow::ensure!(!processes.is_empty(), "the API server has no process on this machine");
+        Ok(processes)
     }
 }

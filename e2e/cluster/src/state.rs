@@ -10,12 +10,15 @@ use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::engine::Provider;
+use crate::kind::IpFamily;
 use crate::mode::Mode;
 
 /// Path of the state folder, instead of the default.
 pub const STATE_VARIABLE: &str = "DAPRCP_STATE";
 /// File with the [`Record`].
 const RECORD_FILE: &str = "cluster.json";
+const PROVIDER_FILE: &str = "provider.json";
 
 #[derive(Debug, Clone)]
 pub struct State {
@@ -31,8 +34,8 @@ pub struct Record {
     /// A `kubectl` of the cluster's version.
     pub kubectl: PathBuf,
     pub helm: PathBuf,
-    /// Folder of containerd's programs, if the cluster has its own node.
-    pub containerd: Option<PathBuf>,
+    #[serde(default)]
+    pub ip_family: IpFamily,
 }
 
 impl State {
@@ -121,6 +124,15 @@ impl State {
     /// Returns `None` if no cluster is running.
     pub fn record(&self) -> Result<Option<Record>> {
         self.load(RECORD_FILE)
+    }
+
+    /// The engine that has the nodes, or had them when their start was interrupted.
+    pub fn provider(&self) -> Result<Option<Provider>> {
+        self.load(PROVIDER_FILE)
+    }
+
+    pub fn save_provider(&self, provider: Provider) -> Result<()> {
+        self.save(PROVIDER_FILE, &provider)
     }
 
     /// Records that the cluster is running.

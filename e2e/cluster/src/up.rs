@@ -2,33 +2,33 @@
 
 use std::fmt::Write;
 use std::path::PathBuf;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use programs::artifacts::{Artifacts, BackendArtifacts, NodeArtifacts};
 use programs::cache::Cache;
 use programs::command::output;
-use programs::modules::{HELM, KUBERNETES};
-use programs::packages::{self, Purpose};
-use programs::progress::say;
-use programs::samples;
+use programs::conda::{HELM, KUBECTL};
+use programs::images::Image;
+use programs::progress::{finished, say, side_by_side, step};
+use programs::upstream::V1_18;
+use programs::{packages, samples};
 
-use crate::api_server::{Admin, ApiServer, Network, Ports};
-use crate::control_plane_images::{Binaries, Imported, NodeImages};
+use crate::api_server::Admin;
+use crate::control_plane_images::{Binaries, Imported, sidecar};
+use crate::engine::{Engine, Machine, Provider};
 use crate::helm::{Chart, NAMESPACE, RELEASE, chart};
 use crate::lock::ClusterLock;
-use crate::mode::{Machine, Mode};
-use crate::netns::{self, NODE_ADDRESS};
-use crate::node::{self, Runtime};
+use crate::mode::Mode;
 use crate::options::Up;
 use crate::processes::Processes;
+use crate::registry::{Loadable, Registries};
 use crate::state::{Record, State};
-use crate::{Cluster, addons, backends, cleanup, kind, wait_until};
+use crate::{Cluster, addons, backends, cleanup, kind, netns, wait_until, without_node};
 
 /// Interval of progress messages while waiting.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
-/// Records the folder of containerd's client before the start, for the clean-up after a crash.
-const CONTAINERD_FILE: &str = "containerd.json";
+const NO_ENGINE: &str = "neither Docker nor Podman runs on this machine";
 
 /// Starts or updates the cluster.
 pub fn up(options: &Up) -> Result<Cluster> {
@@ -37,19 +37,28 @@ pub fn up(options: &Up) -> Result<Cluster> {
 
 /// Starts or updates the cluster for a caller that already has the lock.
 pub fn up_with_lock(options: &Up, lock: &ClusterLock) -> Result<Cluster> {
-    let (mode, why) = match options.mode {
-        Some(mode) => (mode, "requested"),
-        None => Machine::look().choose().context("this system needs Docker and kind, which are not available")?,
-    };
-    say(format!("cluster: {mode:?} ({why})"));
+    packages::ensure(packages::CLUSTER)?;
     let state = lock.state();
-    state.create()?;
-    match mode {
-        Mode::Node => up_node(options, state)?,
-        Mode::Kind => up_kind(options, state)?,
-        Mode::Processes => crate::without_node::up(options, state)?,
+    match (options.mode, Machine::look().choose()) {
+        (Some(Mode::Kind), None) => anyhow::bail!("{NO_ENGINE}; install one of them"),
+        (None | Some(Mode::Kind), Some(provider)) => up_kind(options, provider, state)?,
+        (mode, _) => {
+            say(format!("cluster: plain processes without pods ({})", mode.map_or(NO_ENGINE, |_| "requested")));
+            without_node::up(options, state)?;
+        }
     }
     Cluster::in_state(state.clone())
+}
+
+/// Pulls, downloads and builds what [`up`] needs with the default options, so that it then needs no network.
+pub fn fill_cache() -> Result<()> {
+    let lock = ClusterLock::acquire()?;
+    let state = lock.state();
+    let provider = state.provider()?.or_else(|| Machine::look().choose()).context(NO_ENGINE)?;
+    let engine = Engine::of(provider, state);
+    packages::ensure(packages::CLUSTER)?;
+    engine.prepare()?;
+    Parts::get(&Up { no_chart: true, ..Up::default() }, &Registries::of_user(&engine)?).map(drop)
 }
 
 /// Upgrades the chart in the running cluster. Builds nothing, so the node must already have all images.
@@ -63,102 +72,95 @@ pub fn upgrade(options: &Up) -> Result<()> {
 /// Stops the cluster in any mode, and removes its files.
 pub fn down() -> Result<()> {
     let lock = ClusterLock::acquire()?;
-    let state = lock.state();
-    let record = state.record()?;
-    if record.as_ref().is_some_and(|record| record.mode == Mode::Kind) {
-        kind::stop()?;
-    }
-    let containerd = state.load::<PathBuf>(CONTAINERD_FILE)?;
-    cleanup::down(state, containerd.as_deref())?;
+    cleanup::down(lock.state())?;
     lock.remove()?;
     say("the cluster is removed");
     Ok(())
 }
 
-fn up_node(options: &Up, state: &State) -> Result<()> {
-    packages::ensure(Purpose::Node)?;
-    let cache = Cache::of_user()?;
-    let artifacts = Artifacts::build(&cache)?;
-    let node_artifacts = NodeArtifacts::build(&cache)?;
-    let backend_artifacts = BackendArtifacts::build(&cache)?;
-    let sample_images = samples::images(&cache)?;
-    let binaries = (!options.no_chart).then(|| Binaries::build(options, &artifacts, &cache)).transpose()?;
-    let processes = Processes::of(state)?;
-    if is_running(state, &processes)? {
+/// Everything that a kind cluster is made of.
+struct Parts {
+    kind: kind::Sources,
+    kubectl: PathBuf,
+    helm: PathBuf,
+    backends: Vec<Loadable>,
+    samples: Vec<Image>,
+    services: Option<Binaries>,
+}
+
+impl Parts {
+    /// Gets the parts side by side. No cluster starts meanwhile, because it would only wait and take processor time.
+    fn get(options: &Up, registries: &Registries) -> Result<Self> {
+        let cache = &Cache::of_user()?;
+        // These come first, because they fail at once on a machine without micromamba.
+        let (kubectl, helm) = (KUBECTL.install(cache)?.join("kubectl"), HELM.install(cache)?.join("helm"));
+        thread::scope(|scope| {
+            let services = scope.spawn(|| (!options.no_chart).then(|| Binaries::build(options, cache)).transpose());
+            let kind = scope.spawn(|| kind::Sources::get(cache, registries));
+            let backends = scope.spawn(|| backends::images(registries));
+            // The samples need many of the packages that Go compiles for the sidecar.
+            sidecar(options.control_plane.release().unwrap_or(&V1_18), registries)?;
+            let samples = samples::images(cache)?;
+            Ok(Self {
+                kind: finished(kind)?,
+                kubectl,
+                helm,
+                backends: finished(backends)?,
+                samples,
+                services: finished(services)?,
+            })
+        })
+    }
+}
+
+fn up_kind(options: &Up, provider: Provider, state: &State) -> Result<()> {
+    let engine = Engine::of(provider, state);
+    say(format!("cluster: kind with {}", engine.name()));
+    let is_running = is_running(options, provider, state)?;
+    if !is_running {
+        cleanup::down(state).context("remove what an earlier run left")?;
+        anyhow::ensure!(
+            provider != Provider::Podman || !netns::exists(),
+            "the network namespace {0} belongs to a cluster with another state folder; stop that one, or run `ip netns delete {0}`",
+            netns::NAME
+        );
+        state.create()?;
+        engine.prepare()?;
+    }
+    let registries = Registries::of_user(&engine)?;
+    let parts = Parts::get(options, &registries)?;
+    if is_running {
         say("the cluster is already running");
     } else {
-        start_node(&artifacts, &node_artifacts, state)?;
+        create(&engine, &parts, options, state)?;
     }
     let cluster = Cluster::in_state(state.clone())?;
-    backends::start(&cluster.admin(), &backend_artifacts, &processes, state)?;
-    let runtime = Runtime::of(state, &node_artifacts.containerd);
-    let mut images = NodeImages::load(state)?;
-    for image in &sample_images {
-        images.import(image, &runtime, state)?;
+    backends::start(&cluster, &parts.backends)?;
+    if let Some(services) = &parts.services {
+        let mut chart = chart(options, Mode::Kind, parts.helm.clone(), &cluster.admin())?;
+        let imported = services.import(&chart.render()?, &cluster, &registries)?;
+        install(&mut chart, options, &imported, &cluster)?;
     }
-    images.save(state)?;
-    let Some(binaries) = binaries else { return Ok(()) };
-    let mut chart = chart(options, Mode::Node, artifacts.helm(), &cluster.admin())?;
-    let imported = binaries.import(&chart.render()?, &runtime, state)?;
-    install(&mut chart, options, &imported, &cluster)
+    side_by_side(&parts.samples, |image| cluster.load_image(image))?;
+    step("waiting for Valkey, Kafka, OpenBao and MinIO", || backends::wait_until_ready(&cluster))
 }
 
-/// Starts a new node. Before that, removes what an earlier run left.
-fn start_node(artifacts: &Artifacts, node_artifacts: &NodeArtifacts, state: &State) -> Result<()> {
-    if !Processes::of(state)?.names().is_empty() || netns::exists() {
-        cleanup::down(state, Some(&node_artifacts.containerd)).context("clean up after an earlier run")?;
-        state.create()?;
-    }
-    state.save(CONTAINERD_FILE, &node_artifacts.containerd)?;
-    let processes = Processes::of(state)?;
-    netns::create().context("make the network namespace")?;
-    let network = Network { address: NODE_ADDRESS.into(), netns: Some(netns::file()), ports: Ports::USUAL };
-    let api = ApiServer::start(&artifacts.api, &processes, state, network)?;
-    api.start_controller_manager()?;
-    api.start_scheduler()?;
-    addons::add_storage(&api, state)?;
-    node::start(&api, node_artifacts, &processes, state)?;
-    addons::start_dns(&api, node_artifacts, &processes, state)?;
-    say("the node is ready");
-    state.save_record(&Record {
-        mode: Mode::Node,
-        kubeconfig: api.admin.kubeconfig.clone(),
-        kubectl: artifacts.kubectl(),
-        helm: artifacts.helm(),
-        containerd: Some(node_artifacts.containerd.clone()),
-    })
-}
-
-/// Whether the start was completed and all processes still run. Backends do not count, because [`backends::start`]
-/// starts them again.
-fn is_running(state: &State, processes: &Processes) -> Result<bool> {
+/// Whether a cluster as requested was completely created, and still runs.
+fn is_running(options: &Up, provider: Provider, state: &State) -> Result<bool> {
     let Some(record) = state.record()? else { return Ok(false) };
-    let admin = Admin { program: record.kubectl, kubeconfig: record.kubeconfig };
-    let names = processes.names();
-    let alive =
-        names.iter().filter(|name| backends::ALL.iter().all(|b| b.name != **name)).all(|n| processes.is_alive(n));
-    Ok(record.mode == Mode::Node && !names.is_empty() && alive && admin.is_ready())
+    let cluster = Cluster::in_state(state.clone())?;
+    let is_requested = state.provider()? == Some(provider) && record.ip_family == options.ip_family;
+    Ok(is_requested && cluster.nodes()?.are_running() && cluster.admin().is_ready())
 }
 
-fn up_kind(options: &Up, state: &State) -> Result<()> {
-    packages::ensure(Purpose::Build)?;
-    let cache = Cache::of_user()?;
-    let (kubectl, helm) = (KUBERNETES.build(&cache)?.join("kubectl"), HELM.build(&cache)?.join("helm"));
-    let kubeconfig = kind::start(state)?;
-    let record = Record { mode: Mode::Kind, kubeconfig, kubectl, helm: helm.clone(), containerd: None };
-    state.save_record(&record)?;
-    let cluster = Cluster::in_state(state.clone())?;
-    kind::start_backends(&cluster.admin(), state)?;
-    for image in &samples::images(&cache)? {
-        cluster.load_image(image)?;
-    }
-    if options.no_chart {
-        return Ok(());
-    }
-    let mut chart = chart(options, Mode::Kind, helm, &cluster.admin())?;
-    let is_ours = options.control_plane.release().is_none();
-    let imported = if is_ours { kind::load_control_plane(state)? } else { Imported::default() };
-    install(&mut chart, options, &imported, &cluster)
+fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result<()> {
+    state.save_provider(engine.provider)?;
+    let kubeconfig = kind::create(engine, &parts.kind, options.ip_family, state)?;
+    let admin = Admin { program: parts.kubectl.clone(), kubeconfig: kubeconfig.clone() };
+    addons::replace_storage(&admin, &crate::nodes::Nodes { engine: engine.clone() })?;
+    step("waiting for the nodes and DNS", || addons::configure_dns(&admin))?;
+    let (kubectl, helm) = (parts.kubectl.clone(), parts.helm.clone());
+    state.save_record(&Record { mode: Mode::Kind, kubeconfig, kubectl, helm, ip_family: options.ip_family })
 }
 
 /// Installs the chart, and restarts the services whose image was replaced under its name.

@@ -3,15 +3,18 @@
 //! The chart's objects exist, but no pods run. The services of the control plane are plain processes too (see
 //! `control_plane_processes`).
 
+use std::path::Path;
+
 use anyhow::Result;
-use programs::artifacts::Artifacts;
+use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
-use programs::packages::{self, Purpose};
+use programs::conda::HELM;
 use programs::progress::say;
 
-use crate::api_server::{ApiServer, LOOPBACK, Network, Ports};
+use crate::api_server::{ApiServer, Ports};
 use crate::control_plane_images::Binaries;
 use crate::helm::chart;
+use crate::kind::IpFamily;
 use crate::mode::Mode;
 use crate::options::Up;
 use crate::processes::Processes;
@@ -20,39 +23,35 @@ use crate::{Cluster, backends, cleanup, control_plane_processes};
 
 /// Starts the API server and the services.
 pub fn up(options: &Up, state: &State) -> Result<()> {
-    packages::ensure(Purpose::Build)?;
     let cache = Cache::of_user()?;
-    let artifacts = Artifacts::build(&cache)?;
-    let binaries = (!options.no_chart).then(|| Binaries::build(options, &artifacts, &cache)).transpose()?;
+    let (artifacts, helm) = (ApiArtifacts::install(&cache)?, HELM.install(&cache)?.join("helm"));
+    let binaries = (!options.no_chart).then(|| Binaries::build(options, &cache)).transpose()?;
     if is_running(state)? {
         say("the API server is already running");
     } else {
-        start_api_server(&artifacts, state)?;
+        start_api_server(&artifacts, &helm, state)?;
     }
     let Some(binaries) = binaries else { return Ok(()) };
     let admin = Cluster::in_state(state.clone())?.admin();
-    let mut chart = chart(options, Mode::Processes, artifacts.helm(), &admin)?;
+    let mut chart = chart(options, Mode::Processes, helm, &admin)?;
     chart.values.push(control_plane_processes::values(state)?);
     control_plane_processes::start(&chart, &admin, &binaries, state)
 }
 
 /// Starts a new API server. Before that, removes what an earlier run left.
-fn start_api_server(artifacts: &Artifacts, state: &State) -> Result<()> {
-    if !Processes::of(state)?.names().is_empty() {
-        cleanup::down(state, None)?;
-        state.create()?;
-    }
+fn start_api_server(artifacts: &ApiArtifacts, helm: &Path, state: &State) -> Result<()> {
+    cleanup::down(state)?;
+    state.create()?;
     let processes = Processes::of(state)?;
-    let network = Network { address: LOOPBACK.into(), netns: None, ports: Ports::USUAL };
-    let api = ApiServer::start(&artifacts.api, &processes, state, network)?;
+    let api = ApiServer::start(artifacts, &processes, state, Ports::USUAL)?;
     api.start_controller_manager()?;
     api.admin.apply(&backends::application_objects(&backends::Credentials::of(state)?))?;
     let record = Record {
         mode: Mode::Processes,
         kubeconfig: api.admin.kubeconfig.clone(),
-        kubectl: artifacts.kubectl(),
-        helm: artifacts.helm(),
-        containerd: None,
+        kubectl: artifacts.kubectl.clone(),
+        helm: helm.to_owned(),
+        ip_family: IpFamily::Ipv4,
     };
     state.save_record(&record)
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 
-use crate::progress::say;
+use crate::progress::{say, step};
 
 /// Folder of the cache, instead of `${XDG_CACHE_HOME:-$HOME/.cache}/dapr-control-plane`.
 pub const CACHE_VARIABLE: &str = "DAPRCP_CACHE";
@@ -29,6 +29,12 @@ pub struct Entry<'a> {
     pub version: &'a str,
     /// Everything else that affects the result: module files, flags, file lists.
     pub recipe: &'a [u8],
+}
+
+impl Entry<'_> {
+    fn key(&self) -> String {
+        format!("{}-{}-{}", self.name, self.version, &hex::encode(digest(&SHA256, self.recipe))[..12])
+    }
 }
 
 impl Cache {
@@ -53,12 +59,15 @@ impl Cache {
         &self.root
     }
 
+    pub fn has(&self, entry: &Entry<'_>) -> bool {
+        self.root.join(entry.key()).is_dir()
+    }
+
     /// Returns the folder of an entry, which `build` creates if it does not exist.
     ///
     /// `build` gets an empty folder, and a log file for the output of its programs.
     pub fn get(&self, entry: &Entry<'_>, build: impl FnOnce(&Path, &Path) -> Result<()>) -> Result<PathBuf> {
-        let hash = hex::encode(digest(&SHA256, entry.recipe));
-        let key = format!("{}-{}-{}", entry.name, entry.version, &hash[..12]);
+        let key = entry.key();
         let place = self.root.join(&key);
         if place.is_dir() {
             return Ok(place);
@@ -69,7 +78,7 @@ impl Cache {
         if place.is_dir() {
             return Ok(place);
         }
-        say(format!("building {} {}", entry.name, entry.version));
+        let what = format!("{} {}", entry.name, entry.version);
         let started = std::time::Instant::now();
         let partial = self.root.join(format!("{key}.partial"));
         if partial.exists() {
@@ -77,10 +86,10 @@ impl Cache {
         }
         fs::create_dir_all(&partial)?;
         let log = self.root.join(format!("{key}.log"));
-        build(&partial, &log).with_context(|| format!("build {} {}", entry.name, entry.version))?;
+        step(&format!("preparing {what}"), || build(&partial, &log)).with_context(|| format!("prepare {what}"))?;
         fs::rename(&partial, &place).with_context(|| format!("move {} into place", place.display()))?;
         let took = started.elapsed().as_secs();
-        say(format!("built {} {} in {took} s", entry.name, entry.version));
+        say(format!("{what} is ready after {took} s"));
         Ok(place)
     }
 }

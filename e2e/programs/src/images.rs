@@ -1,7 +1,8 @@
 //! Builds container images without Docker, as OCI archives for nodes and registries. `docker load` reads them, too.
 //!
 //! An image contains only a program, its shared libraries, CA certificates, and the entries of its user. It runs as a
-//! numeric user other than root. Equal files result in an equal image.
+//! numeric user other than root. Equal files result in an equal image. Images for the local cluster can instead have a
+//! root file system as their base, and then run as root.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,9 +16,8 @@ use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
 use crate::command::output;
-use crate::modules::PAUSE_VERSION;
 
-/// All images run as this user.
+/// Images without a base run as this user.
 pub const USER: &str = "65532:65532";
 /// Kubernetes reads only the user id from an image. The group id comes from these files; without them it would be 0,
 /// and daprd 1.16 refuses to run.
@@ -35,19 +35,37 @@ pub struct Image {
     /// Source files on this machine, by path in the image.
     pub files: BTreeMap<String, PathBuf>,
     pub env: BTreeMap<String, String>,
+    /// Arguments that always follow the entrypoint.
+    arguments: Vec<String>,
+    /// A `.tar` file with a root file system below the files.
+    base: Option<PathBuf>,
 }
 
 impl Image {
     /// Creates an image of one program, which is `/<name>`, with its shared libraries and CA certificates.
     pub fn of_program(reference: &str, name: &str, program: &Path) -> Result<Self> {
-        let mut image = Self::bare(reference, name, program);
+        let entrypoint = format!("/{name}");
+        let mut image = Self::empty(reference, &entrypoint).file(&entrypoint, program);
         for library in shared_libraries(program)? {
-            image.files.insert(library.display().to_string(), library);
+            // A program of conda-forge looks in `../lib`, which is `/lib` in the image.
+            let inside = library.display().to_string();
+            image.files.insert(inside.rsplit("/..").next().unwrap_or(&inside).to_owned(), library);
         }
         if Path::new(CA_CERTIFICATES).exists() {
             image.files.insert(CA_CERTIFICATES.into(), CA_CERTIFICATES.into());
         }
         Ok(image)
+    }
+
+    /// Creates an image of a root file system in a `.tar` file.
+    pub fn on_base(reference: &str, base: &Path, entrypoint: &str) -> Self {
+        Self { base: Some(base.to_owned()), ..Self::empty(reference, entrypoint) }
+    }
+
+    #[must_use]
+    pub fn argument(mut self, argument: &str) -> Self {
+        self.arguments.push(argument.into());
+        self
     }
 
     #[must_use]
@@ -62,23 +80,21 @@ impl Image {
         self
     }
 
-    pub fn pause_reference() -> String {
-        format!("localhost/dapr/pause:{PAUSE_VERSION}")
-    }
-
     /// Writes the archive, and returns the digest of the image's manifest.
     pub fn write(&self, archive: &Path) -> Result<String> {
-        let layer = self.layer().with_context(|| format!("make the layer of {}", self.reference))?;
-        let layer_digest = digest(&layer);
-        let config = self.config(&layer_digest).to_string().into_bytes();
+        let base = self.base.iter().map(|base| fs::read(base).with_context(|| format!("read {}", base.display())));
+        let own = self.layer().with_context(|| format!("make the layer of {}", self.reference));
+        let layers = base.chain([own]).map(|bytes| Ok(Blob::of("layer.v1.tar", bytes?))).collect::<Result<Vec<_>>>()?;
+        let digests: Vec<&str> = layers.iter().map(|layer| layer.digest.as_str()).collect();
+        let config = Blob::of("config.v1+json", self.config(&digests).to_string().into_bytes());
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": "application/vnd.oci.image.manifest.v1+json",
-            "config": descriptor("application/vnd.oci.image.config.v1+json", &config),
-            "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer)],
+            "config": config.descriptor(),
+            "layers": layers.iter().map(Blob::descriptor).collect::<Vec<_>>(),
         });
-        let manifest = manifest.to_string().into_bytes();
-        let mut entry = descriptor("application/vnd.oci.image.manifest.v1+json", &manifest);
+        let manifest = Blob::of("manifest.v1+json", manifest.to_string().into_bytes());
+        let mut entry = manifest.descriptor();
         entry["annotations"] = json!({
             "io.containerd.image.name": self.reference,
             "org.opencontainers.image.ref.name": self.reference,
@@ -87,50 +103,45 @@ impl Image {
         if let Some(folder) = archive.parent() {
             fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
         }
-        let [config_path, layer_path, manifest_path] =
-            [&config, &layer, &manifest].map(|blob| format!("blobs/{}", digest(blob).replace(':', "/")));
-        let for_docker = json!([{ "Config": config_path, "RepoTags": [self.reference], "Layers": [layer_path] }]);
-        let for_docker = for_docker.to_string();
-        let files: [(&str, &[u8]); 6] = [
-            ("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#),
-            ("index.json", &index),
-            ("manifest.json", for_docker.as_bytes()),
-            (&config_path, &config),
-            (&layer_path, &layer),
-            (&manifest_path, &manifest),
-        ];
+        let paths: Vec<String> = layers.iter().map(Blob::path).collect();
+        let for_docker = json!([{ "Config": config.path(), "RepoTags": [self.reference], "Layers": paths }]);
         let file = File::create(archive).with_context(|| format!("create {}", archive.display()))?;
         let mut tar = Builder::new(file);
-        for (path, bytes) in files {
-            add_bytes(&mut tar, path, 0o644, bytes)?;
+        add_bytes(&mut tar, "oci-layout", 0o644, br#"{"imageLayoutVersion":"1.0.0"}"#)?;
+        add_bytes(&mut tar, "index.json", 0o644, &index)?;
+        add_bytes(&mut tar, "manifest.json", 0o644, for_docker.to_string().as_bytes())?;
+        for blob in [&config].into_iter().chain(&layers).chain([&manifest]) {
+            add_bytes(&mut tar, &blob.path(), 0o644, &blob.bytes)?;
         }
         tar.into_inner().and_then(|mut file| file.flush()).context("finish the archive")?;
-        Ok(digest(&manifest))
+        Ok(manifest.digest)
     }
 
-    fn bare(reference: &str, name: &str, program: &Path) -> Self {
-        let entrypoint = format!("/{name}");
-        let files = BTreeMap::from([(entrypoint.clone(), program.to_owned())]);
-        Self { reference: reference.into(), entrypoint, files, env: BTreeMap::new() }
+    fn empty(reference: &str, entrypoint: &str) -> Self {
+        Self {
+            reference: reference.into(),
+            entrypoint: entrypoint.into(),
+            files: BTreeMap::new(),
+            env: BTreeMap::new(),
+            arguments: Vec::new(),
+            base: None,
+        }
     }
 
-    fn config(&self, layer_digest: &str) -> Value {
-        let mut env: Vec<String> = vec!["PATH=/".into()];
+    fn config(&self, layer_digests: &[&str]) -> Value {
+        let (user, path) = if self.base.is_some() { ("0:0", "/usr/local/bin:/usr/sbin:/usr/bin") } else { (USER, "/") };
+        let mut env = vec![format!("PATH={path}")];
         if self.files.contains_key(CA_CERTIFICATES) {
             env.push(format!("SSL_CERT_FILE={CA_CERTIFICATES}"));
         }
         env.extend(self.env.iter().map(|(name, value)| format!("{name}={value}")));
-        let architecture = match std::env::consts::ARCH {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        };
+        let entrypoint: Vec<_> = [&self.entrypoint].into_iter().chain(&self.arguments).collect();
         json!({
-            "architecture": architecture,
+            "architecture": architecture(),
             "os": "linux",
             "config": {
-                "User": USER,
-                "Entrypoint": [self.entrypoint],
+                "User": user,
+                "Entrypoint": entrypoint,
                 "Env": env,
                 "WorkingDir": "/",
                 "Labels": {
@@ -138,7 +149,7 @@ impl Image {
                     "org.opencontainers.image.version": self.reference.rsplit(':').next(),
                 },
             },
-            "rootfs": { "type": "layers", "diff_ids": [layer_digest] },
+            "rootfs": { "type": "layers", "diff_ids": layer_digests },
         })
     }
 
@@ -153,7 +164,7 @@ impl Image {
         let mut tmp = header(0o1777, 0);
         tmp.set_entry_type(EntryType::Directory);
         tar.append_data(&mut tmp, "tmp/", std::io::empty())?;
-        for (inside, text) in ACCOUNTS {
+        for (inside, text) in ACCOUNTS.into_iter().filter(|_| self.base.is_none()) {
             add_bytes(&mut tar, inside, 0o644, text)?;
         }
         for (inside, from) in &self.files {
@@ -177,11 +188,37 @@ impl Image {
     }
 }
 
-/// The image for the container that holds a pod's namespaces.
-pub fn pause_image(folder: &Path) -> Result<Image> {
-    let program = folder.join("pause");
-    anyhow::ensure!(program.is_file(), "{} is missing", program.display());
-    Ok(Image::bare(&Image::pause_reference(), "pause", &program))
+/// A part of an image.
+struct Blob {
+    /// The end of the media type.
+    kind: &'static str,
+    digest: String,
+    bytes: Vec<u8>,
+}
+
+impl Blob {
+    fn of(kind: &'static str, bytes: Vec<u8>) -> Self {
+        Self { kind, digest: format!("sha256:{}", hex::encode(hash(&SHA256, &bytes))), bytes }
+    }
+
+    fn descriptor(&self) -> Value {
+        let media_type = format!("application/vnd.oci.image.{}", self.kind);
+        json!({ "mediaType": media_type, "digest": self.digest, "size": self.bytes.len() })
+    }
+
+    /// Path in the archive.
+    fn path(&self) -> String {
+        format!("blobs/{}", self.digest.replace(':', "/"))
+    }
+}
+
+/// This machine's architecture, as images and Debian name it.
+pub fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
 }
 
 /// Returns the shared libraries of a program, including the loader. Static programs have none.
@@ -200,14 +237,6 @@ fn shared_libraries(program: &Path) -> Result<Vec<PathBuf>> {
 fn library_of_line(line: &str) -> Option<&str> {
     let path = line.split_once("=>").map_or(line, |(_, right)| right);
     path.split_whitespace().next().filter(|path| path.starts_with('/'))
-}
-
-fn digest(bytes: &[u8]) -> String {
-    format!("sha256:{}", hex::encode(hash(&SHA256, bytes)))
-}
-
-fn descriptor(media_type: &str, bytes: &[u8]) -> Value {
-    json!({ "mediaType": media_type, "digest": digest(bytes), "size": bytes.len() })
 }
 
 fn header(mode: u32, size: u64) -> Header {
@@ -258,7 +287,7 @@ mod tests {
         let image = Image::of_program("localhost/x:1", "sh", Path::new("/bin/sh")).unwrap();
         image.write(&archive).unwrap();
         assert!(image.files.keys().any(|file| file.contains("libc.so")), "{:?}", image.files);
-        let config = image.config("sha256:0");
+        let config = image.config(&["sha256:0"]);
         assert_eq!(config["config"]["User"], USER);
         assert_eq!(config["config"]["Entrypoint"][0], "/sh");
         let labels = json!({ "org.opencontainers.image.title": "sh", "org.opencontainers.image.version": "1" });

@@ -2,12 +2,13 @@
 //!
 //! | purpose | module | contents |
 //! |---|---|---|
-//! | programs | `ours` | the services of this repository |
+//! | built | `ours` | the services of this repository |
 //! | | `upstream` | Dapr's sidecar, scheduler and control plane |
-//! | | `modules`, `downloads` | Kubernetes, etcd, Helm, containerd, CoreDNS, MinIO; Kafka, OpenBao, Valkey |
-//! | | `samples` | the sample applications |
-//! | sets | `artifacts` | what an API server, a node and the backends need |
+//! | | `samples`, `modules` | the sample applications; kind |
+//! | prebuilt | `conda`, `debian` | Kubernetes, Helm, etcd, CoreDNS, MinIO, Valkey; root file systems |
+//! | | `artifacts` | what an API server needs as a plain process |
 //! | images | `images`, `image_archives` | OCI images without Docker; those of the control plane for a registry |
+//! | | `node_image`, `backend_images` | a node of kind and the backends, if no registry provides them |
 //! | tools | `cache`, `command`, `packages`, `progress` | the cache, short commands, Debian packages, messages |
 //!
 //! Errors are `anyhow::Error`, because people read them, and no caller distinguishes them.
@@ -15,12 +16,15 @@
 #![allow(missing_docs, reason = "only the tests and the program of the package `e2e` use this library")]
 
 pub mod artifacts;
+pub mod backend_images;
 pub mod cache;
 pub mod command;
-pub mod downloads;
+pub mod conda;
+pub mod debian;
 pub mod image_archives;
 pub mod images;
 pub mod modules;
+pub mod node_image;
 pub mod ours;
 pub mod packages;
 pub mod progress;

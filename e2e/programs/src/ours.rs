@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::command::output;
 use crate::modules::e2e_folder;
-use crate::progress::say;
+use crate::progress::step;
 
 pub const CONTROL_PLANE: [&str; 5] = ["operator", "sentry", "placement", "injector", "scheduler"];
 
@@ -17,17 +17,16 @@ pub const CONTROL_PLANE: [&str; 5] = ["operator", "sentry", "placement", "inject
 pub const RELEASE: &str = "release";
 
 /// Cargo's profile for debug builds.
-const DEBUG: &str = "dev";
+pub const DEBUG: &str = "dev";
 
-/// The cargo profile of the services in a cluster: `DAPRCP_PROFILE`, or one that builds several times faster than
-/// [`RELEASE`].
+/// The cargo profile of the services in a cluster: `DAPRCP_PROFILE`, or that of debug builds, whose libraries are
+/// already compiled for this program.
 pub fn cluster_profile() -> String {
-    std::env::var("DAPRCP_PROFILE").unwrap_or_else(|_| "cluster".into())
+    std::env::var("DAPRCP_PROFILE").unwrap_or_else(|_| DEBUG.into())
 }
 
 /// Builds programs of this repository, and returns their folder.
 pub fn build_ours(names: &[&str], profile: &str) -> Result<PathBuf> {
-    say(format!("building {} (profile {profile})", names.join(", ")));
     let mut build = Command::new(cargo());
     build.args(["build", "--profile", profile, "--locked"]).current_dir(workspace());
     for name in names {
@@ -38,7 +37,8 @@ pub fn build_ours(names: &[&str], profile: &str) -> Result<PathBuf> {
         build.args(["-p", "e2e"]);
     }
     // Cargo's progress goes to the terminal.
-    let status = build.status().context("start cargo")?;
+    let doing = format!("building {} (profile {profile})", names.join(", "));
+    let status = step(&doing, || build.status()).context("start cargo")?;
     if !status.success() {
         bail!("cargo could not build the control plane ({status}); its messages are above");
     }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, bail};
 
@@ -9,57 +10,68 @@ use crate::command::{self, find};
 use crate::progress::say;
 
 /// A Debian package, and a check whether its contents are installed.
-struct Need {
+#[derive(Debug)]
+pub struct Need {
     package: &'static str,
     is_there: fn() -> bool,
 }
 
-/// For building the programs from source.
-const BUILDING: &[Need] = &[
+/// For every cluster.
+pub const CLUSTER: &[Need] = &[
     Need { package: "golang-go", is_there: || find("go").is_some() },
-    Need { package: "gcc", is_there: || find("cc").is_some() },
     Need { package: "make", is_there: || find("make").is_some() },
+    Need { package: "curl", is_there: || find("curl").is_some() },
 ];
 
-/// For running a node and its backends.
-const NODE: &[Need] = &[
-    Need { package: "libc6-dev", is_there: || has_static_libc() },
-    Need {
-        package: "python3-pip",
-        is_there: || command::succeeds(Command::new("python3").args(["-m", "pip", "--version"])),
-    },
-    Need { package: "maven", is_there: || find("mvn").is_some() },
-    Need { package: "openjdk-17-jre-headless", is_there: || find("java").is_some() },
-    Need { package: "runc", is_there: || find("runc").is_some() },
-    Need { package: "iptables", is_there: || find("iptables").is_some() },
-    Need { package: "iproute2", is_there: || find("ip").is_some() },
-    Need { package: "conntrack", is_there: || find("conntrack").is_some() },
-    Need { package: "procps", is_there: || find("sysctl").is_some() },
-    Need { package: "util-linux", is_there: || find("nsenter").is_some() },
-    Need { package: "ca-certificates", is_there: || Path::new("/etc/ssl/certs/ca-certificates.crt").exists() },
-    Need { package: "containernetworking-plugins", is_there: || Path::new("/usr/lib/cni/ptp").exists() },
-    // Used by commands in the documentation, which a test runs.
+/// For the commands in the documentation, which a test runs.
+pub const DOCUMENTS: &[Need] = &[
     Need { package: "jq", is_there: || find("jq").is_some() },
     Need { package: "openssl", is_there: || find("openssl").is_some() },
 ];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    Build,
-    /// Includes building.
-    Node,
+/// For Podman in a network namespace.
+pub const PODMAN: &[Need] = &[
+    Need { package: "podman", is_there: || find("podman").is_some() },
+    Need { package: "netavark", is_there: || is_helper_of_podman("netavark") },
+    Need { package: "aardvark-dns", is_there: || is_helper_of_podman("aardvark-dns") },
+    Need { package: "runc", is_there: || find("runc").is_some() },
+    Need { package: "iptables", is_there: || find("iptables").is_some() },
+    Need { package: "iproute2", is_there: || find("ip").is_some() },
+    Need { package: "util-linux", is_there: || find("nsenter").is_some() },
+];
+
+/// For root file systems from Debian's packages.
+pub const BOOTSTRAP: &[Need] = &[
+    Need { package: "mmdebstrap", is_there: || find("mmdebstrap").is_some() },
+    Need {
+        package: "debian-archive-keyring",
+        is_there: || Path::new("/usr/share/keyrings/debian-archive-keyring.gpg").exists(),
+    },
+];
+
+pub const MAVEN: &[Need] = &[Need { package: "maven", is_there: || find("mvn").is_some() }];
+
+pub const PIP: &[Need] = &[Need {
+    package: "python3-pip",
+    is_there: || command::succeeds(Command::new("python3").args(["-m", "pip", "--version"])),
+}];
+
+/// Whether [`ensure`] can install packages.
+pub fn can_install() -> bool {
+    rustix::process::geteuid().is_root() && find("apt-get").is_some()
 }
 
 /// Installs missing packages if the user is root and there is `apt-get`. Otherwise the error lists them.
-pub fn ensure(purpose: Purpose) -> Result<()> {
-    let node = if purpose == Purpose::Node { NODE } else { &[] };
-    let missing: Vec<&str> =
-        BUILDING.iter().chain(node).filter(|need| !(need.is_there)()).map(|need| need.package).collect();
+pub fn ensure(needs: &[Need]) -> Result<()> {
+    // A second `apt-get` would fail at the lock of the first.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let missing: Vec<&str> = needs.iter().filter(|need| !(need.is_there)()).map(|need| need.package).collect();
     if missing.is_empty() {
         return Ok(());
     }
     let list = missing.join(" ");
-    if !rustix::process::geteuid().is_root() || find("apt-get").is_none() {
+    if !can_install() {
         bail!("these Debian packages or their equivalents are missing: {list}; install them and try again");
     }
     say(format!("installing Debian packages: {list}"));
@@ -73,9 +85,7 @@ pub fn ensure(purpose: Purpose) -> Result<()> {
     Ok(())
 }
 
-fn has_static_libc() -> bool {
-    let mut cc = Command::new("cc");
-    cc.arg("-print-file-name=libc.a");
-    // If the compiler finds no file, it prints only the name.
-    command::output(&mut cc).is_ok_and(|path| path.trim().starts_with('/'))
+fn is_helper_of_podman(name: &str) -> bool {
+    let folders = ["/usr/lib", "/usr/libexec", "/usr/local/lib", "/usr/local/libexec"];
+    folders.iter().any(|folder| Path::new(folder).join("podman").join(name).exists())
 }

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::Port;
-use cluster::wait_for;
+use cluster::{nodes, wait_for};
 use programs::progress::say;
 use programs::upstream::Release;
 use serde_json::{Value, json};
+use time::OffsetDateTime;
 
 use super::app_group::RELEASES;
 use crate::quickstart::jobs::{Arrivals, arrivals_at};
@@ -42,6 +43,15 @@ const REMINDER: Series = Series { name: "reminder", times: 60, seconds: 2, calls
 /// The calls create the reminders for a timer, for its activity, and for the result.
 const WORKFLOW: Series = Series { name: "workflow", times: 30, seconds: 4, calls: 3 };
 const ALL: [Series; 3] = [JOB, REMINDER, WORKFLOW];
+
+/// Longest time without deliveries after the loss of a replica, in milliseconds: `docs/scheduler.md#what-it-promises`.
+pub const FOLLOWER_LOST: i64 = 3_100;
+pub const LEADER_LOST: i64 = 2_100 + 2_500;
+
+/// Unix time in milliseconds.
+pub fn now() -> i64 {
+    i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX)
+}
 
 /// The loss of a replica of the scheduler. Times are in milliseconds.
 #[derive(Debug, Clone, Copy)]
@@ -135,10 +145,10 @@ fn longest_pause(times: &[i64], from: i64, until: i64) -> Option<i64> {
     pairs.map(|pair| pair[1] - pair[0]).max()
 }
 
-/// The program records what arrives, and hosts an actor type with the id of the application.
+/// The program records what arrives, and hosts an actor type with the id of the application. No test stops its node.
 fn app(release: &Release) -> App {
     let id = format!("on-{}", release.version.replace('.', "-"));
-    let app = App::new(&id).running("payment-service").with_env("ACTOR_TYPE", &id);
+    let app = App::new(&id).running("payment-service").with_env("ACTOR_TYPE", &id).on_node(nodes::CONTROL_PLANE);
     app.annotated("dapr.io/app-port", "8080").annotated("dapr.io/sidecar-image", &release.sidecar_image_name())
 }
 

@@ -24,6 +24,8 @@ pub const APPLICATIONS: [(&str, usize); 3] = [("order-processor", 2), ("payment-
 const INJECTION_LIMIT: Duration = Duration::from_secs(90);
 const READY_LIMIT: Duration = Duration::from_mins(4);
 const POLL: Duration = Duration::from_secs(1);
+/// Creates the pods of a Deployment. The pods of kubeadm's administrator get no sidecar.
+const REPLICA_SET_CONTROLLER: &str = "system:serviceaccount:kube-system:replicaset-controller";
 
 /// The port on which the application in a pod answers.
 pub fn port_of(pod: &str) -> Port<'_> {
@@ -109,10 +111,10 @@ pub fn probe_pod(name: &str) -> Value {
 }
 
 /// Creates a pod in a dry run: the API server has the injector patch the pod, validates the result and stores nothing.
-/// `user`: the user that creates the pod; by default the administrator.
+/// `user`: the user that creates the pod; by default the controller of ReplicaSets.
 pub async fn create_in_dry_run(access: &Access, user: Option<&str>, pod: &Value) -> Result<Answer> {
     let namespace = pod["metadata"]["namespace"].as_str().context("the pod has no namespace")?;
-    let headers: Vec<_> = user.iter().map(|user| ("Impersonate-User", *user)).collect();
+    let headers = [("Impersonate-User", user.unwrap_or(REPLICA_SET_CONTROLLER))];
     access.raw("POST", &format!("/api/v1/namespaces/{namespace}/pods?dryRun=All"), &headers, Some(pod)).await
 }
 

@@ -18,6 +18,7 @@ pub fn print(pods: &[ServicePod]) -> String {
             vec![
                 if pod.ours { service.to_owned() } else { format!("{service} (upstream)") },
                 pod.name.clone(),
+                pod.node.clone(),
                 pod.version.clone(),
                 age(pod.age),
                 ready.into(),
@@ -27,7 +28,7 @@ pub fn print(pods: &[ServicePod]) -> String {
             ]
         })
         .collect();
-    print_columns(&["SERVICE", "POD", "VERSION", "AGE", "READY", "RESTARTS", "VmRSS", "RssAnon"], &lines)
+    print_columns(&["SERVICE", "POD", "NODE", "VERSION", "AGE", "READY", "RESTARTS", "VmRSS", "RssAnon"], &lines)
 }
 
 fn mebibytes(kibibytes: u64) -> String {

@@ -15,6 +15,8 @@ pub struct App {
     annotations: BTreeMap<String, String>,
     /// Environment variables of the program.
     env: BTreeMap<String, String>,
+    /// Labels that the node of its pods must have.
+    node: BTreeMap<String, String>,
 }
 
 impl App {
@@ -29,7 +31,8 @@ impl App {
             ("dapr.io/sidecar-memory-request", "16Mi"),
         ];
         let annotations = annotations.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        Self { id: id.to_owned(), replicas: 1, program: "order-service".to_owned(), annotations, env: BTreeMap::new() }
+        let (env, node) = (BTreeMap::new(), BTreeMap::new());
+        Self { id: id.to_owned(), replicas: 1, program: "order-service".to_owned(), annotations, env, node }
     }
 
     /// Sets the name of the sidecar's Configuration.
@@ -60,6 +63,12 @@ impl App {
     }
 
     #[must_use]
+    pub fn on_node(mut self, node: &str) -> Self {
+        self.node.insert("kubernetes.io/hostname".to_owned(), node.to_owned());
+        self
+    }
+
+    #[must_use]
     pub fn replicas(mut self, replicas: usize) -> Self {
         self.replicas = replicas;
         self
@@ -80,7 +89,7 @@ impl App {
                 "replicas": self.replicas, "selector": { "matchLabels": labels },
                 "template": {
                     "metadata": { "labels": labels, "annotations": self.annotations },
-                    "spec": { "terminationGracePeriodSeconds": 5, "containers": [container] },
+                    "spec": { "terminationGracePeriodSeconds": 5, "nodeSelector": self.node, "containers": [container] },
                 },
             },
         })

@@ -4,13 +4,11 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use axum::Json;
 use axum::http::{HeaderMap, Uri};
 use axum::serve::Listener;
 use bytes::Bytes;
-use cluster::mode::Mode;
-use cluster::netns::HOST_ADDRESS;
 use cluster::pki::Signed;
 use rustls::ServerConfig;
 use rustls_pki_types::pem::PemObject;
@@ -51,7 +49,9 @@ pub struct Peer {
 
 impl Peer {
     /// Address of the server for pods.
-    pub const ADDRESS: &str = HOST_ADDRESS;
+    pub fn address(trial: &Trial) -> Result<String> {
+        trial.cluster.nodes()?.host_address()
+    }
 
     /// Starts the server without TLS.
     pub async fn start(trial: &Trial, reply: Reply) -> Result<Self> {
@@ -101,8 +101,8 @@ impl Peer {
 }
 
 async fn listen(trial: &Trial) -> Result<TcpListener> {
-    ensure!(trial.cluster.mode() == Mode::Node, "pods can only reach this process in the cluster mode `node`");
-    TcpListener::bind((HOST_ADDRESS, 0)).await.with_context(|| format!("listen on {HOST_ADDRESS}"))
+    let address = Peer::address(trial)?;
+    TcpListener::bind((address.as_str(), 0)).await.with_context(|| format!("listen on {address}"))
 }
 
 /// Accepts only connections with a successful handshake.

@@ -141,8 +141,7 @@ impl Stage {
     }
 
     pub fn process(&self, namespace: &str, pod: &str, container: &str) -> Result<Identity> {
-        let ids = self.cluster.container_processes(namespace, pod, container)?;
-        let process = ids.first().and_then(|id| Identity::of(*id));
+        let process = self.cluster.container_processes(namespace, pod, container)?.into_iter().next();
         process.with_context(|| format!("container {container} of {namespace}/{pod} has no process on this machine"))
     }
 

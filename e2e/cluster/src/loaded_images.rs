@@ -1,0 +1,71 @@
+//! Adds images to the nodes, and remembers which ones they have.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::{Context, Result};
+
+use crate::nodes::Nodes;
+use crate::registry::Loadable;
+use crate::state::State;
+
+/// File in the state folder with the digest of each image by its reference, or the path of its archive in the cache.
+pub const IMAGES_FILE: &str = "images.json";
+
+/// What the nodes had under the name of an image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Before {
+    Nothing,
+    Same,
+    Other,
+}
+
+/// Adds an image to these nodes, unless they have it.
+pub fn load(image: &Loadable, to: &[&str], nodes: &Nodes, state: &State) -> Result<Before> {
+    match image {
+        Loadable::Pulled { reference, archive } => {
+            record(state, reference, &archive.display().to_string(), || nodes.import(to, archive))
+        }
+        Loadable::Assembled(image) => {
+            let archive = state.path("images").join(format!("{}.tar", rand::random::<u64>()));
+            let before = record(state, &image.reference, &image.write(&archive)?, || nodes.import(to, &archive));
+            std::fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))?;
+            before
+        }
+    }
+}
+
+/// Calls `import`, unless the nodes have this version of the image.
+fn record(state: &State, reference: &str, version: &str, import: impl FnOnce() -> Result<()>) -> Result<Before> {
+    // Tests load images concurrently, also the same one.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known: BTreeMap<String, String> = state.load(IMAGES_FILE)?.unwrap_or_default();
+    let before = match known.insert(reference.to_owned(), version.to_owned()) {
+        Some(loaded) if loaded == version => return Ok(Before::Same),
+        Some(_) => Before::Other,
+        None => Before::Nothing,
+    };
+    programs::progress::say(format!("loading image {reference}"));
+    import()?;
+    state.save(IMAGES_FILE, &known)?;
+    Ok(before)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_or_changed_image_is_imported() {
+        let folder = tempfile::tempdir().unwrap();
+        let state = State::at(folder.path().into());
+        let load = |digest: &str, works: bool| {
+            record(&state, "localhost/dapr/sentry:1", digest, || works.then_some(()).context("no import")).ok()
+        };
+        assert_eq!(load("sha256:a", false), None);
+        assert_eq!(load("sha256:a", true), Some(Before::Nothing));
+        assert_eq!(load("sha256:a", false), Some(Before::Same));
+        assert_eq!(load("sha256:b", true), Some(Before::Other));
+    }
+}

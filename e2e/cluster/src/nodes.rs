@@ -1,0 +1,128 @@
+//! The nodes of the cluster: commands and images in them, and their failures.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use programs::command::output;
+use programs::progress::{say, side_by_side};
+
+use crate::engine::{Engine, Provider};
+use crate::netns;
+
+/// Also runs the backends.
+pub const CONTROL_PLANE: &str = "dapr-e2e-control-plane";
+pub const WORKERS: [&str; 2] = ["dapr-e2e-worker", "dapr-e2e-worker2"];
+pub const ALL: [&str; 3] = [CONTROL_PLANE, WORKERS[0], WORKERS[1]];
+/// File on the control-plane node with the requests of Dapr's control plane to the API server.
+pub const AUDIT_LOG: &str = "/var/log/kubernetes/audit.log";
+
+#[derive(Debug, Clone)]
+pub struct Nodes {
+    pub engine: Engine,
+}
+
+impl Nodes {
+    /// Runs a command as root on a node, and returns its output.
+    pub fn run(&self, node: &str, command: &[&str]) -> Result<String> {
+        output(self.exec(node).args(command))
+    }
+
+    /// Runs a command on all nodes.
+    pub fn run_on_all(&self, command: &[&str]) -> Result<()> {
+        side_by_side(ALL, |node| self.run(node, command)).map(drop)
+    }
+
+    /// Adds the image in an archive to these nodes, or replaces the one with the same name.
+    pub fn import(&self, nodes: &[&str], archive: &Path) -> Result<()> {
+        let import = |node: &&str| {
+            let file = File::open(archive).with_context(|| format!("open {}", archive.display()))?;
+            let mut ctr = self.exec(node);
+            let done = ctr.args(["ctr", "--namespace=k8s.io", "images", "import", "-"]).stdin(file).output()?;
+            let errors = String::from_utf8_lossy(&done.stderr);
+            anyhow::ensure!(done.status.success(), "import {} into {node}: {errors}", archive.display());
+            Ok(())
+        };
+        side_by_side(nodes, import).map(drop)
+    }
+
+    /// Whether all nodes run.
+    pub fn are_running(&self) -> bool {
+        let states = output(self.engine.command().args(["inspect", "--format={{.State.Running}}"]).args(ALL));
+        states.is_ok_and(|states| states.split_whitespace().eq(ALL.map(|_| "true")))
+    }
+
+    /// Ends all processes of these nodes at once, as a power failure does.
+    pub fn power_off(&self, nodes: &[&str]) -> Result<()> {
+        output(self.engine.command().arg("kill").args(nodes))?;
+        output(self.engine.command().arg("wait").args(nodes)).map(drop)
+    }
+
+    /// Starts these nodes, unless they run.
+    pub fn power_on(&self, nodes: &[&str]) -> Result<()> {
+        output(self.engine.command().arg("start").args(nodes)).map(drop)
+    }
+
+    /// The IPv4 address at which pods reach this machine.
+    pub fn host_address(&self) -> Result<String> {
+        if self.engine.provider == Provider::Podman {
+            return Ok(netns::HOST_ADDRESS.to_owned());
+        }
+        let route = self.run(CONTROL_PLANE, &["ip", "-4", "route", "show", "default"])?;
+        route.split_whitespace().nth(2).map(str::to_owned).context("a node has no gateway")
+    }
+
+    /// Drops all packets between a node and the network. Its pods still reach each other.
+    pub fn cut_off(&self, node: &str) -> Result<Partition> {
+        self.drop_packets(
+            node,
+            ["raw PREROUTING --in-interface eth0", "mangle POSTROUTING --out-interface eth0"].map(Into::into),
+        )
+    }
+
+    /// Drops all packets between a pod and other pods. Its node and the API server still reach it.
+    pub fn isolate(&self, node: &str, pod: &str) -> Result<Partition> {
+        let pods = "10.244.0.0/16";
+        let rule = |from: &str, to: &str| format!("mangle FORWARD --source {from} --destination {to}");
+        self.drop_packets(node, [rule(pod, pods), rule(pods, pod)])
+    }
+
+    /// Each rule has a table, a chain and conditions.
+    fn drop_packets(&self, node: &str, rules: [String; 2]) -> Result<Partition> {
+        let partition = Partition { nodes: self.clone(), node: node.to_owned(), rules };
+        partition.change("--insert")?;
+        Ok(partition)
+    }
+
+    fn exec(&self, node: &str) -> Command {
+        let mut exec = self.engine.command();
+        exec.args(["exec", "--interactive", node]);
+        exec
+    }
+}
+
+/// Packets get through again when this is dropped.
+#[derive(Debug)]
+pub struct Partition {
+    nodes: Nodes,
+    node: String,
+    rules: [String; 2],
+}
+
+impl Partition {
+    fn change(&self, change: &str) -> Result<()> {
+        let commands = self.rules.iter().filter_map(|rule| rule.split_once(' '));
+        let commands =
+            commands.map(|(table, rule)| format!("iptables --wait --table {table} {change} {rule} --jump DROP"));
+        self.nodes.run(&self.node, &["sh", "-ec", &commands.collect::<Vec<_>>().join("\n")]).map(drop)
+    }
+}
+
+impl Drop for Partition {
+    fn drop(&mut self) {
+        if let Err(error) = self.change("--delete") {
+            say(format!("{} still drops packets: {error:#}", self.node));
+        }
+    }
+}

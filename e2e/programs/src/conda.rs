@@ -1,0 +1,53 @@
+//! Prebuilt programs from conda-forge.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::{Context, Result};
+
+use crate::cache::{Cache, Entry};
+use crate::command;
+
+/// The programs that can install a package, in the order of preference.
+const CLIENTS: [&str; 3] = ["micromamba", "mamba", "conda"];
+
+#[derive(Debug)]
+pub struct Package {
+    name: &'static str,
+    pub version: &'static str,
+}
+
+/// `kubeadm`, `kubelet`, `kube-proxy`, the API server, the controller manager and the scheduler.
+pub const KUBERNETES: Package = Package { name: "kubernetes-server", version: "1.34.3" };
+pub const KUBECTL: Package = Package { name: "kubernetes-client", ..KUBERNETES };
+pub const HELM: Package = Package { name: "kubernetes-helm", version: "3.19.0" };
+/// Helm 4, which uses server-side apply.
+pub const HELM_4: Package = Package { version: "4.2.0", ..HELM };
+pub const ETCD: Package = Package { name: "etcd", version: "3.4.16" };
+pub const COREDNS: Package = Package { name: "coredns", version: "1.8.4" };
+pub const MINIO: Package = Package { name: "minio-server", version: "2025.01.20.14.49.07" };
+pub const VALKEY: Package = Package { name: "valkey-server", version: "9.1.0" };
+/// A registry and its client, for the test of pulling.
+pub const CRANE: Package = Package { name: "crane", version: "0.21.6" };
+
+impl Package {
+    /// Returns the folder with the programs, and installs the package if it is not in the cache.
+    pub fn install(&self, cache: &Cache) -> Result<PathBuf> {
+        // The installations share their downloads.
+        static TURN: Mutex<()> = Mutex::new(());
+        let entry = Entry { name: self.name, version: self.version, recipe: b"conda-forge" };
+        let installed = cache.get(&entry, |to, log| {
+            let client = CLIENTS.into_iter().find_map(command::find).context(
+                "micromamba is missing (mamba or conda also work): it installs Helm, kubectl and the backends",
+            )?;
+            let mut create = Command::new(client);
+            create.args(["create", "--yes", "--override-channels", "--channel=conda-forge", "--prefix"]);
+            create.arg(to.join("env")).arg(format!("{}={}", self.name, self.version));
+            create.env("CONDA_PKGS_DIRS", cache.root().join("conda-packages")).env("CONDA_REGISTER_ENVS", "false");
+            let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+            command::logged(&mut create, log)
+        })?;
+        Ok(installed.join("env/bin"))
+    }
+}

@@ -1,0 +1,81 @@
+//! Published images are pulled from a registry on loopback, and assembled if that is not possible.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use cluster::processes::{Processes, Program, StopOnDrop};
+use cluster::registry::{Loadable, Registries};
+use cluster::state::State;
+use cluster::{Cluster, http, nodes, wait_for};
+use e2e::trial::with_namespace;
+use programs::cache::Cache;
+use programs::command::output;
+use programs::conda::CRANE;
+use programs::images::Image;
+use serde_json::json;
+
+const PUBLISHED: &str = "registry.example.com/tools/true:1";
+const LIMIT: Duration = Duration::from_mins(1);
+
+fn image(reference: &str) -> Result<Image> {
+    Image::of_program(reference, "true", Path::new("/bin/true"))
+}
+
+fn registries(cluster: &Cluster, cache: &Path, port: u16) -> Result<Registries> {
+    Ok(Registries::new(&cluster.nodes()?.engine, Cache::at(cache.into()), Some(format!("127.0.0.1:{port}"))))
+}
+
+/// Starts a registry that has [`PUBLISHED`].
+fn start_registry(folder: &Path, port: u16) -> Result<StopOnDrop> {
+    let crane = CRANE.install(&Cache::of_user()?)?.join("crane");
+    let processes = StopOnDrop(Processes::of_command(&State::at(folder.into()))?);
+    let address = format!("127.0.0.1:{port}");
+    processes.0.start(&Program::new("registry", &crane).args(["registry", "serve", "--address", &address]))?;
+    processes.0.wait_ready("registry", LIMIT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
+    let archive = folder.join("published.tar");
+    image(PUBLISHED)?.write(&archive)?;
+    output(Command::new(crane).arg("push").arg(archive).arg(format!("{address}/tools/true:1")))?;
+    Ok(processes)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled() -> Result<()> {
+    with_namespace("pulled", async |trial| {
+        let (cluster, folder, port) = (&trial.cluster, tempfile::tempdir()?, testkit::free_port());
+        let registry = start_registry(folder.path(), port)?;
+        let pull = || registries(cluster, folder.path(), port)?.image(PUBLISHED, |_| bail!("it was not pulled"));
+        pull()?;
+        let missing = "registry.example.com/tools/true:2";
+        let missing = registries(cluster, folder.path(), port)?.image(missing, |_| image(missing))?;
+        ensure!(matches!(missing, Loadable::Assembled(_)), "{missing:?}");
+        drop(registry);
+        cluster.load(&pull()?, &nodes::ALL)?;
+        let container = json!({ "name": "true", "image": PUBLISHED, "imagePullPolicy": "Never" });
+        let spec = json!({ "restartPolicy": "Never", "containers": [container] });
+        trial.apply(json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "true" }, "spec": spec })).await?;
+        wait_for("the pulled image runs", LIMIT, async || {
+            let pod = cluster.kubectl(&["get", "pod", "true", "--namespace", trial.namespace])?;
+            ensure!(pod.contains("Completed"), "{pod}");
+            Ok(Some(()))
+        })
+        .await
+    })
+    .await
+}
+
+#[test]
+fn a_silent_registry_is_waited_for_once_and_for_seconds() -> Result<()> {
+    let (silent, folder) = (TcpListener::bind("127.0.0.1:0")?, tempfile::tempdir()?);
+    let registries = registries(&Cluster::current()?, folder.path(), silent.local_addr()?.port())?;
+    let began = Instant::now();
+    for reference in [PUBLISHED, "registry.example.com/tools/other:1"] {
+        ensure!(matches!(registries.image(reference, |_| image(reference))?, Loadable::Assembled(_)));
+    }
+    ensure!(began.elapsed() < Duration::from_secs(15), "it took {:?}", began.elapsed());
+    silent.set_nonblocking(true)?;
+    assert_eq!(silent.incoming().map_while(Result::ok).count(), 1);
+    Ok(())
+}
