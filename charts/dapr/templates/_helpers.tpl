@@ -281,6 +281,10 @@ dapr-sentry.{{ .Release.Namespace }}.svc{{ .Values.global.dnsSuffix }}:443
 - name: dapr-trust-bundle
   configMap:
     name: dapr-trust-bundle
+    {{- /* The kubelet retries a missing key within seconds, but updates a mounted volume only after 60 to 90 s. */}}
+    items:
+    - key: {{ include "dapr.anchorsName" .Values | toJson }}
+      path: {{ include "dapr.anchorsName" .Values | toJson }}
 {{- if .Values.global.mtls.mountSentryVolume }}
 - name: dapr-identity-token
   projected:

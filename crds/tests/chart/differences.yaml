@@ -20,6 +20,9 @@
   why: our own image
 
 # Pods.
+- object: "*"
+  path: /spec/template/spec/volumes/dapr-trust-bundle/configMap/items*
+  why: a pod starts as soon as sentry has written the trust anchors, instead of waiting for an update of its volume
 - object: Deployment/dapr-sidecar-injector
   path: /spec/template/spec/containers/dapr-sidecar-injector/env/IGNORE_ENTRYPOINT_TOLERATIONS/value
   why: upstream's default is not JSON and has no effect; ours is what it means
