@@ -86,12 +86,12 @@ impl NamespacesTask {
             match fate {
                 Fate::Kept => {}
                 Fate::Found => {
-                    tracing::warn!(%namespace, "namespace does not exist: its jobs are deleted in seven days")
+                    tracing::warn!(%namespace, "namespace does not exist: its jobs are deleted in seven days");
                 }
                 Fate::Deleted => match self.delete(namespace).await {
                     Ok(()) => tracing::info!(%namespace, "jobs deleted with their namespace"),
                     Err(error) => {
-                        tracing::warn!(%error, %namespace, "jobs of a deleted namespace cannot be deleted yet")
+                        tracing::warn!(%error, %namespace, "jobs of a deleted namespace cannot be deleted yet");
                     }
                 },
             }
