@@ -66,11 +66,11 @@ e2e: prerequisites ## Tests against a real cluster, which this brings up
 	$(E2E) test $(addprefix --only ,$(ONLY))
 
 .PHONY: test-compat
-test-compat: prerequisites ## Older sidecars, failures and upgrades from upstream, with the services as released (two hours)
-	DAPRCP_PROFILE=release $(E2E) test --compat $(addprefix --only ,$(ONLY))
+test-compat: prerequisites ## Older sidecars, IPv6, failures of nodes and services, upgrades; with the services as released
+	DAPRCP_PROFILE=release $(E2E) test --compat --skip matrix_ $(addprefix --only ,$(ONLY))
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Of those, only the upgrades from upstream's 1.17 and 1.18, with and without HA, and back (40 minutes)
+test-upgrades: prerequisites ## Every upgrade from upstream's 1.17 and 1.18, with and without HA, and back (40 minutes)
 	DAPRCP_PROFILE=release $(E2E) test --compat --only compat_upgrade
 
 .PHONY: bench-actors

@@ -19,7 +19,7 @@ use programs::upstream::{Part, V1_16, V1_16_PATCHED, V1_17, V1_18};
 use crate::quickstart;
 
 /// Files whose tests depend on the tests before them. They run after all others, in this order.
-const LAST: [&str; 6] = [
+const LAST: [&str; 8] = [
     // Compares the granted rights with those that the services used in all tests before. Upstream's services use other
     // ones.
     "compat_rights",
@@ -28,6 +28,10 @@ const LAST: [&str; 6] = [
     // Run upstream's services for a while.
     "compat_rotation",
     "compat_upgrade",
+    // Restarts containers.
+    "compat_nodes",
+    // Replaces the cluster.
+    "compat_ip_families",
     // Fails if a test before it caused a restart of a service.
     "watch_services",
     // Deletes a pod of each service.

@@ -8,11 +8,7 @@ use cluster::Cluster;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs daprd 1.17 and 1.16, and minutes: run `make test-compat`"]
 async fn no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturbed() -> Result<()> {
-    let cluster = Cluster::current()?;
-    let mut measured = Vec::new();
-    for release in RELEASES {
-        measured.push(measure(&cluster, release).await?);
-    }
+    let measured = measure(&Cluster::current()?, &RELEASES).await?;
     for one in &measured {
         println!("{}", one.print());
     }

@@ -14,9 +14,9 @@ use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
 use e2e::quickstart::load::Load;
 use e2e::trial::Sidecar;
 use serde_json::Value;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::sleep;
 
-/// How long the calls are observed from one deletion to the next.
+/// How long the calls are observed after the last deletion. After the others they are observed during the next one.
 const OBSERVED: Duration = Duration::from_secs(30);
 /// daprd waits up to a minute between attempts to reconnect to the operator.
 const RECONNECT_LIMIT: Duration = Duration::from_mins(2);
@@ -70,7 +70,7 @@ async fn reminders_still_fire(load: &Load) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "deletes each pod of the control plane, 6 minutes: run `make test-compat`"]
+#[ignore = "deletes each pod of the control plane: run `make test-compat`"]
 async fn no_call_fails_while_each_control_plane_pod_is_deleted_in_turn() -> Result<()> {
     let access = Access::running().await?;
     let load = Load::of(access.clone()).await?;
@@ -80,15 +80,11 @@ async fn no_call_fails_while_each_control_plane_pod_is_deleted_in_turn() -> Resu
     let mut disruption = Disruption::begin(&access).await?;
     for service in control_plane::SERVICES {
         for pod in access.pod_names(control_plane::NAMESPACE, service.app).await? {
-            let next = Instant::now() + OBSERVED;
             disruption.delete(service.app, &pod).await?;
-            // Running applications do not use the injector.
-            if service.name != "injector" {
-                sleep_until(next).await;
-            }
             load.print().await?;
         }
     }
+    sleep(OBSERVED).await;
     disruption.end().await?;
 
     assert_eq!(Bundle::read(&access).await?.ca(), bundle.ca(), "the CA changed");

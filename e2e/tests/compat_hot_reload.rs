@@ -16,7 +16,7 @@ use e2e::trial::{App, Sidecar, Trial, Watched, holds_for, with_namespace};
 use futures::future::try_join_all;
 use programs::progress::say;
 use serde_json::{Value, json};
-use tokio::sync::Mutex;
+use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until};
 
 /// Time limit for a change to reach a sidecar with open streams.
@@ -32,8 +32,8 @@ const STREAMS: usize = 7;
 const RATE: u32 = 20;
 const OPERATORS: usize = 2;
 
-/// Only one test runs at a time, because some of them stop the operator.
-static TURN: Mutex<()> = Mutex::const_new(());
+/// A test that stops the operator or the API server runs alone.
+static TURN: RwLock<()> = RwLock::const_new(());
 
 fn mcp_server(path: &str) -> Value {
     let transport = json!({ "url": format!("http://127.0.0.1:9/{path}") });
@@ -165,7 +165,7 @@ async fn applies_while_it_runs(trial: &Trial, sidecar: &Sidecar, applied: Applie
 #[tokio::test]
 #[ignore = "long: run `make test-compat`"]
 async fn components_subscriptions_mcp_servers_and_policies_apply_without_a_reload() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.read().await;
     with_namespace("hot-applied", async |trial| {
         trial.apply_dapr("Component", "bus", component("pubsub.in-memory", json!([]))).await?;
         let actors = json!([{ "name": "actorStateStore", "value": "true" }]);
@@ -188,7 +188,7 @@ fn label(trial: &Trial, kind: &str, name: &str, value: &str) -> Result<()> {
 #[tokio::test]
 #[ignore = "long: run `make test-compat`"]
 async fn configurations_endpoints_and_resiliencies_reload_once_for_a_change_and_never_for_a_label() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.read().await;
     with_namespace("hot-reloaded", async |trial| {
         prepare_reloading_kinds(trial).await?;
         let app = App::new("watcher").configured("settings");
@@ -219,7 +219,7 @@ async fn configurations_endpoints_and_resiliencies_reload_once_for_a_change_and_
 #[tokio::test]
 #[ignore = "long: run `make test-compat`"]
 async fn a_component_comes_and_goes_with_its_scopes() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.read().await;
     with_namespace("hot-scopes", async |trial| {
         let first = trial.deploy(&App::new("first")).await?.remove(0);
         let second = trial.deploy(&App::new("second")).await?.remove(0);
@@ -257,7 +257,7 @@ async fn a_component_comes_and_goes_with_its_scopes() -> Result<()> {
 #[tokio::test]
 #[ignore = "long: run `make test-compat`"]
 async fn a_rotated_secret_reaches_its_components_and_reloads_nobody() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.read().await;
     with_namespace("hot-rotated", async |trial| {
         prepare_reloading_kinds(trial).await?;
         trial.apply_dapr("Component", "rotating", store_with_prefix_from_secret(trial)?).await?;
@@ -295,7 +295,7 @@ async fn with_applications(access: &Access, sidecars: Vec<Sidecar>) -> Result<Wa
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "restarts the operator under load: run `make test-compat`"]
 async fn a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidecar() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.write().await;
     with_namespace("hot-restart", async |trial| {
         prepare_reloading_kinds(trial).await?;
         let plain = json!({ "spec": { "tracing": { "samplingRate": "0" } } });
@@ -324,7 +324,7 @@ async fn a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidec
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes the operator away: run `make test-compat`"]
 async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_they_concern() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.write().await;
     with_namespace("hot-away", async |trial| {
         prepare_reloading_kinds(trial).await?;
         trial.apply_dapr("Component", "old", component("state.in-memory", json!([]))).await?;
@@ -401,7 +401,7 @@ async fn recovers_from(trial: &Trial, processes: Vec<Identity>, name: &str) -> R
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "stops the operator for a minute: run `make test-compat`"]
 async fn no_sidecar_reloads_when_the_operator_is_suspended_for_a_minute() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.write().await;
     with_namespace("hot-stopped", async |trial| {
         let outcome = recovers_from(trial, processes_of_the_operator(trial).await?, "the operator").await;
         // The kubelet may have restarted the containers, and later tests fail if a container was restarted.
@@ -414,7 +414,7 @@ async fn no_sidecar_reloads_when_the_operator_is_suspended_for_a_minute() -> Res
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "stops the API server for a minute: run `make test-compat`"]
 async fn no_sidecar_reloads_when_the_api_server_is_suspended_for_a_minute() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.write().await;
     with_namespace("hot-outage", async |trial| {
         recovers_from(trial, trial.cluster.api_server_processes()?, "the API server").await
     })
@@ -426,7 +426,7 @@ async fn no_sidecar_reloads_when_the_api_server_is_suspended_for_a_minute() -> R
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "restarts the API server: run `make test-compat`"]
 async fn changes_behind_an_expired_version_arrive_and_reload_nobody() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.write().await;
     with_namespace("hot-expired", async |trial| {
         prepare_reloading_kinds(trial).await?;
         trial.apply_dapr("Component", "old", component("state.in-memory", json!([]))).await?;
@@ -452,7 +452,7 @@ async fn changes_behind_an_expired_version_arrive_and_reload_nobody() -> Result<
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "restarts the operator: run `make test-compat`"]
 async fn no_sidecar_reloads_when_the_operator_restarts_with_an_unreadable_object() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.write().await;
     with_namespace("hot-unreadable", async |trial| {
         prepare_reloading_kinds(trial).await?;
         // `plain` has no references, so the operator may send it again to a sidecar that it does not know.
@@ -478,7 +478,7 @@ async fn no_sidecar_reloads_when_the_operator_restarts_with_an_unreadable_object
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "restarts the operator: run `make test-compat`"]
 async fn a_missing_secret_delays_no_other_change_after_a_restart_of_the_operator() -> Result<()> {
-    let _turn = TURN.lock().await;
+    let _turn = TURN.write().await;
     with_namespace("hot-missing", async |trial| {
         trial.apply(shared_secret("one")).await?;
         trial.apply_dapr("Component", "kept", store_with_prefix_from_secret(trial)?).await?;

@@ -19,7 +19,7 @@ const PLACEMENT: &str = "dapr-placement-server";
 const RATE: u32 = 20;
 /// Time limit for all replicas to have votes. New members receive the log and get their votes one after the other.
 const VOTE_LIMIT: Duration = Duration::from_mins(2);
-/// How long calls are observed after a change.
+/// How long calls are observed after the last change. After the others they are observed during the next one.
 const OBSERVED: Duration = Duration::from_secs(30);
 
 /// Helm values, which are added to the acceptance values, and the number of replicas that placement then has.
@@ -62,9 +62,9 @@ async fn change_placement(access: &Access, load: &Load) -> Result<()> {
         say(format!("changing to {values}"));
         compat::change_values(&json!({ "dapr": values })).await?;
         placement_has(access, replicas).await?;
-        sleep(OBSERVED).await;
         load.print().await?;
     }
+    sleep(OBSERVED).await;
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use e2e::quickstart::load::Load;
 use e2e::quickstart::{jobs, workflows};
 use e2e::trial::{Trial, with_namespace};
 use programs::progress::say;
-use serde_json::{Value, json};
+use serde_json::json;
 use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -102,23 +102,18 @@ async fn spread_applications(access: &Access, cluster: &Cluster) -> Result<Load>
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": { "matchLabels": { "app": "order-processor" } }, "matchLabelKeys": ["pod-template-hash"],
     });
-    let node = json!({ "kubernetes.io/hostname": CONTROL_PLANE });
-    place(cluster, 3, &json!([spread]), &node)?;
+    let processor = json!({ "replicas": 3, "template": { "spec": { "topologySpreadConstraints": [spread] } } });
+    let payment = json!({ "template": { "spec": { "nodeSelector": { "kubernetes.io/hostname": CONTROL_PLANE } } } });
+    for (app, spec) in [("order-processor", processor), ("payment-service", payment)] {
+        let patch = json!({ "spec": spec }).to_string();
+        cluster.kubectl(&["patch", "deploy", app, "--namespace", NAMESPACE, "--type=merge", "--patch", &patch])?;
+    }
+    applications_are_rolled_out(cluster)?;
     let pods = access.pods(NAMESPACE, "order-processor").await?.into_iter();
     let mut here =
         pods.filter(|pod| pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) == Some(CONTROL_PLANE));
     let caller = here.next().and_then(|pod| pod.metadata.name).context("no caller is on the control-plane node")?;
     Ok(Load::in_pod(access.clone(), caller))
-}
-
-fn place(cluster: &Cluster, processors: u32, spread: &Value, payment_node: &Value) -> Result<()> {
-    let processor = json!({ "replicas": processors, "template": { "spec": { "topologySpreadConstraints": spread } } });
-    let payment = json!({ "template": { "spec": { "nodeSelector": payment_node } } });
-    for (app, spec) in [("order-processor", processor), ("payment-service", payment)] {
-        let patch = json!({ "spec": spec }).to_string();
-        cluster.kubectl(&["patch", "deploy", app, "--namespace", NAMESPACE, "--type=merge", "--patch", &patch])?;
-    }
-    applications_are_rolled_out(cluster)
 }
 
 fn applications_are_rolled_out(cluster: &Cluster) -> Result<()> {
@@ -238,12 +233,10 @@ async fn survives_a_restart(access: &Access, cluster: &Cluster) -> Result<()> {
     load.stop().await
 }
 
-/// The last test of this file by its name, so it restores the applications.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "restarts all nodes: run `make test-compat`"]
 async fn all_nodes_restart() -> Result<()> {
     let _turn = TURN.lock().await;
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
-    place(&cluster, 2, &Value::Null, &Value::Null)?;
     survives_a_restart(&access, &cluster).await.inspect_err(|failure| print_failure(&cluster, failure))
 }

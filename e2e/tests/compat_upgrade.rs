@@ -1,5 +1,5 @@
 //! This control plane replaces upstream's under load, and a rollback restores upstream's, as a user of its chart would
-//! do it. `make test-compat` runs these long tests, which build upstream's control plane first.
+//! do it. `make test-compat` covers each change, each release and HA, and `make test-upgrades` all their combinations.
 
 use std::path::Path;
 use std::time::Duration;
@@ -33,7 +33,7 @@ const RATE: u32 = 20;
 /// Longest accepted time until an actor answers while placement is replaced. Calls wait until the pod is replaced, and
 /// until sidecars have finished their running turns.
 const ACTORS_WAIT: Duration = Duration::from_secs(10);
-/// Sidecars of 1.17 finish their turns once more whenever another sidecar returns. With HA, three pods start on one node.
+/// Sidecars of 1.17 finish their turns once more whenever another sidecar returns. With HA, three pods start on one machine.
 const LONGER_WITH_1_17_OR_HA: Duration = Duration::from_secs(5);
 /// Sidecars compare their resources with those of the operator once a minute.
 const OBSERVED: Duration = Duration::from_secs(70);
@@ -61,6 +61,8 @@ static TURN: Mutex<()> = Mutex::const_new(());
 struct Installed {
     control_plane: ControlPlane,
     ha: bool,
+    /// What the user does, in this order.
+    changes: &'static [Change],
 }
 
 /// A step of the user.
@@ -75,6 +77,8 @@ enum Change {
 }
 
 impl Change {
+    const ALL: &[Self] = &[Self::ReuseValues, Self::Rollback, Self::Values];
+
     /// Follows docs/upgrade.md: applies the CRDs before the chart, and with HA replaces placement last and at once.
     fn make(self, cluster: &Cluster, values: &Path, ha: bool) -> Result<()> {
         if self != Self::Rollback {
@@ -190,7 +194,7 @@ impl Installed {
     async fn is_replaced_and_comes_back(&self, trial: &Trial) -> Result<()> {
         let values = self.values()?;
         self.install(trial, values.path()).await.context("install upstream's chart")?;
-        for change in [Change::ReuseValues, Change::Rollback, Change::Values] {
+        for &change in self.changes {
             self.changes_under_load(trial, change, values.path()).await.with_context(|| format!("{change:?}"))?;
         }
         Load::of(trial.access.clone()).await?.stop_reminder().await?;
@@ -327,10 +331,10 @@ async fn restore(cluster: &Cluster) -> Result<()> {
 }
 
 /// Restores the control plane for the other tests at the end.
-async fn replace(control_plane: ControlPlane, ha: bool) -> Result<()> {
+async fn replace(control_plane: ControlPlane, ha: bool, changes: &'static [Change]) -> Result<()> {
     let _turn = TURN.lock().await;
     with_namespace("compat-upgrade", async |trial| {
-        let outcome = Installed { control_plane, ha }.is_replaced_and_comes_back(trial).await;
+        let outcome = Installed { control_plane, ha, changes }.is_replaced_and_comes_back(trial).await;
         if let Err(failure) = &outcome {
             compat::print_failure(&trial.cluster, failure);
         }
@@ -347,25 +351,31 @@ async fn replace(control_plane: ControlPlane, ha: bool) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
+#[ignore = "builds and installs upstream's control plane: run `make test-compat`"]
 async fn upstreams_1_18_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(ControlPlane::Upstream, false).await
+    replace(ControlPlane::Upstream, false, Change::ALL).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
-async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(ControlPlane::Upstream117, false).await
+#[ignore = "builds and installs upstream's control plane: run `make test-compat`"]
+async fn upstreams_1_17_with_ha_is_replaced_under_load() -> Result<()> {
+    replace(ControlPlane::Upstream117, true, &[Change::ReuseValues]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
-async fn upstreams_1_17_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(ControlPlane::Upstream117, true).await
+#[ignore = "builds and installs upstream's control plane: run `make test-upgrades`"]
+async fn matrix_upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(ControlPlane::Upstream117, false, Change::ALL).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs upstream's control plane, 10 minutes: run `make test-upgrades`"]
-async fn upstreams_1_18_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(ControlPlane::Upstream, true).await
+#[ignore = "builds and installs upstream's control plane: run `make test-upgrades`"]
+async fn matrix_upstreams_1_17_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(ControlPlane::Upstream117, true, Change::ALL).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds and installs upstream's control plane: run `make test-upgrades`"]
+async fn matrix_upstreams_1_18_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(ControlPlane::Upstream, true, Change::ALL).await
 }

@@ -21,6 +21,7 @@ use clap::Args;
 use cluster::access::Access;
 use cluster::control_plane_images::sidecar;
 use cluster::{Cluster, control_plane};
+use futures::future::try_join_all;
 use programs::progress::say;
 use programs::upstream::{Release, V1_16, V1_17, V1_18};
 
@@ -79,7 +80,8 @@ pub fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
     let mut all = Vec::new();
     for release in releases {
-        let measured = runtime.block_on(measure(cluster, release))?;
+        // One at a time, so that the others do not slow it down.
+        let measured = runtime.block_on(measure(cluster, &[release]))?.remove(0);
         if let Some(folder) = &options.record {
             table::record(&measured, folder)?;
         }
@@ -89,30 +91,28 @@ pub fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs all scenarios with the sidecar of one release. The cluster must have its image.
-pub async fn measure(cluster: &Cluster, release: &'static Release) -> Result<Measurement> {
+/// Runs all scenarios with the sidecars of these releases at the same time. The cluster must have their images.
+pub async fn measure(cluster: &Cluster, releases: &[&'static Release]) -> Result<Vec<Measurement>> {
     let access = Access::to(cluster).await?;
     let placement = whose_placement(&access).await?;
-    say(format!("measuring actors with daprd {} under {placement} placement", release.version));
-    let stage = Stage::set(cluster, &access, release).await?;
-    let mut outcomes = Vec::new();
-    let mut result = Ok(());
-    for scenario in Scenario::ALL {
-        say(scenario.name());
-        match scenarios::play(&stage, scenario).await {
-            Ok(outcome) => {
-                println!("{}", table::story(&outcome));
-                outcomes.push(outcome);
-            }
-            Err(error) => {
-                result = Err(error);
-                break;
+    let versions: Vec<_> = releases.iter().map(|release| release.version).collect();
+    say(format!("measuring actors with daprd {} under {placement} placement", versions.join(", ")));
+    let stages = try_join_all(releases.iter().map(|release| Stage::set(cluster, &access, release))).await?;
+    let mut all: Vec<_> =
+        versions.iter().map(|sidecar| Measurement { placement, sidecar, outcomes: Vec::new() }).collect();
+    let played = async {
+        for scenario in Scenario::ALL {
+            say(scenario.name());
+            for (measured, outcome) in all.iter_mut().zip(scenarios::play(&access, &stages, scenario).await?) {
+                println!("daprd {}\n{}", measured.sidecar, table::story(&outcome));
+                measured.outcomes.push(outcome);
             }
         }
-    }
-    stage.remove().await?;
-    result?;
-    Ok(Measurement { placement, sidecar: release.version, outcomes })
+        anyhow::Ok(())
+    };
+    let played = played.await;
+    try_join_all(stages.iter().map(Stage::remove)).await?;
+    played.map(|()| all)
 }
 
 /// Distinguishes them by their metrics, because the images may have the same names.

@@ -59,7 +59,7 @@ pub fn start(chart: &Chart, admin: &Admin, binaries: &Binaries, state: &State) -
         say(format!("starting {}", service.name));
         let container = Container::find(&rendered, service.name)?;
         let provided = Provided::create(service.name, &container, admin, state)?;
-        let program = program(service, &container, &provided, binaries)?;
+        let program = program(service, &container, &provided, binaries);
         // `up` applies new programs and values.
         processes.stop(service.name)?;
         processes.start(&program)?;
@@ -135,7 +135,7 @@ impl Provided {
     }
 }
 
-fn program(service: Service, container: &Container, provided: &Provided, binaries: &Binaries) -> Result<Program> {
+fn program(service: Service, container: &Container, provided: &Provided, binaries: &Binaries) -> Program {
     let anchors = provided.anchors.display().to_string();
     let mut program = Program::new(service.name, binaries.path(service.name))
         .env("KUBECONFIG", provided.kubeconfig.display().to_string())
@@ -163,7 +163,7 @@ fn program(service: Service, container: &Container, provided: &Provided, binarie
     }
     args.push(format!("--healthz-port={}", service.health));
     args.push(format!("--metrics-port={}", service.metrics));
-    Ok(program.args(args))
+    program.args(args)
 }
 
 /// Omits the flags for the ports of health and metrics, which would conflict between the services.

@@ -18,6 +18,13 @@ pub const ALL: [&str; 3] = [CONTROL_PLANE, WORKERS[0], WORKERS[1]];
 /// File on the control-plane node with the requests of Dapr's control plane to the API server.
 pub const AUDIT_LOG: &str = "/var/log/kubernetes/audit.log";
 
+/// kind's default.
+const POD_RANGE: &str = "10.244.0.0/16";
+const CUT_OFF: [&str; 2] = ["raw PREROUTING --in-interface eth0", "mangle POSTROUTING --out-interface eth0"];
+
+/// The IPv4 packets to drop in each direction: a table of iptables, a chain, and conditions.
+type Rules = [String; 2];
+
 #[derive(Debug, Clone)]
 pub struct Nodes {
     pub engine: Engine,
@@ -55,6 +62,8 @@ impl Nodes {
 
     /// Ends all processes of these nodes at once, as a power failure does.
     pub fn power_off(&self, nodes: &[&str]) -> Result<()> {
+        // Otherwise the kernel would tell each peer that its connection has ended. The rules end with the node.
+        side_by_side(nodes, |node| self.change_rules(node, "--insert", &CUT_OFF.map(Into::into)))?;
         output(self.engine.command().arg("kill").args(nodes))?;
         output(self.engine.command().arg("wait").args(nodes)).map(drop)
     }
@@ -75,24 +84,25 @@ impl Nodes {
 
     /// Drops all packets between a node and the network. Its pods still reach each other.
     pub fn cut_off(&self, node: &str) -> Result<Partition> {
-        self.drop_packets(
-            node,
-            ["raw PREROUTING --in-interface eth0", "mangle POSTROUTING --out-interface eth0"].map(Into::into),
-        )
+        self.partition(node, CUT_OFF.map(Into::into))
     }
 
     /// Drops all packets between a pod and other pods. Its node and the API server still reach it.
     pub fn isolate(&self, node: &str, pod: &str) -> Result<Partition> {
-        let pods = "10.244.0.0/16";
         let rule = |from: &str, to: &str| format!("mangle FORWARD --source {from} --destination {to}");
-        self.drop_packets(node, [rule(pod, pods), rule(pods, pod)])
+        self.partition(node, [rule(pod, POD_RANGE), rule(POD_RANGE, pod)])
     }
 
-    /// Each rule has a table, a chain and conditions.
-    fn drop_packets(&self, node: &str, rules: [String; 2]) -> Result<Partition> {
-        let partition = Partition { nodes: self.clone(), node: node.to_owned(), rules };
-        partition.change("--insert")?;
-        Ok(partition)
+    fn partition(&self, node: &str, rules: Rules) -> Result<Partition> {
+        self.change_rules(node, "--insert", &rules)?;
+        Ok(Partition { nodes: self.clone(), node: node.to_owned(), rules })
+    }
+
+    fn change_rules(&self, node: &str, change: &str, rules: &Rules) -> Result<()> {
+        let rules = rules.iter().filter_map(|rule| rule.split_once(' '));
+        let commands =
+            rules.map(|(table, rule)| format!("iptables --wait --table {table} {change} {rule} --jump DROP"));
+        self.run(node, &["sh", "-ec", &commands.collect::<Vec<_>>().join("\n")]).map(drop)
     }
 
     fn exec(&self, node: &str) -> Command {
@@ -107,21 +117,12 @@ impl Nodes {
 pub struct Partition {
     nodes: Nodes,
     node: String,
-    rules: [String; 2],
-}
-
-impl Partition {
-    fn change(&self, change: &str) -> Result<()> {
-        let commands = self.rules.iter().filter_map(|rule| rule.split_once(' '));
-        let commands =
-            commands.map(|(table, rule)| format!("iptables --wait --table {table} {change} {rule} --jump DROP"));
-        self.nodes.run(&self.node, &["sh", "-ec", &commands.collect::<Vec<_>>().join("\n")]).map(drop)
-    }
+    rules: Rules,
 }
 
 impl Drop for Partition {
     fn drop(&mut self) {
-        if let Err(error) = self.change("--delete") {
+        if let Err(error) = self.nodes.change_rules(&self.node, "--delete", &self.rules) {
             say(format!("{} still drops packets: {error:#}", self.node));
         }
     }

@@ -6,8 +6,9 @@ use anyhow::{Context, Result, bail, ensure};
 use cluster::access::{Access, Port};
 use cluster::control_plane::{METRICS_PORT, NAMESPACE};
 use cluster::pods::{is_ready, restarts};
-use cluster::process::stat_fields;
+use cluster::process::{Identity, Suspended, stat_fields};
 use cluster::scrape::Scrape;
+use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams};
 use programs::progress::say;
@@ -148,29 +149,37 @@ impl Outcome {
     }
 }
 
-pub async fn play(stage: &Stage, scenario: Scenario) -> Result<Outcome> {
-    stage.scale(scenario.hosts_before()).await?;
-    stage.wait_for_hosts(scenario.hosts_before()).await?;
-    leader(stage.access()).await?;
+/// Plays a scenario on all stages at the same time, and returns the outcome on each.
+pub async fn play(access: &Access, stages: &[Stage], scenario: Scenario) -> Result<Vec<Outcome>> {
+    scale_all(stages, scenario.hosts_before()).await?;
+    leader(access).await?;
     let mut events = Events::default();
     let begin = now();
-    stage.start_calls().await?;
+    try_join_all(stages.iter().map(Stage::start_calls)).await?;
     sleep(CALM).await;
     let disturbed = match scenario {
-        Scenario::Scale => scale(stage, &mut events).await,
-        Scenario::LeaderKilled => kill_leader(stage, &mut events).await,
-        Scenario::ReplicasRestarted => restart_replicas(stage, &mut events).await,
-        Scenario::SidecarStopped => stop_sidecar(stage, &mut events).await,
+        Scenario::Scale => scale(stages, &mut events).await,
+        Scenario::LeaderKilled => kill_leader(&stages[0], &mut events).await,
+        Scenario::ReplicasRestarted => restart_replicas(access, &mut events).await,
+        Scenario::SidecarStopped => stop_sidecars(stages, &mut events).await,
     };
-    let end = now();
-    let calls = stage.stop_calls().await?;
+    let window = Window { begin, end: now() };
+    let calls = try_join_all(stages.iter().map(Stage::stop_calls)).await?;
     disturbed.with_context(|| scenario.name())?;
-    let turns: Vec<Turn> = stage.turns().await?.into_iter().filter(|turn| turn.begin >= begin).collect();
-    let overlaps = turns::overlaps(&turns);
-    let window = Window { begin, end };
-    let outcome = Outcome { scenario, window, calls, turns, overlaps, events: events.0 };
-    outcome.ensure_complete()?;
-    Ok(outcome)
+    let mut outcomes = Vec::new();
+    for (stage, calls) in stages.iter().zip(calls) {
+        let turns: Vec<Turn> = stage.turns().await?.into_iter().filter(|turn| turn.begin >= begin).collect();
+        let overlaps = turns::overlaps(&turns);
+        let outcome = Outcome { scenario, window, calls, turns, overlaps, events: events.0.clone() };
+        outcome.ensure_complete()?;
+        outcomes.push(outcome);
+    }
+    Ok(outcomes)
+}
+
+async fn scale_all(stages: &[Stage], hosts: usize) -> Result<()> {
+    try_join_all(stages.iter().map(|stage| stage.scale(hosts))).await?;
+    try_join_all(stages.iter().map(|stage| stage.wait_for_hosts(hosts))).await.map(drop)
 }
 
 /// Steps of a scenario with their times. Each is also printed.
@@ -185,11 +194,10 @@ impl Events {
     }
 }
 
-async fn scale(stage: &Stage, events: &mut Events) -> Result<()> {
+async fn scale(stages: &[Stage], events: &mut Events) -> Result<()> {
     for hosts in [MANY_HOSTS, FEW_HOSTS] {
         events.add(format!("scaling to {hosts} hosts"));
-        stage.scale(hosts).await?;
-        stage.wait_for_hosts(hosts).await?;
+        scale_all(stages, hosts).await?;
         events.add(format!("{hosts} hosts"));
         sleep(SETTLE).await;
     }
@@ -224,8 +232,7 @@ async fn kill_leader(stage: &Stage, events: &mut Events) -> Result<()> {
     Ok(())
 }
 
-async fn restart_replicas(stage: &Stage, events: &mut Events) -> Result<()> {
-    let access = stage.access();
+async fn restart_replicas(access: &Access, events: &mut Events) -> Result<()> {
     let pods = Api::<Pod>::namespaced(access.client(), NAMESPACE);
     for name in access.pod_names(NAMESPACE, PLACEMENT).await? {
         let uid = pods.get(&name).await?.metadata.uid;
@@ -248,17 +255,19 @@ async fn restart_replicas(stage: &Stage, events: &mut Events) -> Result<()> {
     Ok(())
 }
 
-async fn stop_sidecar(stage: &Stage, events: &mut Events) -> Result<()> {
-    let (pod, process) = stage.sidecar_of_a_host().await?;
-    events.add(format!("suspending the sidecar of {pod}"));
-    process.signal(Signal::STOP);
+async fn stop_sidecars(stages: &[Stage], events: &mut Events) -> Result<()> {
+    let sidecars = try_join_all(stages.iter().map(Stage::sidecar_of_a_host)).await?;
+    let (pods, processes): (Vec<_>, Vec<_>) = sidecars.into_iter().unzip();
+    let pods = pods.join(", ");
+    events.add(format!("suspending the sidecar of {pods}"));
+    let suspended = Suspended::suspend(processes.clone());
     sleep(STOPPED).await;
-    let state = state_of(process.pid);
-    process.signal(Signal::CONT);
-    ensure!(state == Some('T'), "the sidecar of {pod} was not suspended: its state is {state:?}");
-    events.add(format!("the sidecar of {pod} continues"));
+    let states: Vec<_> = processes.iter().map(|process| state_of(process.pid)).collect();
+    drop(suspended);
+    ensure!(states.iter().all(|state| *state == Some('T')), "the sidecar of {pods} was not suspended: {states:?}");
+    events.add(format!("the sidecar of {pods} continues"));
     sleep(AFTER_STOP).await;
-    ensure!(process.is_alive(), "the sidecar of {pod} was restarted meanwhile");
+    ensure!(processes.iter().all(Identity::is_alive), "the sidecar of {pods} was restarted meanwhile");
     Ok(())
 }
 
