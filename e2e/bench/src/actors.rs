@@ -91,7 +91,7 @@ pub fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs all scenarios with the sidecars of these releases at the same time. The cluster must have their images.
+/// Runs all scenarios with the sidecars of these releases, which share the disturbances of placement. The cluster must have their images.
 pub async fn measure(cluster: &Cluster, releases: &[&'static Release]) -> Result<Vec<Measurement>> {
     let access = Access::to(cluster).await?;
     let placement = whose_placement(&access).await?;
@@ -103,9 +103,13 @@ pub async fn measure(cluster: &Cluster, releases: &[&'static Release]) -> Result
     let played = async {
         for scenario in Scenario::ALL {
             say(scenario.name());
-            for (measured, outcome) in all.iter_mut().zip(scenarios::play(&access, &stages, scenario).await?) {
-                println!("daprd {}\n{}", measured.sidecar, table::story(&outcome));
-                measured.outcomes.push(outcome);
+            // Two cores cannot start the hosts of several releases at once.
+            let together = if scenario == Scenario::Scale { 1 } else { stages.len() };
+            for (stages, all) in stages.chunks(together).zip(all.chunks_mut(together)) {
+                for (measured, outcome) in all.iter_mut().zip(scenarios::play(&access, stages, scenario).await?) {
+                    println!("daprd {}\n{}", measured.sidecar, table::story(&outcome));
+                    measured.outcomes.push(outcome);
+                }
             }
         }
         anyhow::Ok(())
