@@ -23,12 +23,15 @@ impl Server {
         Self::member(folder, &[&[alone], flags].concat()).await
     }
 
-    /// Starts a cluster of three replicas.
+    /// Starts a cluster of three replicas, and waits until all have votes. Before that it cannot lose one.
     pub async fn cluster() -> [Self; 3] {
         let peers = peers();
         let start = |number| Self::replica(number, &peers);
         let (first, second, third) = tokio::join!(start(0), start(1), start(2));
-        [first, second, third]
+        let servers = [first, second, third];
+        let vote = || async { servers.iter().all(|server| server.scheduler.node.status().voters == 3).then_some(()) };
+        testkit::wait_until("all replicas have votes", DEADLINE, vote).await;
+        servers
     }
 
     /// Starts a replica that knows these peers. Its address for sidecars is its number with port 1.

@@ -140,8 +140,6 @@ async fn jobs_do_not_wait_for_the_streams_of_a_leader_that_stopped_in_order() {
     let mut servers = Vec::from(Server::cluster().await);
     let leader = take(&mut servers, true).await;
     let Scheduler { node, hub, .. } = &leader.scheduler;
-    let have_votes = || async { (node.status().voters == 3).then_some(()) };
-    testkit::wait_until("all replicas have votes", DEADLINE, have_votes).await;
     let mut sidecar = servers[0].sidecar("app").await;
     let jobs = sidecar.jobs();
     // It is due before the next leader is elected, so that one cannot know whether it is under way.
