@@ -194,18 +194,24 @@ impl Installed {
     async fn is_replaced_and_comes_back(&self, trial: &Trial) -> Result<()> {
         let values = self.values()?;
         self.install(trial, values.path()).await.context("install upstream's chart")?;
+        let mut too_slow = Vec::new();
         for &change in self.changes {
-            self.changes_under_load(trial, change, values.path()).await.with_context(|| format!("{change:?}"))?;
+            let changed = self.changes_under_load(trial, change, values.path()).await;
+            let actors = changed.with_context(|| format!("{change:?}"))?;
+            too_slow.extend(actors.err().map(|failure| format!("{change:?}: {failure:#}")));
         }
         Load::of(trial.access.clone()).await?.stop_reminder().await?;
         ensure!(test_blocks(&trial.access).await?, "a building block failed after the upgrade from upstream");
+        ensure!(too_slow.is_empty(), "{}", too_slow.join("; "));
         Ok(())
     }
 
     /// Only actor calls may fail, and only until placement is replaced. After a rollback they may fail at any time: if
     /// the leader of upstream's placement stops at the wrong moment, actor types of a sidecar stay blocked until its pod
     /// is replaced.
-    async fn changes_under_load(&self, trial: &Trial, change: Change, values: &Path) -> Result<()> {
+    ///
+    /// The inner result is that of the actors, whose wait does not affect later changes.
+    async fn changes_under_load(&self, trial: &Trial, change: Change, values: &Path) -> Result<Result<()>> {
         let access = &trial.access;
         if change == Change::Values {
             compat::restart_applications(access, &trial.cluster).await?;
@@ -230,13 +236,16 @@ impl Installed {
         // On a busy machine the load makes fewer calls.
         let expected = u64::from(RATE) * clock.elapsed().as_secs() * 8 / 10;
         load.stop().await?;
+        let mut actors = Ok(());
         for (kind, tally) in load.tallies().await? {
             match kind.as_str() {
                 "actor" if change == Change::Rollback => {}
                 "actor" => {
-                    tally.check(&kind, 1, &[began..=changed + self.actors_wait()])?;
                     let slowest = Duration::from_nanos(tally.slowest_ns);
-                    ensure!(slowest <= self.actors_wait(), "an actor answered after {slowest:?}");
+                    actors = tally.check(&kind, 1, &[began..=changed + self.actors_wait()]).and_then(|()| {
+                        ensure!(slowest <= self.actors_wait(), "an actor answered after {slowest:?}");
+                        Ok(())
+                    });
                 }
                 _ => tally.check(&kind, expected, &[])?,
             }
@@ -250,10 +259,10 @@ impl Installed {
         ensure!(Bundle::read(access).await?.ca() == bundle.ca(), "the CA changed");
         let after = disturbances(&sidecars).await?;
         ensure!(after == before, "sidecars were disturbed: {before:?} before, {after:?} after");
-        if change == Change::Rollback {
-            return Ok(());
+        if change != Change::Rollback {
+            load.wait_for_reminder(REMINDER_LIMIT).await.context("a reminder of upstream's scheduler ended")?;
         }
-        load.wait_for_reminder(REMINDER_LIMIT).await.context("a reminder of upstream's scheduler ended")
+        Ok(actors)
     }
 }
 
