@@ -499,7 +499,7 @@ rules:
 
 {{/* dict "key" path of the value "name" its value: the address of the service with this name. */}}
 {{- define "dapr.serviceAddress" -}}
-{{- $addresses := dict "placement" "dapr-placement-server:50005" "scheduler" "dapr-scheduler-server:50006" -}}
+{{- $addresses := dict "placement" "dapr-placement-server-api:50005" "scheduler" "dapr-scheduler-server:50006" -}}
 {{- if not (hasKey $addresses .name) -}}
 {{- fail (printf "%s is %q; known services: placement, scheduler" .key .name) -}}
 {{- end -}}

@@ -246,6 +246,17 @@ fn every_jwt_and_oidc_value_of_sentry_is_its_documented_flag_and_the_port_oidc_e
     assert!(sentry["ports"].as_array().unwrap().iter().any(|port| port["name"] == "oidc"));
 }
 
+#[test]
+fn sidecars_reach_ready_pods_of_placement_at_an_address_that_outlives_a_rollback() {
+    let objects = render(&[]);
+    let named = |kind: &str, name: &str| &objects[&(kind.into(), "dapr-system".into(), name.into())];
+    let variables = &named("Deployment", "dapr-sidecar-injector")["spec"]["template"]["spec"]["containers"][0]["env"];
+    let address = variables.as_array().unwrap().iter().find(|one| one["name"] == "ACTORS_SERVICE_ADDRESS").unwrap();
+    let service = named("Service", address["value"].as_str().unwrap().strip_suffix(":50005").unwrap());
+    assert!(service["spec"]["clusterIP"].is_null() && service["spec"]["publishNotReadyAddresses"].is_null());
+    assert_eq!(service["metadata"]["annotations"]["helm.sh/resource-policy"], "keep");
+}
+
 fn services(objects: &Objects) -> Vec<(&str, &Value)> {
     let services = objects.iter().filter(|((kind, _, _), _)| kind == "Service");
     services.map(|((_, _, name), service)| (name.as_str(), &service["metadata"]["annotations"])).collect()
@@ -255,9 +266,9 @@ fn services(objects: &Objects) -> Vec<(&str, &Value)> {
 fn services_have_prometheus_annotations_except_those_of_webhooks_and_peers() {
     let objects = render(&[]);
     let services = services(&objects);
-    assert_eq!(services.len(), 8);
+    assert_eq!(services.len(), 9);
     for (name, annotations) in services {
-        let is_scraped = name != "dapr-webhook" && name != "dapr-placement-server-peers";
+        let is_scraped = name != "dapr-webhook" && !name.starts_with("dapr-placement-server-");
         assert_eq!(annotations["prometheus.io/scrape"] == "true", is_scraped, "{name}");
     }
 }
@@ -269,7 +280,8 @@ fn custom_annotations_of_services_merge_and_stay_alone_without_prometheus() {
     let annotations = &object(&objects, "Service", "dapr-api")["metadata"]["annotations"];
     assert_eq!((&annotations["mine"], &annotations["prometheus.io/port"]), (&json!("x"), &json!("9090")));
     let objects = render(&["--set", mine, "--set", "global.prometheus.enabled=false"]);
-    for (name, annotations) in services(&objects) {
+    // That one has an annotation for Helm.
+    for (name, annotations) in services(&objects).into_iter().filter(|(name, _)| *name != "dapr-placement-server-api") {
         let custom = name == "dapr-api" || name.starts_with(SCHEDULER);
         assert_eq!(*annotations, if custom { json!({ "mine": "x" }) } else { Value::Null }, "{name}");
     }

@@ -51,8 +51,13 @@
   why: a replica tells the others its IP address
 - object: Service/dapr-placement-server-peers
   why: replicas that have all moved meet at an address that never changes
+- object: Service/dapr-placement-server-api
+  why: sidecars connect to an address that never changes
 
 # Addresses and arguments that upstream gets wrong.
+- object: Deployment/dapr-sidecar-injector
+  path: /spec/template/spec/containers/dapr-sidecar-injector/env/*_SERVICE_ADDRESS/value
+  why: DNS has the addresses of deleted pods for 30 s, and a sidecar waits 20 s at each
 - object: Configuration/daprsystem
   path: /spec/mtls/sentryAddress
   why: global.dnsSuffix is the cluster's domain for every address, not only for those of peers

@@ -35,7 +35,7 @@ const VARIABLES: [(&str, &str); 16] = [
 const ADDRESSES: [(&str, &str); 2] =
     [("ACTORS_SERVICE_NAME", "ACTORS_SERVICE_ADDRESS"), ("REMINDERS_SERVICE_NAME", "REMINDERS_SERVICE_ADDRESS")];
 const SERVICES: [(&str, &str); 2] =
-    [("placement", "dapr-placement-server:50005"), ("scheduler", "dapr-scheduler-server:50006")];
+    [("placement", "dapr-placement-server-api:50005"), ("scheduler", "dapr-scheduler-server:50006")];
 
 /// Environment variables and flags that the chart gives the injector.
 #[derive(Debug)]
@@ -165,7 +165,7 @@ mod tests {
         let variable = |name: &str| chart.environment.get(name).map(String::as_str);
         assert_eq!(variable("SIDECAR_IMAGE"), Some("r.example/daprd:1"));
         assert_eq!((variable("NATIVE_SIDECAR_ENABLED"), variable("SIDECAR_RUN_AS_USER")), (Some("true"), None));
-        assert_eq!(variable("ACTORS_SERVICE_ADDRESS"), Some("dapr-placement-server:50005"));
+        assert_eq!(variable("ACTORS_SERVICE_ADDRESS"), Some("dapr-placement-server-api:50005"));
         let args = chart.args();
         assert_eq!((args.scheduler_enabled, chart.mtls, args.native_sidecar_first), (false, false, true));
         assert_eq!(args.sidecar_resources, r#"{"limits":{"cpu":1}}"#);

@@ -23,6 +23,26 @@ spec:
     port: {{ .Values.ports.raftRPCPort }}
   {{- include "dapr.metricsServicePort" . | nindent 2 }}
 ---
+# Sidecars connect to this address, which never changes. With the headless Service they would wait 20 s at each address
+# of a deleted pod that DNS still has.
+apiVersion: v1
+kind: Service
+metadata:
+  name: dapr-placement-server-api
+  namespace: {{ .Release.Namespace }}
+  labels:
+    app: dapr-placement-server
+    {{- include "dapr.labels" . | nindent 4 }}
+  annotations:
+    # Running sidecars still need it after a rollback to a chart without it.
+    helm.sh/resource-policy: keep
+spec:
+  selector:
+    app: dapr-placement-server
+  ports:
+  - name: api
+    port: {{ .Values.ports.apiPort }}
+---
 # Replicas meet at this address, which never changes, while DNS has outdated addresses of their pods.
 apiVersion: v1
 kind: Service
