@@ -25,6 +25,14 @@ const LEFTOVERS_END: Duration = Duration::from_secs(20);
 /// The control group in which Podman creates those of its containers.
 const PODMANS_CGROUP: &str = "libpod_parent";
 
+/// Removes what an earlier run left, and creates `state`. A folder that never had a cluster stays as it is.
+pub fn start_afresh(state: &State) -> Result<()> {
+    if state.provider()?.is_some() || !Processes::of(state)?.names().is_empty() {
+        down(state).context("remove what an earlier run left")?;
+    }
+    state.create()
+}
+
 /// Stops everything that belongs to the cluster, and removes `state`.
 pub fn down(state: &State) -> Result<()> {
     if !state.root().exists() {
@@ -100,6 +108,18 @@ fn mount_point(line: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_start_deletes_nothing_in_a_folder_without_a_cluster() {
+        let folder = tempfile::tempdir().unwrap();
+        let state = State::at(folder.path().into());
+        let own = state.write("notes.txt", "mine").unwrap();
+        start_afresh(&state).unwrap();
+        assert!(own.exists());
+        state.write("processes/etcd.json", "{}").unwrap();
+        start_afresh(&state).unwrap();
+        assert!(state.root().exists() && !state.path("processes/etcd.json").exists());
+    }
 
     #[test]
     fn a_mount_point_may_contain_a_space() {

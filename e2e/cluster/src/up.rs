@@ -20,6 +20,7 @@ use crate::engine::{Engine, Machine, Provider};
 use crate::helm::{Chart, NAMESPACE, RELEASE, chart};
 use crate::lock::ClusterLock;
 use crate::mode::Mode;
+use crate::nodes::Nodes;
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::registry::{Loadable, Registries};
@@ -118,13 +119,12 @@ fn up_kind(options: &Up, provider: Provider, state: &State) -> Result<()> {
     say(format!("cluster: kind with {}", engine.name()));
     let is_running = is_running(options, provider, state)?;
     if !is_running {
-        cleanup::down(state).context("remove what an earlier run left")?;
+        cleanup::start_afresh(state)?;
         anyhow::ensure!(
             provider != Provider::Podman || !netns::exists(),
             "the network namespace {0} belongs to a cluster with another state folder; stop that one, or run `ip netns delete {0}`",
             netns::NAME
         );
-        state.create()?;
         engine.prepare()?;
     }
     let registries = Registries::of_user(&engine)?;
@@ -157,7 +157,7 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
     state.save_provider(engine.provider)?;
     let kubeconfig = kind::create(engine, &parts.kind, options.ip_family, state)?;
     let admin = Admin { program: parts.kubectl.clone(), kubeconfig: kubeconfig.clone() };
-    addons::replace_storage(&admin, &crate::nodes::Nodes { engine: engine.clone() })?;
+    addons::replace_storage(&admin, &Nodes { engine: engine.clone() })?;
     step("waiting for the nodes and DNS", || addons::configure_dns(&admin))?;
     let (kubectl, helm) = (parts.kubectl.clone(), parts.helm.clone());
     state.save_record(&Record { mode: Mode::Kind, kubeconfig, kubectl, helm, ip_family: options.ip_family })

@@ -40,8 +40,7 @@ pub fn up(options: &Up, state: &State) -> Result<()> {
 
 /// Starts a new API server. Before that, removes what an earlier run left.
 fn start_api_server(artifacts: &ApiArtifacts, helm: &Path, state: &State) -> Result<()> {
-    cleanup::down(state)?;
-    state.create()?;
+    cleanup::start_afresh(state)?;
     let processes = Processes::of(state)?;
     let api = ApiServer::start(artifacts, &processes, state, Ports::USUAL)?;
     api.start_controller_manager()?;

@@ -92,7 +92,9 @@ impl Samples {
         let (retry, breaker, grpc) = tokio::join!(
             self.check("/check/invocation/retry"),
             self.check("/check/invocation/breaker"),
-            self.check("/check/invocation/grpc"),
+            // After a rollout, DNS has the address of a deleted pod for 30 s, and a sidecar waits 20 s there. The other
+            // two calls have retries.
+            wait_for("a call by gRPC", DELIVERY_LIMIT, async || self.check("/check/invocation/grpc").await.map(Some)),
         );
         Ok(format!("{}; {}; {}", retry?, breaker?, grpc?))
     }
