@@ -20,10 +20,12 @@ async fn every_service_is_ready_and_none_was_restarted() -> Result<()> {
     Ok(())
 }
 
+/// The other services may share a node after a rollout, because their new pods also avoid the old ones.
 #[tokio::test]
-async fn the_replicas_of_each_service_are_on_different_nodes() -> Result<()> {
+async fn the_replicas_of_placement_and_of_the_scheduler_are_on_different_nodes() -> Result<()> {
     let mut places = BTreeSet::new();
-    for pod in control_plane::pods(&Access::running().await?).await? {
+    let pods = control_plane::pods(&Access::running().await?).await?;
+    for pod in pods.iter().filter(|pod| ["placement", "scheduler"].contains(&pod.service.name)) {
         ensure!(places.insert((pod.service.name, pod.node.clone())), "{} shares {} with a replica", pod.name, pod.node);
     }
     Ok(())
