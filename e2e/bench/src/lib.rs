@@ -7,6 +7,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `sides` | the release binaries of both sides |
+//! | `go_programs` | the programs in `e2e/bench/go` |
 //! | `server` | a measured process |
 //! | `tls`, `credentials` | TLS like that of sidecars; their certificates |
 //! | `grpc`, `pods` | gRPC on plain HTTP/2; realistic pods |
@@ -17,7 +18,7 @@
 //! | `sentry` | clients that request certificates, and an API server for sentry |
 //! | `operator` | sidecars with streams, beside a real API server |
 //! | `injector` | admission reviews like those of the API server |
-//! | `scheduler` | sidecars that schedule jobs and answer them, beside three replicas |
+//! | `scheduler` | workflows in daprd, and sidecars that schedule and answer jobs, beside three replicas |
 //! | `pace`, `quiet` | calls at a fixed rate; a wait until the machine is idle |
 //! | `actors` | in a cluster: actors with real sidecars while their hosts are scaled and placement is disturbed |
 
@@ -25,6 +26,7 @@
 
 pub mod actors;
 mod credentials;
+mod go_programs;
 mod grpc;
 mod hostile;
 mod identities;
@@ -77,7 +79,7 @@ pub enum Subject {
     Operator(operator::Options),
     /// Measure the injector: reviews of small, medium and large pods.
     Injector(injector::Options),
-    /// Measure three replicas of the scheduler: cost of jobs, lateness, loss of a replica, many stored jobs.
+    /// Measure three replicas of the scheduler: workflows, cost of jobs, lateness, outages, many stored reminders.
     Scheduler(scheduler::Options),
     /// Measure sentry: certificates on open and on new connections, memory with many pods.
     Sentry(sentry::Options),

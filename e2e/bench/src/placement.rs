@@ -181,7 +181,7 @@ fn placement(programs: &Programs, contestant: Contestant) -> Result<Server> {
 }
 
 /// Starts a placement and waits until it is the leader.
-fn lead(command: ServerCommand) -> Result<Server> {
+pub(crate) fn lead(command: ServerCommand) -> Result<Server> {
     let raft = command.ports.other;
     let mut server = command.flag(format!("--initial-cluster=dapr-placement-0=127.0.0.1:{raft}")).start()?;
     let leads = |line: &str| line.starts_with("dapr_placement_leader_status") && line.ends_with(" 1");

@@ -1,74 +1,123 @@
-//! Measures three replicas of the scheduler with a sidecar that schedules jobs and answers them.
+//! Measures three replicas of the scheduler, with daprd and with a simulated sidecar.
 //!
 //! The replicas of a side run alone, because each side needs both cores. Upstream's are measured first: half of the
 //! deliveries that they manage per second are the load for the lateness of both sides.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `replicas` | the three processes of a side |
-//! | `sidecar` | a sidecar with its streams |
+//! | `replicas`, `slow_disk` | the three processes of a side; a delay for each of their fsyncs |
+//! | `sidecar`, `reminder` | a sidecar with its streams; the reminders that it stores |
 //! | `tally` | delays of jobs |
+//! | `http` | requests beside the load |
+//! | `workflows` | whole workflows with daprd |
 //! | `deliveries` | due jobs, also while a replica stops or is killed |
-//! | `stored` | many stored jobs |
+//! | `stored` | storing reminders, and a restart with them |
+//! | `many` | millions of reminders |
+//! | `rows` | the rows of the report, and their limits |
 
 mod deliveries;
+mod http;
+mod many;
+mod reminder;
 mod replicas;
+mod rows;
 mod sidecar;
+mod slow_disk;
 mod stored;
 mod tally;
+mod workflows;
 
 use std::process::exit;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use clap::Args;
+use clap::builder::RangedU64ValueParser;
+use clap::{Args, ValueEnum};
 use programs::progress::say;
 use proto::scheduler::v1::Job;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::quantiles::median;
-use crate::report::{Bound, Report, Unit, machine};
+use crate::report::{Report, machine};
+use crate::server::Usage;
 use crate::sides::{Programs, SIDES, Side};
-use crate::{Bench, IDLE_ANON_MIB, count_of, load_runtime, mib};
+use crate::{Bench, IDLE, count_of, load_runtime};
 use deliveries::Deliveries;
-use stored::{PATIENCE, Restart, Stored};
+use many::Many;
+use replicas::Replicas;
+use slow_disk::{DELAY, SlowDisk};
+use stored::Stored;
 use tally::Plan;
+use workflows::Application;
 
-/// Time limit for all measurements together. What is missing then has no results.
-const TOTAL: Duration = Duration::from_mins(15);
+/// Time limits for one part on one side, and for the part `many`. What is missing then has no results.
+const LIMIT: Duration = Duration::from_mins(10);
+const MANY_LIMIT: Duration = Duration::from_hours(1);
 /// Time limit for scheduling the jobs of a measurement.
 const SCHEDULING: Duration = Duration::from_secs(10);
+/// Jobs of every second if upstream is not measured: about half of what it delivers on two cores.
+const STEADY_JOBS: usize = 2500;
 /// Exit code of a program that a signal has stopped.
 const STOPPED: i32 = 130;
-/// Largest accepted values.
-const RSS_MIB: f64 = 18.0;
-const QUARTER: f64 = 0.25;
-const LEAVE_SECONDS: f64 = 1.0;
-const LOSS_SECONDS: f64 = 5.0;
-const START_SECONDS: f64 = 10.0;
-/// Smallest accepted ratio of jobs per second.
-const FASTER: f64 = 4.0;
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// Duration of each measurement of jobs that are always due.
-    #[arg(long, value_name = "SECONDS", default_value_t = 5)]
+    /// Parts to measure, comma separated. Default: all.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    pub only: Vec<Part>,
+    /// Leave out upstream's scheduler, for example to profile ours.
+    #[arg(long)]
+    pub ours_only: bool,
+    /// Duration of each measurement of workflows, and of jobs that are always due.
+    #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     pub busy_time: u64,
-    /// Duration of the load for lateness.
-    #[arg(long, value_name = "SECONDS", default_value_t = 15)]
+    /// Duration of the load for lateness, and of each measurement of writes at a fixed rate.
+    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     pub steady_time: u64,
-    /// Largest number of jobs in each measurement of `ScheduleJob`, which ends after 10 s; 0 skips it.
-    #[arg(long, value_name = "COUNT", default_value_t = 20_000)]
+    /// Largest number of reminders in each measurement of the part `scheduled`, which ends after 5 s.
+    #[arg(long, value_name = "COUNT", default_value_t = 100_000, value_parser = positive())]
     pub scheduled: usize,
-    /// Number of stored jobs for the measurement without upstream, which imports them; 0 skips it.
-    #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
+    /// Number of reminders in the part `many`.
+    #[arg(long, value_name = "COUNT", default_value_t = 10_000_000, value_parser = positive())]
     pub many: usize,
 }
 
-/// Cost of scheduling or delivering a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Part {
+    /// Whole workflows with daprd.
+    Workflows,
+    /// The same with 2 ms added to each fsync of the replicas.
+    SlowWorkflows,
+    /// Memory of an idle replica.
+    Idle,
+    /// Rate and lateness of due jobs.
+    Deliveries,
+    /// Rate of storing reminders.
+    Scheduled,
+    /// `deliveries` and then the loss of the leader; `scheduled` and then a restart of all replicas.
+    Outages,
+    /// Millions of reminders, without upstream.
+    Many,
+}
+
+/// What all measurements need.
+struct Setup<'a> {
+    programs: Programs,
+    repeat: usize,
+    options: &'a Options,
+}
+
+/// A run of the benchmark.
+struct Run<'a> {
+    setup: &'a Setup<'a>,
+    report: Report,
+    failures: Vec<String>,
+}
+
+/// Cost of scheduling or delivering a job, or of a workflow.
 #[derive(Debug, Clone, Copy)]
 struct Cost {
     /// CPU time of all replicas in seconds.
@@ -79,106 +128,119 @@ struct Cost {
 
 /// Measures and prints the report. If a measurement fails, the report has the results of the others.
 pub fn run(bench: &Bench, options: &Options) -> Result<()> {
-    let programs = Programs::build(bench.binaries.as_deref(), &["scheduler"])?;
-    let (machine, end) = (machine(), Instant::now() + TOTAL);
-    let mut report = Report::new(&SIDES.map(Side::name));
-    let mut failures = Vec::new();
-    let mut record_failure = |side: Side, ended: Result<()>| {
-        if let Err(error) = ended {
-            let failure = format!("{}: {error:#}", side.name());
-            say(&failure);
-            failures.push(failure);
+    let has_workflows = options.has(Part::Workflows) || options.has(Part::SlowWorkflows);
+    let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
+    let programs = Programs::build(bench.binaries.as_deref(), services)?;
+    let application = has_workflows.then(Application::build).transpose()?;
+    let (machine, setup) = (machine(), Setup { programs, repeat: bench.repeat, options });
+    let mut run = Run { setup: &setup, report: Report::new(&SIDES.map(Side::name)), failures: Vec::new() };
+    if let Some(application) = &application {
+        if options.has(Part::Workflows) {
+            run.workflows(application, None);
         }
-    };
+        if options.has(Part::SlowWorkflows)
+            && let Some(disk) = SlowDisk::if_available()?
+        {
+            run.workflows(application, Some(&disk));
+        }
+    }
+    if options.has(Part::Idle) {
+        let sides = SIDES.map(|side| run.measure(side, LIMIT, idle(&setup.programs, side)));
+        rows::idle(&mut run.report, sides);
+    }
+    if options.has(Part::Deliveries) || options.has(Part::Outages) {
+        run.deliveries();
+    }
+    if options.has(Part::Scheduled) || options.has(Part::Outages) {
+        run.scheduled();
+    }
+    if options.has(Part::Many) {
+        let mut results = Many::default();
+        run.measure(Side::Ours, MANY_LIMIT, many::measure(&setup, &mut results));
+        rows::many(&mut run.report, options.many, &results);
+    }
+    println!("\nscheduler, {machine}; medians of {} runs\n\n{}", bench.repeat, run.report.markdown());
+    ensure!(run.failures.is_empty(), "results are missing:\n{}", run.failures.join("\n"));
+    Ok(())
+}
 
-    let mut jobs = None;
-    let delivered = SIDES.map(|side| {
-        let mut results = Deliveries { jobs, ..Deliveries::default() };
-        let measuring = deliveries::measure(&programs, side, bench.repeat, options, &mut results);
-        record_failure(side, finish(end, measuring));
-        jobs = results.jobs;
-        results
-    });
-    add_deliveries(&mut report, &delivered);
-    if options.scheduled > 0 {
-        let scheduled = SIDES.map(|side| {
-            let mut results = Stored::default();
-            let measuring = stored::schedule(&programs, side, bench.repeat, options.scheduled, &mut results);
-            record_failure(side, finish(end, measuring));
+impl Options {
+    fn has(&self, part: Part) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
+}
+
+fn positive() -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(1..)
+}
+
+impl Run<'_> {
+    fn workflows(&mut self, application: &Application, disk: Option<&SlowDisk>) {
+        let sides = SIDES.map(|side| self.measure(side, LIMIT, application.measure(self.setup, side, disk)));
+        let disk = disk.map(|_| format!(", {DELAY} added to each fsync")).unwrap_or_default();
+        rows::workflows(&mut self.report, &disk, sides);
+    }
+
+    fn deliveries(&mut self) {
+        let mut jobs = self.setup.options.ours_only.then_some(STEADY_JOBS);
+        let sides = SIDES.map(|side| {
+            let mut results = Deliveries { jobs, ..Deliveries::default() };
+            self.measure(side, LIMIT, deliveries::measure(self.setup, side, &mut results));
+            jobs = results.jobs;
             results
         });
-        add_costs(&mut report, "jobs scheduled a second", scheduled.map(|side| side.cost));
-        add_restarts(&mut report, scheduled);
+        rows::deliveries(&mut self.report, &sides);
+        if self.setup.options.has(Part::Outages) {
+            rows::lost_leaders(&mut self.report, &sides);
+        }
     }
-    if options.many > 0 {
-        let mut results = Stored::default();
-        record_failure(Side::Ours, finish(end, stored::import(&programs, options.many, &mut results)));
-        add_restarts(&mut report, [Stored::default(), results]);
+
+    fn scheduled(&mut self) {
+        let sides = SIDES.map(|side| {
+            let mut results = Stored::default();
+            self.measure(side, LIMIT, stored::schedule(self.setup, side, &mut results));
+            results
+        });
+        rows::scheduled(&mut self.report, &sides);
+        if self.setup.options.has(Part::Outages) {
+            rows::restarts(&mut self.report, &sides);
+        }
     }
-    println!("\nscheduler, {machine}; medians of {} runs\n\n{}", bench.repeat, report.markdown());
-    ensure!(failures.is_empty(), "results are missing:\n{}", failures.join("\n"));
-    Ok(())
+
+    /// Returns the result of `work`, unless its side is left out or it fails.
+    fn measure<T>(&mut self, side: Side, limit: Duration, work: impl Future<Output = Result<T>>) -> Option<T> {
+        if side == Side::Upstream && self.setup.options.ours_only {
+            return None;
+        }
+        let note_failure = |error: &anyhow::Error| {
+            let failure = format!("{}: {error:#}", side.name());
+            say(&failure);
+            self.failures.push(failure);
+        };
+        finish(limit, work).inspect_err(note_failure).ok()
+    }
 }
 
-/// Finishes a measurement, or fails at `end`. Its processes and files are removed in any case, even if a signal stops
-/// the benchmark.
-fn finish(end: Instant, work: impl Future<Output = Result<()>>) -> Result<()> {
-    let interrupted: Result<bool> = load_runtime()?.block_on(async {
+/// Finishes a measurement, or fails after `limit`. Its processes and files are removed in any case, even if a signal
+/// stops the benchmark.
+fn finish<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let ended: Result<Option<T>> = load_runtime()?.block_on(async {
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         tokio::select! {
-            ended = timeout(end.saturating_duration_since(Instant::now()), work) => {
-                ended.context("there is no time left").flatten().map(|()| false)
-            }
-            _ = interrupt.recv() => Ok(true),
-            _ = terminate.recv() => Ok(true),
+            ended = timeout(limit, work) => ended.context("there is no time left").flatten().map(Some),
+            _ = interrupt.recv() => Ok(None),
+            _ = terminate.recv() => Ok(None),
         }
     });
-    if interrupted? {
-        exit(STOPPED);
-    }
-    Ok(())
+    Ok(ended?.unwrap_or_else(|| exit(STOPPED)))
 }
 
-fn add_deliveries(report: &mut Report, sides: &[Deliveries; 2]) {
-    let figure = |pick: fn(&Deliveries) -> Option<f64>| sides.each_ref().map(pick);
-    let rss = figure(|side| side.idle.map(|usage| mib(usage.rss_kib)));
-    report.add("idle replica: VmRSS", Unit::Mebibytes, &rss, Bound::AtMost(RSS_MIB));
-    let anon = figure(|side| side.idle.map(|usage| mib(usage.anon_kib)));
-    report.add("… RssAnon", Unit::Mebibytes, &anon, Bound::AtMost(IDLE_ANON_MIB));
-    add_costs(report, "jobs delivered a second", sides.each_ref().map(|side| side.always_due));
-    let jobs = sides.iter().find_map(|side| side.jobs).unwrap_or_default();
-    let late = figure(|side| side.late.map(|late| late.p50));
-    report.add(format!("{jobs} jobs of every second: p50 of the delay"), Unit::Seconds, &late, Bound::None);
-    let late = figure(|side| side.late.map(|late| late.p99));
-    report.add("… p99", Unit::Seconds, &late, Bound::share(late[0], QUARTER));
-    let late = figure(|side| side.late_after_leave);
-    report.add("… the leader is stopped: longest delay", Unit::Seconds, &late, Bound::AtMost(LEAVE_SECONDS));
-    let late = figure(|side| side.late_after_loss);
-    report.add("… the leader is killed: longest delay", Unit::Seconds, &late, Bound::AtMost(LOSS_SECONDS));
-}
-
-fn add_costs(report: &mut Report, title: &str, sides: [Option<Cost>; 2]) {
-    let rate = sides.map(|side| side.map(|cost| cost.rate));
-    report.add(title, Unit::Count, &rate, Bound::multiple(rate[0], FASTER));
-    let cpu = sides.map(|side| side.map(|cost| cost.cpu));
-    report.add("… server CPU for each", Unit::Seconds, &cpu, Bound::share(cpu[0], QUARTER));
-}
-
-fn add_restarts(report: &mut Report, sides: [Stored; 2]) {
-    let jobs = sides.map(|side| (side.jobs > 0).then(|| count_of(side.jobs as u64)));
-    report.add("stored jobs", Unit::Count, &jobs, Bound::None);
-    let figure = |pick: fn(Restart) -> f64| sides.map(|side| side.restart.map(pick));
-    let what = "… all replicas are killed: all deliver again";
-    report.add(what, Unit::SecondsWithin(PATIENCE), &figure(|side| side.time), Bound::AtMost(START_SECONDS));
-    report.add("… VmRSS of a replica", Unit::Mebibytes, &figure(|side| side.rss), Bound::None);
-    report.add("… RssAnon", Unit::Mebibytes, &figure(|side| side.anon), Bound::None);
-    report.add("… memory for each job", Unit::Bytes, &figure(|side| side.memory), Bound::None);
-    report.add("… disk for each job", Unit::Bytes, &figure(|side| side.disk), Bound::None);
-}
-
-/// A job that is not due during the benchmark.
-fn distant() -> Job {
-    Job { due_time: Some("24h".into()), ..Job::default() }
+/// Usage of an idle replica.
+async fn idle(programs: &Programs, side: Side) -> Result<Usage> {
+    say(format!("{}: leaving three replicas idle", side.name()));
+    let replicas = Replicas::start(programs, side).await?;
+    sleep(IDLE).await;
+    replicas.largest_usage()
 }
 
 fn every_second(plan: Plan) -> Result<Vec<(usize, Job)>> {

@@ -84,9 +84,21 @@ pub struct ServerCommand {
 impl ServerCommand {
     /// Chooses free ports and sets the common flags.
     pub fn new(program: PathBuf) -> Result<Self> {
-        let ports = Ports::free();
+        let command = Self::without_flags(program)?;
+        Ok(Self { arguments: command.ports.flags(), ..command })
+    }
+
+    /// Chooses free ports for a program that is no service of the control plane.
+    pub fn without_flags(program: PathBuf) -> Result<Self> {
         let folder = tempfile::tempdir().context("make a folder for a service")?;
-        Ok(Self { program, folder, ports, arguments: ports.flags(), environment: Vec::new() })
+        Ok(Self { program, folder, ports: Ports::free(), arguments: Vec::new(), environment: Vec::new() })
+    }
+
+    /// Runs `launcher argument program flags…`. The launcher must replace itself by the program.
+    #[must_use]
+    pub fn launched_by(mut self, launcher: &Path, argument: &str) -> Self {
+        self.arguments.splice(..0, [argument.into(), self.program.display().to_string()]);
+        Self { program: launcher.into(), ..self }
     }
 
     #[must_use]

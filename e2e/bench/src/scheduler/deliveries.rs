@@ -10,17 +10,15 @@ use tokio::time::sleep;
 use super::replicas::Replicas;
 use super::sidecar::Sidecar;
 use super::tally::{PERIOD, Plan, Ticks};
-use super::{Cost, Options, SCHEDULING, every_second};
-use crate::IDLE;
+use super::{Cost, Part, SCHEDULING, Setup, every_second};
 use crate::quantiles::quantile;
-use crate::server::Usage;
-use crate::sides::{Programs, Side};
+use crate::sides::Side;
 
 /// Number of jobs that are always due.
 const ALWAYS_DUE: usize = 500;
 const WARM_UP: Duration = Duration::from_secs(1);
 /// Time for scheduling the jobs of every second before they are due.
-const LEAD: Duration = Duration::from_secs(10);
+const LEAD: Duration = Duration::from_secs(5);
 /// How long jobs are observed at least after a replica has stopped. Sidecars get the list without it after 2 s.
 const LEAST: Duration = Duration::from_secs(5);
 /// How long they are observed at most. Upstream notices the loss of a replica after 20 s.
@@ -29,8 +27,6 @@ const MOST: Duration = Duration::from_secs(40);
 /// Results of one side. What was not measured is `None`. Times are in seconds.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Deliveries {
-    /// Usage of an idle replica.
-    pub idle: Option<Usage>,
     /// Cost of jobs that are always due.
     pub always_due: Option<Cost>,
     /// Number of jobs of every second.
@@ -50,26 +46,21 @@ pub struct Late {
 }
 
 /// Measures one side. Unless `results` have a number of jobs of every second, it is half of what this side can deliver.
-pub async fn measure(
-    programs: &Programs,
-    side: Side,
-    repeat: usize,
-    options: &Options,
-    results: &mut Deliveries,
-) -> Result<()> {
+pub async fn measure(setup: &Setup<'_>, side: Side, results: &mut Deliveries) -> Result<()> {
+    let Setup { programs, repeat, options } = setup;
     let progress = |what: &str| say(format!("{}: {what}", side.name()));
-    progress("starting three replicas");
     let mut replicas = Replicas::start(programs, side).await?;
-    sleep(IDLE).await;
-    results.idle = Some(replicas.largest_usage()?);
     progress("delivering jobs that are always due");
-    let always_due = deliver(&replicas, Duration::from_secs(options.busy_time), repeat).await?;
+    let always_due = deliver(&replicas, Duration::from_secs(options.busy_time), *repeat).await?;
     results.always_due = Some(always_due);
     let jobs = *results.jobs.get_or_insert_with(|| half(always_due.rate));
     progress(&format!("delivering {jobs} jobs every second"));
     let mut steady = Steady::start(&replicas, jobs).await?;
     sleep(Duration::from_secs(options.steady_time)).await;
     results.late = Some(steady.late());
+    if !options.has(Part::Outages) {
+        return Ok(());
+    }
     progress("stopping the leader");
     let leader = replicas.stop_leader().await?;
     results.late_after_leave = Some(steady.longest_delay().await);

@@ -2,11 +2,10 @@
 //! DNS resolves the names in them.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use anyhow::{Context, Result};
-use cluster::http;
 use identity::client::channel;
 use proto::scheduler::v1::WatchHostsRequest;
 use proto::scheduler::v1::scheduler_client::SchedulerClient;
@@ -14,6 +13,8 @@ use testkit::free_port;
 use tokio::time::{sleep, timeout};
 use tonic::Response;
 
+use super::http;
+use super::slow_disk::SlowDisk;
 use crate::server::{Server, ServerCommand, Usage};
 use crate::sides::{Programs, Side};
 
@@ -21,9 +22,12 @@ const COUNT: usize = 3;
 /// Time limit for the replicas to find each other, and to have a leader.
 const FORMED: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(100);
+/// Both sides store their files in this folder by default.
+const DATA: &str = "data";
 
 /// Stops its processes when dropped.
 pub struct Replicas {
+    pub side: Side,
     servers: Vec<Server>,
     /// Their ports for `dapr scheduler`.
     cli_ports: [u16; COUNT],
@@ -32,20 +36,31 @@ pub struct Replicas {
 impl Replicas {
     /// Starts the replicas and waits until sidecars can use all of them.
     pub async fn start(programs: &Programs, side: Side) -> Result<Self> {
+        Self::start_on(programs, side, None).await
+    }
+
+    /// Like [`Self::start`], with a slow disk if there is one.
+    pub async fn start_on(programs: &Programs, side: Side, disk: Option<&SlowDisk>) -> Result<Self> {
         let commands = (0..COUNT).map(|_| ServerCommand::new(programs.path(side, "scheduler")));
         let commands = commands.collect::<Result<Vec<_>>>()?;
         let member = |(id, command): (usize, &ServerCommand)| format!("{id}=http://127.0.0.1:{}", command.ports.other);
         let members = commands.iter().enumerate().map(member).collect::<Vec<_>>().join(",");
         let cli_ports = [(); COUNT].map(|()| free_port());
         let spawn = |(id, command): (usize, ServerCommand)| {
+            let command = match disk {
+                Some(disk) => disk.apply(command),
+                None => command,
+            };
+            let address = format!("127.0.0.1:{}", command.ports.grpc);
             command
+                .flag(format!("--override-broadcast-host-port={address}"))
                 .flag(format!("--id={id}"))
                 .flag(format!("--etcd-initial-cluster={members}"))
                 .flag(format!("--etcd-client-port={}", cli_ports[id]))
                 .spawn()
         };
         let servers = commands.into_iter().enumerate().map(spawn).collect::<Result<Vec<_>>>()?;
-        let mut replicas = Self { servers, cli_ports };
+        let mut replicas = Self { side, servers, cli_ports };
         // Each becomes ready only after it has found the others, so all of them are started first.
         replicas.servers.iter_mut().try_for_each(Server::wait_until_ready)?;
         for server in &replicas.servers {
@@ -75,10 +90,14 @@ impl Replicas {
         usages.into_iter().max_by_key(|usage| usage.rss_kib).context("there are no replicas")
     }
 
+    /// The largest peak of memory among the running processes.
+    pub fn peak_kib(&self) -> Result<u64> {
+        self.servers.iter().try_fold(0, |peak, server| Ok(server.usage()?.peak_kib.max(peak)))
+    }
+
     /// Size of the files of one replica in bytes.
     pub fn stored_bytes(&self) -> Result<u64> {
-        // Both sides store their files in `data` by default.
-        let folder = self.servers.first().context("there are no replicas")?.path("data");
+        let folder = self.servers.first().context("there are no replicas")?.path(DATA);
         size(&folder).with_context(|| format!("read the size of {}", folder.display()))
     }
 
@@ -110,6 +129,33 @@ impl Replicas {
         wait_until_formed(server).await
     }
 
+    /// Number of a follower, and the addresses of the other replicas.
+    pub async fn follower_and_others(&self) -> Result<(usize, Vec<String>)> {
+        let (follower, mut others) = ((self.leader().await? + 1) % COUNT, self.addresses());
+        others.remove(follower);
+        Ok((follower, others))
+    }
+
+    /// Kills a replica, removes its files, and starts it again without waiting.
+    pub fn restart_without_files(&mut self, replica: usize) -> Result<()> {
+        let server = &mut self.servers[replica];
+        server.kill();
+        fs::remove_dir_all(server.path(DATA)).context("remove the files of a replica")?;
+        server.restart()
+    }
+
+    /// Seconds from `started` until each replica has been ready, or infinity after `limit`. Not for upstream's.
+    pub async fn time_until_ready(&self, started: Instant, limit: Duration) -> f64 {
+        let ready = async {
+            for server in &self.servers {
+                while !is_ready(server).await {
+                    sleep(POLL).await;
+                }
+            }
+        };
+        timeout(limit, ready).await.map_or(f64::INFINITY, |()| started.elapsed().as_secs_f64())
+    }
+
     /// Number of the replica that leads the store.
     async fn leader(&self) -> Result<usize> {
         let leader = async {
@@ -130,8 +176,14 @@ impl Replicas {
     }
 }
 
+/// Whether the replica has a leader, votes, and has caught up. The probe of its pod alone also passes without a leader.
+async fn is_ready(server: &Server) -> bool {
+    let port = server.ports.health;
+    http::get(port, "/readyz").await.is_ok() && http::get(port, "/healthz?member").await.is_ok()
+}
+
 fn leads(server: &Server) -> bool {
-    let metrics = http::get("127.0.0.1", server.ports.metrics, "/metrics");
+    let metrics = cluster::http::get("127.0.0.1", server.ports.metrics, "/metrics");
     metrics.is_ok_and(|metrics| metrics.body.lines().any(|line| line == "etcd_server_is_leader 1"))
 }
 

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
+use super::reminder::{ACTOR_TYPE, APP_ID, Reminder};
 use super::tally::Arrival;
 use crate::credentials::NAMESPACE;
 
@@ -31,9 +32,9 @@ const STREAM_PAUSE: Duration = Duration::from_millis(500);
 /// Capacity for results that wait to be sent.
 const RESULTS: usize = 64;
 /// Concurrent calls of `ScheduleJob`.
-const CALLERS: usize = 128;
+pub const CALLERS: usize = 128;
 /// Time limit for a call. Upstream's replicas answer no call while they agree on the number of replicas.
-const CALL: Duration = Duration::from_secs(30);
+pub const CALL: Duration = Duration::from_secs(30);
 /// Attempts to store a job.
 const ATTEMPTS: usize = 3;
 
@@ -48,6 +49,18 @@ pub struct Sidecar {
 impl Sidecar {
     /// Starts to connect to the replicas.
     pub fn start(app_id: &'static str, addresses: Vec<String>) -> Result<Self> {
+        Self::with_types(app_id, &[], addresses)
+    }
+
+    /// Starts a sidecar that hosts the actors of all reminders, and waits until the reminder 0 has reached it.
+    pub async fn host(addresses: Vec<String>) -> Result<Self> {
+        let mut sidecar = Self::with_types(APP_ID, &[ACTOR_TYPE], addresses)?;
+        sidecar.store([Reminder(0).request_with_delay(Duration::ZERO)], CALL).await?;
+        timeout(CALL, sidecar.all_arrive(1)).await.context("a due reminder does not arrive")?;
+        Ok(sidecar)
+    }
+
+    fn with_types(app_id: &'static str, actor_types: &'static [&str], addresses: Vec<String>) -> Result<Self> {
         let client = |address: &String| Ok(SchedulerClient::new(channel(address, None)?));
         let clients = addresses.iter().map(client).collect::<Result<_>>()?;
         let target = JobTargetMetadata { r#type: Some(job_target_metadata::Type::Job(TargetJob {})) };
@@ -55,20 +68,25 @@ impl Sidecar {
         let metadata = JobMetadata { app_id: app, namespace, target: Some(target), concurrency_key: None };
         let (sender, arrivals) = mpsc::unbounded_channel();
         let mut watcher = JoinSet::new();
-        watcher.spawn(Watcher { app_id, arrivals: sender }.run(addresses));
+        watcher.spawn(Watcher { app_id, actor_types, arrivals: sender }.run(addresses));
         Ok(Self { clients, metadata: metadata.encode_to_vec().into(), arrivals, _watcher: watcher })
+    }
+
+    /// Like [`Self::store`], for jobs of the application.
+    pub async fn schedule(&self, jobs: impl IntoIterator<Item = (usize, Job)>, limit: Duration) -> Result<usize> {
+        let request = |(name, job): (usize, Job)| {
+            let (name, metadata) = (name.to_string(), self.metadata.clone());
+            ScheduleJobRequest { name, job: Some(job), metadata, overwrite: true }
+        };
+        self.store(jobs.into_iter().map(request), limit).await
     }
 
     /// Schedules jobs at each replica in turn, each as soon as a former one is stored. Stops after `limit`, and returns
     /// the number of stored jobs. They are the first ones of `jobs`.
-    pub async fn schedule(&self, jobs: impl IntoIterator<Item = (usize, Job)>, limit: Duration) -> Result<usize> {
+    pub async fn store(&self, jobs: impl IntoIterator<Item = ScheduleJobRequest>, limit: Duration) -> Result<usize> {
         let started = Instant::now();
         let jobs = jobs.into_iter().take_while(|_| started.elapsed() < limit);
-        let calls = stream::iter(jobs).map(|(name, job)| {
-            let client = self.clients[name % self.clients.len()].clone();
-            let (name, metadata) = (name.to_string(), self.metadata.clone());
-            store(client, ScheduleJobRequest { name, job: Some(job), metadata, overwrite: true })
-        });
+        let calls = stream::iter(jobs.zip(self.clients.iter().cycle())).map(|(job, client)| store(client.clone(), job));
         calls.buffer_unordered(CALLERS).try_fold(0, |stored, ()| async move { Ok(stored + 1) }).await
     }
 
@@ -105,6 +123,7 @@ async fn store(mut client: SchedulerClient<Channel>, request: ScheduleJobRequest
 #[derive(Clone)]
 struct Watcher {
     app_id: &'static str,
+    actor_types: &'static [&'static str],
     arrivals: mpsc::UnboundedSender<Arrival>,
 }
 
@@ -147,7 +166,8 @@ impl Watcher {
     async fn answer_jobs(&self, address: &str) -> Result<()> {
         let (results, queue) = mpsc::channel(RESULTS);
         let (app_id, namespace) = (self.app_id.to_owned(), NAMESPACE.to_owned());
-        let initial = WatchJobsRequestInitial { app_id, namespace, ..WatchJobsRequestInitial::default() };
+        let actor_types = self.actor_types.iter().map(|&name| name.to_owned()).collect();
+        let initial = WatchJobsRequestInitial { app_id, namespace, actor_types, ..WatchJobsRequestInitial::default() };
         results.send(request(WatchJobRequestType::Initial(initial))).await?;
         let mut client = SchedulerClient::new(channel(address, None)?);
         let mut jobs = client.watch_jobs(ReceiverStream::new(queue)).await?.into_inner();

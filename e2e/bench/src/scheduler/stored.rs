@@ -1,33 +1,26 @@
-//! Measures replicas that store many jobs which are not due.
+//! Measures how fast the replicas store reminders, and how they start again with them.
+//!
+//! The calls go to each replica in turn, from a sidecar that has streams for the actor type.
 
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, Result};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use identity::client::channel;
+use anyhow::Result;
 use programs::progress::say;
-use proto::etcd::kv_client::KvClient;
-use proto::etcd::request_op::Request as Operation;
-use proto::etcd::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use tokio::time::{sleep, timeout};
 
+use super::reminder::Reminder;
 use super::replicas::Replicas;
 use super::sidecar::Sidecar;
 use super::tally::Plan;
-use super::{Cost, SCHEDULING, distant, every_second};
-use crate::credentials::NAMESPACE;
+use super::{Cost, Part, SCHEDULING, Setup, every_second};
 use crate::server::Usage;
-use crate::sides::{Programs, Side};
+use crate::sides::Side;
 use crate::{IDLE, count_of, mib};
 
-/// App id of the jobs that are not due.
-const APP_ID: &str = "distant";
+/// Time limit for the calls of one run.
+const RUN: Duration = Duration::from_secs(5);
 /// Upstream's replicas read each new job once more after the answer.
 const AFTERWARDS: Duration = Duration::from_secs(2);
-/// Jobs in one request of an import, as in `dapr scheduler import`.
-const AT_ONCE: usize = 128;
-/// Concurrent requests of an import.
-const IMPORTS: usize = 8;
 /// Jobs that show whether all replicas deliver again.
 const PROBE_JOBS: usize = 100;
 /// Time limit for that in seconds.
@@ -46,7 +39,9 @@ pub struct Stored {
 /// Results of replicas that were killed and started again.
 #[derive(Debug, Clone, Copy)]
 pub struct Restart {
-    /// Seconds from the start of the killed replicas until all jobs of every second have arrived.
+    /// Seconds from the start of the killed replicas until all are ready. Upstream's do not tell.
+    pub ready: Option<f64>,
+    /// Seconds from their start until all jobs of every second have arrived.
     pub time: f64,
     /// Memory of a replica in MiB.
     pub rss: f64,
@@ -56,79 +51,58 @@ pub struct Restart {
     pub disk: f64,
 }
 
-/// Schedules up to `most` jobs in each of `repeat` runs, and then kills all replicas.
-pub async fn schedule(programs: &Programs, side: Side, repeat: usize, most: usize, results: &mut Stored) -> Result<()> {
-    say(format!("{}: scheduling jobs, and then killing all replicas", side.name()));
-    let mut replicas = Replicas::start(programs, side).await?;
+/// Stores reminders in several runs. For the outages, it then kills all replicas.
+pub async fn schedule(setup: &Setup<'_>, side: Side, results: &mut Stored) -> Result<()> {
+    say(format!("{}: storing reminders", side.name()));
+    let mut replicas = Replicas::start(&setup.programs, side).await?;
     let empty = replicas.largest_usage()?;
-    let sidecar = Sidecar::start(APP_ID, replicas.addresses())?;
+    let sidecar = Sidecar::host(replicas.addresses()).await?;
     let mut costs = Vec::new();
-    for _ in 0..repeat {
+    for _ in 0..setup.repeat {
         let (before, started) = (replicas.cpu()?, Instant::now());
-        let names = results.jobs..results.jobs + most;
-        let stored = sidecar.schedule(names.map(|name| (name, distant())), SCHEDULING).await?;
+        let numbers = (results.jobs + 1..).take(setup.options.scheduled);
+        let stored = sidecar.store(numbers.map(|number| Reminder(number).request()), RUN).await?;
         let took = started.elapsed();
         sleep(AFTERWARDS).await;
         costs.push(Cost::new(stored, replicas.cpu()?.saturating_sub(before), took));
         results.jobs += stored;
     }
     results.cost = Some(Cost::median(&costs));
-    drop(sidecar);
-    results.restart = Some(restart(&mut replicas, empty, results.jobs).await?);
-    say(format!("{}: {results:?}", side.name()));
-    Ok(())
-}
-
-/// Imports `jobs` jobs into replicas of this repository, and then kills all of them.
-pub async fn import(programs: &Programs, jobs: usize, results: &mut Stored) -> Result<()> {
-    let side = Side::Ours;
-    say(format!("{}: importing {jobs} jobs, and then killing all replicas", side.name()));
-    let mut replicas = Replicas::start(programs, side).await?;
-    let empty = replicas.largest_usage()?;
-    Sidecar::start(APP_ID, replicas.addresses())?.schedule([(0, distant())], SCHEDULING).await?;
-    import_copies(&replicas.cli_address(), jobs).await?;
-    results.jobs = jobs;
-    results.restart = Some(restart(&mut replicas, empty, jobs).await?);
+    if setup.options.has(Part::Outages) {
+        say(format!("{}: killing all replicas", side.name()));
+        results.restart = Some(restart(&mut replicas, empty, results.jobs).await?);
+    }
     say(format!("{}: {results:?}", side.name()));
     Ok(())
 }
 
 /// Kills all replicas, and starts them again. `empty`: usage of a replica before it had `jobs`.
-async fn restart(replicas: &mut Replicas, empty: Usage, jobs: usize) -> Result<Restart> {
+pub async fn restart(replicas: &mut Replicas, empty: Usage, jobs: usize) -> Result<Restart> {
     let plan = Plan { jobs: PROBE_JOBS, begin: SystemTime::now() };
     Sidecar::start("probe", replicas.addresses())?.schedule(every_second(plan)?, SCHEDULING).await?;
     let started = Instant::now();
     replicas.restart()?;
     let mut sidecar = Sidecar::start("probe", replicas.addresses())?;
-    let has_started = timeout(Duration::from_secs(PATIENCE), sidecar.all_arrive(PROBE_JOBS)).await.is_ok();
-    let time = if has_started { started.elapsed().as_secs_f64() } else { f64::INFINITY };
+    let limit = Duration::from_secs(PATIENCE);
+    let delivering = async {
+        let arrived = timeout(limit, sidecar.all_arrive(PROBE_JOBS)).await;
+        arrived.map_or(f64::INFINITY, |()| started.elapsed().as_secs_f64())
+    };
+    let ready = async {
+        match replicas.side {
+            Side::Ours => Some(replicas.time_until_ready(started, limit).await),
+            Side::Upstream => None,
+        }
+    };
+    let (time, ready) = tokio::join!(delivering, ready);
     sleep(IDLE).await;
     let full = replicas.largest_usage()?;
     Ok(Restart {
+        ready,
         time,
         rss: mib(full.rss_kib),
         anon: mib(full.anon_kib),
         memory: count_of(full.rss_kib.saturating_sub(empty.rss_kib) * 1024) / count_of(jobs as u64),
         disk: count_of(replicas.stored_bytes()?) / count_of(jobs as u64),
     })
-}
-
-/// Copies the job `0` under other names until there are `count` jobs.
-async fn import_copies(address: &str, count: usize) -> Result<()> {
-    let client = KvClient::new(channel(address, None)?);
-    let key = |name: usize| format!("dapr/jobs/app||{NAMESPACE}||{APP_ID}||{name}").into_bytes();
-    let first = RangeRequest { key: key(0), ..RangeRequest::default() };
-    let found = client.clone().range(first).await?.into_inner().kvs.pop();
-    let value = found.context("the job to copy is missing")?.value;
-    let put = |name: usize| {
-        let put = PutRequest { key: key(name), value: value.clone(), lease: 0 };
-        RequestOp { request: Some(Operation::RequestPut(put)) }
-    };
-    let imports = stream::iter((1..count).step_by(AT_ONCE)).map(|first| {
-        let success = (first..count.min(first + AT_ONCE)).map(put).collect();
-        let (mut client, request) = (client.clone(), TxnRequest { success, ..TxnRequest::default() });
-        async move { client.txn(request).await }
-    });
-    imports.buffer_unordered(IMPORTS).try_for_each(|_| async { Ok(()) }).await?;
-    Ok(())
 }

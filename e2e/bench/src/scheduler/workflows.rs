@@ -1,0 +1,157 @@
+//! Measures whole workflows of five activities in a row, with upstream's daprd.
+//!
+//! Both sides get a new daprd with a state store in its memory, and a new placement of this repository. The application
+//! is `e2e/bench/go/workflows`. It times each workflow from the call that starts it to the answer that it has ended,
+//! and fails if a result is wrong. The first workflows are not counted, because they wait for the streams of daprd.
+//!
+//! A run has one workflow at a time, and then 32. Their rate counts until the last one has ended. The CPU time is that
+//! of the three replicas for these concurrent ones; daprd and the application only share the cores with them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use programs::cache::Cache;
+use programs::progress::say;
+use programs::upstream::{Part, V1_18};
+use serde::Deserialize;
+use tokio::time::sleep;
+
+use super::replicas::Replicas;
+use super::slow_disk::SlowDisk;
+use super::{Cost, Setup, http};
+use crate::credentials::NAMESPACE;
+use crate::go_programs;
+use crate::placement::lead;
+use crate::quantiles::median;
+use crate::server::{Server, ServerCommand};
+use crate::sides::Side;
+
+/// Concurrent workflows for the rate.
+pub const AT_ONCE: usize = 32;
+const WARM_UP: Duration = Duration::from_secs(1);
+/// The replicas delete the last reminders of a workflow after its end.
+const AFTERWARDS: Duration = Duration::from_millis(250);
+
+const STATE_STORE: &str = r#"
+apiVersion: dapr.io/v1alpha1
+kind: Component
+metadata: { name: state }
+spec:
+  type: state.in-memory
+  version: v1
+  metadata: [{ name: actorStateStore, value: "true" }]
+"#;
+/// This daprd has no mDNS. It never calls another one.
+const CONFIGURATION: &str = r#"
+apiVersion: dapr.io/v1alpha1
+kind: Configuration
+metadata: { name: bench }
+spec:
+  nameResolution:
+    component: kubernetes
+    version: v1
+    configuration: { template: "127.0.0.1:{{.Port}}" }
+"#;
+
+/// Results of one side.
+#[derive(Debug, Clone, Copy)]
+pub struct Workflows {
+    /// Median duration of one workflow at a time, in seconds.
+    pub duration: f64,
+    /// Cost of concurrent workflows.
+    pub cost: Cost,
+}
+
+/// The programs that both sides share.
+#[derive(Debug)]
+pub struct Application {
+    daprd: PathBuf,
+    worker: PathBuf,
+}
+
+/// The answer of the application. Times are in seconds.
+#[derive(Debug, Deserialize)]
+struct Outcome {
+    workflows: usize,
+    took: f64,
+    median: f64,
+}
+
+impl Application {
+    /// Builds the programs if they are not in the cache.
+    pub fn build() -> Result<Self> {
+        let daprd = V1_18.build(&Cache::of_user()?, Part::Daprd)?.join("daprd");
+        Ok(Self { daprd, worker: go_programs::build("workflows")? })
+    }
+
+    pub async fn measure(&self, setup: &Setup<'_>, side: Side, disk: Option<&SlowDisk>) -> Result<Workflows> {
+        say(format!("{}: running workflows{}", side.name(), disk.map_or("", |_| " with a slow disk")));
+        let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
+        let replicas = Replicas::start_on(&setup.programs, side, disk).await?;
+        let daprd = start_daprd(&self.daprd, &placement, &replicas)?;
+        let worker = start_worker(&self.worker, &daprd)?;
+        let results = compare(setup, &worker, &replicas).await;
+        let results = results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))?;
+        say(format!("{}: {results:?}", side.name()));
+        Ok(results)
+    }
+}
+
+async fn compare(setup: &Setup<'_>, worker: &Server, replicas: &Replicas) -> Result<Workflows> {
+    run(worker, 1, Duration::ZERO).await?;
+    run(worker, AT_ONCE, WARM_UP).await?;
+    let time = Duration::from_secs(setup.options.busy_time);
+    let (mut durations, mut costs) = (Vec::new(), Vec::new());
+    for _ in 0..setup.repeat {
+        sleep(AFTERWARDS).await;
+        durations.push(run(worker, 1, time).await?.median);
+        let before = replicas.cpu()?;
+        let Outcome { workflows, took, .. } = run(worker, AT_ONCE, time).await?;
+        sleep(AFTERWARDS).await;
+        costs.push(Cost::new(workflows, replicas.cpu()?.saturating_sub(before), Duration::from_secs_f64(took)));
+    }
+    Ok(Workflows { duration: median(durations), cost: Cost::median(&costs) })
+}
+
+/// Lets `at_once` callers run one workflow after another for `time`, and at least one.
+async fn run(worker: &Server, at_once: usize, time: Duration) -> Result<Outcome> {
+    let path = format!("/run?at-once={at_once}&time={}ms", time.as_millis());
+    Ok(serde_json::from_str(&http::get(worker.ports.health, &path).await?)?)
+}
+
+fn start_daprd(program: &Path, placement: &Server, replicas: &Replicas) -> Result<Server> {
+    let command = ServerCommand::without_flags(program.into())?;
+    fs::create_dir(command.path("resources"))?;
+    fs::write(command.path("resources/state.yaml"), STATE_STORE)?;
+    fs::write(command.path("configuration.yaml"), CONFIGURATION)?;
+    let ports = command.ports;
+    let mut daprd = command
+        .variable("NAMESPACE", NAMESPACE)
+        .variable("DAPR_HOST_IP", "127.0.0.1")
+        .flag("--app-id=workflows")
+        .flag("--config=configuration.yaml")
+        .flag("--resources-path=resources")
+        .flag("--dapr-listen-addresses=127.0.0.1")
+        .flag(format!("--dapr-http-port={}", ports.health))
+        .flag(format!("--dapr-grpc-port={}", ports.grpc))
+        .flag("--dapr-internal-grpc-listen-address=127.0.0.1")
+        .flag(format!("--dapr-internal-grpc-port={}", ports.other))
+        .flag(format!("--placement-host-address={}", placement.address()))
+        .flag(format!("--scheduler-host-address={}", replicas.addresses().join(",")))
+        .flag("--enable-metrics=false")
+        .flag("--log-level=warn")
+        .spawn()?;
+    daprd.wait_for_answer("/v1.0/healthz", ports.health, |answer| answer.status == 204)?;
+    Ok(daprd)
+}
+
+fn start_worker(program: &Path, daprd: &Server) -> Result<Server> {
+    let command = ServerCommand::without_flags(program.into())?;
+    let port = command.ports.health;
+    let mut worker =
+        command.flag(format!("--listen=127.0.0.1:{port}")).flag(format!("--sidecar={}", daprd.address())).spawn()?;
+    worker.wait_for_answer("/healthz", port, |answer| answer.status == 200)?;
+    Ok(worker)
+}
