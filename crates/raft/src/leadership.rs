@@ -9,6 +9,7 @@ use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::compaction::Compaction;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
 use crate::types::{ClusterId, Member, Metrics, Raft};
@@ -16,6 +17,8 @@ use crate::{LEASE, VOTER_LEASE};
 
 /// Interval of checks whether the proof of leadership has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// With a durable state, the task reads the progress of the log at most so often, and not for each entry.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 /// If the core is silent for longer, its state is outdated.
 const STATE_EXPIRES: Duration = Duration::from_secs(1);
 /// Checks without a sign of the core, in total 30 s, after which the node gives up: its disk hangs. Counts checks
@@ -51,6 +54,11 @@ pub enum Unhealthy {
         /// The cluster that has this node as a member.
         other: ClusterId,
     },
+    #[error(
+        "this member has acknowledged entry {index}, which its log lacks: the volume was restored from an older copy, \
+         or lost data. Delete this member's store, and it gets the state from the others"
+    )]
+    LostEntries { index: u64 },
 }
 
 /// State of a node for operators.
@@ -101,29 +109,47 @@ impl Status {
     }
 }
 
-/// Derives [`Leadership`] from Raft's state. Nothing else writes it.
+/// Derives [`Leadership`] from Raft's state. Nothing else writes it. For a durable state, the task also
+/// begins checkpoints and purges the log.
 pub struct LeadershipTask {
     raft: Raft,
     liveness: Liveness,
     local: Arc<LocalNode>,
     leadership: watch::Sender<Leadership>,
+    compaction: Option<Compaction>,
 }
 
 impl LeadershipTask {
     pub(crate) fn new(raft: Raft, liveness: Liveness, local: Arc<LocalNode>) -> (Self, watch::Receiver<Leadership>) {
         let (leadership, rx) = watch::channel(Leadership::default());
-        (Self { raft, liveness, local, leadership }, rx)
+        (Self { raft, liveness, local, leadership, compaction: None }, rx)
+    }
+
+    pub(crate) fn with(self, compaction: Option<Compaction>) -> Self {
+        Self { compaction, ..self }
     }
 
     /// Runs until stopped. Fails if Raft fails or does not respond.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
-        let mut metrics = self.raft.metrics();
+        let Some(compaction) = &self.compaction else { return self.watch(stop).await };
+        tokio::select! {
+            biased;
+            ended = self.watch(stop) => ended,
+            failed = compaction.run() => match failed? {},
+        }
+    }
+
+    async fn watch(&self, stop: CancellationToken) -> Result<(), BoxError> {
+        let (mut metrics, mut roles) = (self.raft.metrics(), self.raft.server_metrics());
         let mut silent_checks = 0;
         loop {
             let now = metrics.borrow_and_update().clone();
             now.running_state.clone()?;
             self.check_health(&now, silent_checks)?;
             self.update(&now).await;
+            if self.compaction.is_some() && *self.leadership.borrow() != Leadership::Unknown {
+                drop(tokio::time::timeout(PROGRESS_INTERVAL, roles.changed()).await);
+            }
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
@@ -141,6 +167,9 @@ impl LeadershipTask {
     fn check_health(&self, metrics: &Metrics, silent_checks: u32) -> Result<(), Unhealthy> {
         if silent_checks > MAX_SILENT_CHECKS {
             return Err(Unhealthy::Silent { for_secs: self.liveness.core_silence().as_secs() });
+        }
+        if let Some(index) = self.liveness.lost_entry() {
+            return Err(Unhealthy::LostEntries { index });
         }
         match self.liveness.claim() {
             Some((other, lasts)) if lasts > CLAIM_LIMIT && is_alone(metrics) => {

@@ -1,7 +1,8 @@
 //! A replicated log for services that must not act on outdated state.
 //!
 //! openraft does the consensus. This crate decides what openraft leaves open: membership, leases of leaders, storage
-//! and transport. To this crate, records are bytes; the service gives them a meaning with its [`Application`].
+//! and transport. To this crate, records are bytes; the service gives them a meaning with its [`Application`], or
+//! with its [`Durable`] state.
 //!
 //! | part | does |
 //! |---|---|
@@ -14,6 +15,8 @@
 //! | [`CandidacyTask`] | no election while a majority has a leader |
 //! | [`SuccessionTask`] | elections without openraft's random delay |
 //! | [`Store`], [`Machine`] | log, vote and snapshots; the service's state |
+//! | `compaction`, `format_guard` | for a [`Durable`] state: checkpoints and purges; no member below the format |
+//! | `snapshot`, `incoming_snapshot`, `incoming_checkpoint` | snapshots on their way between members |
 //! | `transport`, `network`, `server`, `service` | the Raft port. Each request names cluster and member |
 //! | `local_node`, `addresses`, `discovery` | identity of this node; addresses of the others, also without DNS |
 //! | `openraft_runtime`, `random`, [`Suspension`] | tokio for openraft, in which a simulation can seed and suspend |
@@ -22,10 +25,14 @@
 mod addresses;
 mod candidacy;
 mod codec;
+mod compaction;
 pub mod core;
 mod departed;
 mod discovery;
+mod durable;
+mod format_guard;
 mod gate;
+mod incoming_checkpoint;
 mod incoming_snapshot;
 mod leadership;
 mod liveness;
@@ -41,6 +48,7 @@ mod random;
 mod replacement;
 mod server;
 mod service;
+mod snapshot;
 mod start;
 mod stopping;
 mod store;
@@ -52,9 +60,11 @@ mod uplink;
 
 use std::time::Duration;
 
+pub use self::core::LogLimits;
 pub use addresses::Members;
 pub use candidacy::CandidacyTask;
 pub use departed::DepartedTask;
+pub use durable::{Durable, Incoming, Parts, Task};
 pub use leadership::{Leadership, LeadershipTask, Status};
 pub use machine::{Application, Machine, StateMachine};
 pub use membership::MembershipTask;
@@ -63,6 +73,7 @@ pub use options::{Discovery, Options, Roster, Shrinking};
 pub use random::seed_thread;
 pub use server::{bind, serve};
 pub use service::PeerService;
+pub use snapshot::{Arriving, SnapshotData};
 pub use start::{StartError, Tasks};
 pub use store::{Identity, OpenError, Settling, Store};
 pub use succession::SuccessionTask;
@@ -87,5 +98,5 @@ const GONE_AFTER: Duration = Duration::from_secs(10);
 pub const MAX_RECORD: usize = 4 << 20;
 /// Size limit of a message: an append with the largest record.
 const MAX_MESSAGE: usize = 8 << 20;
-/// Size limit of a received snapshot.
+/// Size limit of a received snapshot in format 1.
 pub const MAX_SNAPSHOT: usize = 1 << 30;

@@ -39,6 +39,8 @@ struct Signs {
     /// From members that follow this node.
     acknowledgements: Acknowledgements,
     claim: Option<Claim>,
+    /// An entry that this node has acknowledged, and does not have.
+    lost_entry: Option<u64>,
 }
 
 /// Clones share the signs.
@@ -110,6 +112,26 @@ impl Liveness {
     /// The member `by` accepted a message that this node sent at `sent` as the leader of `term`.
     pub fn accepted(&self, term: u64, by: NodeId, sent: Moment) {
         self.signs.lock().acknowledgements.accepted(term, by, sent);
+    }
+
+    /// See [`Acknowledgements::matches`].
+    pub fn matches(&self, term: u64, by: NodeId, index: u64) {
+        self.signs.lock().acknowledgements.matches(term, by, index);
+    }
+
+    /// See [`Acknowledgements::matched`].
+    pub fn matched(&self, term: u64, by: NodeId) -> Option<u64> {
+        self.signs.lock().acknowledgements.matched(term, by)
+    }
+
+    /// This node lacks an entry that it has acknowledged.
+    pub fn lost(&self, index: u64) {
+        self.signs.lock().lost_entry = Some(index);
+    }
+
+    /// See [`Liveness::lost`].
+    pub fn lost_entry(&self) -> Option<u64> {
+        self.signs.lock().lost_entry
     }
 
     /// Members that accepted a message which this node sent at `since` or later.

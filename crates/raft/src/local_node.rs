@@ -24,6 +24,8 @@ pub struct LocalNode {
     /// See [`Discovery`](crate::Discovery).
     pub any_member: Option<String>,
     pub shrinking: Shrinking,
+    /// The newest format that this node reads.
+    pub newest_format: u32,
     /// The node had a log of its cluster when it started.
     had_log: bool,
     /// `--force-new-cluster` made the node continue alone, so the rest of its old cluster cannot claim it.
@@ -34,7 +36,7 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    pub fn new(identity: Identity, options: &Options) -> Self {
+    pub fn new(identity: Identity, options: &Options, newest_format: u32) -> Self {
         let port = options.me.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         let direct = options.discovery.own_ip.zip(port).map(SocketAddr::from);
         Self {
@@ -42,6 +44,7 @@ impl LocalNode {
             direct: direct.map(|address| address.to_string()).unwrap_or_default(),
             any_member: options.discovery.any_member.clone(),
             shrinking: options.shrinking.clone(),
+            newest_format,
             member: options.me.clone(),
             addresses: Addresses::new(options.me.name.clone(), options.members.clone()),
             had_log: identity.cluster.is_some(),

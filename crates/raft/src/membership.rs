@@ -257,7 +257,11 @@ impl MembershipTask {
             return Ok(());
         }
         let to = Contact { node: leader.node, member: member.clone() };
-        let request = wire::JoinRequest { node: local.id, member: Some(codec::member(&local.member)) };
+        let request = wire::JoinRequest {
+            node: local.id,
+            member: Some(codec::member(&local.member)),
+            newest_format: local.newest_format,
+        };
         match self.node.peers().ask(&to, request::Body::Join(request), JOIN_LIMIT).await {
             Ok(()) => tracing::info!(leader = member.name, %cluster, "joined the cluster as a voter"),
             Err(error) => tracing::info!(%error, leader = member.name, "leader has not added this member yet"),

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use tonic::Status;
 
 use crate::core::losing_votes;
+use crate::format_guard::FormatGuard;
 use crate::network::Peers;
 use crate::options::Shrinking;
 use crate::types::{Member, Metrics, NodeId, Raft};
@@ -35,11 +36,27 @@ pub struct MembershipChanges {
     peers: Peers,
     /// Held from reading the members until the change is committed.
     changing: Arc<Mutex<()>>,
+    formats: FormatGuard,
 }
 
 impl MembershipChanges {
     pub(crate) fn new(raft: Raft, peers: Peers) -> Self {
-        Self { raft, peers, changing: Arc::default() }
+        Self { raft, formats: FormatGuard::new(peers.store.clone()), peers, changing: Arc::default() }
+    }
+
+    /// See [`Node::common_format`](crate::Node::common_format).
+    pub(crate) async fn common_format(&self) -> Option<u32> {
+        let (peers, local, members) = (&self.peers, &self.peers.local, self.members().await.ok()?);
+        let others = members.nodes().filter(|(id, _)| **id != local.id);
+        let of_members = join_all(others.map(|(id, member)| peers.probe_node(*id, member)));
+        let listed = local.addresses.others();
+        let outside = listed.iter().filter(|other| members.nodes().all(|(_, member)| member.name != other.name));
+        let (of_members, of_others) = tokio::join!(of_members, join_all(outside.map(|other| peers.probe(other))));
+        let of_members: Vec<_> = of_members.into_iter().collect::<Option<_>>()?;
+        let states = of_members.iter().chain(of_others.iter().flatten());
+        let format = states.map(|state| state.newest_format.max(1)).fold(local.newest_format, u32::min);
+        // A member that joins later is checked by the guard.
+        (self.formats.expect(format) && self.members().await.ok()? == members).then_some(format)
     }
 
     /// Reads the members from Raft's core, because metrics may be outdated.
@@ -57,13 +74,15 @@ impl MembershipChanges {
     }
 
     /// Brings a member up to date, then gives it a vote and removes its predecessors.
-    pub(crate) async fn add(&self, node: NodeId, member: Member) -> Result<(), Status> {
+    pub(crate) async fn add(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
         self.confirm_leadership().await?;
+        drop(self.formats.admit(&member.name, newest_format).await?);
         self.update_address(node, &member).await?;
         let name = member.name.clone();
         self.remove_learning_predecessors(node, &name).await?;
-        let caught_up = tokio::time::timeout(CATCH_UP_LIMIT, self.catch_up(node, member)).await;
+        let caught_up = tokio::time::timeout(CATCH_UP_LIMIT, self.catch_up(node, member, newest_format)).await;
         caught_up.map_err(|_elapsed| Status::deadline_exceeded("the member has not caught up yet"))??;
+        drop(self.formats.admit(&name, newest_format).await?);
 
         let _changing = self.changing.lock().await;
         let members = self.members().await?;
@@ -90,11 +109,12 @@ impl MembershipChanges {
 
     /// Returns when the member has all entries up to its own addition, and answers. That proves that the leader reaches
     /// it: a voter that does not answer could cost the majority.
-    async fn catch_up(&self, node: NodeId, member: Member) -> Result<(), Status> {
+    async fn catch_up(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
         let asked = self.peers.liveness.now();
         // After each change of members openraft sends all snapshots from the beginning. So a member that asks again
         // while it gets one is not added again.
         if self.members().await?.get_node(&node).is_none() {
+            let _admitted = self.formats.admit(&member.name, newest_format).await?;
             self.raft.add_learner(node, member, false).await.map_err(refused)?;
         }
         let changed = self.raft.with_raft_state(|state| *state.membership_state.effective().log_id());

@@ -10,15 +10,19 @@ use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClose
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::storage::Snapshot;
-use openraft::{OptionalSend, Vote};
+use openraft::{EntryPayload, LogId, OptionalSend, Vote};
 use proto::raft::v1::{self as wire, reply, request};
 use tonic::Status;
 
 use crate::HEARTBEAT;
 use crate::codec::{self, Missing};
+use crate::core::Moment;
+use crate::durable::Parts;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
 use crate::openraft_runtime::MIN_CALL_LIMIT;
+use crate::snapshot::{Meta, SnapshotData};
+use crate::store::Store;
 use crate::transport::Transport;
 use crate::types::{ClusterId, Contact, Member, NodeId, Types};
 
@@ -31,7 +35,10 @@ const APPEND_STEP: usize = 128 << 10;
 const PART_BYTES: usize = 1 << 20;
 const PART_LIMIT: Duration = Duration::from_secs(10);
 /// After the last part the member installs the snapshot. It has one more second for each [`INSTALL_STEP`] of all bytes.
-const INSTALL_STEP: usize = 8 << 20;
+const INSTALL_STEP: u64 = 8 << 20;
+/// For so long after an append with records, a new commit index gets no message of its own. The next append or
+/// heartbeat has it.
+const COMMIT_WAITS: Duration = Duration::from_millis(100);
 /// Pause before an unreachable member is tried again.
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -40,12 +47,13 @@ const RETRY: Duration = Duration::from_millis(250);
 pub struct Peers {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) liveness: Liveness,
+    pub(crate) store: Store,
     transport: Arc<dyn Transport>,
 }
 
 impl Peers {
-    pub(crate) fn new(local: Arc<LocalNode>, liveness: Liveness, transport: Arc<dyn Transport>) -> Self {
-        Self { local, liveness, transport }
+    pub(crate) fn new(local: Arc<LocalNode>, liveness: Liveness, transport: Arc<dyn Transport>, store: Store) -> Self {
+        Self { local, liveness, store, transport }
     }
 
     pub(crate) async fn call(&self, to: &Contact, body: request::Body, limit: Duration) -> Result<reply::Body, Status> {
@@ -133,6 +141,13 @@ fn unexpected() -> Status {
     Status::internal("the peer sent an unexpected answer")
 }
 
+/// The refusal of a snapshot that the member `name` cannot read.
+pub(crate) fn too_new(format: u32, name: &str, newest: u32) -> Status {
+    Status::failed_precondition(format!(
+        "the snapshot has format {format}, and {name} reads only up to format {newest}"
+    ))
+}
+
 fn incomplete(error: Missing) -> Status {
     Status::internal(error.to_string())
 }
@@ -141,13 +156,21 @@ impl RaftNetworkFactory<Types> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, target: NodeId, member: &Member) -> Peer {
-        Peer { target: Contact { node: target, member: member.clone() }, peers: self.clone() }
+        Peer { target: Contact { node: target, member: member.clone() }, peers: self.clone(), last_records: None }
     }
 }
 
 pub struct Peer {
     target: Contact,
     peers: Peers,
+    /// The last request, if it had only records and succeeded. A check of leadership uses a new `Peer`, so it has none.
+    last_records: Option<Appended>,
+}
+
+struct Appended {
+    sent: Moment,
+    last: LogId<NodeId>,
+    committed: Option<LogId<NodeId>>,
 }
 
 type Failure = RPCError<NodeId, Member, RaftError<NodeId>>;
@@ -166,18 +189,76 @@ impl Peer {
         self.peers.call(&self.target, body, limit).await
     }
 
-    async fn append(&self, rpc: &AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<NodeId>, Status> {
-        let request = codec::append(rpc);
-        let limit = append_limit(prost::Message::encoded_len(&request));
-        let sent = self.peers.liveness.now();
-        let reply::Body::Append(reply) = self.call(request::Body::Append(request), limit).await? else {
-            return Err(unexpected());
+    /// Sends an append of a leader with a durable state.
+    async fn replicate(
+        &mut self,
+        mut rpc: AppendEntriesRequest<Types>,
+    ) -> Result<AppendEntriesResponse<NodeId>, Status> {
+        let (sent, committed) = (self.peers.liveness.now(), rpc.leader_commit);
+        if let Some(before) = &mut self.last_records
+            && rpc.entries.is_empty()
+            && rpc.prev_log_id == Some(before.last)
+            && committed > before.committed
+            && sent < before.sent + COMMIT_WAITS
+        {
+            before.committed = committed;
+            return Ok(AppendEntriesResponse::Success);
+        }
+        self.last_records = None;
+        // openraft counts entries that this node's disk is still writing.
+        rpc.leader_commit = committed.min(self.peers.store.committed());
+        let reply = self.append_unless_lost(&mut rpc).await?;
+        let has_only_records = rpc.entries.iter().all(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
+        if reply == AppendEntriesResponse::Success && has_only_records {
+            self.last_records = rpc.entries.last().map(|last| Appended { sent, last: last.log_id, committed });
+        }
+        Ok(reply)
+    }
+
+    /// Fails if the member lacks entries that it has acknowledged. openraft must not hear of that.
+    async fn append_unless_lost(
+        &self,
+        rpc: &mut AppendEntriesRequest<Types>,
+    ) -> Result<AppendEntriesResponse<NodeId>, Status> {
+        let (liveness, term, node) = (&self.peers.liveness, rpc.vote.leader_id.term, self.target.node);
+        let (matched, sent) = (liveness.matched(term, node), liveness.now());
+        let reply = self.exchange(rpc).await?;
+        let last = match &reply {
+            AppendEntriesResponse::HigherVote(_) => return Ok(reply),
+            AppendEntriesResponse::Success => rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id),
+            AppendEntriesResponse::PartialSuccess(last) => *last,
+            AppendEntriesResponse::Conflict if rpc.prev_log_id.map(|id| id.index) > matched => None,
+            AppendEntriesResponse::Conflict => {
+                tracing::warn!(member = self.target.member.name, "member lacks entries that it has acknowledged");
+                // A heartbeat that does not fit its log makes the member stop.
+                rpc.entries.clear();
+                self.exchange(rpc).await?;
+                return Err(Status::data_loss("the member lacks entries that it has acknowledged"));
+            }
         };
-        let reply = codec::read_append_reply(reply).map_err(incomplete)?;
+        liveness.accepted(term, node, sent);
+        if let Some(last) = last {
+            liveness.matches(term, node, last.index);
+        }
+        Ok(reply)
+    }
+
+    async fn append(&self, rpc: &AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<NodeId>, Status> {
+        let sent = self.peers.liveness.now();
+        let reply = self.exchange(rpc).await?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
             self.peers.liveness.accepted(rpc.vote.leader_id.term, self.target.node, sent);
         }
         Ok(reply)
+    }
+
+    async fn exchange(&self, rpc: &AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<NodeId>, Status> {
+        let request = codec::append(rpc);
+        let limit = append_limit(prost::Message::encoded_len(&request));
+        let reply::Body::Append(reply) = self.call(request::Body::Append(request), limit).await? else {
+            return Err(unexpected());
+        };
+        codec::read_append_reply(reply).map_err(incomplete)
     }
 
     async fn ask_vote(&self, rpc: &VoteRequest<NodeId>, limit: Duration) -> Result<VoteResponse<NodeId>, Status> {
@@ -187,27 +268,25 @@ impl Peer {
         }
     }
 
-    /// Sends all parts of a snapshot, each after the answer to the one before.
-    async fn send(&self, vote: Vote<NodeId>, snapshot: &Snapshot<Types>) -> Result<Vote<NodeId>, Status> {
-        let data: &Bytes = &snapshot.snapshot;
+    /// Sends all parts of a snapshot, each after the answer to the one before. Returns the member's vote.
+    async fn send(&self, vote: Vote<NodeId>, snapshot: Snapshot<Types>) -> Result<Vote<NodeId>, Status> {
+        match *snapshot.snapshot {
+            SnapshotData::Whole(data) => self.send_whole(vote, &snapshot.meta, &data).await,
+            SnapshotData::Outgoing { format, parts } => self.send_checkpoint(vote, &snapshot.meta, format, parts).await,
+            SnapshotData::Arrived(_) => Err(Status::internal("the snapshot is not installed")),
+        }
+    }
+
+    async fn send_whole(&self, vote: Vote<NodeId>, meta: &Meta, data: &Bytes) -> Result<Vote<NodeId>, Status> {
         let mut offset = 0;
         loop {
             let end = data.len().min(offset + PART_BYTES);
-            let part = wire::SnapshotPart {
-                vote: Some(codec::vote(&vote)),
-                meta: Some(codec::meta(&snapshot.meta)),
-                offset: offset as u64,
-                data: data.slice(offset..end),
-                last: end == data.len(),
-            };
-            let is_last = part.last;
-            let limit = if is_last { install_limit(data.len()) } else { PART_LIMIT };
-            let reply::Body::Snapshot(reply) = self.call(request::Body::Snapshot(part), limit).await? else {
-                return Err(unexpected());
-            };
-            let theirs = codec::read_vote(reply.vote.unwrap_or_default());
-            let next = usize::try_from(reply.next).unwrap_or_default();
-            if theirs > vote || (is_last && next == data.len()) {
+            let last = end == data.len();
+            let part =
+                wire::SnapshotPart { offset: offset as u64, data: data.slice(offset..end), last, ..part(vote, meta) };
+            let (theirs, next) = self.send_part(part).await?;
+            let next = usize::try_from(next).unwrap_or_default();
+            if theirs > vote || (last && next == data.len()) {
                 return Ok(theirs);
             }
             if next > data.len() {
@@ -217,11 +296,52 @@ impl Peer {
         }
     }
 
+    /// An empty part is the last. Parts are read only once, so a member that has lost some needs another attempt.
+    async fn send_checkpoint(
+        &self,
+        vote: Vote<NodeId>,
+        meta: &Meta,
+        format: u32,
+        mut parts: Parts,
+    ) -> Result<Vote<NodeId>, Status> {
+        // A release that knows no formats would take the parts for format 1.
+        let state = self.peers.probe_node(self.target.node, &self.target.member).await;
+        let newest = state.ok_or_else(|| Status::unavailable("no answer from the peer"))?.newest_format.max(1);
+        if newest < format {
+            return Err(too_new(format, &self.target.member.name, newest));
+        }
+        let mut offset = 0;
+        loop {
+            let read = self.peers.store.compute(move || (parts.next().transpose(), parts)).await;
+            let (data, rest) = read.map_err(|error| Status::internal(error.to_string()))?;
+            parts = rest;
+            let data = data.map_err(|error| Status::internal(runtime::error_chain(&*error)))?.unwrap_or_default();
+            let (last, end) = (data.is_empty(), offset + data.len() as u64);
+            let (theirs, next) =
+                self.send_part(wire::SnapshotPart { offset, data, last, format, ..part(vote, meta) }).await?;
+            if theirs > vote || (last && next == end) {
+                return Ok(theirs);
+            }
+            if next != end {
+                return Err(Status::aborted("the member has lost the earlier parts of the snapshot"));
+            }
+            offset = end;
+        }
+    }
+
+    /// Returns the member's vote, and the offset that it expects next.
+    async fn send_part(&self, part: wire::SnapshotPart) -> Result<(Vote<NodeId>, u64), Status> {
+        let limit = if part.last { install_limit(part.offset + part.data.len() as u64) } else { PART_LIMIT };
+        match self.call(request::Body::Snapshot(part), limit).await? {
+            reply::Body::Snapshot(reply) => Ok((codec::read_vote(reply.vote.unwrap_or_default()), reply.next)),
+            _ => Err(unexpected()),
+        }
+    }
+
     /// Sends a snapshot. If that fails, returns only when the member answers again: openraft reads the whole snapshot
     /// for each attempt, and applies no entry meanwhile.
     async fn send_or_wait(&self, vote: Vote<NodeId>, snapshot: Snapshot<Types>) -> Result<Vote<NodeId>, Status> {
-        let sent = self.send(vote, &snapshot).await;
-        drop(snapshot);
+        let sent = self.send(vote, snapshot).await;
         while sent.is_err() && !self.peers.reaches(&self.target).await {
             // A member that returns announces nothing.
             tokio::time::sleep(RETRY).await;
@@ -242,6 +362,14 @@ impl Peer {
     }
 }
 
+fn part(vote: Vote<NodeId>, meta: &Meta) -> wire::SnapshotPart {
+    wire::SnapshotPart {
+        vote: Some(codec::vote(&vote)),
+        meta: Some(codec::meta(meta)),
+        ..wire::SnapshotPart::default()
+    }
+}
+
 /// Time limit of an append. openraft allows one heartbeat interval, which this crate raises to [`MIN_CALL_LIMIT`]. So a
 /// longer limit would have no effect.
 fn append_limit(bytes: usize) -> Duration {
@@ -250,8 +378,8 @@ fn append_limit(bytes: usize) -> Duration {
 }
 
 /// Time limit of the last part of a snapshot with this size.
-fn install_limit(bytes: usize) -> Duration {
-    PART_LIMIT + Duration::from_secs((bytes / INSTALL_STEP) as u64)
+fn install_limit(bytes: u64) -> Duration {
+    PART_LIMIT + Duration::from_secs(bytes / INSTALL_STEP)
 }
 
 impl RaftNetwork<Types> for Peer {
@@ -260,7 +388,8 @@ impl RaftNetwork<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, Failure> {
-        self.append(&rpc).await.map_err(|status| failure(&status))
+        let reply = if self.peers.store.is_tracked() { self.replicate(rpc).await } else { self.append(&rpc).await };
+        reply.map_err(|status| failure(&status))
     }
 
     async fn vote(&mut self, rpc: VoteRequest<NodeId>, option: RPCOption) -> Result<VoteResponse<NodeId>, Failure> {
@@ -318,8 +447,8 @@ mod tests {
             }
             let mut vote = part.vote.unwrap_or_default();
             let Progress { next, whole } = self.incoming.lock().add(codec::read_vote(vote), "1-1", &part)?;
-            if whole.is_some() {
-                *self.whole.lock() = whole;
+            if let Some(SnapshotData::Whole(whole)) = whole {
+                *self.whole.lock() = Some(whole);
             }
             vote.term = self.later_term.unwrap_or(vote.term);
             Ok(wire::Reply { body: Some(reply::Body::Snapshot(wire::SnapshotReply { vote: Some(vote), next })) })
@@ -344,11 +473,12 @@ mod tests {
             force_new_cluster: false,
             snapshot_after: None,
         };
-        let local = Arc::new(LocalNode::new(Identity { node: 1, cluster: None }, &options));
-        let peers = Peers::new(local, Liveness::start(), receiver);
-        let peer = Peer { target: Contact { node: 2, member: me }, peers };
-        let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(data.clone()) };
-        Ok(peer.send(Vote::new_committed(1, 1), &snapshot).await?.leader_id.term)
+        let local = Arc::new(LocalNode::new(Identity { node: 1, cluster: None }, &options, 1));
+        let peers = Peers::new(local, Liveness::start(), receiver, Store::open(None).expect("memory"));
+        let peer = Peer { target: Contact { node: 2, member: me }, peers, last_records: None };
+        let snapshot =
+            Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(SnapshotData::Whole(data.clone())) };
+        Ok(peer.send(Vote::new_committed(1, 1), snapshot).await?.leader_id.term)
     }
 
     #[tokio::test]

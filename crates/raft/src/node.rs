@@ -234,14 +234,10 @@ impl Node {
         written.map(|_| ()).map_err(|error| NotReplicated::Raft(error.into()))
     }
 
-    /// Replaces the log by a snapshot before it has [`Options::snapshot_after`] entries, for a service with large
-    /// records. Entries of the snapshot before are removed, which openraft would keep for members that are behind.
-    pub async fn shorten_log(&self) {
-        let last_snapshot = self.raft().metrics().borrow().snapshot;
-        // Both fail only if Raft has stopped.
-        if let Some(last) = last_snapshot {
-            drop(self.raft().trigger().purge_log(last.index).await);
-        }
-        drop(self.raft().trigger().snapshot().await);
+    /// The newest format that all members read, and all listed ones that answer. It is 1 if a member is silent, or
+    /// joins just now. For the next 10 s this node lets no member join that cannot read it: propose the record that
+    /// raises the format at once, and on this node.
+    pub async fn common_format(&self) -> u32 {
+        self.service.changes.common_format().await.unwrap_or(1)
     }
 }

@@ -6,8 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::Vote;
+use openraft::raft::AppendEntriesResponse;
 use openraft::storage::Snapshot;
 use proto::raft::v1::raft_server::{Raft as RaftPort, RaftServer};
 use proto::raft::v1::{self as wire, reply, request};
@@ -17,13 +19,20 @@ use tonic::{Request, Response, Status};
 use crate::MAX_MESSAGE;
 use crate::codec::{self, Missing};
 use crate::gate::WriteGate;
+use crate::incoming_checkpoint::IncomingCheckpoint;
 use crate::incoming_snapshot::{IncomingSnapshot, Progress};
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
+use crate::machine::Checkpoints;
 use crate::membership_changes::MembershipChanges;
-use crate::network::Peers;
+use crate::network::{Peers, too_new};
 use crate::store::Store;
 use crate::types::{ClusterId, NodeId, Raft};
+
+/// Committed bytes that wait in memory to be applied, above which a member takes no more entries.
+const MAX_BACKLOG: u64 = 16 << 20;
+/// Pause before the leader hears that its entries were not taken. It sends them again at once.
+const BACKLOG_PAUSE: Duration = Duration::from_millis(50);
 
 /// The service of the Raft port. Clones share the node.
 #[derive(Clone)]
@@ -35,13 +44,25 @@ pub struct PeerService {
     pub(crate) changes: MembershipChanges,
     store: Store,
     incoming: IncomingSnapshot,
+    /// Only for a durable state.
+    checkpoint: Option<IncomingCheckpoint>,
 }
 
 impl PeerService {
-    pub(crate) fn new(raft: Raft, peers: &Peers, gate: Arc<WriteGate>, store: Store) -> Self {
+    pub(crate) fn new(raft: Raft, peers: &Peers, gate: Arc<WriteGate>, durable: Option<Arc<dyn Checkpoints>>) -> Self {
+        let store = peers.store.clone();
+        let checkpoint = durable.map(|state| IncomingCheckpoint::new(state, store.clone()));
         let (local, liveness) = (peers.local.clone(), peers.liveness.clone());
         let changes = MembershipChanges::new(raft.clone(), peers.clone());
-        Self { raft, local, liveness, gate, changes, store, incoming: IncomingSnapshot::default() }
+        Self { raft, local, liveness, gate, changes, store, incoming: IncomingSnapshot::default(), checkpoint }
+    }
+
+    /// Removes the parts of a snapshot whose leader has sent no more for so long.
+    pub(crate) async fn drop_snapshots_older_than(&self, age: Duration) {
+        self.incoming.drop_older_than(age);
+        if let Some(checkpoint) = &self.checkpoint {
+            checkpoint.drop_older_than(age).await;
+        }
     }
 
     /// Returns the tonic service.
@@ -109,18 +130,40 @@ impl PeerService {
             stops: self.gate.is_shut(),
             name: self.local.member.name.clone(),
             direct: self.local.direct.clone(),
+            newest_format: self.local.newest_format,
         }
     }
 
     async fn append(&self, rpc: wire::AppendRequest) -> Result<wire::AppendReply, Status> {
-        let rpc = codec::read_append(rpc).map_err(incomplete)?;
+        let mut rpc = codec::read_append(rpc).map_err(incomplete)?;
         self.refuse_own_vote(&rpc.vote)?;
-        let committed = rpc.leader_commit.map(|id| id.index);
-        let reply = self.raft.append_entries(rpc).await.map_err(stopped)?;
-        if !matches!(reply, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
+        let (committed, previous) = (rpc.leader_commit.map(|id| id.index), rpc.prev_log_id);
+        let is_heartbeat = rpc.entries.is_empty();
+        let postpones = !is_heartbeat && previous.is_some() && self.backlog() > MAX_BACKLOG;
+        if postpones {
+            rpc.entries.clear();
+            // Limits how often the leader sends them.
+            tokio::time::sleep(BACKLOG_PAUSE).await;
+        }
+        let reply = match (self.raft.append_entries(rpc).await.map_err(stopped)?, previous) {
+            (AppendEntriesResponse::Success, _) if postpones => AppendEntriesResponse::PartialSuccess(previous),
+            // A heartbeat names the last entry that this member has acknowledged.
+            (AppendEntriesResponse::Conflict, Some(lost)) if is_heartbeat && self.store.is_tracked() => {
+                self.liveness.lost(lost.index);
+                AppendEntriesResponse::Conflict
+            }
+            (reply, _) => reply,
+        };
+        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
             self.liveness.leader_contacted(committed);
         }
         Ok(codec::append_reply(&reply))
+    }
+
+    /// Bytes of the committed entries that a durable state has not applied yet.
+    fn backlog(&self) -> u64 {
+        let applied = self.raft.metrics().borrow().last_applied.map(|id| id.index);
+        self.store.committed().map_or(0, |committed| self.store.log_bytes(applied, committed.index))
     }
 
     async fn vote(&self, rpc: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
@@ -155,7 +198,12 @@ impl PeerService {
         let vote = codec::read_vote(part.vote.ok_or_else(|| Status::invalid_argument("snapshot without vote"))?);
         self.refuse_own_vote(&vote)?;
         let meta = codec::read_meta(part.meta.clone().unwrap_or_default()).map_err(incomplete)?;
-        let Progress { next, whole } = self.incoming.add(vote, &meta.snapshot_id, &part)?;
+        let (format, newest) = (part.format, self.local.newest_format);
+        let Progress { next, whole } = match &self.checkpoint {
+            _ if format <= 1 => self.incoming.add(vote, &meta.snapshot_id, &part)?,
+            Some(checkpoint) if format <= newest => checkpoint.add(vote, meta.snapshot_id.clone(), part).await?,
+            _ => return Err(too_new(format, &self.local.member.name, newest)),
+        };
         let mut current = self.raft.metrics().borrow().vote;
         if let Some(data) = whole {
             self.store.snapshot_received(meta.last_log_id);
@@ -168,7 +216,7 @@ impl PeerService {
 
     async fn join(&self, request: wire::JoinRequest) -> Result<(), Status> {
         let member = request.member.ok_or_else(|| Status::invalid_argument("request to join without member"))?;
-        self.changes.add(request.node, codec::read_member(member)).await
+        self.changes.add(request.node, codec::read_member(member), request.newest_format.max(1)).await
     }
 
     /// Stands for election if the leader `from` hands leadership over. Its request may arrive after another member was

@@ -6,20 +6,24 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::error::Fatal;
 use openraft::{Config, SnapshotPolicy};
+use runtime::BoxError;
 
 use crate::candidacy::CandidacyTask;
+use crate::compaction::Compaction;
+use crate::core::LogLimits;
 use crate::departed::DepartedTask;
+use crate::durable::Durable;
 use crate::gate::WriteGate;
 use crate::leadership::LeadershipTask;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
-use crate::machine::{Application, Machine, StateMachine};
+use crate::machine::{Application, Checkpoints, Machine, OnDisk, StateMachine};
 use crate::membership::MembershipTask;
 use crate::network::Peers;
 use crate::node::Node;
 use crate::options::Options;
 use crate::service::PeerService;
-use crate::store::Store;
+use crate::store::{Identity, OpenError, Store};
 use crate::transport::Transport;
 use crate::types::{NodeId, Raft, StorageError};
 use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE, replacement};
@@ -35,6 +39,12 @@ pub enum StartError {
     /// The log is unreadable.
     #[error("cannot read raft state")]
     Storage(#[from] StorageError),
+    /// This release cannot use the store.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The durable state is unreadable.
+    #[error("cannot open the stored state")]
+    State(#[source] BoxError),
     /// The settings are invalid.
     #[error("invalid Raft settings")]
     Config(#[from] openraft::ConfigError),
@@ -67,41 +77,109 @@ impl Node {
         store: Store,
         transport: Arc<dyn Transport>,
     ) -> Result<(Self, Machine<A>, Tasks), StartError> {
-        let mut identity = store.identify()?;
-        let machine = Machine::open(store.clone())?;
-        if options.force_new_cluster && identity.cluster.is_some() {
-            let peers = Peers::new(Arc::new(LocalNode::new(identity, &options)), Liveness::start(), transport.clone());
-            if store.was_forced()? {
-                tracing::warn!("--force-new-cluster has no effect, because the last start had it too: remove it");
-            } else {
-                tracing::info!("asking the other members before a new cluster is started");
-                transport.ready().await?;
-                if replacement::is_lost(&peers, &machine.last_members()?).await {
-                    let cluster = machine.replace_cluster(identity.node, &options.me)?;
-                    tracing::warn!(%cluster, replaced = ?identity.cluster, "started a new cluster from this member's log");
-                    identity = store.identify()?;
-                } else {
-                    tracing::warn!("--force-new-cluster has no effect, because the cluster has a majority: remove it");
-                }
-            }
+        store.admit(1)?;
+        let identity = store.identify()?;
+        let machine = Machine::<A>::open(store.clone())?;
+        let start = Start { options, store, transport, machine: machine.for_raft(), newest_format: 1, durable: None };
+        let (node, tasks) = start.run(identity).await?;
+        Ok((node, machine, tasks))
+    }
+
+    /// Like [`Node::start`], for a state that keeps itself on `volume`.
+    pub async fn start_durable<D: Durable>(
+        options: Options,
+        store: Store,
+        volume: D::Volume,
+        limits: LogLimits,
+        transport: Arc<dyn Transport>,
+    ) -> Result<(Self, Machine<D>, Tasks), StartError> {
+        store.flush().await?;
+        let opening = store.clone();
+        let open = move || -> Result<_, StartError> {
+            opening.admit(D::NEWEST_FORMAT)?;
+            Ok((opening.identify()?, OnDisk::<D>::open(opening, volume)?))
+        };
+        let (identity, state) = store.compute(open).await.map_err(|e| StartError::State(e.into()))??;
+        let (machine, durable) = (StateMachine::new(state.clone()), Arc::new(state.clone()));
+        let newest_format = D::NEWEST_FORMAT;
+        let start = Start { options, store, transport, machine, newest_format, durable: Some((durable, limits)) };
+        let (node, tasks) = start.run(identity).await?;
+        Ok((node, state.machine, tasks))
+    }
+}
+
+/// A member whose state is open.
+struct Start {
+    options: Options,
+    store: Store,
+    transport: Arc<dyn Transport>,
+    machine: StateMachine,
+    newest_format: u32,
+    durable: Option<(Arc<dyn Checkpoints>, LogLimits)>,
+}
+
+impl Start {
+    async fn run(self, mut identity: Identity) -> Result<(Node, Tasks), StartError> {
+        if self.options.force_new_cluster && identity.cluster.is_some() {
+            identity = self.force_new_cluster(identity).await?;
         }
-        store.set_forced(options.force_new_cluster)?;
-        let (local, liveness) = (Arc::new(LocalNode::new(identity, &options)), Liveness::start());
-        let peers = Peers::new(local.clone(), liveness.clone(), transport);
-        let config = Arc::new(config(options.snapshot_after.unwrap_or(SNAPSHOT_AFTER))?);
-        let raft = start_raft(identity.node, config, peers.clone(), store.clone(), machine.for_raft()).await?;
-        let (leadership_task, leadership) = LeadershipTask::new(raft.clone(), liveness, local);
-        let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), store.clone());
-        let node = Self::new(options, store, peers, service.clone(), leadership);
+        self.store.set_forced(self.options.force_new_cluster)?;
+        let peers = self.peers(identity);
+        let Self { options, store, machine, durable, .. } = self;
+        let mut config = config(options.snapshot_after.unwrap_or(SNAPSHOT_AFTER))?;
+        if let Some((_, limits)) = durable {
+            store.track(identity.node, limits)?;
+            // Only `Compaction` purges.
+            config.max_in_snapshot_log_to_keep = u64::MAX;
+        }
+        let raft = start_raft(identity.node, Arc::new(config), peers.clone(), store.clone(), machine).await?;
+        let durable = durable.map(|(state, _)| state);
+        if durable.is_some() {
+            elect_if_alone(&raft, identity.node).await?;
+        }
+        let (leadership_task, leadership) =
+            LeadershipTask::new(raft.clone(), peers.liveness.clone(), peers.local.clone());
+        let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), durable.clone());
+        let node = Node::new(options, store, peers, service.clone(), leadership);
+        let compaction = durable.map(|state| Compaction { node: node.clone(), service: service.clone(), state });
         let tasks = Tasks {
-            leadership: leadership_task,
+            leadership: leadership_task.with(compaction),
             membership: MembershipTask::new(node.clone()),
             candidacy: CandidacyTask::new(node.clone()),
             departed: DepartedTask::new(node.clone()),
             service,
         };
-        Ok((node, machine, tasks))
+        Ok((node, tasks))
     }
+
+    fn peers(&self, identity: Identity) -> Peers {
+        let local = Arc::new(LocalNode::new(identity, &self.options, self.newest_format));
+        Peers::new(local, Liveness::start(), self.transport.clone(), self.store.clone())
+    }
+
+    /// Returns the identity of the log afterwards.
+    async fn force_new_cluster(&self, identity: Identity) -> Result<Identity, StartError> {
+        let peers = self.peers(identity);
+        if self.store.was_forced()? {
+            tracing::warn!("--force-new-cluster has no effect, because the last start had it too: remove it");
+            return Ok(identity);
+        }
+        tracing::info!("asking the other members before a new cluster is started");
+        self.transport.ready().await?;
+        if !replacement::is_lost(&peers, &self.machine.last_members(&self.store)?).await {
+            tracing::warn!("--force-new-cluster has no effect, because the cluster has a majority: remove it");
+            return Ok(identity);
+        }
+        let cluster = self.machine.replace_cluster(identity.node, &self.options.me)?;
+        tracing::warn!(%cluster, replaced = ?identity.cluster, "started a new cluster from this member's log");
+        Ok(self.store.identify()?)
+    }
+}
+
+/// A member with a durable state never starts as the leader. The only voter need not wait for openraft's timer.
+async fn elect_if_alone(raft: &Raft, node: NodeId) -> Result<(), Fatal<NodeId>> {
+    let is_alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([node]));
+    if is_alone.await? { raft.trigger().elect().await } else { Ok(()) }
 }
 
 /// Boxed, so that openraft is compiled with this crate.

@@ -1,15 +1,21 @@
 //! Log, vote and snapshot in an embedded database (redb): in a file, or in memory if there is no path.
+//! From format 2 on, the log of a file is in the folder `<file>.d/log`.
 //!
 //! Everything that Raft relies on is durable when a call returns. Two values need no fsync of their own and become
 //! durable with the next write: a snapshot of entries that are still in the log, and the commit index, which is only a
 //! hint. File I/O runs on blocking threads, so a hanging disk delays only its caller.
 
+mod entries;
+mod format;
 mod log;
+mod tail;
+mod wal;
 
 use std::fmt::{self, Debug};
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -22,6 +28,8 @@ use redb::{
 };
 use tokio::task::JoinError;
 
+use self::tail::Tail;
+use self::wal::Wal;
 use crate::codec;
 use crate::random::random_id;
 use crate::types::{ClusterId, NodeId, StorageError, Work};
@@ -40,6 +48,8 @@ const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 const COMMITTED: &str = "committed";
 const SNAPSHOT: &str = "snapshot";
+/// Missing in format 1.
+const FORMAT: &str = "format";
 
 /// Why the database cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +71,25 @@ pub enum OpenError {
         /// Error of the database.
         #[source]
         source: Box<redb::Error>,
+    },
+    /// A later release wrote the store.
+    #[error("the store has format {found}, and this release reads only up to format {supported}: use a later release")]
+    Format {
+        /// Format of the store.
+        found: u32,
+        /// The newest format of this release.
+        supported: u32,
+    },
+    /// The file was copied or restored without its folder.
+    #[error(
+        "the store has format {format}, but its log {path} is missing: put the folder back, or delete the store's \
+         file too, and the member gets the state from the others"
+    )]
+    LogMissing {
+        /// Path of the folder.
+        path: String,
+        /// Format of the store.
+        format: u32,
     },
 }
 
@@ -88,11 +117,22 @@ enum Medium {
 pub struct Store {
     db: Arc<Database>,
     medium: Medium,
-    /// Commit index, which is written with the next append.
-    committed: Arc<Mutex<Option<LogId<NodeId>>>>,
-    /// Last entry of the snapshot that came last from a leader. The snapshot may not be stored yet.
-    received: Arc<Mutex<Option<LogId<NodeId>>>>,
+    shared: Arc<Shared>,
     done: Option<Arc<dyn Fn(Work, Duration) + Send + Sync>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    /// Commit index, which is written with the next append.
+    committed: Mutex<Option<LogId<NodeId>>>,
+    /// Last entry of the snapshot that came last from a leader. The snapshot may not be stored yet.
+    received: Mutex<Option<LogId<NodeId>>>,
+    format: AtomicU32,
+    /// Folder of the write-ahead log. Without one, the log stays in redb in all formats.
+    folder: Option<PathBuf>,
+    wal: OnceLock<Wal>,
+    /// Only for a durable state.
+    tail: Mutex<Option<Tail>>,
 }
 
 impl Debug for Store {
@@ -108,21 +148,28 @@ impl Store {
     pub fn open(file: Option<&Path>) -> Result<Self, OpenError> {
         let Some(file) = file else {
             let memory = redb::backends::InMemoryBackend::new();
-            return Self::prepare("memory", builder().create_with_backend(memory), Medium::Memory);
+            return Self::prepare("memory", builder().create_with_backend(memory), Medium::Memory, None);
         };
         if let Some(folder) = file.parent() {
             std::fs::create_dir_all(folder)
                 .map_err(|source| OpenError::Folder { path: folder.display().to_string(), source })?;
         }
-        Self::prepare(&file.display().to_string(), builder().create(file), Medium::File)
+        let mut folder = file.as_os_str().to_owned();
+        folder.push(".d/log");
+        Self::prepare(&file.display().to_string(), builder().create(file), Medium::File, Some(folder.into()))
     }
 
     /// Opens the database on a simulated disk.
     pub fn open_on(disk: impl StorageBackend, settling: Settling) -> Result<Self, OpenError> {
-        Self::prepare("simulated", builder().create_with_backend(disk), Medium::Simulated(settling))
+        Self::prepare("simulated", builder().create_with_backend(disk), Medium::Simulated(settling), None)
     }
 
-    fn prepare(path: &str, opened: Result<Database, redb::DatabaseError>, medium: Medium) -> Result<Self, OpenError> {
+    fn prepare(
+        path: &str,
+        opened: Result<Database, redb::DatabaseError>,
+        medium: Medium,
+        folder: Option<PathBuf>,
+    ) -> Result<Self, OpenError> {
         let fail = |source: redb::Error| OpenError::Database { path: path.to_owned(), source: Box::new(source) };
         let db = opened.map_err(|e| fail(e.into()))?;
         let tables = || -> Io<()> {
@@ -132,7 +179,11 @@ impl Store {
             Ok(write.commit()?)
         };
         tables().map_err(fail)?;
-        Ok(Self { db: Arc::new(db), medium, committed: Arc::default(), received: Arc::default(), done: None })
+        let shared = Arc::new(Shared { folder, ..Shared::default() });
+        let store = Self { db: Arc::new(db), medium, shared, done: None };
+        store.read_format().map_err(fail)?;
+        store.open_known_wal()?;
+        Ok(store)
     }
 
     /// Calls `tell` with the duration of each append and snapshot.
@@ -152,10 +203,34 @@ impl Store {
         !matches!(self.medium, Medium::Memory)
     }
 
+    /// Whether the log belongs to a durable state.
+    pub(crate) fn is_tracked(&self) -> bool {
+        self.shared.tail.lock().is_some()
+    }
+
+    fn with_tail<T>(&self, look: impl FnOnce(&mut Tail) -> T) -> Option<T> {
+        self.shared.tail.lock().as_mut().map(look)
+    }
+
+    /// Bytes of the entries after `after`, up to `last`; 0 unless the log is tracked.
+    pub(crate) fn log_bytes(&self, after: Option<u64>, last: u64) -> u64 {
+        self.with_tail(|tail| tail.sizes.between(after, last)).unwrap_or_default()
+    }
+
+    /// See [`LogSizes::last_to_purge`](crate::core::LogSizes::last_to_purge).
+    pub(crate) fn last_to_purge(&self, snapshot: u64, needed: Option<u64>) -> Option<u64> {
+        self.with_tail(|tail| tail.sizes.last_to_purge(snapshot, needed)).flatten()
+    }
+
+    /// The last entry that is known to be committed and is on this disk.
+    pub(crate) fn committed(&self) -> Option<LogId<NodeId>> {
+        *self.shared.committed.lock()
+    }
+
     /// Reads the identity of the log. If the log is empty, creates a new member without a cluster.
     pub fn identify(&self) -> Result<Identity, StorageError> {
         let identify = || -> Io<_> {
-            *self.committed.lock() = self.get::<wire::LogId>(COMMITTED)?.map(codec::read_log_id);
+            *self.shared.committed.lock() = self.stored_commit()?;
             if !self.holds_nothing()? {
                 let number = self.raw(NODE)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
                 let node = number.ok_or_else(|| corrupted("a log without the number of its member"))?;
@@ -177,6 +252,11 @@ impl Store {
     pub async fn join(&self, cluster: ClusterId) -> Result<(), StorageError> {
         let put = move |store: &Self| store.put(CLUSTER, &cluster.bytes(), Durability::Immediate);
         self.run(put).await.map_err(|e| StorageIOError::write(&e).into())
+    }
+
+    /// Like [`Store::join`], during the start.
+    pub(crate) fn set_cluster(&self, cluster: ClusterId) -> Result<(), StorageError> {
+        self.put(CLUSTER, &cluster.bytes(), Durability::Immediate).map_err(|e| StorageIOError::write(&e).into())
     }
 
     /// Whether this member has no vote, log entry or snapshot: it is new, or lost its disk.
@@ -222,7 +302,7 @@ impl Store {
 
     /// Must be called before openraft gets a snapshot from a leader, whose last entry is `last`.
     pub(crate) fn snapshot_received(&self, last: Option<LogId<NodeId>>) {
-        *self.received.lock() = last;
+        *self.shared.received.lock() = last;
     }
 
     /// Replaces the snapshot. `received`: the snapshot came from a leader and must be durable, because this member
@@ -230,25 +310,33 @@ impl Store {
     ///
     /// Does nothing if the log begins later: the member received a newer snapshot while it made this one.
     pub(crate) async fn save_snapshot(&self, snapshot: wire::Snapshot, received: bool) -> Result<(), StorageError> {
+        let save = move |store: &Self| store.put_snapshot(&snapshot, received);
+        self.run(save).await.map_err(|e| StorageIOError::write_snapshot(None, &e).into())
+    }
+
+    /// Like [`Store::save_snapshot`], on a thread that may block.
+    pub(crate) fn write_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Result<(), StorageError> {
+        self.put_snapshot(snapshot, received).map_err(|e| StorageIOError::write_snapshot(None, &e).into())
+    }
+
+    fn put_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Io<()> {
         let durability = if received { Durability::Immediate } else { Durability::None };
         let last = snapshot.meta.as_ref().and_then(|meta| meta.last);
-        let save = move |store: &Self| {
-            let bytes = snapshot.encode_to_vec();
-            store.write(durability, |write| {
-                let mut meta = write.open_table(META)?;
-                let purged = meta.get(PURGED)?.map(|id| decode::<wire::LogId>(id.value())).transpose()?;
-                if purged.map(|id| id.index) > last.map(|id| id.index) {
-                    return Ok(());
-                }
-                if let Some(last) = last.filter(|_| received) {
-                    write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;
-                    meta.insert(PURGED, last.encode_to_vec().as_slice())?;
-                }
-                meta.insert(SNAPSHOT, bytes.as_slice())?;
-                Ok(())
-            })
-        };
-        self.run(save).await.map_err(|e| StorageIOError::write_snapshot(None, &e).into())
+        let bytes = snapshot.encode_to_vec();
+        self.write(durability, |write| {
+            let mut meta = write.open_table(META)?;
+            let purged = meta.get(PURGED)?.map(|id| decode::<wire::LogId>(id.value())).transpose()?;
+            if purged.map(|id| id.index) > last.map(|id| id.index) {
+                return Ok(());
+            }
+            if let Some(last) = last.filter(|_| received) {
+                write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;
+                meta.insert(PURGED, last.encode_to_vec().as_slice())?;
+            }
+            meta.insert(SNAPSHOT, bytes.as_slice())?;
+            Ok(())
+        })?;
+        self.finish_purge()
     }
 
     /// Whether the last start was with `--force-new-cluster`.
@@ -269,10 +357,15 @@ impl Store {
         set.map_err(|e| StorageIOError::write(&e).into())
     }
 
-    /// Makes this the log of a new cluster that starts with `snapshot`, which replaces all entries. If there were none,
-    /// the log belongs to a new member again.
-    pub(crate) fn replace_cluster(&self, cluster: ClusterId, snapshot: &wire::Snapshot) -> Result<(), StorageError> {
-        let last = snapshot.meta.as_ref().and_then(|meta| meta.last).map(|last| last.encode_to_vec());
+    /// Makes this the log of a new cluster that starts after `last`, the last of all entries. If there were none, the log
+    /// belongs to a new member again. `snapshot` is `None` if a checkpoint has the entries.
+    pub(crate) fn replace_cluster(
+        &self,
+        cluster: ClusterId,
+        last: Option<LogId<NodeId>>,
+        snapshot: Option<&wire::Snapshot>,
+    ) -> Result<(), StorageError> {
+        let last = last.map(|last| codec::log_id(&last).encode_to_vec());
         let replaced = self.write(Durability::Immediate, |write| {
             write.open_table(LOG)?.retain(|_, _| false)?;
             let mut meta = write.open_table(META)?;
@@ -280,14 +373,16 @@ impl Store {
                 meta.remove(VOTE)?;
                 return Ok(());
             };
-            meta.insert(SNAPSHOT, snapshot.encode_to_vec().as_slice())?;
+            if let Some(snapshot) = snapshot {
+                meta.insert(SNAPSHOT, snapshot.encode_to_vec().as_slice())?;
+            }
             meta.insert(PURGED, last.as_slice())?;
             meta.insert(COMMITTED, last.as_slice())?;
             meta.insert(CLUSTER, cluster.bytes().as_ref())?;
             meta.insert(FORCED, [].as_slice())?;
             Ok(())
         });
-        replaced.map_err(|e| StorageIOError::write(&e).into())
+        replaced.and_then(|()| self.finish_purge()).map_err(|e| StorageIOError::write(&e).into())
     }
 
     /// Computes something that takes long, on a blocking thread. A simulation must not have a second thread, because

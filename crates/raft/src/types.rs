@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::openraft_runtime::Runtime;
 use crate::random::random_id;
+use crate::snapshot::SnapshotData;
 
 /// Node id, drawn at random when a member's log is created and stored with the log. A member that lost its log gets
 /// another id, and is a new member to Raft.
@@ -60,7 +61,7 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = NodeId,
         Node = Member,
-        SnapshotData = Bytes,
+        SnapshotData = SnapshotData,
         AsyncRuntime = Runtime,
 );
 

@@ -16,6 +16,8 @@ pub type Moment = Duration;
 pub struct Acknowledgements {
     term: u64,
     sent: BTreeMap<NodeId, Moment>,
+    /// The last entry that each member said it has.
+    matched: BTreeMap<NodeId, u64>,
 }
 
 impl Acknowledgements {
@@ -27,9 +29,23 @@ impl Acknowledgements {
         if term > self.term {
             self.term = term;
             self.sent.clear();
+            self.matched.clear();
         }
         let last = self.sent.entry(by).or_default();
         *last = sent.max(*last);
+    }
+
+    /// The member `by` said in `term`, after [`Acknowledgements::accepted`], that it has the entries up to `index`.
+    pub fn matches(&mut self, term: u64, by: NodeId, index: u64) {
+        if term == self.term {
+            let last = self.matched.entry(by).or_default();
+            *last = index.max(*last);
+        }
+    }
+
+    /// The last entry that a member said it has in `term`.
+    pub fn matched(&self, term: u64, by: NodeId) -> Option<u64> {
+        self.matched.get(&by).copied().filter(|_| term == self.term)
     }
 
     /// Members that accepted a message sent at `since` or later.
@@ -47,9 +63,8 @@ impl Acknowledgements {
             self.sent.get(voter).copied().filter(|_| term == self.term)
         };
         let of_config = |voters: &BTreeSet<NodeId>| {
-            let mut moments: Vec<_> = voters.iter().map(followed).collect();
-            moments.sort_unstable_by(|a, b| b.cmp(a));
-            moments.get(voters.len() / 2).copied().flatten()
+            let moments = || voters.iter().filter_map(followed);
+            moments().filter(|moment| moments().filter(|other| other >= moment).count() > voters.len() / 2).max()
         };
         configs.iter().map(of_config).min().flatten()
     }

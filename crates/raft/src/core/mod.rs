@@ -4,11 +4,13 @@
 mod founding;
 mod lease;
 mod leaving;
+mod log_sizes;
 mod readiness;
 mod replacing;
 
 pub use founding::{Answer, ClusterView, Step, Wait, next_step};
 pub use lease::{Acknowledgements, Moment};
 pub use leaving::{losing_votes, majority};
+pub use log_sizes::{LogLimits, LogSizes};
 pub use readiness::Leaderless;
 pub use replacing::{OldCluster, old_cluster};

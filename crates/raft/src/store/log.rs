@@ -1,75 +1,126 @@
 //! openraft's view of the store: log entries and the vote.
+//!
+//! A leader with a durable state sends entries while its own disk writes them: `append` returns early. openraft then
+//! counts them as stored, so whatever depends on that waits for the disk: the commit, the next append, and a vote.
 
 use std::fmt::Debug;
-use std::ops::{Bound, RangeBounds};
+use std::io;
+use std::ops::{Bound, Range, RangeBounds};
 use std::time::Instant;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageIOError, Vote};
 use prost::Message;
 use proto::raft::v1 as wire;
-use redb::{Durability, ReadableDatabase, ReadableTable};
+use redb::Durability;
+use tokio::sync::oneshot;
 
-use super::{COMMITTED, Io, LOG, META, PURGED, Store, VOTE, corrupted, decode};
+use super::entries::BATCH_BYTES;
+use super::tail::Flush;
+use super::wal::{Flushed, Wal};
+use super::{Io, Medium, PURGED, Store, VOTE};
 use crate::codec;
 use crate::types::{NodeId, StorageError, Types, Work};
 
-/// Size limit of one append, unless a single record is larger.
-const APPEND_BYTES: usize = 1 << 20;
-
 impl Store {
-    pub(super) fn last(&self) -> Io<Option<Entry<Types>>> {
-        let table = self.db.begin_read()?.open_table(LOG)?;
-        table.last()?.map(|(_, bytes)| read_entry(bytes.value())).transpose()
-    }
-
     /// Reads the entries of a range, until they have at least `most` bytes.
-    pub(crate) fn entries(&self, range: impl RangeBounds<u64>, most: usize) -> Io<Vec<Entry<Types>>> {
-        let table = self.db.begin_read()?.open_table(LOG)?;
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        for row in table.range(range)? {
-            let row = row?.1;
-            bytes += row.value().len();
-            entries.push(read_entry(row.value())?);
-            if bytes >= most {
-                break;
-            }
+    async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry<Types>>, StorageError> {
+        let recent = self.with_tail(|tail| tail.read(&range, most)).unwrap_or_default();
+        let older = range.start..recent.first().map_or(range.end, |entry| entry.log_id.index);
+        if older.is_empty() && !recent.is_empty() {
+            return Ok(recent);
+        }
+        let read = self.run(move |store| store.entries(older, most)).await;
+        let mut entries = read.map_err(|e| StorageIOError::read_logs(&e))?;
+        if most == usize::MAX || entries.is_empty() {
+            entries.extend(recent);
         }
         Ok(entries)
     }
 
-    fn append_all(&self, entries: &[Entry<Types>]) -> Io<()> {
-        let committed = *self.committed.lock();
-        self.write(Durability::Immediate, |write| {
-            let mut table = write.open_table(LOG)?;
-            for entry in entries {
-                table.insert(entry.log_id.index, codec::entry(entry).encode_to_vec().as_slice())?;
-            }
-            if let Some(committed) = committed {
-                write.open_table(META)?.insert(COMMITTED, codec::log_id(&committed).encode_to_vec().as_slice())?;
-            }
-            Ok(())
-        })
+    async fn append_to_redb(&self, entries: Vec<Entry<Types>>) -> Io<()> {
+        let began = Instant::now();
+        self.run(move |store| store.append_all(&entries)).await?;
+        self.done(Work::Append, began);
+        Ok(())
     }
 
-    fn drop_range(&self, range: impl RangeBounds<u64>, purged: Option<LogId<NodeId>>) -> Io<()> {
-        self.write(Durability::Immediate, |write| {
-            write.open_table(LOG)?.retain_in(range, |_, _| false)?;
-            if let Some(purged) = purged {
-                write.open_table(META)?.insert(PURGED, codec::log_id(&purged).encode_to_vec().as_slice())?;
+    async fn append_to_wal(&self, wal: &Wal, entries: &[Entry<Types>]) -> Io<Flush> {
+        let (began, done, (tell, result)) = (Instant::now(), self.done.clone(), oneshot::channel());
+        let flushed = Flushed(Box::new(move |synced| {
+            drop(tell.send(synced));
+            if let Some(done) = done {
+                done(Work::Append, began.elapsed());
             }
-            Ok(())
-        })
+        }));
+        match wal.try_append(self.rows(entries), flushed) {
+            Ok(appended) => appended?,
+            Err((rows, flushed)) => {
+                self.run(|store| Ok(store.wal().map_or(Ok(()), |wal| wal.append(rows, flushed))?)).await?;
+            }
+        }
+        Ok(Flush::Running(result))
+    }
+
+    async fn write_entries(&self, entries: Vec<Entry<Types>>) -> Io<()> {
+        let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return Ok(()) };
+        let copy = || entries.iter().map(|entry| Entry { log_id: entry.log_id, payload: entry.payload.clone() });
+        let leads = self.with_tail(|tail| tail.leads) == Some(true);
+        let flush = match self.wal() {
+            Some(wal) => self.append_to_wal(wal, &entries).await?,
+            None => Flush::Due(copy().collect()),
+        };
+        let is_beside = matches!(flush, Flush::Running(_)) || matches!(self.medium, Medium::Simulated(_));
+        if leads && is_beside {
+            self.with_tail(|tail| tail.unflushed = Some((first, flush)));
+        } else {
+            self.finish(flush).await?;
+        }
+        self.with_tail(|tail| tail.append(entries));
+        Ok(())
+    }
+
+    async fn finish(&self, flush: Flush) -> Io<()> {
+        match flush {
+            Flush::Running(result) => {
+                Ok(result.await.map_err(|_| io::Error::other("the log's writer has failed"))??)
+            }
+            Flush::Due(entries) => self.append_to_redb(entries).await,
+        }
+    }
+
+    /// Returns when the entries up to `last` are on the disk.
+    async fn flush_until(&self, last: u64) -> Result<(), StorageError> {
+        let unflushed = self.with_tail(|tail| tail.unflushed.take_if(|(first, _)| *first <= last));
+        let Some((_, flush)) = unflushed.flatten() else { return Ok(()) };
+        self.finish(flush).await.map_err(|e| StorageIOError::write_logs(&e).into())
+    }
+
+    /// Returns when all entries are on the disk.
+    pub(crate) async fn flush(&self) -> Result<(), StorageError> {
+        self.flush_until(u64::MAX).await
+    }
+
+    /// A leader that starts again may lack entries that it has sent. In the same term it would write others with their
+    /// ids. So its own vote is never stored as committed, and it needs a new election.
+    fn without_leadership(&self, vote: Vote<NodeId>) -> Vote<NodeId> {
+        let is_own = self.with_tail(|tail| tail.node) == Some(vote.leader_id.node_id);
+        Vote { committed: vote.committed && !is_own, ..vote }
     }
 }
 
-fn read_entry(bytes: &[u8]) -> Io<Entry<Types>> {
-    codec::read_entry(decode(bytes)?).map_err(|e| corrupted(&e.to_string()))
-}
-
-/// Copies the range, so that it can move to another thread.
-fn owned(range: &impl RangeBounds<u64>) -> (Bound<u64>, Bound<u64>) {
-    (range.start_bound().cloned(), range.end_bound().cloned())
+fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
 }
 
 impl RaftLogReader<Types> for Store {
@@ -77,13 +128,12 @@ impl RaftLogReader<Types> for Store {
         &mut self,
         range: R,
     ) -> Result<Vec<Entry<Types>>, StorageError> {
-        let range = owned(&range);
-        self.run(move |store| store.entries(range, usize::MAX)).await.map_err(|e| StorageIOError::read_logs(&e).into())
+        let range = half_open(&range);
+        self.read(range, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<Types>>, StorageError> {
-        let read = move |store: &Self| store.entries(start..end, APPEND_BYTES);
-        self.run(read).await.map_err(|e| StorageIOError::read_logs(&e).into())
+        self.read(start..end, BATCH_BYTES).await
     }
 }
 
@@ -102,7 +152,10 @@ impl RaftLogStorage<Types> for Store {
     }
 
     async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), StorageError> {
-        let vote = codec::vote(vote).encode_to_vec();
+        self.flush().await?;
+        let stored = self.without_leadership(*vote);
+        self.with_tail(|tail| tail.leads = stored != *vote);
+        let vote = codec::vote(&stored).encode_to_vec();
         let save = move |store: &Self| store.put(VOTE, &vote, Durability::Immediate);
         self.run(save).await.map_err(|e| StorageIOError::write_vote(&e).into())
     }
@@ -110,16 +163,17 @@ impl RaftLogStorage<Types> for Store {
     async fn read_vote(&mut self) -> Result<Option<Vote<NodeId>>, StorageError> {
         let vote: Option<wire::Vote> =
             self.run(|store| store.get(VOTE)).await.map_err(|e| StorageIOError::read_vote(&e))?;
-        Ok(vote.map(codec::read_vote))
+        Ok(vote.map(|vote| self.without_leadership(codec::read_vote(vote))))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), StorageError> {
-        *self.committed.lock() = committed;
+        self.flush_until(committed.map_or(0, |id| id.index)).await?;
+        *self.shared.committed.lock() = committed;
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId<NodeId>>, StorageError> {
-        Ok(*self.committed.lock())
+        Ok(self.committed())
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), StorageError>
@@ -128,28 +182,24 @@ impl RaftLogStorage<Types> for Store {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<_> = entries.into_iter().collect();
-        let began = Instant::now();
-        self.run(move |store| store.append_all(&entries)).await.map_err(|e| StorageIOError::write_logs(&e))?;
-        self.done(Work::Append, began);
+        self.flush().await?;
+        self.write_entries(entries).await.map_err(|e| StorageIOError::write_logs(&e))?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError> {
-        self.run(move |store| store.drop_range(log_id.index.., None))
-            .await
-            .map_err(|e| StorageIOError::write_logs(&e).into())
+        self.flush().await?;
+        self.run(move |store| store.drop_since(log_id.index)).await.map_err(|e| StorageIOError::write_logs(&e).into())
     }
 
     async fn purge(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError> {
         // openraft does not wait until a received snapshot is stored. If the process ended before, this member would
-        // have neither the entries nor the snapshot. So `save_snapshot` removes them.
-        if *self.received.lock() == Some(log_id) {
+        // have neither the entries nor the snapshot. So they are removed when it is installed.
+        if *self.shared.received.lock() == Some(log_id) {
             return Ok(());
         }
-        self.run(move |store| store.drop_range(..=log_id.index, Some(log_id)))
-            .await
-            .map_err(|e| StorageIOError::write_logs(&e).into())
+        self.run(move |store| store.drop_until(log_id)).await.map_err(|e| StorageIOError::write_logs(&e).into())
     }
 }
 

@@ -1,0 +1,171 @@
+//! Entries on the disk. The older ones may be in redb and the newer ones in the write-ahead log. All calls block.
+
+use std::ops::Range;
+
+use openraft::{Entry, LogId, StorageIOError};
+use prost::Message;
+use proto::raft::v1 as wire;
+use redb::{Durability, ReadableDatabase, ReadableTable};
+
+use super::tail::Tail;
+use super::wal::{Row, Wal};
+use super::{COMMITTED, Io, LOG, META, PURGED, Store, corrupted, decode};
+use crate::codec;
+use crate::core::{LogLimits, LogSizes};
+use crate::types::{NodeId, StorageError, Types};
+
+/// Size limit of the entries that are read at once, unless a single record is larger.
+pub(super) const BATCH_BYTES: usize = 1 << 20;
+
+/// A row of the write-ahead log.
+#[derive(Message)]
+struct Logged {
+    #[prost(message, optional, tag = "1")]
+    entry: Option<wire::Entry>,
+    /// The commit index when the entry was appended.
+    #[prost(message, optional, tag = "2")]
+    committed: Option<wire::LogId>,
+}
+
+impl Store {
+    pub(super) fn wal(&self) -> Option<&Wal> {
+        self.shared.wal.get()
+    }
+
+    pub(super) fn last(&self) -> Io<Option<Entry<Types>>> {
+        if let Some(last) = self.last_logged()? {
+            return read_entry(last.entry.unwrap_or_default()).map(Some);
+        }
+        let table = self.db.begin_read()?.open_table(LOG)?;
+        table.last()?.map(|(_, bytes)| read_entry(decode(bytes.value())?)).transpose()
+    }
+
+    fn last_logged(&self) -> Io<Option<Logged>> {
+        self.wal().map(Wal::last).transpose()?.flatten().map(|(_, row)| decode(&row)).transpose()
+    }
+
+    pub(super) fn stored_commit(&self) -> Io<Option<LogId<NodeId>>> {
+        let logged = self.last_logged()?.and_then(|last| last.committed);
+        Ok(self.get(COMMITTED)?.map(codec::read_log_id).max(logged.map(codec::read_log_id)))
+    }
+
+    /// Reads the entries of a range, until they have at least `most` bytes.
+    pub(super) fn entries(&self, mut range: Range<u64>, most: usize) -> Io<Vec<Entry<Types>>> {
+        let table = self.db.begin_read()?.open_table(LOG)?;
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for row in table.range(range.clone())? {
+            let row = row?.1;
+            bytes += row.value().len();
+            entries.push(read_entry(decode(row.value())?)?);
+            if bytes >= most {
+                break;
+            }
+        }
+        while bytes < most
+            && let Some(wal) = self.wal()
+            && let Some((index, row)) = wal.first_in(range.clone())?
+        {
+            bytes += row.len();
+            range.start = index + 1;
+            entries.push(read_entry(decode::<Logged>(&row)?.entry.unwrap_or_default())?);
+        }
+        Ok(entries)
+    }
+
+    /// Calls `take` with all entries after `after`, a few at a time.
+    pub(crate) fn replay(
+        &self,
+        after: Option<LogId<NodeId>>,
+        mut take: impl FnMut(Vec<Entry<Types>>) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut next = after.map_or(0, |id| id.index + 1);
+        loop {
+            let entries = self.entries(next..u64::MAX, BATCH_BYTES).map_err(|e| StorageIOError::read_logs(&e))?;
+            let Some(last) = entries.last() else { return Ok(()) };
+            next = last.log_id.index + 1;
+            take(entries)?;
+        }
+    }
+
+    /// From now on this is the log of `node`, which has a durable state.
+    pub(crate) fn track(&self, node: NodeId, limits: LogLimits) -> Result<(), StorageError> {
+        let measure = || -> Io<_> {
+            let mut sizes = LogSizes::new(limits);
+            for row in self.db.begin_read()?.open_table(LOG)?.iter()? {
+                let (index, entry) = row?;
+                sizes.add(index.value(), entry.value().len() as u64);
+            }
+            for (index, bytes) in self.wal().map(Wal::sizes).unwrap_or_default() {
+                sizes.add(index, bytes);
+            }
+            Ok(sizes)
+        };
+        let sizes = measure().map_err(|e| StorageIOError::read_logs(&e))?;
+        *self.shared.tail.lock() = Some(Tail::new(node, sizes));
+        Ok(())
+    }
+
+    pub(super) fn rows(&self, entries: &[Entry<Types>]) -> Vec<Row> {
+        let committed = self.committed().as_ref().map(codec::log_id);
+        let row = |entry| Logged { entry: Some(codec::entry(entry)), committed }.encode_to_vec();
+        entries.iter().map(|entry| (entry.log_id.index, row(entry))).collect()
+    }
+
+    /// Appends to the log in redb.
+    pub(super) fn append_all(&self, entries: &[Entry<Types>]) -> Io<()> {
+        let committed = self.committed();
+        self.write(Durability::Immediate, |write| {
+            let mut table = write.open_table(LOG)?;
+            for entry in entries {
+                table.insert(entry.log_id.index, codec::entry(entry).encode_to_vec().as_slice())?;
+            }
+            if let Some(committed) = committed {
+                write.open_table(META)?.insert(COMMITTED, codec::log_id(&committed).encode_to_vec().as_slice())?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The newer entries go first, so that a crash leaves no gap.
+    pub(super) fn drop_since(&self, since: u64) -> Io<()> {
+        self.with_tail(|tail| tail.truncate(since));
+        if let Some(wal) = self.wal() {
+            wal.truncate(since)?;
+        }
+        self.write(Durability::Immediate, |write| Ok(write.open_table(LOG)?.retain_in(since.., |_, _| false)?))
+    }
+
+    pub(super) fn drop_until(&self, last: LogId<NodeId>) -> Io<()> {
+        self.write(Durability::Immediate, |write| {
+            write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;
+            write.open_table(META)?.insert(PURGED, codec::log_id(&last).encode_to_vec().as_slice())?;
+            Ok(())
+        })?;
+        self.finish_purge()
+    }
+
+    /// Removes the entries that redb calls purged from the write-ahead log and from memory.
+    pub(super) fn finish_purge(&self) -> Io<()> {
+        if self.wal().is_none() && !self.is_tracked() {
+            return Ok(());
+        }
+        let Some(last) = self.get::<wire::LogId>(PURGED)? else { return Ok(()) };
+        self.with_tail(|tail| tail.purge(last.index));
+        Ok(self.wal().map_or(Ok(()), |wal| wal.purge(last.index))?)
+    }
+
+    /// Removes the entries that a checkpoint from a leader replaces.
+    pub(crate) fn replace_until(&self, last: LogId<NodeId>) -> Result<(), StorageError> {
+        self.drop_until(last).map_err(|e| StorageIOError::write_logs(&e).into())
+    }
+
+    /// Removes all entries if the state is ahead of them: the process ended while it installed a checkpoint.
+    pub(crate) fn catch_up_with(&self, applied: LogId<NodeId>) -> Result<(), StorageError> {
+        let last = self.last().map_err(|e| StorageIOError::read_logs(&e))?;
+        if last.is_some_and(|last| last.log_id.index < applied.index) { self.replace_until(applied) } else { Ok(()) }
+    }
+}
+
+fn read_entry(entry: wire::Entry) -> Io<Entry<Types>> {
+    codec::read_entry(entry).map_err(|e| corrupted(&e.to_string()))
+}

@@ -1,0 +1,77 @@
+//! The format of a store. From format 2 on, new entries are in a write-ahead log, and the state has the snapshot.
+
+use std::sync::atomic::Ordering;
+
+use openraft::StorageIOError;
+use prost::Message as _;
+use proto::raft::v1 as wire;
+use redb::Durability;
+
+use super::wal::Wal;
+use super::{FORMAT, Io, META, OpenError, SNAPSHOT, Store, corrupted};
+use crate::types::StorageError;
+
+/// The first format with a write-ahead log.
+const WITH_WAL: u32 = 2;
+
+impl Store {
+    /// The format of the stored state and log.
+    pub fn format(&self) -> u32 {
+        self.shared.format.load(Ordering::Acquire)
+    }
+
+    pub(super) fn read_format(&self) -> Io<()> {
+        let stored = self.raw(FORMAT)?.map(|bytes| bytes.try_into().map_err(|_| corrupted("the format is no number")));
+        self.shared.format.store(stored.transpose()?.map_or(1, u32::from_be_bytes), Ordering::Release);
+        Ok(())
+    }
+
+    /// Opens the write-ahead log, unless the format is above `newest`.
+    pub(super) fn open_wal(&self, newest: u32) -> Result<(), OpenError> {
+        let is_due = (WITH_WAL..=newest).contains(&self.format()) && self.wal().is_none();
+        let Some(folder) = self.shared.folder.as_ref().filter(|_| is_due) else { return Ok(()) };
+        let path = folder.display().to_string();
+        let fail = |source: redb::Error| OpenError::Database { path: path.clone(), source: Box::new(source) };
+        if !Wal::exists(folder).map_err(|e| fail(e.into()))? {
+            return Err(OpenError::LogMissing { path, format: self.format() });
+        }
+        let wal = Wal::open(folder).map_err(|e| fail(e.into()))?;
+        self.shared.wal.get_or_init(|| wal);
+        self.finish_purge().map_err(fail)
+    }
+
+    /// Like [`Store::open_wal`], for a format that this crate knows by itself.
+    pub(super) fn open_known_wal(&self) -> Result<(), OpenError> {
+        self.open_wal(WITH_WAL)
+    }
+
+    /// Fails if the format is above `newest`.
+    pub(crate) fn admit(&self, newest: u32) -> Result<(), OpenError> {
+        if self.format() > newest {
+            return Err(OpenError::Format { found: self.format(), supported: newest });
+        }
+        self.open_wal(newest)
+    }
+
+    /// Raises the format, and removes the snapshot. The state must have a checkpoint that replaces it. Blocks.
+    pub fn raise_format(&self, format: u32) -> Result<(), StorageError> {
+        let raise = || -> Io<()> {
+            let folder = self.shared.folder.as_deref().filter(|_| self.wal().is_none());
+            let wal = folder.map(Wal::create).transpose()?;
+            // Releases that know no formats refuse a snapshot without metadata, before they change anything.
+            let unreadable = wire::Snapshot { meta: None, state: format!("format {format}").into() };
+            self.write(Durability::Immediate, |write| {
+                let mut meta = write.open_table(META)?;
+                meta.insert(FORMAT, format.to_be_bytes().as_slice())?;
+                meta.insert(SNAPSHOT, unreadable.encode_to_vec().as_slice())?;
+                Ok(())
+            })?;
+            if let Some(wal) = wal {
+                self.shared.wal.get_or_init(|| wal);
+            }
+            self.shared.format.store(format, Ordering::Release);
+            Ok(())
+        };
+        raise().map_err(|e| StorageIOError::write(&e).into())
+    }
+}
