@@ -76,7 +76,7 @@ fn the_trust_domain_takes_effect_everywhere() {
 fn resources_of_sidecars_do_not_leak_into_the_injectors_own() {
     let objects = accepted();
     let injector = container(&objects, "dapr-sidecar-injector");
-    assert_eq!(injector["resources"], json!({"requests": {"cpu": "10m", "memory": "32Mi"}}));
+    assert_eq!(injector["resources"], json!({"requests": {"cpu": "100m", "memory": "32Mi"}}));
     let sidecar: Value =
         serde_json::from_str(variable(injector, "DAPRCP_INJECTOR_SIDECAR_RESOURCES").unwrap()).unwrap();
     assert_eq!(

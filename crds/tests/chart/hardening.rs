@@ -97,10 +97,13 @@ fn the_scheduler_announces_the_address_of_its_pod() {
     assert!(variables.contains(&own), "{variables:?}");
 }
 
-/// With 10m, the pod needs seconds to start on a busy node, and all actors wait for it.
+/// With 10m, a pod on a busy node needs seconds to start or to answer, while actors or new pods wait for it.
 #[test]
-fn placement_requests_enough_cpu_to_start_at_once() {
-    assert_eq!(container(&render(&[]), "dapr-placement-server")["resources"]["requests"]["cpu"], "100m");
+fn services_that_others_wait_for_request_enough_cpu() {
+    let objects = render(&[]);
+    for name in ["dapr-placement-server", "dapr-sentry", "dapr-sidecar-injector"] {
+        assert_eq!(container(&objects, name)["resources"]["requests"]["cpu"], "100m", "{name}");
+    }
 }
 
 #[test]

@@ -57,7 +57,8 @@ spec:
           protocol: TCP
         {{- include "dapr.metricsContainerPort" . | nindent 8 }}
         {{- include "dapr.debugContainerPort" . | nindent 8 }}
-        {{- include "dapr.resources" (dict "own" (omit .Values.resources "sidecarContainer") "cpu" "10m" "memory" "32Mi") | nindent 8 }}
+        {{- /* On a busy node the request is the pod's share of the CPU, and the API server waits for this pod. */}}
+        {{- include "dapr.resources" (dict "own" (omit .Values.resources "sidecarContainer") "cpu" "100m" "memory" "32Mi") | nindent 8 }}
         volumeMounts:
         {{- include "dapr.identityMounts" . | nindent 8 }}
         {{- with .Values.global.extraVolumeMounts.injector }}

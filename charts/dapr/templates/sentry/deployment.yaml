@@ -43,7 +43,8 @@ spec:
           containerPort: 9080
           protocol: TCP
         {{- end }}
-        {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "10m" "memory" "32Mi") | nindent 8 }}
+        {{- /* On a busy node the request is the pod's share of the CPU, and every starting sidecar waits for this pod. */}}
+        {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "100m" "memory" "32Mi") | nindent 8 }}
         volumeMounts:
         # Only the mode `standalone` and upstream's sentry read these files. Without the folder, the latter exits.
         - name: credentials
