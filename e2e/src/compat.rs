@@ -4,6 +4,7 @@
 pub mod app_group;
 pub mod bundle;
 pub mod interruptions;
+pub mod job_load;
 pub mod pages;
 pub mod schedules;
 pub mod webhooks;

@@ -1,4 +1,4 @@
-//! HTTP requests for health checks and metrics.
+//! HTTP requests to programs on this machine.
 
 use std::thread;
 use std::time::Duration;
@@ -25,15 +25,17 @@ pub fn get(host: &str, port: u16, path: &str) -> Result<Answer> {
     let url = format!("http://{host}:{port}{path}");
     let exchange = || -> Result<Answer> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async { timeout(TIMEOUT, request(&url)).await? })
+        runtime.block_on(async { timeout(TIMEOUT, request("GET", &url, String::new())).await? })
     };
     let ended = thread::scope(|scope| scope.spawn(exchange).join());
     ended.map_err(|_| anyhow!("the thread of the request panicked"))?.with_context(|| format!("GET {url}"))
 }
 
-async fn request(url: &str) -> Result<Answer> {
+/// Sends a request whose body is JSON or empty. Has no time limit.
+pub async fn request(method: &str, url: &str, body: String) -> Result<Answer> {
     let client = Client::builder(TokioExecutor::new()).build_http::<String>();
-    let response = client.get(url.parse()?).await?;
+    let request = http::Request::builder().method(method).uri(url).header("content-type", "application/json");
+    let response = client.request(request.body(body)?).await?;
     let status = response.status().as_u16();
     let body = response.into_body().collect().await?.to_bytes();
     Ok(Answer { status, body: String::from_utf8_lossy(&body).into_owned() })

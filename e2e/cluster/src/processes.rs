@@ -161,7 +161,8 @@ impl Processes {
         }
     }
 
-    fn log_tail(&self, name: &str) -> String {
+    /// End of the log.
+    pub fn log_tail(&self, name: &str) -> String {
         let text = fs::read(self.log(name)).unwrap_or_default();
         let start = text.len().saturating_sub(2_000);
         String::from_utf8_lossy(&text[start..]).into_owned()

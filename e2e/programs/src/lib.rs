@@ -3,6 +3,7 @@
 //! | purpose | module | contents |
 //! |---|---|---|
 //! | built | `ours` | the services of this repository |
+//! | | `former` | the scheduler of a former release |
 //! | | `upstream` | Dapr's sidecar, scheduler and control plane |
 //! | | `samples`, `modules` | the sample applications; kind |
 //! | prebuilt | `conda`, `debian` | Kubernetes, Helm, etcd, CoreDNS, MinIO, Valkey; root file systems |
@@ -21,6 +22,7 @@ pub mod cache;
 pub mod command;
 pub mod conda;
 pub mod debian;
+pub mod former;
 pub mod image_archives;
 pub mod images;
 pub mod modules;

@@ -42,10 +42,15 @@ pub fn build_ours(names: &[&str], profile: &str) -> Result<PathBuf> {
     if !status.success() {
         bail!("cargo could not build the control plane ({status}); its messages are above");
     }
+    Ok(target_folder()?.join(if profile == DEBUG { "debug" } else { profile }))
+}
+
+/// The folder in which cargo builds this repository.
+pub fn target_folder() -> Result<PathBuf> {
     let mut metadata = Command::new(cargo());
     metadata.args(["metadata", "--no-deps", "--format-version=1", "--locked"]).current_dir(workspace());
     let metadata: Metadata = serde_json::from_str(&output(&mut metadata)?).context("read cargo's metadata")?;
-    Ok(metadata.target_directory.join(if profile == DEBUG { "debug" } else { profile }))
+    Ok(metadata.target_directory)
 }
 
 /// The needed part of the output of `cargo metadata`.

@@ -34,7 +34,8 @@ fn recipe() -> Result<Vec<u8>> {
     Ok(recipe)
 }
 
-fn build(cache: &Cache) -> Result<PathBuf> {
+/// Returns the folder with the programs, and builds them if they are not in the cache.
+pub fn build(cache: &Cache) -> Result<PathBuf> {
     let sources = e2e_folder().join("samples");
     let recipe = recipe()?;
     let entry = Entry { name: "samples", version: "1", recipe: &recipe };

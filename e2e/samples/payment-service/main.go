@@ -3,7 +3,8 @@
 // failures, which test the retries and the circuit breaker in the Resiliency. It
 // also counts the orders that it receives from the Subscription. There must be
 // none, because the Subscription is scoped to order-processor. Tests of the
-// scheduler use its workflow `instalments`, and its record of jobs and reminders.
+// scheduler use its workflows `instalments` and `carry`, and its record of jobs and
+// reminders.
 package main
 
 import (

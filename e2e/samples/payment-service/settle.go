@@ -36,7 +36,8 @@ type settled struct {
 // this program. Instalments are recorded in `seen`.
 func startSettling(ctx context.Context, seen *arrivals.Log) (*settling, error) {
 	conn, err := grpc.NewClient(sidecar.GRPCAddress(),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(delayResults))
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(delayResults),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(largestMessage)))
 	if err != nil {
 		return nil, err
 	}
@@ -47,6 +48,8 @@ func startSettling(ctx context.Context, seen *arrivals.Log) (*settling, error) {
 		registry.AddActivityN("charge", podOfActivity),
 		registry.AddWorkflowN("instalments", payInstalments),
 		registry.AddActivityN("pay", pay(seen)),
+		registry.AddWorkflowN("carry", carry),
+		registry.AddActivityN("measure", measure),
 	); err != nil {
 		return nil, err
 	}

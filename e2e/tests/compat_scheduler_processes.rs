@@ -1,0 +1,326 @@
+//! Large jobs and long jobs, with an unmodified sidecar and three replicas of the scheduler. All programs are plain
+//! processes on loopback. `DAPRCP_SCHEDULER=upstream` runs the tests with upstream's scheduler, which refuses jobs above
+//! 2 MiB.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use axum::extract::{self, DefaultBodyLimit};
+use axum::routing::post;
+use bytes::Bytes;
+use cluster::helm::SCHEDULER_VARIABLE;
+use cluster::http::{self, Answer};
+use cluster::process::Suspended;
+use cluster::processes::{Processes, Program, StopOnDrop};
+use cluster::state::State;
+use cluster::wait_for;
+use programs::cache::Cache;
+use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
+use programs::progress::say;
+use programs::samples;
+use programs::upstream::{Part, V1_18};
+use serde_json::{Value, json};
+use testkit::free_port;
+use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep, timeout};
+
+const LIMIT: Duration = Duration::from_mins(2);
+const REPLICAS: usize = 3;
+const MIB: usize = 1 << 20;
+/// More than the nine streams of a sidecar, so that each has a running job.
+const LONG_JOBS: usize = 18;
+const LONG: Duration = Duration::from_mins(1);
+const PERIOD: Duration = Duration::from_secs(1);
+/// How long the majority is suspended.
+const PAUSE: Duration = Duration::from_secs(4);
+/// By how much jobs may be later than that.
+const RECOVERY: Duration = Duration::from_secs(2);
+/// How long jobs are observed after each pause, and after the long ones.
+const OBSERVED: Duration = Duration::from_secs(10);
+const CONFIGURATION: &str = "
+apiVersion: dapr.io/v1alpha1
+kind: Configuration
+metadata: { name: loopback }
+spec:
+  nameResolution: { component: kubernetes, version: v1, configuration: { template: '127.0.0.1:{{.Port}}' } }
+";
+const ACTOR_STORE: &str = "
+apiVersion: dapr.io/v1alpha1
+kind: Component
+metadata: { name: actors }
+spec: { type: state.in-memory, version: v1, metadata: [{ name: actorStateStore, value: 'true' }] }
+";
+
+/// Large jobs take the processor time that the other test needs to be punctual.
+static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+#[derive(Debug, Clone, Copy)]
+struct Delivery {
+    at: Instant,
+    /// Size of the request's body.
+    bytes: usize,
+    /// False while the call runs, and if the sidecar has cancelled it.
+    is_finished: bool,
+}
+
+/// The application's deliveries, by the name of the job.
+#[derive(Debug, Clone, Default)]
+struct Inbox(Arc<Mutex<BTreeMap<String, Vec<Delivery>>>>);
+
+impl Inbox {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, Vec<Delivery>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn of(&self, job: &str) -> Vec<Delivery> {
+        self.all().get(job).cloned().unwrap_or_default()
+    }
+
+    /// Jobs whose names begin with `long` run for [`LONG`].
+    async fn receive(self, job: String, bytes: usize) {
+        let at = Instant::now();
+        self.all().entry(job.clone()).or_default().push(Delivery { at, bytes, is_finished: false });
+        if job.starts_with("long") {
+            sleep(LONG).await;
+        }
+        for delivery in self.all().entry(job).or_default().iter_mut().filter(|delivery| delivery.at == at) {
+            delivery.is_finished = true;
+        }
+    }
+
+    /// Waits for the first delivery of a job.
+    async fn first(&self, job: &str) -> Result<Delivery> {
+        wait_for(&format!("job {job} arrives"), LIMIT, async || Ok(self.of(job).first().copied())).await
+    }
+
+    async fn serve(&self, listener: TcpListener) -> Result<()> {
+        let inbox = self.clone();
+        let receive = async move |extract::Path(job), body: Bytes| inbox.receive(job, body.len()).await;
+        let routes = axum::Router::new().route("/job/{name}", post(receive)).layer(DefaultBodyLimit::disable());
+        Ok(axum::serve(listener, routes).await?)
+    }
+}
+
+/// The scheduler, placement, a sidecar, and a worker for its workflows.
+struct Stage {
+    stop: StopOnDrop,
+    folder: tempfile::TempDir,
+    inbox: Inbox,
+    http_port: u16,
+}
+
+fn replica(id: usize) -> String {
+    format!("scheduler-{id}")
+}
+
+/// Returns a service of the control plane that listens at this port.
+fn service(name: &str, program: &Path, port: u16) -> Program {
+    Program::new(name, program).env("DAPR_HOST_IP", "127.0.0.1").args([
+        "--listen-address=127.0.0.1".to_owned(),
+        format!("--port={port}"),
+        format!("--healthz-port={}", free_port()),
+        "--enable-metrics=false".to_owned(),
+    ])
+}
+
+impl Stage {
+    fn processes(&self) -> &Processes {
+        &self.stop.0
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Starts all programs. The application listens at this port.
+    fn start(app_port: u16) -> Result<Self> {
+        let (cache, folder) = (Cache::of_user()?, tempfile::tempdir()?);
+        let ours = build_ours(&CONTROL_PLANE, &cluster_profile())?;
+        let is_upstreams = std::env::var(SCHEDULER_VARIABLE).is_ok_and(|name| name == "upstream");
+        let scheduler = if is_upstreams { V1_18.build(&cache, Part::Scheduler)? } else { ours.clone() };
+        let stop = StopOnDrop(Processes::of_command(&State::at(folder.path().to_owned()))?);
+        let stage = Self { stop, folder, inbox: Inbox::default(), http_port: free_port() };
+        let schedulers = stage.start_scheduler(&scheduler.join("scheduler"))?;
+        let (placement, grpc_port) = (free_port(), free_port());
+        let member = format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", free_port());
+        stage.processes().start(&service("placement", &ours.join("placement"), placement).args([member]))?;
+        let sidecar = stage.sidecar(&V1_18.build(&cache, Part::Daprd)?.join("daprd"))?.args([
+            format!("--app-port={app_port}"),
+            format!("--dapr-grpc-port={grpc_port}"),
+            format!("--placement-host-address=127.0.0.1:{placement}"),
+            format!("--scheduler-host-address={schedulers}"),
+        ]);
+        stage.processes().start(&sidecar)?;
+        let worker = Program::new("worker", samples::build(&cache)?.join("payment-service"));
+        stage.processes().start(&worker.env("LISTEN", "127.0.0.1:0").env("DAPR_GRPC_PORT", grpc_port.to_string()))?;
+        Ok(stage)
+    }
+
+    /// Returns the addresses of the replicas for sidecars.
+    fn start_scheduler(&self, program: &Path) -> Result<String> {
+        let members: Vec<_> = (0..REPLICAS).map(|id| format!("{id}=http://127.0.0.1:{}", free_port())).collect();
+        let mut addresses = Vec::new();
+        for id in 0..REPLICAS {
+            let port = free_port();
+            self.processes().start(&service(&replica(id), program, port).args([
+                format!("--id={id}"),
+                format!("--etcd-initial-cluster={}", members.join(",")),
+                format!("--etcd-client-port={}", free_port()),
+                format!("--etcd-data-dir={}", self.path(&replica(id)).display()),
+            ]))?;
+            addresses.push(format!("127.0.0.1:{port}"));
+        }
+        Ok(addresses.join(","))
+    }
+
+    fn sidecar(&self, daprd: &Path) -> Result<Program> {
+        let (configuration, resources) = (self.path("configuration.yaml"), self.path("resources"));
+        std::fs::write(&configuration, CONFIGURATION)?;
+        std::fs::create_dir(&resources)?;
+        std::fs::write(resources.join("actors.yaml"), ACTOR_STORE)?;
+        Ok(Program::new("daprd", daprd).env("DAPR_HOST_IP", "127.0.0.1").args([
+            "--app-id=shop".to_owned(),
+            "--max-body-size=256Mi".to_owned(),
+            format!("--config={}", configuration.display()),
+            format!("--resources-path={}", resources.display()),
+            "--dapr-listen-addresses=127.0.0.1".to_owned(),
+            format!("--dapr-http-port={}", self.http_port),
+            "--dapr-internal-grpc-listen-address=127.0.0.1".to_owned(),
+            format!("--dapr-internal-grpc-port={}", free_port()),
+            "--enable-metrics=false".to_owned(),
+        ]))
+    }
+
+    /// Sends a request to the sidecar, which must accept it.
+    async fn ask(&self, method: &str, path: &str, body: String) -> Result<String> {
+        let url = format!("http://127.0.0.1:{}/{path}", self.http_port);
+        let answer = timeout(LIMIT, http::request(method, &url, body)).await;
+        let Answer { status, body } = answer.with_context(|| format!("{path} got no answer"))??;
+        ensure!(status < 300, "{path} got {status}: {body:.500}");
+        Ok(body)
+    }
+
+    async fn schedule(&self, name: &str, job: &Value) -> Result<()> {
+        self.ask("POST", &format!("v1.0-alpha1/jobs/{name}"), job.to_string()).await.map(drop)
+    }
+
+    async fn delivers_jobs(&self) -> Result<()> {
+        let job = json!({ "dueTime": "0s", "data": "first", "overwrite": true });
+        wait_for("a job is taken", LIMIT, async || self.schedule("first", &job).await.map(Some)).await?;
+        self.inbox.first("first").await.map(drop)
+    }
+
+    async fn start_workflow(&self, bytes: usize) -> Result<()> {
+        let start = format!("v1.0/workflows/dapr/carry/start?instanceID=carry-{bytes}");
+        self.ask("POST", &start, bytes.to_string()).await.map(drop)
+    }
+
+    async fn workflow_completes(&self, bytes: usize) -> Result<()> {
+        let status: Value = wait_for(&format!("the workflow with {bytes} bytes completes"), LIMIT, async || {
+            let status = self.ask("GET", &format!("v1.0/workflows/dapr/carry-{bytes}"), String::new()).await?;
+            ensure!(status.contains("COMPLETED"), "{status:.500}");
+            Ok(Some(serde_json::from_str(&status)?))
+        })
+        .await?;
+        let arrived = &status["properties"]["dapr.workflow.output"];
+        ensure!(arrived.as_str() == Some(&bytes.to_string()), "the activity got {arrived} of {bytes} bytes");
+        Ok(())
+    }
+
+    fn print_logs(&self) {
+        for name in self.processes().names() {
+            say(format!("{name}:\n{}", self.processes().log_tail(&name)));
+        }
+    }
+}
+
+async fn with_stage(test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
+    let _turn = TURN.lock().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let stage = Stage::start(listener.local_addr()?.port())?;
+    let outcome = tokio::select! {
+        outcome = async { stage.delivers_jobs().await?; test(&stage).await } => outcome,
+        ended = stage.inbox.serve(listener) => ended.and(Err(anyhow::anyhow!("the application has ended"))),
+    };
+    outcome.inspect_err(|_| stage.print_logs())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs daprd: run `make test-compat`"]
+async fn jobs_with_data_of_5_and_64_mib_arrive() -> Result<()> {
+    with_stage(async |stage| {
+        for bytes in [5 * MIB, 64 * MIB] {
+            let name = format!("large-{bytes}");
+            stage.schedule(&name, &json!({ "dueTime": "0s", "data": "x".repeat(bytes) })).await?;
+            let arrived = stage.inbox.first(&name).await?.bytes;
+            // The sidecar adds a little JSON.
+            ensure!((bytes..bytes + 100).contains(&arrived), "{arrived} of {bytes} bytes arrived");
+            say(format!("a job with {bytes} bytes arrived"));
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs daprd: run `make test-compat`"]
+async fn workflows_with_activity_inputs_of_5_and_64_mib_complete() -> Result<()> {
+    with_stage(async |stage| {
+        wait_for("the worker is connected", LIMIT, async || stage.start_workflow(1).await.map(Some)).await?;
+        stage.workflow_completes(1).await?;
+        for bytes in [5 * MIB, 64 * MIB] {
+            stage.start_workflow(bytes).await?;
+            stage.workflow_completes(bytes).await?;
+            say(format!("a workflow with {bytes} bytes completed"));
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Suspends all replicas but one. Returns by how much the recurring job was later than the length of the pause.
+async fn delay_beyond_pause(stage: &Stage, spared: usize) -> Result<Duration> {
+    let majority = (0..REPLICAS).filter(|id| *id != spared).map(|id| stage.processes().identity(&replica(id)));
+    let (began, majority) = (Instant::now(), majority.collect::<Option<_>>().context("a replica has ended")?);
+    let suspended = Suspended::suspend(majority);
+    sleep(PAUSE).await;
+    drop(suspended);
+    let pause = began.elapsed();
+    sleep(OBSERVED).await;
+    // The present is the earliest time of the next delivery.
+    let times: Vec<_> = stage.inbox.of("often").iter().map(|delivery| delivery.at).chain([Instant::now()]).collect();
+    let gaps = times.windows(2).filter(|pair| pair[1] > began).map(|pair| pair[1] - pair[0]);
+    let delay = gaps.max().context("the recurring job never came")?.saturating_sub(PERIOD);
+    say(format!("all replicas but {spared} paused for {pause:.1?}; the recurring job was {delay:.1?} late"));
+    Ok(delay.saturating_sub(pause))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs daprd, and more than a minute: run `make test-compat`"]
+async fn a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_running_job() -> Result<()> {
+    with_stage(async |stage| {
+        stage.schedule("often", &json!({ "schedule": "@every 1s", "data": "often" })).await?;
+        stage.inbox.first("often").await?;
+        let long: Vec<_> = (0..LONG_JOBS).map(|number| format!("long-{number}")).collect();
+        for name in &long {
+            stage.schedule(name, &json!({ "dueTime": "0s", "data": "long" })).await?;
+        }
+        for name in &long {
+            stage.inbox.first(name).await?;
+        }
+        let (running, mut beyond) = (Instant::now(), Duration::ZERO);
+        for spared in 0..REPLICAS {
+            beyond = beyond.max(delay_beyond_pause(stage, spared).await?);
+        }
+        tokio::time::sleep_until(running + LONG + OBSERVED).await;
+        let ran_once = |name: &&String| matches!(stage.inbox.of(name)[..], [Delivery { is_finished: true, .. }]);
+        let disturbed: Vec<_> = long.iter().filter(|name| !ran_once(name)).collect();
+        ensure!(disturbed.is_empty(), "these jobs were cancelled or repeated: {disturbed:?}");
+        ensure!(beyond <= RECOVERY, "a job was {beyond:?} later than the pause was long, allowed {RECOVERY:?}");
+        Ok(())
+    })
+    .await
+}
