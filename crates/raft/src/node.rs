@@ -9,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use openraft::error::{ClientWriteError, RaftError};
 use runtime::BoxError;
 use tokio::sync::watch;
+use tokio::task::JoinError;
 use tokio::time::Instant;
 use tonic::Status as Refusal;
 
@@ -232,6 +233,11 @@ impl Node {
         let _writing = self.gate().enter().await.ok_or(NotReplicated::HandingOver)?;
         let written = self.raft().client_write(Record(record)).await;
         written.map(|_| ()).map_err(|error| NotReplicated::Raft(error.into()))
+    }
+
+    /// Runs something that takes long: on a blocking thread or, with a simulated disk, at once.
+    pub async fn compute<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+        self.store.compute(run).await
     }
 
     /// The newest format that all members read, and all listed ones that answer. It is 1 if a member is silent, or
