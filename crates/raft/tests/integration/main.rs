@@ -1,6 +1,9 @@
 //! Tests of this crate through its public API.
 
+mod durable;
+mod formats;
 mod founding;
+mod journal;
 mod leases;
 mod members;
 mod port;

@@ -35,21 +35,6 @@ async fn the_largest_record_reaches_all_members_and_a_larger_one_is_refused() {
     until("all have it", || members.iter().all(|member| sizes(member) == [MAX_RECORD])).await;
 }
 
-/// An entry may have some megabytes, so their number does not limit the log.
-#[tokio::test(start_paused = true)]
-async fn a_shortened_log_keeps_no_entry_of_an_earlier_snapshot() {
-    let members = cluster(&Net::default(), &["a"]).await;
-    for entry in 0..200 {
-        members[0].write(&entry.to_string()).await;
-    }
-    let node = &members[0].node;
-    let shortened = || async {
-        node.shorten_log().await;
-        (node.status().log < 10).then_some(())
-    };
-    testkit::wait_until("the log is short", support::DEADLINE, shortened).await;
-}
-
 /// openraft would repeat each append after one heartbeat interval.
 #[tokio::test(start_paused = true)]
 async fn a_large_record_is_replicated_although_it_travels_for_longer_than_a_heartbeat_interval() {
@@ -67,15 +52,13 @@ fn brief(name: &str, members: &[&str]) -> raft::Options {
     raft::Options { snapshot_after: Some(20), ..options(name, members) }
 }
 
-/// Writes 100 entries of this size, makes a snapshot of all, and returns them.
+/// Writes 100 entries of this size, waits for their snapshots, and returns them.
 async fn write_many(leader: &Running, size: usize) -> Vec<String> {
     let written: Vec<_> = (0..100).map(|n| format!("{n} {}", "x".repeat(size))).collect();
     for text in &written {
         leader.write(text).await;
     }
-    // No snapshot begins while another one is being made.
-    let_pass(Duration::from_secs(1)).await;
-    leader.node.shorten_log().await;
+    // Snapshots are made in the background.
     let_pass(Duration::from_secs(1)).await;
     written
 }

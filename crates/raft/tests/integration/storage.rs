@@ -1,28 +1,37 @@
 //! Runs openraft's test suite on the log store, on disk and in memory, and tests what survives a restart.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine, Snapshot};
 use openraft::testing::{StoreBuilder, Suite};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, RaftLogReader, RaftSnapshotBuilder, Vote};
 use raft::{ClusterId, Machine, Record, StateMachine, StorageError, Store, Types};
 use testkit::disk::{Disk, Harm};
 
-use crate::support::{Records, stored};
+use crate::support::{Records, blank, stored};
 
-/// Where a store is. This is one type for both, because the whole suite is compiled for each type.
+/// Where a store is. This is one type for all, because the whole suite is compiled for each type.
 enum Medium {
     Disk,
+    WriteAheadLog,
     Memory,
 }
 
 impl StoreBuilder<Types, Store, StateMachine, Option<tempfile::TempDir>> for Medium {
     async fn build(&self) -> Result<(Option<tempfile::TempDir>, Store, StateMachine), StorageError> {
         let folder = match self {
-            Self::Disk => Some(tempfile::tempdir().expect("a folder")),
+            Self::Disk | Self::WriteAheadLog => Some(tempfile::tempdir().expect("a folder")),
             Self::Memory => None,
         };
         let file = folder.as_ref().map(|folder| folder.path().join("raft.redb"));
         let store = Store::open(file.as_deref()).expect("it opens");
         let machine = Machine::<Records>::open(store.clone())?.for_raft();
+        if matches!(self, Self::WriteAheadLog) {
+            store.raise_format(2)?;
+            // The suite's state is in memory, and needs a store in format 1 for its snapshots.
+            return Ok((folder, store, Machine::<Records>::open(blank())?.for_raft()));
+        }
         Ok((folder, store, machine))
     }
 }
@@ -30,6 +39,11 @@ impl StoreBuilder<Types, Store, StateMachine, Option<tempfile::TempDir>> for Med
 #[test]
 fn the_store_on_disk_passes_openrafts_suite() {
     Suite::test_all(Medium::Disk).expect("the suite passes");
+}
+
+#[test]
+fn the_write_ahead_log_passes_openrafts_suite() {
+    Suite::test_all(Medium::WriteAheadLog).expect("the suite passes");
 }
 
 #[test]
@@ -82,6 +96,69 @@ async fn acknowledged_votes_and_entries_survive_a_power_loss() {
 fn entry(index: u64) -> Entry<Types> {
     let log_id = LogId::new(CommittedLeaderId::new(7, 3), index);
     Entry { log_id, payload: EntryPayload::Normal(Record(index.to_string().into())) }
+}
+
+/// Closes the store and opens it again. Returns it with the indexes of its entries.
+async fn reopen(store: Store, file: &Path) -> (Store, Vec<u64>) {
+    drop(store);
+    let mut store = Store::open(Some(file)).expect("it opens");
+    let entries = store.try_get_log_entries(..).await.expect("readable");
+    (store, entries.iter().map(|entry| entry.log_id.index).collect())
+}
+
+#[tokio::test]
+async fn entries_before_and_after_a_raise_are_one_log() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("raft.redb");
+    let mut store = Store::open(Some(&file)).expect("it opens");
+    store.identify().expect("readable");
+    store.blocking_append((0..5).map(entry)).await.expect("written");
+    store.raise_format(2).expect("raised");
+    store.blocking_append((5..8).map(entry)).await.expect("written");
+    store.purge(entry(1).log_id).await.expect("removed");
+    let (mut store, indexes) = reopen(store, &file).await;
+    assert_eq!(indexes, [2, 3, 4, 5, 6, 7]);
+
+    store.truncate(entry(4).log_id).await.expect("removed");
+    store.save_committed(Some(entry(3).log_id)).await.expect("noted");
+    store.blocking_append((4..7).map(entry)).await.expect("written");
+    let (mut store, indexes) = reopen(store, &file).await;
+    assert_eq!(indexes, [2, 3, 4, 5, 6]);
+    store.identify().expect("readable");
+    assert_eq!(store.read_committed().await.expect("readable"), Some(entry(3).log_id));
+
+    store.purge(entry(20).log_id).await.expect("removed");
+    store.blocking_append([entry(21)]).await.expect("written");
+    assert_eq!(reopen(store, &file).await.1, [21]);
+}
+
+#[tokio::test]
+async fn files_of_the_write_ahead_log_are_truncated_purged_and_cut_after_a_torn_write() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("raft.redb");
+    let files = || {
+        let all = std::fs::read_dir(folder.path().join("raft.redb.d/log")).expect("a folder").flatten();
+        all.map(|file| file.path()).filter(|path| path.extension().is_some()).collect::<BTreeSet<_>>()
+    };
+    let mut store = Store::open(Some(&file)).expect("it opens");
+    store.raise_format(2).expect("raised");
+    for index in 0..4 {
+        let payload = EntryPayload::Normal(Record(vec![7; 3 << 20].into()));
+        store.blocking_append([Entry { payload, ..entry(index) }]).await.expect("written");
+    }
+    assert_eq!(files().len(), 2);
+    // The new entries have ids that the first file has too.
+    store.truncate(entry(1).log_id).await.expect("removed");
+    store.blocking_append((1..6).map(entry)).await.expect("written");
+    assert_eq!(store.try_get_log_entries(1..).await.expect("readable"), (1..6).map(entry).collect::<Vec<_>>());
+    store.purge(entry(2).log_id).await.expect("removed");
+    store.blocking_append([entry(6)]).await.expect("written");
+    assert_eq!(files().len(), 1);
+
+    drop(store);
+    let last = std::fs::File::options().write(true).open(files().last().expect("a file")).expect("it opens");
+    last.set_len(last.metadata().expect("a size").len() - 3).expect("shorter");
+    assert_eq!(reopen(blank(), &file).await.1, [3, 4, 5]);
 }
 
 /// The records in the snapshot of a store.

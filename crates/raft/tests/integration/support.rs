@@ -70,6 +70,8 @@ struct Lines {
     slow: BTreeSet<String>,
     /// Snapshots that began to be sent.
     snapshots: usize,
+    /// Appends that were sent, including heartbeats.
+    appends: usize,
     /// Requests that were sent to [`ANY_MEMBER`].
     balanced: usize,
     /// Large messages need some time.
@@ -112,6 +114,11 @@ impl Net {
         self.0.lock().snapshots
     }
 
+    /// How many appends were sent, including heartbeats.
+    pub fn appends(&self) -> usize {
+        self.0.lock().appends
+    }
+
     /// All members reach each other again.
     pub fn mend(&self) {
         let mut lines = self.0.lock();
@@ -135,6 +142,7 @@ impl Transport for Net {
                 let mut lines = self.0.lock();
                 let begins = matches!(&request.body, Some(wire::request::Body::Snapshot(part)) if part.offset == 0);
                 lines.snapshots += usize::from(begins);
+                lines.appends += usize::from(matches!(&request.body, Some(wire::request::Body::Append(_))));
                 let answers_late = lines.slow.contains(&request.to_name);
                 let service = if address == ANY_MEMBER {
                     lines.balanced += 1;
@@ -166,9 +174,9 @@ impl Transport for Net {
 }
 
 /// A member that runs until dropped.
-pub struct Running {
+pub struct Running<A = Records> {
     pub node: Node,
-    pub machine: Machine<Records>,
+    pub machine: Machine<A>,
     pub service: PeerService,
     net: Net,
     /// Where it answers.
@@ -205,12 +213,21 @@ pub fn stored(disk: &Disk) -> Store {
 }
 
 impl Running {
-    /// A member that knows its IP address answers only there, as if DNS had an outdated one for its name.
     pub async fn start(net: &Net, options: Options, store: &Store) -> Self {
+        let started = Node::start(options.clone(), store.clone(), Arc::new(net.clone())).await;
+        Self::run(net, options, started.expect("the node starts"))
+    }
+
+    pub fn records(&self) -> Vec<String> {
+        self.machine.read().0
+    }
+}
+
+impl<A> Running<A> {
+    /// A member that knows its IP address answers only there, as if DNS had an outdated one for its name.
+    pub fn run(net: &Net, options: Options, (node, machine, parts): (Node, Machine<A>, Tasks)) -> Self {
         let direct = options.discovery.own_ip.map(|ip| SocketAddr::new(ip, 1).to_string());
-        let address = direct.unwrap_or_else(|| options.me.address.clone());
-        let started = Node::start(options, store.clone(), Arc::new(net.clone())).await;
-        let (node, machine, parts) = started.expect("the node starts");
+        let address = direct.unwrap_or(options.me.address);
         let Tasks { leadership, membership, candidacy, departed, service } = parts;
         net.0.lock().services.insert(address.clone(), service.clone());
         let mut tasks = JoinSet::new();
@@ -223,10 +240,6 @@ impl Running {
 
     pub fn leads(&self) -> bool {
         matches!(&*self.node.leadership().borrow(), Leadership::Leading { .. })
-    }
-
-    pub fn records(&self) -> Vec<String> {
-        self.machine.read().0
     }
 
     pub async fn write(&self, text: &str) {
@@ -297,7 +310,7 @@ async fn together(net: &Net, names: &[&str], stores: impl Iterator<Item = Store>
 }
 
 /// Waits until these members follow one leader and know this number of voters.
-pub async fn whole(members: &[Running], voters: usize) {
+pub async fn whole<A>(members: &[Running<A>], voters: usize) {
     until(&format!("{voters} voters"), || {
         let statuses: Vec<_> = members.iter().map(|member| member.node.status()).collect();
         let in_order = |status: &raft::Status| status.quorum && status.voters == voters;
@@ -313,7 +326,7 @@ pub fn take_leader(members: &mut Vec<Running>) -> Running {
 }
 
 /// The member that leads.
-pub async fn leader(members: &[Running]) -> &Running {
+pub async fn leader<A>(members: &[Running<A>]) -> &Running<A> {
     until("a leader", || members.iter().filter(|member| member.leads()).count() == 1).await;
     members.iter().find(|member| member.leads()).expect("there is one")
 }

@@ -1,0 +1,218 @@
+//! Clusters with a durable state: snapshots, purges, and the leader's write beside replication.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use raft::{LogLimits, Machine, Options};
+use testkit::disk::{Disk, Harm};
+
+use crate::journal::{Journal, RAISE, SHORT, Volume};
+use crate::support::{Net, Running, THREE, blank, leader, let_pass, options, stored, until, whole};
+
+/// Three machines. The first member leads at first.
+struct Site {
+    net: Net,
+    disks: [Disk; 3],
+    volumes: [Arc<Volume>; 3],
+    limits: LogLimits,
+}
+
+impl Site {
+    async fn in_format_2(limits: LogLimits) -> (Self, Vec<Running<Journal>>) {
+        let site = Self { net: Net::default(), disks: Default::default(), volumes: Default::default(), limits };
+        let members = vec![site.start(0).await, site.start(1).await, site.start(2).await];
+        whole(&members, 3).await;
+        members[0].write(RAISE).await;
+        agree(&members).await;
+        (site, members)
+    }
+
+    async fn start(&self, at: usize) -> Running<Journal> {
+        let options = Options { snapshot_after: Some(10), ..options(THREE[at], &THREE) };
+        let store = stored(&self.disks[at]);
+        Running::start_durable(&self.net, options, store, &self.volumes[at], self.limits).await.expect("it starts")
+    }
+
+    /// The records in the log of a member.
+    fn on_disk(&self, at: usize) -> Vec<String> {
+        let read = Machine::<Journal>::read_stopped(stored(&self.disks[at].copy()), self.volumes[at].clone());
+        read.expect("readable").records
+    }
+
+    /// Ends the third member, and writes until the leader has purged what that one lacks.
+    async fn leave_behind(&self, members: &mut Vec<Running<Journal>>, records: usize) {
+        members.remove(2).kill().await;
+        for number in 0..records {
+            members[0].write(&number.to_string()).await;
+        }
+        let_pass(Duration::from_secs(40)).await;
+        assert!(members[0].node.status().log < 20, "the leader keeps entries for a dead member");
+        self.net.slow_down("c");
+    }
+}
+
+async fn agree(members: &[Running<Journal>]) {
+    let records = leader(members).await.journal();
+    until("equal states", || members.iter().all(|member| member.journal() == records)).await;
+}
+
+/// Writes five records a second. Returns the most entries that the leader's log had.
+async fn load(leader: &Running<Journal>, seconds: u32) -> u64 {
+    let mut longest = 0;
+    for _ in 0..5 * seconds {
+        leader.write("load").await;
+        longest = leader.node.status().log.max(longest);
+        let_pass(Duration::from_millis(200)).await;
+    }
+    longest
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_gets_a_snapshot_for_long_under_load_needs_no_second_one() {
+    for has_lost_its_disk in [false, true] {
+        let (mut site, mut members) = Site::in_format_2(SHORT).await;
+        site.leave_behind(&mut members, 200).await;
+        if has_lost_its_disk {
+            (site.disks[2], site.volumes[2]) = Default::default();
+        }
+        let before = site.net.snapshots();
+        members.push(site.start(2).await);
+        assert!(load(&members[0], 50).await > 150, "the snapshot takes 40 s");
+        agree(&members).await;
+        assert_eq!(site.net.snapshots() - before, 1);
+        until("it votes", || members[2].node.is_ready()).await;
+        until("the log is short again", || members[0].node.status().log < 20).await;
+        assert_eq!(site.on_disk(2), members[0].journal());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_keeps_no_more_than_its_limit_for_a_member() {
+    let (site, mut members) = Site::in_format_2(LogLimits { keep: 0, most: 2000 }).await;
+    site.leave_behind(&mut members, 60).await;
+    members.push(site.start(2).await);
+    let longest = load(&members[0], 12).await;
+    assert!((25..40).contains(&longest), "{longest} entries of 68 bytes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abandoned_snapshot_is_removed_and_sent_again_from_its_beginning() {
+    let (site, mut members) = Site::in_format_2(SHORT).await;
+    site.leave_behind(&mut members, 30).await;
+    members.push(site.start(2).await);
+    let arriving = || site.volumes[2].arriving.load(Ordering::Relaxed);
+    until("it arrives", || arriving() == 1).await;
+    site.net.cut_off("c");
+    let_pass(Duration::from_secs(40)).await;
+    assert_eq!(arriving(), 0);
+    site.net.mend();
+    agree(&members).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_learns_of_a_commit_before_the_leaders_disk_has_the_entry() {
+    let (site, members) = Site::in_format_2(SHORT).await;
+    site.net.cut_off("c");
+    // After a late answer the commit index gets a message of its own.
+    site.net.slow_down("b");
+    site.disks[0].harm(Some(Harm::Hangs));
+    let mut write = members[0].begin_to_write("1");
+    let_pass(Duration::from_secs(1)).await;
+    assert_eq!(site.on_disk(1), [RAISE, "1"], "the leader sends it while its disk writes");
+    assert!(write.try_join_next().is_none());
+    assert!(members.iter().all(|member| member.journal() == [RAISE]));
+    site.disks[0].harm(None);
+    until("it is applied", || members[1].journal() == [RAISE, "1"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_loses_a_sent_entry_with_the_power_writes_no_other_under_its_id() {
+    for chance in 0..3 {
+        let (site, mut members) = Site::in_format_2(SHORT).await;
+        members[0].write("acknowledged").await;
+        site.net.cut_off("c");
+        site.net.slow_down("b");
+        let _write = members[0].begin_to_write("sent");
+        until("a follower has it", || site.on_disk(1).len() == 3).await;
+        site.disks[0].lose_power(|_| chance);
+        members.remove(0).kill().await;
+        assert_eq!(site.on_disk(0), [RAISE, "acknowledged"]);
+
+        members.insert(0, site.start(0).await);
+        // Succeeds only if the member leads without an election.
+        drop(members[0].node.propose("other".into()).await);
+        site.net.mend();
+        leader(&members).await.write("later").await;
+        agree(&members).await;
+        assert_eq!(members[0].journal()[1], "acknowledged");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_voter_leads_at_once_after_a_start() {
+    let (net, disk, volume) = (Net::default(), Disk::default(), Arc::default());
+    for is_restart in [false, true] {
+        let began = tokio::time::Instant::now();
+        let started =
+            Running::<Journal>::start_durable(&net, options("a", &["a"]), stored(&disk), &volume, SHORT).await;
+        let member = started.expect("it starts");
+        until("it leads", || member.leads()).await;
+        assert!(!is_restart || began.elapsed() < Duration::from_millis(100), "{:?}", began.elapsed());
+        member.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_needs_one_message_for_each_follower() {
+    let (site, members) = Site::in_format_2(SHORT).await;
+    let before = site.net.appends();
+    for _ in 0..20 {
+        members[0].write("1").await;
+        let_pass(Duration::from_millis(1)).await;
+    }
+    let appends = site.net.appends() - before;
+    assert!((40..=42).contains(&appends), "{appends} appends, with at most one round of heartbeats");
+    agree(&members).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_disk_was_restored_from_an_older_copy_stops() {
+    for is_idle in [true, false] {
+        let (mut site, mut members) = Site::in_format_2(SHORT).await;
+        let copy = (site.disks[2].copy(), site.volumes[2].copy());
+        members[0].write("1").await;
+        agree(&members).await;
+        members.remove(2).kill().await;
+        (site.disks[2], site.volumes[2]) = copy;
+        if !is_idle {
+            members[0].write("2").await;
+        }
+        let reason = site.start(2).await.ended().await;
+        assert!(reason.contains("restored from an older copy"), "{reason}");
+        members[0].write("3").await;
+    }
+}
+
+#[tokio::test]
+async fn a_follower_that_applies_slowly_takes_only_a_limited_number_of_entries() {
+    let (net, volumes, mut members) = (Net::default(), <[Arc<Volume>; 3]>::default(), Vec::new());
+    for (name, volume) in THREE.into_iter().zip(&volumes) {
+        let started = Running::<Journal>::start_durable(&net, options(name, &THREE), blank(), volume, SHORT).await;
+        members.push(started.expect("it starts"));
+    }
+    whole(&members, 3).await;
+    let slow = volumes[2].reading.lock().await;
+    let (before, large) = (members[2].node.status().log, "x".repeat(1 << 20));
+    for _ in 0..30 {
+        members[0].write(&large).await;
+    }
+    let appends = net.appends();
+    until("the leader has tried for long", || net.appends() > appends + 20).await;
+    let taken = members[2].node.status().log - before;
+    assert!((16..22).contains(&taken), "{taken} MiB");
+    drop(slow);
+    agree(&members).await;
+    until("a checkpoint frees memory", || members[0].machine.with(|state| raft::Durable::unsaved(state)) <= 8 << 20)
+        .await;
+}
