@@ -21,10 +21,8 @@ use e2e::compat::{
     wait_for_rollout,
 };
 use e2e::disruption::replace_pod;
-use e2e::quickstart::applications::{NAMESPACE, deploy_applications, probe_pod};
+use e2e::quickstart::applications::{NAMESPACE, create_in_dry_run, created, deploy_applications, probe_pod};
 use e2e::quickstart::load::{Load, Tally};
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Api, PostParams};
 use programs::cache::Cache;
 use programs::images::Image;
 use programs::progress::say;
@@ -38,6 +36,9 @@ const SETTLE: &str = "DAPRCP_SENTRY_ROOT_ROTATION_SETTLE";
 const TTL: Duration = Duration::from_mins(2);
 /// All certificates are renewed within this time.
 const RENEWED: Duration = Duration::from_secs(80);
+/// How long DNS may name a replaced pod of an application. A call to it in that time would open a circuit breaker, so a
+/// test cannot ask whether the time is over.
+const DNS_CACHED: Duration = Duration::from_secs(35);
 const STEP_LIMIT: Duration = Duration::from_mins(4);
 const PODS_LIMIT: Duration = Duration::from_mins(2);
 /// Calls per second of each kind, by all applications together.
@@ -197,11 +198,9 @@ impl Rotation {
 
     /// Waits until new pods get these trust anchors.
     async fn injected(&self, anchors: &[String]) -> Result<()> {
-        let pods = Api::<Pod>::namespaced(self.access.client(), NAMESPACE);
-        let probe: Pod = serde_json::from_value(probe_pod("anchors-probe"))?;
-        let dry = PostParams { dry_run: true, ..PostParams::default() };
+        let probe = probe_pod("anchors-probe");
         wait_for("new pods get the trust anchors of the Secret", PODS_LIMIT, async || {
-            let pod = pods.create(&dry, &probe).await?;
+            let pod = created(&create_in_dry_run(&self.access, None, &probe).await?)?;
             Ok((bundle::anchors_of(&pod).as_deref() == Some(anchors)).then_some(()))
         })
         .await?;
@@ -379,6 +378,7 @@ impl Rotation {
     /// Removes the last pods with only the old trust anchor. Then sentry retires the old root.
     async fn retire(&self, old: &[Member], others: &[Member], new_root: &str) -> Result<()> {
         restart_applications(&self.access, &self.cluster).await?;
+        sleep(DNS_CACHED).await;
         let loads = self.load(&[others]).await?;
         self.restart_upstreams_schedulers().await?;
         // Replaced pods may still be terminating.

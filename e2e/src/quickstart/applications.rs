@@ -9,12 +9,13 @@ use cluster::manifests::{apply, objects};
 use cluster::pods::{describe, has_sidecar, is_ready_with_sidecar};
 use cluster::wait_for;
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use kube::api::Api;
 use programs::modules::e2e_folder;
 use programs::progress::say;
 use programs::samples;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 pub use cluster::backends::APPLICATION_NAMESPACE as NAMESPACE;
@@ -114,8 +115,21 @@ pub fn probe_pod(name: &str) -> Value {
 /// `user`: the user that creates the pod; by default the controller of ReplicaSets.
 pub async fn create_in_dry_run(access: &Access, user: Option<&str>, pod: &Value) -> Result<Answer> {
     let namespace = pod["metadata"]["namespace"].as_str().context("the pod has no namespace")?;
-    let headers = [("Impersonate-User", user.unwrap_or(REPLICA_SET_CONTROLLER))];
+    let headers = match user {
+        Some(user) => vec![("Impersonate-User", user)],
+        None => vec![("Impersonate-User", REPLICA_SET_CONTROLLER), ("Impersonate-Uid", controller_uid(access).await?)],
+    };
     access.raw("POST", &format!("/api/v1/namespaces/{namespace}/pods?dryRun=All"), &headers, Some(pod)).await
+}
+
+/// Returns the UID of the controller of ReplicaSets, by which upstream's injector of 1.17 recognises it.
+async fn controller_uid(access: &Access) -> Result<&'static str> {
+    static UID: OnceCell<String> = OnceCell::const_new();
+    let read = async || {
+        let accounts = Api::<ServiceAccount>::namespaced(access.client(), "kube-system");
+        accounts.get("replicaset-controller").await?.metadata.uid.context("the service account has no UID")
+    };
+    Ok(UID.get_or_try_init(read).await?)
 }
 
 /// Returns the pod in the answer to its creation.
