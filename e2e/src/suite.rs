@@ -13,8 +13,9 @@ use programs::cache::Cache;
 use programs::conda::HELM_4;
 use programs::modules::e2e_folder;
 use programs::ours::cargo;
-use programs::packages;
+use programs::progress::side_by_side;
 use programs::upstream::{Part, V1_16, V1_16_PATCHED, V1_17, V1_18};
+use programs::{former, packages};
 
 use crate::quickstart;
 
@@ -36,6 +37,15 @@ const LAST: [&str; 8] = [
     "watch_services",
     // Deletes a pod of each service.
     "watch_disruption",
+];
+
+/// The first file of each pair runs at the same time as the second, because neither disturbs the other.
+const BESIDE: [(&str, &str); 3] = [
+    // These need no cluster, and the others mostly wait.
+    ("compat_standalone", "compat_hot_reload"),
+    ("compat_scheduler_processes", "compat_workloads"),
+    // Both leave the control plane as it is.
+    ("compat_resources", "compat_sidecars"),
 ];
 
 #[derive(Debug, Clone, Args)]
@@ -69,7 +79,7 @@ pub fn run(options: &Test) -> Result<bool> {
     }
     let mut all_succeeded = true;
     for files in in_order(files) {
-        all_succeeded &= test(&files, options)?;
+        all_succeeded &= !side_by_side(&files, |file| test(file, options))?.contains(&false);
     }
     Ok(all_succeeded)
 }
@@ -79,6 +89,7 @@ fn prepare_long_tests(cluster: &Cluster) -> Result<()> {
     packages::ensure(packages::DOCUMENTS)?;
     let (cache, registries) = (Cache::of_user()?, cluster.registries()?);
     HELM_4.install(&cache)?;
+    former::build(&cache)?;
     for part in [Part::Scheduler, Part::ControlPlane] {
         V1_18.build(&cache, part)?;
     }
@@ -97,11 +108,19 @@ fn files(compat: bool) -> Result<Vec<String>> {
     Ok(names.filter(|name| name.starts_with("compat_") == compat).collect())
 }
 
-/// Groups the files for consecutive runs of cargo, which itself runs the files of a group in alphabetical order.
-fn in_order(files: Vec<String>) -> Vec<Vec<String>> {
-    let (last, others): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| LAST.contains(&file.as_str()));
-    let last = LAST.iter().filter_map(|name| last.iter().find(|file| file == name)).map(|file| vec![file.clone()]);
-    std::iter::once(others).filter(|others| !others.is_empty()).chain(last).collect()
+/// Returns groups of files that run one after the other. The files of a group run at the same time.
+fn in_order(mut files: Vec<String>) -> Vec<Vec<String>> {
+    files.sort_by_key(|file| (LAST.iter().position(|last| last == file), file.clone()));
+    files.dedup();
+    let mut groups: Vec<_> = files.into_iter().map(|file| vec![file]).collect();
+    for (guest, host) in BESIDE {
+        let place_of = |name: &str| groups.iter().position(|group| group[0] == name);
+        if let (Some(from), Some(to)) = (place_of(guest), place_of(host)) {
+            groups[to].push(guest.to_owned());
+            groups.remove(from);
+        }
+    }
+    groups
 }
 
 /// Returns cargo's command for the tests in these files.
@@ -114,10 +133,10 @@ fn cargo_test(files: &[String]) -> Command {
     tests
 }
 
-/// Runs the tests in these files. Returns whether all succeeded.
-fn test(files: &[String], options: &Test) -> Result<bool> {
-    let mut tests = cargo_test(files);
-    tests.args(["--no-fail-fast", "--"]);
+/// Runs the tests in a file. Returns whether all succeeded.
+fn test(file: &str, options: &Test) -> Result<bool> {
+    let mut tests = cargo_test(&[file.to_owned()]);
+    tests.arg("--");
     if options.compat {
         tests.args(["--include-ignored", "--nocapture"]);
     }
@@ -135,14 +154,21 @@ mod tests {
     fn some_files_run_after_all_others_in_their_order() {
         let order = |files: &[&str]| in_order(files.iter().map(|&file| file.to_owned()).collect());
         let files = ["watch_disruption", "watch_flows", "compat_rights", "admit_subscriptions"];
-        let groups = [vec!["watch_flows", "admit_subscriptions"], vec!["compat_rights"], vec!["watch_disruption"]];
+        let groups = [["admit_subscriptions"], ["watch_flows"], ["compat_rights"], ["watch_disruption"]];
         assert_eq!(order(&files), groups);
         assert_eq!(order(&["watch_services"]), [["watch_services"]]);
     }
 
     #[test]
+    fn a_file_runs_beside_its_partner_or_alone() {
+        let files = ["compat_resources", "compat_sidecars", "compat_standalone"].map(str::to_owned);
+        assert_eq!(in_order(files.into()), [vec!["compat_sidecars", "compat_resources"], vec!["compat_standalone"]]);
+    }
+
+    #[test]
     fn every_file_whose_order_matters_exists() {
         let files = [files(false).unwrap(), files(true).unwrap()].concat();
-        assert!(LAST.iter().all(|name| files.iter().any(|file| file == name)), "{files:?}");
+        let mut named = LAST.into_iter().chain(BESIDE.into_iter().flat_map(<[&str; 2]>::from));
+        assert!(named.all(|name| files.iter().any(|file| file == name)), "{files:?}");
     }
 }
