@@ -42,9 +42,9 @@ const ROLLOUTS: u32 = 20;
 const RATE: u32 = 200;
 /// Fewer pods during the rollouts would show nothing.
 const FEWEST: usize = 1000;
-/// Concurrent creations during the rollouts. The API server allows as many changes by default, but does not limit
-/// administrators like this test. Without a limit, calls on a slow machine would time out in a growing queue.
-const MOST_AT_ONCE: usize = 200;
+/// Concurrent creations during the rollouts. On a machine that is too slow for the rate, more would only wait in a
+/// queue: 200 of them for 2.5 s, which is almost the time limit of a webhook.
+const MOST_AT_ONCE: usize = 20;
 
 /// Label of the pods for which the API server calls the injector on this connection.
 fn label(connection: u32) -> Value {
@@ -153,7 +153,7 @@ async fn no_call_fails(access: &Access, cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "rolls the injector out again and again, 10 minutes: run `make test-compat`"]
+#[ignore = "rolls the injector out again and again, 3 minutes: run `make test-compat`"]
 async fn every_pod_gets_its_sidecar_after_a_pause_and_while_the_injector_is_rolled_out() -> Result<()> {
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
     let replicas = replicas(&cluster, INJECTOR)?;
