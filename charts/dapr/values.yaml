@@ -411,6 +411,17 @@ dapr_scheduler:
   # added: size limit for the jobs of each app, and for the reminders of each actor
   # type. Upstream's scheduler has no such limit.
   # appSpaceQuota: 64Mi
+  # added: size limit of one job, from 4Mi to 1Gi. Unset: 128Mi.
+  # maxJobSize: 128Mi
+  # added: backups of all jobs on a schedule.
+  backup:
+    # As in a CronJob. Empty: no backups.
+    schedule: ""
+    # A PersistentVolumeClaim in the release's namespace.
+    existingClaim: ""
+    # Number of backups that are kept.
+    keep: 7
+    resources: {}
   logLevel: info
   component: scheduler
   # Like dapr_operator.image. For upstream's scheduler, a name without a "/" means

@@ -2,7 +2,8 @@
 A NetworkPolicy that allows only these connections, metrics and DNS.
 dict "scope" scope of the service "app" name "ingress" list "egress" list
 
-Items of the lists are (dict "ports" (list 1 2) "peers" list). Without peers, any address is allowed.
+Items of the lists are (dict "ports" (list 1 2) "peers" list). Without peers, any address is allowed. A pod without
+`ingress` has no metrics.
 */}}
 {{- define "dapr.networkPolicy" -}}
 {{- $global := .scope.Values.global -}}
@@ -23,7 +24,7 @@ spec:
   {{- range .ingress }}
   {{- include "dapr.networkFlow" (dict "flow" . "side" "from") | nindent 2 }}
   {{- end }}
-  {{- if $global.prometheus.enabled }}
+  {{- if and .ingress $global.prometheus.enabled }}
   {{- $scrapers := default (list (dict "namespaceSelector" dict)) $global.networkPolicy.metricsFrom }}
   {{- include "dapr.networkFlow" (dict "flow" (dict "ports" (list $global.prometheus.port) "peers" $scrapers) "side" "from") | nindent 2 }}
   {{- end }}

@@ -7,6 +7,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- include "dapr.refusePartialCA" .v.dapr_sentry.tls -}}
 {{- include "dapr.refuseTwoPasswords" .v.dapr_scheduler -}}
 {{- include "dapr.refuseOtherScheduler" .v.dapr_scheduler -}}
+{{- include "dapr.refuseBackupsWithoutVolume" .v.dapr_scheduler.backup -}}
 {{- include "dapr.refuseSilentMetrics" .v.global.prometheus -}}
 {{- include "dapr.refuseReservedKeys" .v -}}
 {{- include "dapr.refuseMissingNamespaces" .v -}}
@@ -40,8 +41,19 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- if and (ne (int .replicas) 3) (ne .implementation "rust") -}}
 {{- fail (printf "dapr_scheduler.replicas is %d, but upstream's scheduler always has 3: remove it, or set dapr_scheduler.implementation to rust" (int .replicas)) -}}
 {{- end -}}
-{{- if and .appSpaceQuota (ne .implementation "rust") -}}
-{{- fail "dapr_scheduler.appSpaceQuota is set, but upstream's scheduler has no such limit: remove it, or set dapr_scheduler.implementation to rust" -}}
+{{- range $key := list "appSpaceQuota" "maxJobSize" -}}
+{{- if and (index $ $key) (ne $.implementation "rust") -}}
+{{- fail (printf "dapr_scheduler.%s is set, but upstream's scheduler has no such limit: remove it, or set dapr_scheduler.implementation to rust" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- if and .backup.schedule (ne .implementation "rust") -}}
+{{- fail "dapr_scheduler.backup.schedule is set, but upstream's scheduler has no backups: remove it, or set dapr_scheduler.implementation to rust" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "dapr.refuseBackupsWithoutVolume" -}}
+{{- if and .schedule (not .existingClaim) -}}
+{{- fail "dapr_scheduler.backup.schedule needs a volume: create a PersistentVolumeClaim, and set dapr_scheduler.backup.existingClaim to its name" -}}
 {{- end -}}
 {{- end -}}
 

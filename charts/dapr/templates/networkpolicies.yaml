@@ -10,7 +10,7 @@
 {{- /* No selector matches sidecars on the network of their host. The services authenticate every client. */}}
 {{- $anywhere := list }}
 {{- $pods := dict }}
-{{- range list "dapr-sentry" "dapr-placement-server" "dapr-scheduler-server" }}
+{{- range list "dapr-sentry" "dapr-placement-server" "dapr-scheduler-server" "dapr-scheduler-backup" }}
 {{- $_ := set $pods . (list (dict "podSelector" (dict "matchLabels" (dict "app" .)))) }}
 {{- end }}
 {{- /* With Cilium, the CiliumNetworkPolicy below allows connections to the API server. */}}
@@ -54,9 +54,19 @@
 ---
 {{- /* Sidecars schedule and receive jobs. Replicas replicate them. */}}
 {{- $etcd := dict "ports" (list 2379 2380) "peers" (index $pods "dapr-scheduler-server") }}
+{{- $toScheduler := list (dict "ports" (list 50006) "peers" $anywhere) $etcd }}
+{{- if include "dapr.schedulerBackups" $v }}
+{{- $toScheduler = append $toScheduler (dict "ports" (list 2380) "peers" (index $pods "dapr-scheduler-backup")) }}
+{{- end }}
 {{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_scheduler "app" "dapr-scheduler-server"
-  "ingress" (list (dict "ports" (list 50006) "peers" $anywhere) $etcd)
+  "ingress" $toScheduler
   "egress" (concat $toAPIServer (list $toSentry $etcd))) }}
+{{- end }}
+{{- if include "dapr.schedulerBackups" $v }}
+---
+{{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_scheduler "app" "dapr-scheduler-backup"
+  "ingress" list
+  "egress" (list $toSentry (dict "ports" (list 2380) "peers" (index $pods "dapr-scheduler-server")))) }}
 {{- end }}
 {{- if $policy.cilium }}
 ---

@@ -84,6 +84,7 @@ fn impossible_values_are_refused_by_name() {
         ("dapr_scheduler.replicas=2", "/dapr_scheduler/replicas"),
         ("dapr_scheduler.implementation=upstream,dapr_scheduler.replicas=5", "upstream's scheduler always has 3"),
         ("dapr_scheduler.etcdEmbed=false,dapr_scheduler.appSpaceQuota=64Mi", "upstream's scheduler has no such limit"),
+        ("dapr_scheduler.etcdEmbed=false,dapr_scheduler.maxJobSize=1Gi", "maxJobSize is set, but upstream's scheduler"),
         ("dapr_scheduler.implementation=rust,dapr_scheduler.etcdEmbed=false", "that scheduler uses no etcd"),
         ("global.labels.team=The Shop", "/global/labels/team"),
         ("global.nodeSelector.example.com/pool=x", "/global/nodeSelector/example"),

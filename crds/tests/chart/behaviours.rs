@@ -160,6 +160,7 @@ fn workers_tick_advance_and_broadcast_address_follow_their_values() {
         ("dapr_scheduler.etcdInitialElectionTickAdvance=true", "--etcd-initial-election-tick-advance=true"),
         ("dapr_scheduler.overrideBroadcastHostPort=h:1", "--override-broadcast-host-port=h:1"),
         ("dapr_scheduler.appSpaceQuota=64Mi", "--app-space-quota=64Mi"),
+        ("dapr_scheduler.maxJobSize=1Gi", "--max-job-size=1Gi"),
     ] {
         assert!(arguments_of(set, SCHEDULER).contains(&present.to_owned()), "{set}: {present}");
     }

@@ -175,7 +175,7 @@ fn values_files_in_documents_are_taken() {
 
 #[test]
 fn objects_files_and_targets_in_commands_exist() {
-    let objects = render(&["--set", "dapr_operator.secretNamespaces={shop}"]);
+    let objects = render(&["--set", "dapr_operator.secretNamespaces={shop}", "--set", crate::backup::ON]);
     let makefile = fs::read_to_string(repository().join("Makefile")).unwrap();
     let mut missing = Vec::new();
     for (document, words) in commands() {

@@ -8,6 +8,7 @@
 mod acceptance;
 mod arguments;
 mod authority;
+mod backup;
 mod behaviours;
 mod cluster;
 mod definitions;

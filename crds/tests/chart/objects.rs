@@ -8,6 +8,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     ValidatingWebhookConfiguration,
 };
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{ConfigMap, ResourceQuota, Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -30,6 +31,7 @@ fn known(kind: &str, object: &Value) -> Value {
         "ClusterRole" => read::<ClusterRole>,
         "ClusterRoleBinding" => read::<ClusterRoleBinding>,
         "ConfigMap" => read::<ConfigMap>,
+        "CronJob" => read::<CronJob>,
         "Deployment" => read::<Deployment>,
         "MutatingWebhookConfiguration" => read::<MutatingWebhookConfiguration>,
         "NetworkPolicy" => read::<NetworkPolicy>,
@@ -74,6 +76,14 @@ fn every_field_exists() {
                 assert_eq!(known(kind, object), given(object), "{}: {kind} {name}", file.display());
             }
         }
+    }
+}
+
+#[test]
+fn every_field_of_the_backups_exists() {
+    let more = "global.hardened=true,global.nodeSelector.pool=a,global.imagePullSecrets=b,global.priorityClassName=c";
+    for ((kind, _, name), object) in &render(&["--set", crate::backup::ON, "--set", more]) {
+        assert_eq!(known(kind, object), given(object), "{kind} {name}");
     }
 }
 

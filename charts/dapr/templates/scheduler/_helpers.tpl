@@ -3,6 +3,11 @@
 {{- if and .global.scheduler.enabled (eq .dapr_scheduler.implementation "rust") }}true{{ end -}}
 {{- end -}}
 
+{{/* Takes the values. Returns "true" if backups are made on a schedule, otherwise nothing. */}}
+{{- define "dapr.schedulerBackups" -}}
+{{- if and (include "dapr.ownScheduler" .) .dapr_scheduler.backup.schedule }}true{{ end -}}
+{{- end -}}
+
 {{/* dict "scope" . "name" image.name "default" name: the image of the chosen scheduler. */}}
 {{- define "dapr.schedulerImage" -}}
 {{- include (ternary "dapr.controlPlaneImage" "dapr.runtimeImage" (eq .scope.Values.implementation "rust")) . -}}
@@ -65,6 +70,9 @@ set only if its value is not the default.
 {{- end }}
 {{- with $values.appSpaceQuota }}
 - "--app-space-quota={{ include "dapr.text" . }}"
+{{- end }}
+{{- with $values.maxJobSize }}
+- "--max-job-size={{ include "dapr.text" . }}"
 {{- end }}
 {{- end -}}
 
