@@ -1,0 +1,162 @@
+//! Backups of the scheduler, by `kubectl exec` and by the chart's CronJob, are restored after all its volumes are lost.
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster::access::{Access, Port};
+use cluster::helm::NAMESPACE;
+use cluster::{Cluster, nodes, wait_for};
+use e2e::compat;
+use e2e::compat::job_load::JobLoad;
+use e2e::quickstart::jobs::{Arrivals, arrivals_at};
+use e2e::trial::{App, Sidecar, Trial, namespace_is_gone, with_namespace};
+use programs::command::{output, output_with_input};
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+
+const APPS: &str = "backup";
+const SCHEDULER: &str = "statefulset/dapr-scheduler-server";
+const PODS: &str = "--selector=app=dapr-scheduler-server";
+const CLAIM: &str = "scheduler-backups";
+const LIMIT: Duration = Duration::from_mins(1);
+/// A job of [`JobLoad`] that is due every second.
+const RECURRING: &str = "recurring-0";
+
+fn kubectl(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
+    cluster.kubectl(&[&["--namespace", NAMESPACE], arguments].concat())
+}
+
+/// Turns on backups, which only the test starts, and network policies. Creates the scheduler if it is missing.
+async fn install() -> Result<()> {
+    let backup = json!({ "schedule": "0 0 29 2 *", "existingClaim": CLAIM });
+    let global = json!({ "networkPolicy": { "enabled": true } });
+    compat::change_values(&json!({ "dapr": { "global": global, "dapr_scheduler": { "backup": backup } } })).await
+}
+
+fn create(cluster: &Cluster, object: &str) -> Result<()> {
+    output_with_input(&mut cluster.kubectl_command(["create", "--namespace", NAMESPACE, "--filename=-"]), object)
+        .map(drop)
+}
+
+fn remove_jobs_and_claim(cluster: &Cluster) -> Result<()> {
+    let claim = format!("persistentvolumeclaim/{CLAIM}");
+    kubectl(cluster, &["delete", "--ignore-not-found", "--timeout=1m", "job/backup", "job/restore", &claim]).map(drop)
+}
+
+/// Runs `backup` or `restore` in a Job from the CronJob's template, and returns its log.
+fn run_job(cluster: &Cluster, command: &str) -> Result<String> {
+    let from = "--from=cronjob/dapr-scheduler-backup";
+    let template = kubectl(cluster, &["create", "job", command, from, "--dry-run=client", "--output=json"])?;
+    let patch = json!([{ "op": "replace", "path": "/spec/template/spec/containers/0/args/0", "value": command }]);
+    let mut change = cluster.kubectl_command(["patch", "--local", "--filename=-", "--output=json", "--type=json"]);
+    create(cluster, &output_with_input(change.arg("--patch").arg(patch.to_string()), &template)?)?;
+    let job = format!("job/{command}");
+    let completed = kubectl(cluster, &["wait", &job, "--for=condition=Complete", "--timeout=90s"]);
+    let log = kubectl(cluster, &["logs", &job])?;
+    completed.with_context(|| log.clone()).map(|_| log)
+}
+
+fn save(cluster: &Cluster, file: &Path) -> Result<()> {
+    let mut exec = cluster.kubectl_command(["exec", "--namespace", NAMESPACE, SCHEDULER, "--", "/scheduler", "backup"]);
+    ensure!(exec.stdout(File::create_new(file)?).status()?.success(), "the backup has failed");
+    Ok(())
+}
+
+/// Returns the messages of the command.
+fn restore(cluster: &Cluster, file: &Path) -> Result<String> {
+    let mut exec = cluster.kubectl_command(["exec", "-i", "--namespace", NAMESPACE, SCHEDULER]);
+    let ended = exec.args(["--", "/scheduler", "restore"]).stdin(File::open(file)?).output()?;
+    let messages = String::from_utf8(ended.stderr)?;
+    ensure!(ended.status.success(), "{messages}");
+    Ok(messages)
+}
+
+/// The application of [`JobLoad`].
+fn app() -> App {
+    App::new("jobs").running("payment-service").on_node(nodes::CONTROL_PLANE).annotated("dapr.io/app-port", "8080")
+}
+
+async fn ask(sidecar: &Sidecar, method: &str, name: &str, job: Option<&Value>) -> Result<()> {
+    let answer = sidecar.ask(method, &format!("/v1.0-alpha1/jobs/{name}"), job).await?;
+    ensure!(answer.status < 300, "job {name}: {}", answer.body.trim());
+    Ok(())
+}
+
+/// Waits until the recurring job has arrived for three seconds after the first arrival of `first`.
+async fn arrivals_after(trial: &Trial, sidecar: &Sidecar, first: &str) -> Result<Arrivals> {
+    let port = Port { namespace: trial.namespace, pod: &sidecar.pod, number: 8080 };
+    wait_for(&format!("{first} arrives, and {RECURRING} after it"), LIMIT, async || {
+        let arrivals = arrivals_at(&trial.access, port).await?;
+        let first = arrivals.get(first).and_then(|times| times.first());
+        let last = arrivals.get(RECURRING).and_then(|times| times.last());
+        Ok(first.zip(last).is_some_and(|(first, last)| last - first > 3_000).then_some(arrivals))
+    })
+    .await
+}
+
+/// The job `hourly` has a finished tick in both backups. Only the CronJob's has the job `later`.
+async fn take_backups(trial: &Trial, file: &Path) -> Result<()> {
+    let load = JobLoad::start(trial).await?;
+    let sidecar = trial.ready(&app()).await?.remove(0);
+    ask(&sidecar, "POST", "hourly", Some(&json!({ "schedule": "@every 1h", "dueTime": "0s", "data": "a" }))).await?;
+    let (cluster, file) = (trial.cluster.clone(), file.to_owned());
+    let work = async {
+        arrivals_after(trial, &sidecar, "hourly").await?;
+        spawn_blocking(move || save(&cluster, &file)).await?
+    };
+    load.loses_nothing_during(work).await?;
+    ask(&sidecar, "POST", "later", Some(&json!({ "dueTime": "24h", "data": "b" }))).await?;
+    let log = run_job(&trial.cluster, "backup")?;
+    ensure!(log.contains("kept: /backups/jobs-"), "{log}");
+    Ok(())
+}
+
+async fn jobs_go_on(trial: &Trial) -> Result<()> {
+    let sidecar = trial.deploy(&app()).await?.remove(0);
+    let arrivals = arrivals_after(trial, &sidecar, RECURRING).await?;
+    ensure!(!arrivals.contains_key("hourly"), "a finished tick was delivered again");
+    for name in ["hourly", "later", "kept-0"] {
+        ask(&sidecar, "GET", name, None).await?;
+    }
+    Ok(())
+}
+
+async fn lose_and_restore(cluster: &Cluster) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("jobs.backup");
+    let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
+    let claim =
+        json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": CLAIM }, "spec": spec });
+    create(cluster, &claim.to_string())?;
+    install().await?;
+    with_namespace(APPS, async |trial| take_backups(trial, &file).await).await?;
+
+    kubectl(cluster, &["delete", "--timeout=2m", SCHEDULER])?;
+    kubectl(cluster, &["delete", "--timeout=2m", "pods,persistentvolumeclaims", PODS])?;
+    namespace_is_gone(&Access::running().await?, APPS).await?;
+    install().await?;
+    let messages = restore(cluster, &file)?;
+    ensure!(messages.contains(", existing: 0\n") && !messages.contains("stored: 0,"), "{messages}");
+    let log = run_job(cluster, "restore")?;
+    ensure!(log.contains("jobs stored: ") && !log.contains("stored: 0,") && !log.contains("existing: 0"), "{log}");
+    wait_for("the leader keeps the jobs of the missing namespace", LIMIT, async || {
+        let log = output(&mut cluster.kubectl_command(["logs", "--namespace", NAMESPACE, PODS, "--tail=-1"]))?;
+        Ok(log.lines().any(|line| line.contains("deleted in seven days") && line.contains(APPS)).then_some(()))
+    })
+    .await?;
+    with_namespace(APPS, jobs_go_on).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "deletes the volumes of the scheduler: run `make test-compat`"]
+async fn backups_are_restored_before_the_namespace_exists_and_no_finished_tick_comes_again() -> Result<()> {
+    let cluster = Cluster::current()?;
+    remove_jobs_and_claim(&cluster)?;
+    let outcome = Box::pin(lose_and_restore(&cluster)).await;
+    if let Err(failure) = &outcome {
+        compat::print_failure(&cluster, failure);
+    }
+    outcome.and(remove_jobs_and_claim(&cluster)).and(compat::restore_values().await)
+}

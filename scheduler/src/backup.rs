@@ -1,0 +1,17 @@
+//! Backups: one file with all jobs and their progress, as they were at one moment. `docs/backup.md` is for users.
+//!
+//! [`BackupService`] writes and reads the [`file`] on the leader. The [`Command`]s of the binary call it.
+
+mod chunks;
+mod client;
+mod command;
+mod destination;
+pub mod file;
+mod frames;
+mod offline;
+mod restore;
+mod service;
+
+pub use command::Command;
+pub use frames::FileError;
+pub use service::BackupService;

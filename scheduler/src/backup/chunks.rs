@@ -1,0 +1,149 @@
+//! Connects a blocking thread, which writes or reads a backup, with a gRPC stream. The slower side sets the pace.
+
+use std::io::{self, Cursor, Read, Write};
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+use futures::{Stream, StreamExt as _, stream};
+use proto::jobs::v1::BackupChunk;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+/// Size limit of a chunk, far below that of a gRPC message.
+pub const CHUNK: usize = 512 << 10;
+/// How long a replica waits for the next step of a client. A backup keeps outdated files on the volume meanwhile.
+pub const STALL_LIMIT: Duration = Duration::from_mins(1);
+
+/// Each write becomes a chunk, and returns when that was taken.
+pub struct ChunkWriter {
+    chunks: mpsc::Sender<BackupChunk>,
+    taken: std::sync::mpsc::Receiver<()>,
+    stall_limit: Duration,
+}
+
+impl Write for ChunkWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = bytes.len().min(CHUNK);
+        // If the stream is gone, the next step fails.
+        drop(self.chunks.blocking_send(BackupChunk { data: bytes[..length].to_vec() }));
+        match self.taken.recv_timeout(self.stall_limit) {
+            Ok(()) => Ok(length),
+            Err(RecvTimeoutError::Timeout) => {
+                Err(io::Error::other(format!("the client did not read for {:?}", self.stall_limit)))
+            }
+            Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("the call has ended")),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Runs `write` on a blocking thread, and returns its bytes and then its failure. Its writes fail once the stream is
+/// dropped, or is not read for `stall_limit`.
+pub fn send(
+    stall_limit: Duration,
+    write: impl FnOnce(ChunkWriter) -> io::Result<()> + Send + 'static,
+) -> impl Stream<Item = io::Result<BackupChunk>> + Send + 'static {
+    let ((chunks, queue), (take, taken)) = (mpsc::channel(1), sync_channel(1));
+    let writing = tokio::task::spawn_blocking(move || write(ChunkWriter { chunks, taken, stall_limit }));
+    let chunks = ReceiverStream::new(queue).map(move |chunk| {
+        // The writer may have given up.
+        let _ = take.try_send(());
+        Ok(chunk)
+    });
+    let failure = |outcome: Result<io::Result<()>, _>| async move {
+        outcome.unwrap_or_else(|error| Err(io::Error::other(error))).err().map(Err)
+    };
+    chunks.chain(stream::once(writing).filter_map(failure))
+}
+
+/// The bytes of a stream. Reads block.
+pub struct ChunkReader {
+    chunks: mpsc::Receiver<io::Result<BackupChunk>>,
+    chunk: Cursor<Vec<u8>>,
+}
+
+impl Read for ChunkReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let length = self.chunk.read(buffer)?;
+            if length > 0 || buffer.is_empty() {
+                return Ok(length);
+            }
+            let Some(next) = self.chunks.blocking_recv() else { return Ok(0) };
+            self.chunk = Cursor::new(next?.data);
+        }
+    }
+}
+
+/// Runs `read` with the bytes of a stream. Its reads fail if the stream does, or is silent for `stall_limit`.
+pub async fn receive<F: Future>(
+    stream: impl Stream<Item = Result<BackupChunk, Status>>,
+    stall_limit: Duration,
+    read: impl FnOnce(ChunkReader) -> F,
+) -> F::Output {
+    let (queue, chunks) = mpsc::channel(1);
+    let pass_on = async move {
+        let mut stream = std::pin::pin!(stream);
+        loop {
+            let next = match tokio::time::timeout(stall_limit, stream.next()).await {
+                Ok(Some(next)) => next.map_err(|status| io::Error::other(status.message())),
+                Ok(None) => break,
+                Err(_elapsed) => Err(io::Error::other(format!("nothing has arrived for {stall_limit:?}"))),
+            };
+            if queue.send(next).await.is_err() {
+                break;
+            }
+        }
+        drop(queue);
+        std::future::pending().await
+    };
+    tokio::select! {
+        outcome = read(ChunkReader { chunks, chunk: Cursor::default() }) => outcome,
+        never = pass_on => never,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(30);
+
+    /// A stream without an end, and a channel that closes when its writer has stopped.
+    fn endless(stall_limit: Duration) -> (impl Stream<Item = io::Result<BackupChunk>>, oneshot::Receiver<()>) {
+        let (view, released) = oneshot::channel();
+        let write = move |mut output: ChunkWriter| {
+            let _view = view;
+            io::copy(&mut io::repeat(0), &mut output).map(drop)
+        };
+        (send(stall_limit, write), released)
+    }
+
+    #[tokio::test]
+    async fn a_writer_stops_if_its_stream_is_not_read_and_the_stream_tells_why() {
+        let (stream, released) = endless(Duration::from_millis(10));
+        tokio::time::timeout(DEADLINE, released).await.expect("in time").expect_err("nothing is sent");
+        let items: Vec<_> = stream.map(|item| item.err().map(|error| error.to_string())).collect().await;
+        assert_eq!(items, [None, Some("the client did not read for 10ms".into())]);
+    }
+
+    #[tokio::test]
+    async fn a_writer_stops_if_its_stream_is_dropped() {
+        let (stream, released) = endless(Duration::MAX);
+        drop(stream);
+        tokio::time::timeout(DEADLINE, released).await.expect("in time").expect_err("nothing is sent");
+    }
+
+    #[tokio::test]
+    async fn a_reader_does_not_wait_for_ever() {
+        let read = |mut input: ChunkReader| tokio::task::spawn_blocking(move || input.read(&mut [0]));
+        let outcome = receive(stream::pending(), Duration::from_millis(10), read).await.expect("no panic");
+        assert_eq!(outcome.expect_err("it is silent").to_string(), "nothing has arrived for 10ms");
+    }
+}

@@ -1,0 +1,151 @@
+//! Calls the RPCs for backups.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Read, Write};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::{StreamExt as _, future};
+use identity::client::{Connector, endpoint};
+use identity::workload::{AnchorSource, Host, SentryAccess, TokenSource, WorkloadOptions};
+use identity::{ControlPlaneService, Namespace, Security, SpiffeId, TrustDomain};
+use proto::jobs::v1::backups_client::BackupsClient;
+use proto::jobs::v1::{Restored, SaveBackup};
+use runtime::{BoxError, CancellationToken};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use super::chunks::{self, CHUNK, STALL_LIMIT};
+use super::file;
+use crate::args::Environment;
+
+/// How long connections are tried, and the pause between two. Network policies may admit a new pod only after seconds.
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const CONNECT_PAUSE: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const CERTIFICATE_LIMIT: Duration = Duration::from_mins(1);
+/// Interval and time limit of HTTP/2 PINGs, which find a replica whose machine is gone.
+const PING: Duration = Duration::from_secs(10);
+
+/// How a command reaches the scheduler.
+#[derive(clap::Args, Clone, Debug)]
+#[command(next_help_heading = "Connection")]
+pub struct Connection {
+    /// Any replica: its port for `dapr scheduler`, or its port for other replicas.
+    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2379")]
+    address: String,
+    /// Use mTLS with the scheduler's identity, which its port for other replicas may require.
+    #[arg(long)]
+    tls_enabled: bool,
+    /// Trust domain of the control plane.
+    #[arg(long, value_name = "DOMAIN", default_value = "localhost")]
+    trust_domain: String,
+    /// File with the trust anchors.
+    #[arg(long, value_name = "FILE", default_value = "/var/run/secrets/dapr.io/tls/ca.crt")]
+    trust_anchors_file: PathBuf,
+    /// host:port of sentry; by default the one in the namespace `NAMESPACE`.
+    #[arg(long, value_name = "ADDRESS", default_value = "")]
+    sentry_address: String,
+    /// With kubernetes, the pod's token proves the identity to sentry.
+    #[arg(long, value_name = "MODE", default_value = "standalone", value_parser = ["standalone", "kubernetes"])]
+    mode: String,
+}
+
+pub struct Client(BackupsClient<Channel>);
+
+impl Connection {
+    /// Runs `call` with a client, and keeps its certificate valid meanwhile.
+    pub async fn with_client<T>(&self, call: impl AsyncFnOnce(Client) -> Result<T, BoxError>) -> Result<T, BoxError> {
+        let environment = Environment::read();
+        let namespace = Namespace::parse(environment.namespace.as_deref().unwrap_or("default"))?;
+        let domain = TrustDomain::parse(&self.trust_domain)?;
+        let service = ControlPlaneService::Scheduler;
+        let sentry = self.tls_enabled.then(|| self.sentry(&environment)).transpose()?;
+        let own = |sentry| WorkloadOptions::control_plane(service, domain.clone(), namespace.clone(), sentry);
+        let (security, renewal) = Security::start(sentry.map(own))?;
+        let work = async {
+            timeout(CERTIFICATE_LIMIT, security.ready()).await.map_err(|_| "sentry has issued no certificate")??;
+            let connector = Connector::new(security.client(SpiffeId::control_plane(domain, namespace, service)));
+            call(self.connect(connector).await?).await
+        };
+        tokio::select! {
+            outcome = work => outcome,
+            Err(error) = renewal.run(CancellationToken::new()) => Err(error.into()),
+        }
+    }
+
+    fn sentry(&self, environment: &Environment) -> Result<SentryAccess, BoxError> {
+        let host = if self.mode == "kubernetes" { Host::Kubernetes } else { Host::Standalone };
+        Ok(SentryAccess {
+            address: self.sentry_address.clone(),
+            trust_anchors: AnchorSource::File(self.trust_anchors_file.clone()),
+            token: TokenSource::choose(host, environment.token_file.as_deref())?,
+        })
+    }
+
+    async fn connect(&self, connector: Connector) -> Result<Client, BoxError> {
+        let endpoint = endpoint(&self.address)?.connect_timeout(CONNECT_TIMEOUT);
+        let endpoint = endpoint.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
+        let limit = Instant::now() + CONNECT_LIMIT;
+        loop {
+            match endpoint.connect_with_connector(connector.clone()).await {
+                Ok(channel) => return Ok(Client(BackupsClient::new(channel))),
+                Err(error) if Instant::now() > limit => {
+                    let error = runtime::error_chain(&error);
+                    return Err(format!("no scheduler answers at {}: {error}", self.address).into());
+                }
+                Err(_) => tokio::time::sleep(CONNECT_PAUSE).await,
+            }
+        }
+    }
+}
+
+impl Client {
+    /// Writes a backup, verifies it on the way, and returns the number of its jobs.
+    pub async fn save(mut self, output: File) -> Result<u64, BoxError> {
+        let chunks = self.0.save(SaveBackup {}).await.map_err(|status| explained(&status))?.into_inner();
+        let copy = |input| spawn_blocking(move || file::verify(Copying { input, output }));
+        Ok(chunks::receive(chunks, STALL_LIMIT, copy).await??)
+    }
+
+    pub async fn restore(mut self, mut input: File) -> Result<Restored, BoxError> {
+        // The scheduler reads nothing while it stores a large job.
+        let chunks = chunks::send(Duration::MAX, move |output| {
+            let mut output = BufWriter::with_capacity(CHUNK, output);
+            io::copy(&mut input, &mut output).and_then(|_| output.flush())
+        });
+        let failure = Arc::new(OnceLock::new());
+        let chunks = chunks
+            .scan(failure.clone(), |failure, chunk| future::ready(chunk.map_err(|error| failure.set(error)).ok()));
+        self.0.restore(chunks).await.map(tonic::Response::into_inner).map_err(|status| match failure.get() {
+            Some(error) => format!("the file cannot be read: {error}; {}", status.message()).into(),
+            None => explained(&status),
+        })
+    }
+}
+
+fn explained(status: &Status) -> BoxError {
+    match std::error::Error::source(status) {
+        Some(cause) => format!("the connection has failed: {}", runtime::error_chain(cause)).into(),
+        None if status.code() == Code::Unimplemented => {
+            "this replica or its leader has no backups: it is of an earlier release, or upstream's scheduler".into()
+        }
+        None => status.message().into(),
+    }
+}
+
+/// Writes all that is read.
+struct Copying<R> {
+    input: R,
+    output: File,
+}
+
+impl<R: Read> Read for Copying<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.input.read(buffer)?;
+        self.output.write_all(&buffer[..length]).map(|()| length)
+    }
+}

@@ -1,0 +1,210 @@
+//! The commands `scheduler backup` and `scheduler restore`. Their messages go to standard error.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Seek as _, SeekFrom};
+use std::num::NonZeroUsize;
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Parser;
+use proto::jobs::v1::Restored;
+use runtime::BoxError;
+use runtime::args::LogArgs;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::spawn_blocking;
+
+use super::client::Connection;
+use super::destination::{self, Draft};
+use super::{file, offline};
+use crate::clock;
+
+/// Stands for standard input or output.
+const STANDARD: &str = "-";
+
+pub enum Command {
+    Backup(Backup),
+    Restore(Restore),
+}
+
+/// Writes all jobs, as they are at one moment, to a file.
+#[derive(Debug, Parser)]
+#[command(name = "scheduler backup")]
+pub struct Backup {
+    /// A new file, a folder for a file with the date in its name, or - for standard output.
+    #[arg(default_value = STANDARD)]
+    path: PathBuf,
+    /// Afterwards remove all dated backups in the folder but this many of the newest.
+    #[arg(long, value_name = "NUMBER")]
+    keep: Option<NonZeroUsize>,
+    /// Read the file jobs.redb of a replica that does not run, or one that was set aside, instead of asking a scheduler.
+    #[arg(long, value_name = "FILE")]
+    store: Option<PathBuf>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Stores the jobs of a backup. It replaces no job.
+#[derive(Debug, Parser)]
+#[command(name = "scheduler restore")]
+pub struct Restore {
+    /// A backup, a folder whose newest dated backup is used, or - for standard input.
+    #[arg(default_value = STANDARD)]
+    path: PathBuf,
+    /// Only verify the file and count its jobs, without a scheduler.
+    #[arg(long)]
+    check: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Command {
+    /// The command that the first argument of the process names, if any. Exits after `--help` and an invalid flag.
+    pub fn of_process() -> Option<Self> {
+        match std::env::args_os().nth(1)?.to_str()? {
+            "backup" => Some(Self::Backup(parse("backup"))),
+            "restore" => Some(Self::Restore(parse("restore"))),
+            _ => None,
+        }
+    }
+
+    pub fn run(self) -> ExitCode {
+        let outcome = tokio::runtime::Runtime::new().map_err(BoxError::from).and_then(|runtime| {
+            let outcome = runtime.block_on(self.until_signal());
+            // A thread may still wait for a pipe.
+            runtime.shutdown_background();
+            outcome
+        });
+        if let Err(error) = &outcome {
+            eprintln!("error: {}", runtime::error_chain(error.as_ref()));
+        }
+        ExitCode::from(u8::from(outcome.is_err()))
+    }
+
+    async fn until_signal(self) -> Result<(), BoxError> {
+        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let work = async {
+            match self {
+                Self::Backup(backup) => backup.run().await,
+                Self::Restore(restore) => restore.run().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = interrupt.recv() => Err("interrupted".into()),
+            _ = terminate.recv() => Err("terminated".into()),
+            outcome = work => outcome,
+        }
+    }
+}
+
+fn parse<A: Parser>(name: &str) -> A {
+    let command = runtime::args::command::<A>(name).bin_name(format!("scheduler {name}"));
+    A::from_arg_matches(&command.get_matches_from(std::env::args_os().skip(1))).unwrap_or_else(|error| error.exit())
+}
+
+/// Shows why sentry issues no certificate. The log goes to standard output.
+fn log_warnings() -> Result<(), BoxError> {
+    let log = LogArgs { log_level: "warn".into(), log_as_json: false, log_file: String::new() };
+    Ok(runtime::logging::init("dapr.scheduler", &log)?)
+}
+
+/// Adds the path to an error.
+fn about<E: ToString>(path: &Path) -> impl Fn(E) -> BoxError {
+    move |error| format!("{}: {}", path.display(), error.to_string()).into()
+}
+
+impl Backup {
+    async fn run(&self) -> Result<(), BoxError> {
+        let is_standard = self.path.as_os_str() == STANDARD;
+        if !is_standard && self.path.is_dir() {
+            return self.to_folder().await;
+        }
+        if self.keep.is_some() {
+            return Err(about(&self.path)("--keep needs a folder that exists"));
+        }
+        if is_standard { self.to_standard_output().await } else { self.to_file(&self.path).await }
+    }
+
+    async fn to_standard_output(&self) -> Result<(), BoxError> {
+        if io::stdout().is_terminal() {
+            return Err("a backup is not written to a terminal: name a file, or redirect the output \
+                        (kubectl exec: without -t)"
+                .into());
+        }
+        let jobs = self.save(io::stdout().as_fd().try_clone_to_owned()?.into()).await?;
+        eprintln!("jobs saved: {jobs}");
+        Ok(())
+    }
+
+    async fn to_file(&self, path: &Path) -> Result<(), BoxError> {
+        log_warnings()?;
+        let draft = Draft::create(path).map_err(about(path))?;
+        let jobs = self.save(draft.output()?).await?;
+        draft.finish().map_err(about(path))?;
+        eprintln!("jobs saved: {jobs}, in {}", path.display());
+        Ok(())
+    }
+
+    async fn to_folder(&self) -> Result<(), BoxError> {
+        let folder = &self.path;
+        destination::remove_abandoned_drafts(folder).map_err(about(folder))?;
+        let path = destination::dated(folder, clock::now());
+        self.to_file(&path).await?;
+        if let Some(keep) = self.keep {
+            destination::remove_oldest(&path, keep).map_err(about(folder))?;
+        }
+        // The image has no other program that could list them.
+        for kept in destination::all_dated(folder).map_err(about(folder))? {
+            eprintln!("kept: {}, {} bytes", kept.display(), kept.metadata().map_err(about(&kept))?.len());
+        }
+        Ok(())
+    }
+
+    async fn save(&self, output: File) -> Result<u64, BoxError> {
+        match self.store.clone() {
+            Some(store) => spawn_blocking(move || offline::save(&store, output)).await?,
+            None => self.connection.with_client(async |client| client.save(output).await).await,
+        }
+    }
+}
+
+impl Restore {
+    async fn run(&self) -> Result<(), BoxError> {
+        log_warnings()?;
+        let mut input = self.open()?;
+        let start = if input.metadata()?.is_file() { Some(input.stream_position()?) } else { None };
+        if self.check || start.is_some() {
+            let whole = input.try_clone()?;
+            eprintln!("the backup is intact; jobs: {}", spawn_blocking(move || file::verify(whole)).await??);
+        }
+        if self.check {
+            return Ok(());
+        }
+        if let Some(start) = start {
+            input.seek(SeekFrom::Start(start))?;
+        }
+        let restored = self.connection.with_client(async |client| client.restore(input).await);
+        let Restored { stored, existing } = restored.await?;
+        eprintln!("jobs stored: {stored}, existing: {existing}");
+        Ok(())
+    }
+
+    fn open(&self) -> Result<File, BoxError> {
+        if self.path.as_os_str() == STANDARD {
+            if io::stdin().is_terminal() {
+                return Err("a backup is not read from a terminal: name a file, or redirect the input \
+                            (kubectl exec: with -i, without -t)"
+                    .into());
+            }
+            return Ok(io::stdin().as_fd().try_clone_to_owned()?.into());
+        }
+        let mut path = self.path.clone();
+        if path.is_dir() {
+            let newest = destination::all_dated(&path).map_err(about(&path))?.pop();
+            path = newest.ok_or("it has no dated backup").map_err(about(&path))?;
+            eprintln!("the newest backup is {}", path.display());
+        }
+        File::open(&path).map_err(about(&path))
+    }
+}

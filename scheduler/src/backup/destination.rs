@@ -1,0 +1,107 @@
+//! Files for backups: none is overwritten, and none has its name before it is complete.
+
+use std::fs::{self, File};
+use std::io;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use tempfile::NamedTempFile;
+
+/// Name of a backup in a folder, with its time in UTC. Later ones sort last.
+const DATED: &str = "jobs-%Y-%m-%dT%H-%M-%SZ.backup";
+/// Beginning and end of the name of a [`Draft`].
+const DRAFT_PREFIX: &str = "jobs-";
+const DRAFT_SUFFIX: &str = ".partial";
+
+/// A file that is being written. Only its owner may read it. Dropping it removes it.
+pub struct Draft {
+    file: NamedTempFile,
+    path: PathBuf,
+}
+
+impl Draft {
+    /// `path`: its later name.
+    pub fn create(path: &Path) -> io::Result<Self> {
+        if path.symlink_metadata().is_ok() {
+            return Err(io::Error::other("it exists, and is not overwritten"));
+        }
+        let file = tempfile::Builder::new().prefix(DRAFT_PREFIX).suffix(DRAFT_SUFFIX).tempfile_in(folder_of(path))?;
+        // Not all file systems have locks.
+        drop(file.as_file().try_lock());
+        Ok(Self { file, path: path.to_owned() })
+    }
+
+    pub fn output(&self) -> io::Result<File> {
+        self.file.as_file().try_clone()
+    }
+
+    /// Gives it its name, also after a crash.
+    pub fn finish(self) -> io::Result<()> {
+        self.file.as_file().sync_all()?;
+        self.file.persist_noclobber(&self.path)?;
+        File::open(folder_of(&self.path))?.sync_all()
+    }
+}
+
+fn folder_of(file: &Path) -> &Path {
+    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+pub fn dated(folder: &Path, time: Timestamp) -> PathBuf {
+    folder.join(time.strftime(DATED).to_string())
+}
+
+/// The files in a folder that have such a name, in the order of their names.
+fn files(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+    let mut found = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    found.retain(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(&is_wanted));
+    found.sort();
+    Ok(found)
+}
+
+/// The dated backups in a folder, the oldest first.
+pub fn all_dated(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    files(folder, |name| DateTime::strptime(DATED, name).is_ok())
+}
+
+/// Removes the drafts of processes that were killed.
+pub fn remove_abandoned_drafts(folder: &Path) -> io::Result<()> {
+    for draft in files(folder, |name| name.starts_with(DRAFT_PREFIX) && name.ends_with(DRAFT_SUFFIX))? {
+        if File::options().write(true).open(&draft).is_ok_and(|file| file.try_lock().is_ok()) {
+            fs::remove_file(draft)?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the oldest dated backups beside `new`, until `keep` are left. That one stays whatever the clock says.
+pub fn remove_oldest(new: &Path, keep: NonZeroUsize) -> io::Result<()> {
+    let others = all_dated(folder_of(new))?.into_iter().filter(|path| path != new);
+    others.rev().skip(keep.get() - 1).try_for_each(fs::remove_file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_appears_meanwhile_is_not_overwritten() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("backup");
+        let draft = Draft::create(&path).expect("it is new");
+        fs::write(&path, "other").expect("a file");
+        draft.finish().expect_err("it exists");
+        assert_eq!(fs::read_to_string(&path).expect("a file"), "other");
+        assert_eq!(files(folder.path(), |_| true).expect("a folder"), [path]);
+    }
+
+    #[test]
+    fn a_draft_that_is_being_written_is_not_abandoned() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let draft = Draft::create(&folder.path().join("backup")).expect("it is new");
+        remove_abandoned_drafts(folder.path()).expect("a folder");
+        draft.finish().expect("it is still there");
+    }
+}
