@@ -1,12 +1,13 @@
 //! Compiles the `.proto` files without a system `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 11] = [
+    const FILES: [&str; 12] = [
         "proto/dapr/proto/operator/v1/operator.proto",
         "proto/dapr/proto/placement/v1/placement.proto",
         "proto/dapr/proto/scheduler/v1/scheduler.proto",
         "proto/dapr/proto/scheduler/v1/stored.proto",
         "proto/dapr/proto/sentry/v1/sentry.proto",
+        "proto/daprcp/jobs/v1/backups.proto",
         "proto/daprcp/jobs/v1/jobs.proto",
         "proto/daprcp/jobs/v1/links.proto",
         "proto/daprcp/jobs/v1/upstream.proto",
@@ -24,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Equal messages get equal encodings. The order of a `HashMap` is random.
         .btree_map(".dapr.proto.placement.v1")
         .btree_map(".daprcp.raft.v1")
+        .btree_map(".daprcp.jobs.v1.Header")
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! Large jobs and long jobs, with an unmodified sidecar and three replicas of the scheduler. All programs are plain
-//! processes on loopback. `DAPRCP_SCHEDULER=upstream` runs the tests with upstream's scheduler, which refuses jobs above
-//! 2 MiB.
+//! Large jobs, long jobs and mixed releases, with an unmodified sidecar and three replicas of the scheduler. All programs
+//! are plain processes on loopback. `DAPRCP_SCHEDULER=upstream` runs the tests with upstream's scheduler, which refuses
+//! jobs above 2 MiB.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,8 +20,8 @@ use cluster::wait_for;
 use programs::cache::Cache;
 use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
 use programs::progress::say;
-use programs::samples;
 use programs::upstream::{Part, V1_18};
+use programs::{former, samples};
 use serde_json::{Value, json};
 use testkit::free_port;
 use tokio::net::TcpListener;
@@ -110,18 +110,32 @@ struct Stage {
     folder: tempfile::TempDir,
     inbox: Inbox,
     http_port: u16,
+    replicas: [Ports; REPLICAS],
+}
+
+/// The ports of a service.
+#[derive(Debug, Clone, Copy)]
+struct Ports {
+    grpc: u16,
+    health: u16,
+    raft: u16,
+}
+
+impl Ports {
+    fn free() -> Self {
+        Self { grpc: free_port(), health: free_port(), raft: free_port() }
+    }
 }
 
 fn replica(id: usize) -> String {
     format!("scheduler-{id}")
 }
 
-/// Returns a service of the control plane that listens at this port.
-fn service(name: &str, program: &Path, port: u16) -> Program {
+fn service(name: &str, program: &Path, ports: Ports) -> Program {
     Program::new(name, program).env("DAPR_HOST_IP", "127.0.0.1").args([
         "--listen-address=127.0.0.1".to_owned(),
-        format!("--port={port}"),
-        format!("--healthz-port={}", free_port()),
+        format!("--port={}", ports.grpc),
+        format!("--healthz-port={}", ports.health),
         "--enable-metrics=false".to_owned(),
     ])
 }
@@ -136,21 +150,21 @@ impl Stage {
     }
 
     /// Starts all programs. The application listens at this port.
-    fn start(app_port: u16) -> Result<Self> {
+    fn start(app_port: u16, scheduler: &Path) -> Result<Self> {
         let (cache, folder) = (Cache::of_user()?, tempfile::tempdir()?);
         let ours = build_ours(&CONTROL_PLANE, &cluster_profile())?;
-        let is_upstreams = std::env::var(SCHEDULER_VARIABLE).is_ok_and(|name| name == "upstream");
-        let scheduler = if is_upstreams { V1_18.build(&cache, Part::Scheduler)? } else { ours.clone() };
         let stop = StopOnDrop(Processes::of_command(&State::at(folder.path().to_owned()))?);
-        let stage = Self { stop, folder, inbox: Inbox::default(), http_port: free_port() };
-        let schedulers = stage.start_scheduler(&scheduler.join("scheduler"))?;
-        let (placement, grpc_port) = (free_port(), free_port());
-        let member = format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", free_port());
+        let replicas = std::array::from_fn(|_| Ports::free());
+        let stage = Self { stop, folder, inbox: Inbox::default(), http_port: free_port(), replicas };
+        (0..REPLICAS).try_for_each(|id| stage.start_replica(id, scheduler))?;
+        let schedulers = replicas.map(|ports| format!("127.0.0.1:{}", ports.grpc)).join(",");
+        let (placement, grpc_port) = (Ports::free(), free_port());
+        let member = format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", placement.raft);
         stage.processes().start(&service("placement", &ours.join("placement"), placement).args([member]))?;
         let sidecar = stage.sidecar(&V1_18.build(&cache, Part::Daprd)?.join("daprd"))?.args([
             format!("--app-port={app_port}"),
             format!("--dapr-grpc-port={grpc_port}"),
-            format!("--placement-host-address=127.0.0.1:{placement}"),
+            format!("--placement-host-address=127.0.0.1:{}", placement.grpc),
             format!("--scheduler-host-address={schedulers}"),
         ]);
         stage.processes().start(&sidecar)?;
@@ -159,21 +173,26 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Returns the addresses of the replicas for sidecars.
-    fn start_scheduler(&self, program: &Path) -> Result<String> {
-        let members: Vec<_> = (0..REPLICAS).map(|id| format!("{id}=http://127.0.0.1:{}", free_port())).collect();
-        let mut addresses = Vec::new();
-        for id in 0..REPLICAS {
-            let port = free_port();
-            self.processes().start(&service(&replica(id), program, port).args([
-                format!("--id={id}"),
-                format!("--etcd-initial-cluster={}", members.join(",")),
-                format!("--etcd-client-port={}", free_port()),
-                format!("--etcd-data-dir={}", self.path(&replica(id)).display()),
-            ]))?;
-            addresses.push(format!("127.0.0.1:{port}"));
-        }
-        Ok(addresses.join(","))
+    /// Starts a replica with the scheduler in this folder.
+    fn start_replica(&self, id: usize, folder: &Path) -> Result<()> {
+        let members = self.replicas.iter().enumerate().map(|(id, at)| format!("{id}=http://127.0.0.1:{}", at.raft));
+        self.processes().start(&service(&replica(id), &folder.join("scheduler"), self.replicas[id]).args([
+            format!("--id={id}"),
+            format!("--etcd-initial-cluster={}", members.collect::<Vec<_>>().join(",")),
+            format!("--etcd-client-port={}", free_port()),
+            format!("--etcd-data-dir={}", self.path(&replica(id)).display()),
+        ]))
+    }
+
+    /// Waits until a replica is ready, and returns what it says about itself.
+    async fn readiness(&self, id: usize) -> Result<Value> {
+        let url = format!("http://127.0.0.1:{}/readyz", self.replicas[id].health);
+        wait_for(&format!("replica {id} is ready"), LIMIT, async || {
+            let Answer { status, body } = http::request("GET", &url, String::new()).await?;
+            ensure!(status == 200, "{body}");
+            Ok(Some(serde_json::from_str(&body)?))
+        })
+        .await
     }
 
     fn sidecar(&self, daprd: &Path) -> Result<Program> {
@@ -238,9 +257,17 @@ impl Stage {
 }
 
 async fn with_stage(test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
+    let folder = match std::env::var(SCHEDULER_VARIABLE).as_deref() {
+        Ok("upstream") => V1_18.build(&Cache::of_user()?, Part::Scheduler)?,
+        _ => build_ours(&CONTROL_PLANE, &cluster_profile())?,
+    };
+    with_scheduler(&folder, test).await
+}
+
+async fn with_scheduler(folder: &Path, test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
     let _turn = TURN.lock().await;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let stage = Stage::start(listener.local_addr()?.port())?;
+    let stage = Stage::start(listener.local_addr()?.port(), folder)?;
     let outcome = tokio::select! {
         outcome = async { stage.delivers_jobs().await?; test(&stage).await } => outcome,
         ended = stage.inbox.serve(listener) => ended.and(Err(anyhow::anyhow!("the application has ended"))),
@@ -321,6 +348,51 @@ async fn a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_ru
         ensure!(disturbed.is_empty(), "these jobs were cancelled or repeated: {disturbed:?}");
         ensure!(beyond <= RECOVERY, "a job was {beyond:?} later than the pause was long, allowed {RECOVERY:?}");
         Ok(())
+    })
+    .await
+}
+
+/// Replaces a replica, stores one more job, and reads all earlier ones through each replica.
+async fn replace(stage: &Stage, id: usize, folder: &Path, jobs: &mut Vec<String>) -> Result<()> {
+    stage.processes().stop(&replica(id))?;
+    stage.start_replica(id, folder)?;
+    stage.readiness(id).await?;
+    let name = format!("kept-{}", jobs.len());
+    let job = json!({ "dueTime": "1h", "data": name, "overwrite": true });
+    wait_for("a job is taken", LIMIT, async || stage.schedule(&name, &job).await.map(Some)).await?;
+    jobs.push(name);
+    // The sidecar asks the replicas in turn.
+    for name in jobs.iter().flat_map(|name| [name; REPLICAS]) {
+        let path = format!("v1.0-alpha1/jobs/{name}");
+        let job = wait_for("a job is read", LIMIT, async || stage.ask("GET", &path, String::new()).await.map(Some));
+        ensure!(job.await?.matches(name).count() == 2, "{name} lacks its data");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs daprd and the former release: run `make test-compat`"]
+async fn a_rollback_works_until_all_replicas_are_upgraded_and_then_harms_nothing() -> Result<()> {
+    let (old, new) = (former::build(&Cache::of_user()?)?, build_ours(&CONTROL_PLANE, &cluster_profile())?);
+    with_scheduler(&old, async |stage| {
+        let mut jobs = Vec::new();
+        // After the third step, a new replica leads.
+        for (id, release) in [(0, &new), (1, &new), (2, &old)] {
+            replace(stage, id, release, &mut jobs).await?;
+        }
+        sleep(OBSERVED).await;
+        ensure!(stage.readiness(0).await?["format"] == 1, "the format was raised beside the former release");
+        for (id, release) in [(0, &old), (1, &old), (0, &new), (1, &new), (2, &new)] {
+            replace(stage, id, release, &mut jobs).await?;
+        }
+        let is_raised = async || Ok((stage.readiness(0).await?["format"] == 2).then_some(()));
+        wait_for("the format is raised", LIMIT, is_raised).await?;
+        stage.processes().stop(&replica(0))?;
+        stage.start_replica(0, &old)?;
+        let has_ended = async || Ok((!stage.processes().is_alive(&replica(0))).then_some(()));
+        wait_for("the former release refuses the store", LIMIT, has_ended).await?;
+        say(format!("the former release said:\n{}", stage.processes().log_tail(&replica(0))));
+        replace(stage, 0, &new, &mut jobs).await
     })
     .await
 }

@@ -1,12 +1,13 @@
 //! Flags and environment variables, with upstream's names and defaults.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clap::Parser;
 use identity::workload::{AnchorSource, Host, SentryAccess, TokenError, TokenSource, WorkloadOptions};
 use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
-use raft::{Discovery, MAX_SNAPSHOT, Members};
+use raft::{Discovery, Members};
 use runtime::args::{KubeArgs, LogArgs};
 
 use crate::address::Broadcast;
@@ -15,8 +16,8 @@ use crate::quantity;
 
 /// Upstream's default of `--metrics-listen-address`, which it ignores.
 const ANY: &str = "0.0.0.0";
-/// Largest size of all jobs. Even if encoding lengthens them, they fit into a snapshot.
-pub const MAX_BYTES: usize = MAX_SNAPSHOT / 8 * 7;
+/// Range of `--max-job-size`. The lower end is what every release has accepted.
+const JOB_SIZES: RangeInclusive<usize> = 4 << 20..=1 << 30;
 
 /// Delivers jobs and reminders to sidecars when they are due.
 #[derive(Clone, Debug, Parser)]
@@ -107,7 +108,10 @@ pub struct StoreArgs {
     /// Bytes that the jobs of one app, or the reminders of one actor type, may take, as a Kubernetes quantity.
     #[arg(long, value_name = "QUANTITY", default_value = "9.2E")]
     pub app_space_quota: String,
-    /// Writes after which a snapshot replaces them.
+    /// Bytes that data and metadata of one job may take, as a Kubernetes quantity from 4Mi to 1Gi.
+    #[arg(long, value_name = "QUANTITY", default_value = "128Mi")]
+    pub max_job_size: String,
+    /// Writes after which a snapshot replaces them at the latest.
     #[arg(long, value_name = "NUMBER", default_value_t = 100_000)]
     pub etcd_snapshot_count: u64,
     /// Port of the endpoint for `dapr scheduler`.
@@ -198,6 +202,8 @@ pub enum ConfigError {
     NoWorkers,
     #[error("failed to parse {of} space quota: {text:?}")]
     Quota { of: &'static str, text: String },
+    #[error("invalid value for --max-job-size: {0:?} is not a quantity from 4Mi to 1Gi")]
+    JobSize(String),
     /// The address of a replica has another form.
     #[error("incorrect format for initialPeerList: {0}. Should contain <id>=http://<ip>:<peer-port>")]
     Peer(String),
@@ -253,6 +259,8 @@ pub struct StoreOptions {
     pub folder: PathBuf,
     /// Size limits of jobs.
     pub quotas: Quotas,
+    /// Size limit of one job.
+    pub max_job_size: usize,
     /// Number of log entries after which a snapshot replaces them.
     pub snapshot_after: u64,
     /// Whether `--force-new-cluster` names this replica.
@@ -321,7 +329,7 @@ impl Args {
             return Err(ConfigError::NotAMember(self.id.clone()));
         }
         let quotas = Quotas {
-            total: quota("etcd", &self.store.etcd_space_quota)?.min(MAX_BYTES),
+            total: quota("etcd", &self.store.etcd_space_quota)?,
             each: quota("app", &self.store.app_space_quota)?,
         };
         let folder = match host {
@@ -332,7 +340,19 @@ impl Args {
         let snapshot_after = self.store.etcd_snapshot_count.max(1);
         let force_new_cluster = self.force_new_cluster == self.id;
         let discovery = Discovery { own_ip: self.peer_ip, any_member: self.peer_service.clone() };
-        Ok(StoreOptions { id: self.id.clone(), members, discovery, folder, quotas, snapshot_after, force_new_cluster })
+        let max_job_size = quantity::parse(&self.store.max_job_size).and_then(|size| usize::try_from(size).ok());
+        let max_job_size = max_job_size.filter(|size| JOB_SIZES.contains(size));
+        let max_job_size = max_job_size.ok_or_else(|| ConfigError::JobSize(self.store.max_job_size.clone()))?;
+        Ok(StoreOptions {
+            id: self.id.clone(),
+            members,
+            discovery,
+            folder,
+            quotas,
+            max_job_size,
+            snapshot_after,
+            force_new_cluster,
+        })
     }
 
     fn workload(

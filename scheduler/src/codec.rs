@@ -1,26 +1,13 @@
-//! Encodes and decodes records and jobs, for the log and its snapshots.
+//! Encodes and decodes the entries of the log, and snapshots in format 1.
 
-use std::sync::Arc;
-
-use jiff::{SignedDuration, Timestamp};
 use prost::Message as _;
 use proto::jobs::v1 as encoded;
 
-use crate::core::{
-    Audience, Begin, Counter, Existing, FailurePolicy, Job, Jobs, Plan, Progress, Recipients, Record, Request,
-    RequestId, Spec, Target, Trigger, Version,
+pub use crate::core::encoding::{
+    Unreadable, read_audience, read_duration, read_job, read_trigger, write_audience, write_job, write_trigger,
 };
-
-/// Why bytes cannot be decoded.
-#[derive(Debug, thiserror::Error)]
-pub enum Unreadable {
-    /// They are not a valid message.
-    #[error(transparent)]
-    Encoding(#[from] prost::DecodeError),
-    /// A message lacks a required field.
-    #[error("{0} is missing")]
-    Missing(&'static str),
-}
+use crate::core::encoding::{read_progress, read_spec, write_progress, write_spec};
+use crate::core::{Existing, Job, Jobs, Record, RequestId, UploadId};
 
 /// Identifies a proposed log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +30,10 @@ pub struct Entry {
     pub records: Vec<Record>,
     /// Whether all jobs of upstream's scheduler are in this entry and those before.
     pub is_complete: bool,
+    /// With `is_complete`: the number of those that could not be used.
+    pub omitted: u64,
+    /// The format of the cluster from this entry on; 0 if it stays.
+    pub format: u32,
 }
 
 /// The beginning of an entry. Encoded records must follow.
@@ -51,8 +42,13 @@ pub fn begin_entry(ProposalId { term, number }: ProposalId) -> Vec<u8> {
 }
 
 /// An entry after which the log has all jobs of upstream's scheduler.
-pub fn takeover_end() -> Vec<u8> {
-    encoded::Batch { complete: true, ..encoded::Batch::default() }.encode_to_vec()
+pub fn takeover_end(omitted: u64) -> Vec<u8> {
+    encoded::Batch { complete: true, omitted, ..encoded::Batch::default() }.encode_to_vec()
+}
+
+/// An entry that raises the format of the cluster.
+pub fn raise(format: u32) -> Vec<u8> {
+    encoded::Batch { format, ..encoded::Batch::default() }.encode_to_vec()
 }
 
 /// Encodes a record as part of an entry.
@@ -70,15 +66,21 @@ pub fn write_record(record: &Record) -> Vec<u8> {
             trigger: Some(write_trigger(trigger)),
             progress: progress.as_ref().map(write_progress),
         }),
+        Record::Part { upload, namespace, data } => encoded::record::Change::Part(encoded::Part {
+            upload: upload.0,
+            namespace: namespace.to_string(),
+            data: data.to_vec(),
+        }),
+        Record::Discard(upload) => encoded::record::Change::Discard(upload.0),
     };
     encoded::Batch { records: vec![encoded::Record { change: Some(change) }], ..encoded::Batch::default() }
         .encode_to_vec()
 }
 
 pub fn read_entry(bytes: &[u8]) -> Result<Entry, Unreadable> {
-    let encoded::Batch { term, number, records, complete } = encoded::Batch::decode(bytes)?;
+    let encoded::Batch { term, number, records, complete, format, omitted } = encoded::Batch::decode(bytes)?;
     let records = records.into_iter().map(|record| read_record(record.change)).collect::<Result<_, _>>()?;
-    Ok(Entry { proposal: ProposalId { term, number }, records, is_complete: complete })
+    Ok(Entry { proposal: ProposalId { term, number }, records, is_complete: complete, omitted, format })
 }
 
 fn read_record(change: Option<encoded::record::Change>) -> Result<Record, Unreadable> {
@@ -95,158 +97,50 @@ fn read_record(change: Option<encoded::record::Change>) -> Result<Record, Unread
             trigger: read_trigger(trigger)?,
             progress: progress.map(read_progress).transpose()?,
         },
+        encoded::record::Change::Part(encoded::Part { upload, namespace, data }) => {
+            Record::Part { upload: UploadId(upload), namespace: namespace.into(), data: data.into() }
+        }
+        encoded::record::Change::Discard(upload) => Record::Discard(UploadId(upload)),
     })
 }
 
 /// Encodes all jobs for a snapshot, after a header.
 pub fn write_jobs(jobs: &Jobs) -> Vec<u8> {
-    let requests = jobs.requests().ids().map(|request| request.0).collect();
-    let header = encoded::Header { last_version: jobs.last_version().0, requests };
+    let encoded::Header { last_version, requests, .. } = jobs.header();
+    let header = encoded::Header { last_version, requests, ..encoded::Header::default() };
     let mut bytes = header.encode_length_delimited_to_vec();
     for job in jobs.all() {
-        bytes.extend(write_job(job).encode_length_delimited_to_vec());
+        bytes.extend(write_job(&job).encode_length_delimited_to_vec());
     }
     bytes
 }
 
-pub fn read_jobs(mut bytes: &[u8]) -> Result<Jobs, Unreadable> {
-    let encoded::Header { last_version, requests } = encoded::Header::decode_length_delimited(&mut bytes)?;
-    let mut jobs = Vec::new();
-    while !bytes.is_empty() {
-        jobs.push(read_job(encoded::Job::decode_length_delimited(&mut bytes)?)?);
-    }
-    Ok(Jobs::restore(Version(last_version), requests.into_iter().map(RequestId).collect(), jobs))
-}
-
-pub fn write_job(job: &Job) -> encoded::Job {
-    encoded::Job {
-        spec: Some(write_spec(&job.spec)),
-        version: job.version.0,
-        progress: Some(write_progress(&job.progress)),
-    }
-}
-
-pub fn read_job(encoded::Job { spec, version, progress }: encoded::Job) -> Result<Job, Unreadable> {
-    let progress = read_progress(progress.ok_or(Unreadable::Missing("the progress of a job"))?)?;
-    Ok(Job { spec: read_spec(spec)?.into(), version: Version(version), progress })
-}
-
-fn write_spec(spec: &Spec) -> encoded::Spec {
-    let Plan { request, begin, expiry } = &spec.plan;
-    let retries = match request.failure_policy {
-        Some(FailurePolicy::Constant { interval, max_retries }) => {
-            let (seconds, nanos) = (interval.as_secs(), interval.subsec_nanos());
-            Some(encoded::Retries { interval: Some(prost_types::Duration { seconds, nanos }), most: max_retries })
-        }
-        Some(FailurePolicy::Drop) | None => None,
-    };
-    encoded::Spec {
-        audience: Some(write_audience(&spec.target.audience)),
-        actor_id: spec.target.actor_id.to_string(),
-        name: spec.name().to_owned(),
-        concurrency_key: spec.concurrency_key.as_deref().map(str::to_owned),
-        schedule: request.schedule.clone(),
-        due_time: request.due_time.clone(),
-        ttl: request.ttl.clone(),
-        repeats: request.repeats,
-        retries,
-        begin: Some(write_time(begin.time())),
-        begins_at: matches!(begin, Begin::At(_)),
-        expiry: expiry.map(write_time),
-        content: spec.content.to_vec(),
-    }
-}
-
-fn read_spec(spec: Option<encoded::Spec>) -> Result<Spec, Unreadable> {
-    let spec = spec.ok_or(Unreadable::Missing("the specification of a job"))?;
-    // An empty text that is converted would need its own memory.
-    let actor_id: Arc<str> = if spec.actor_id.is_empty() { Arc::default() } else { spec.actor_id.into() };
-    let target = Target { audience: read_audience(spec.audience)?, actor_id };
-    let failure_policy = match spec.retries {
-        Some(encoded::Retries { interval, most }) => {
-            FailurePolicy::Constant { interval: read_duration(interval.unwrap_or_default()), max_retries: most }
-        }
-        None => FailurePolicy::Drop,
-    };
-    let begin = read_time(spec.begin)?;
-    Ok(Spec {
-        key: (target.prefix() + &spec.name).into(),
-        target,
-        concurrency_key: spec.concurrency_key.map(Into::into),
-        plan: Plan {
-            request: Request {
-                schedule: spec.schedule,
-                due_time: spec.due_time,
-                ttl: spec.ttl,
-                repeats: spec.repeats,
-                failure_policy: Some(failure_policy),
-            },
-            begin: if spec.begins_at { Begin::At(begin) } else { Begin::After(begin) },
-            expiry: spec.expiry.map(|expiry| read_time(Some(expiry))).transpose()?,
-        },
-        content: spec.content.into(),
-    })
-}
-
-pub fn write_audience(Audience { namespace, recipients }: &Audience) -> encoded::Audience {
-    let recipients = match recipients {
-        Recipients::App(id) => encoded::audience::Recipients::App(id.to_string()),
-        Recipients::ActorType(name) => encoded::audience::Recipients::ActorType(name.to_string()),
-    };
-    encoded::Audience { namespace: namespace.to_string(), recipients: Some(recipients) }
-}
-
-pub fn read_audience(audience: Option<encoded::Audience>) -> Result<Audience, Unreadable> {
-    let encoded::Audience { namespace, recipients } = audience.ok_or(Unreadable::Missing("the audience of a job"))?;
-    let recipients = match recipients.ok_or(Unreadable::Missing("the app or actor type of a job"))? {
-        encoded::audience::Recipients::App(id) => Recipients::App(id.into()),
-        encoded::audience::Recipients::ActorType(name) => Recipients::ActorType(name.into()),
-    };
-    Ok(Audience { namespace: namespace.into(), recipients })
-}
-
-fn write_progress(Progress { counter, tick, due }: &Progress) -> encoded::Progress {
-    encoded::Progress {
-        count: counter.count,
-        last: counter.last.map(write_time),
-        attempts: counter.attempts,
-        tick: Some(write_time(*tick)),
-        due: Some(write_time(*due)),
-    }
-}
-
-fn read_progress(progress: encoded::Progress) -> Result<Progress, Unreadable> {
-    let encoded::Progress { count, last, attempts, tick, due } = progress;
-    let last = last.map(|last| read_time(Some(last))).transpose()?;
-    Ok(Progress { counter: Counter { count, last, attempts }, tick: read_time(tick)?, due: read_time(due)? })
-}
-
-pub fn write_trigger(Trigger { due, version, count, attempts }: &Trigger) -> encoded::Trigger {
-    encoded::Trigger { due: Some(write_time(*due)), version: version.0, count: *count, attempts: *attempts }
-}
-
-pub fn read_trigger(trigger: Option<encoded::Trigger>) -> Result<Trigger, Unreadable> {
-    let encoded::Trigger { due, version, count, attempts } = trigger.ok_or(Unreadable::Missing("a delivery"))?;
-    Ok(Trigger { due: read_time(due)?, version: Version(version), count, attempts })
-}
-
-fn write_time(time: Timestamp) -> prost_types::Timestamp {
-    prost_types::Timestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
-}
-
-fn read_time(time: Option<prost_types::Timestamp>) -> Result<Timestamp, Unreadable> {
-    let prost_types::Timestamp { seconds, nanos } = time.ok_or(Unreadable::Missing("a time"))?;
-    Timestamp::new(seconds, nanos).map_err(|_| Unreadable::Missing("a time in range"))
-}
-
-/// Accepts any value, because sidecars choose it.
-pub fn read_duration(prost_types::Duration { seconds, nanos }: prost_types::Duration) -> SignedDuration {
-    SignedDuration::from_secs(seconds).saturating_add(SignedDuration::from_nanos(nanos.into()))
+/// Decodes the header of a snapshot, and its jobs one by one.
+pub fn read_jobs(
+    mut bytes: &[u8],
+) -> Result<(encoded::Header, impl Iterator<Item = Result<Job, Unreadable>>), Unreadable> {
+    let header = encoded::Header::decode_length_delimited(&mut bytes)?;
+    let next = move || (!bytes.is_empty()).then(|| read_job(encoded::Job::decode_length_delimited(&mut bytes)?));
+    Ok((header, std::iter::from_fn(next)))
 }
 
 #[cfg(test)]
 mod tests {
+    use jiff::{SignedDuration, Timestamp};
+
     use super::*;
+    use crate::core::{
+        Audience, Counter, FailurePolicy, Progress, Recipients, Request, Rows, Spec, Target, Trigger, Version,
+    };
+
+    fn restored(snapshot: &[u8]) -> Result<Jobs, Unreadable> {
+        let (header, all) = read_jobs(snapshot)?;
+        let mut jobs = Jobs::open(Rows::default(), header);
+        for job in all {
+            jobs.restore(job?);
+        }
+        Ok(jobs)
+    }
 
     fn put(request: Request, existing: Existing) -> Record {
         let audience = Audience { namespace: "ns".into(), recipients: Recipients::ActorType("t||u".into()) };
@@ -258,6 +152,7 @@ mod tests {
             concurrency_key: Some("work".into()),
             plan: request.plan(now).expect("a plan"),
             content: [1, 2, 3].into(),
+            upload: None,
         };
         let progress = spec.plan.progress(Counter::default(), now).expect("a schedule");
         let request = (existing == Existing::Keep).then_some(RequestId(u64::MAX));
@@ -283,6 +178,8 @@ mod tests {
             Record::Delete("key".into()),
             Record::Settle { key: "key".into(), trigger, progress: None },
             Record::Settle { key: "key".into(), trigger, progress: Some(Progress::parked(Counter::default())) },
+            Record::Part { upload: UploadId(7), namespace: "ns".into(), data: [1, 2].into() },
+            Record::Discard(UploadId(7)),
         ]
     }
 
@@ -290,10 +187,10 @@ mod tests {
     fn an_entry_has_the_records_that_were_put_into_it() {
         let own = ProposalId { term: 3, number: 1 << 40 };
         let entry = records().iter().map(write_record).fold(begin_entry(own), |entry, next| [entry, next].concat());
-        let mut expected = Entry { proposal: own, records: records(), is_complete: false };
+        let mut expected = Entry { proposal: own, records: records(), is_complete: false, omitted: 0, format: 0 };
         assert_eq!(read_entry(&entry).expect("readable"), expected);
-        expected.is_complete = true;
-        assert_eq!(read_entry(&[entry, takeover_end()].concat()).expect("readable"), expected);
+        (expected.is_complete, expected.omitted, expected.format) = (true, 3, 2);
+        assert_eq!(read_entry(&[entry, takeover_end(3), raise(2)].concat()).expect("readable"), expected);
     }
 
     #[test]
@@ -302,7 +199,7 @@ mod tests {
         for record in records() {
             before.apply(record).expect("nothing is there yet");
         }
-        let mut after = read_jobs(&write_jobs(&before)).expect("readable");
+        let mut after = restored(&write_jobs(&before)).expect("readable");
         assert_eq!((after.size(), after.last_version()), (before.size(), before.last_version()));
         assert!(after.all().eq(before.all()));
         let next = put(Request { due_time: Some("1s".into()), ..Request::default() }, Existing::Replace);
@@ -342,7 +239,7 @@ mod tests {
         let header = &b"\x0c\x08\x01\x12\x08\xff\xff\xff\xff\xff\xff\xff\xff"[..];
         let snapshot = [header, b"o\x0aU", spec, b"\x10\x01\x1a\x14", times].concat();
         assert_eq!(write_jobs(&jobs), snapshot);
-        assert!(read_jobs(&snapshot).expect("readable").all().eq(jobs.all()));
+        assert!(restored(&snapshot).expect("readable").all().eq(jobs.all()));
     }
 
     #[test]
@@ -350,7 +247,7 @@ mod tests {
         let entry = write_record(&records()[0]);
         for length in 0..entry.len() {
             drop(read_entry(&entry[..length]));
-            drop(read_jobs(&entry[..length]));
+            drop(restored(&entry[..length]));
         }
         let forever = prost_types::Duration { seconds: i64::MAX, nanos: i32::MAX };
         assert_eq!(read_duration(forever), SignedDuration::MAX);

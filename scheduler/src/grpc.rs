@@ -1,6 +1,7 @@
 //! The gRPC services on the port for sidecars and on the port for replicas.
 
 mod budget;
+mod deliveries;
 mod job_stream;
 mod leader_client;
 mod leader_service;
@@ -12,12 +13,12 @@ use grpc_server::RequestBody;
 use http::{Request, Response};
 use identity::Peer;
 use proto::scheduler::v1::scheduler_server::SchedulerServer;
-use raft::MAX_RECORD;
 use runtime::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::Service as _;
 
-use budget::{Budget, Budgets, MeteredBody, Reservation};
+pub use budget::budget_for;
+use budget::{BESIDES_CONTENT, Budget, Budgets, MeteredBody, Reservation};
 pub use leader_client::LeaderClient;
 pub use leader_service::LeaderService;
 pub use sidecar_service::SidecarService;
@@ -30,12 +31,15 @@ const MAX_STREAM_MESSAGE: usize = 256 << 10;
 pub struct SidecarServer {
     service: SchedulerServer<SidecarService>,
     budgets: Budgets,
+    /// Size limit of a request.
+    longest: usize,
 }
 
 impl SidecarServer {
-    pub fn new(service: SidecarService) -> Self {
+    /// `job`: size limit of a job.
+    pub fn new(service: SidecarService, job: usize) -> Self {
         let service = SchedulerServer::new(service).max_encoding_message_size(usize::MAX);
-        Self { service, budgets: Budgets::default() }
+        Self { service, budgets: Budgets::new(job), longest: job + BESIDES_CONTENT }
     }
 }
 
@@ -44,13 +48,14 @@ pub struct Connection {
     service: SchedulerServer<SidecarService>,
     peer: Peer,
     budget: Arc<Budget>,
+    longest: usize,
 }
 
 impl grpc_server::Service for SidecarServer {
     type Connection = Connection;
 
     fn connect(&self, peer: Peer, _stop: CancellationToken) -> Connection {
-        Connection { service: self.service.clone(), budget: self.budgets.of(&peer), peer }
+        Connection { service: self.service.clone(), budget: self.budgets.of(&peer), peer, longest: self.longest }
     }
 }
 
@@ -60,7 +65,7 @@ impl grpc_server::Connection for Connection {
     async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
         let reservation = Arc::new(Reservation::new(self.budget.clone()));
         let is_stream = request.uri().path().ends_with("/WatchJobs");
-        let longest = if is_stream { MAX_STREAM_MESSAGE } else { MAX_RECORD };
+        let longest = if is_stream { MAX_STREAM_MESSAGE } else { self.longest };
         let body = |body| if is_stream { body } else { MeteredBody::request(body, reservation.clone()) };
         let mut request = request.map(body);
         request.extensions_mut().insert(self.peer.clone());

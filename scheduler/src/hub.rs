@@ -12,6 +12,7 @@
 //! | `followers`, `follower_queue`, `leader_link` | the state of these connections at both ends |
 //! | `messages` | converts the messages on them |
 //! | `streams` | the streams of this replica |
+//! | `reads` | jobs from the disk for the dispatcher |
 //! | `writer` | records for the log |
 //! | `times` | time limits for the loss of a leader or follower |
 
@@ -23,31 +24,34 @@ mod input;
 mod leader_link;
 mod leading;
 mod messages;
+mod reads;
 mod streams;
 pub mod times;
 mod writer;
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use raft::Leadership;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 pub use self::connections::{LinksService, UplinkTask};
 use self::followers::Followers;
 use self::input::Write;
-pub use self::input::{HubHandle, Input, Results};
+pub use self::input::{HubHandle, Input, MAX_WRITE, Results};
 use self::leader_link::LeaderLink;
 use self::leading::Leader;
 use self::streams::{ReadChange, Streams};
 use self::times::CHECK_INTERVAL;
 use self::writer::{Proposed, Writer};
 use crate::clock;
-use crate::core::{Addresses, Change, DeliveryTracker, Event, Job, Outcome, Quotas, StreamId, Watch};
+use crate::core::{Addresses, Change, DeliveryTracker, DiskError, Event, Job, Outcome, StreamId, Watch};
+use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbox::Outbox;
 use crate::replica::Replica;
@@ -60,8 +64,8 @@ const INBOX_CAPACITY: usize = 1024;
 const LIMITS_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval of checks while a connection to a follower is congested.
 const CONGESTION_INTERVAL: Duration = Duration::from_millis(5);
-/// A log below this size in bytes is not shortened.
-const SHORT_LOG: usize = 64 << 20;
+/// Messages that are handled before the next entry of the log is proposed.
+const INPUTS_AT_ONCE: usize = 256;
 
 pub struct HubParts {
     pub replica: Replica,
@@ -69,8 +73,7 @@ pub struct HubParts {
     pub address: Arc<str>,
     /// Number of replicas in the configuration.
     pub configured_replicas: usize,
-    /// Size limits of jobs.
-    pub quotas: Quotas,
+    pub limits: Limits,
     pub metrics: Metrics,
 }
 
@@ -92,10 +95,6 @@ pub struct Hub {
     /// `None` unless this replica leads.
     leader: Option<Leader>,
     writer: Writer,
-    /// Bytes that were added to the log since it was shortened.
-    logged: usize,
-    /// Tasks that shorten the log.
-    snapshots: JoinSet<()>,
     /// When the states of concurrency limits were reported.
     reported: Instant,
     /// Callers that wait until no delivery is under way on this replica, and the log contains all results. `None`
@@ -122,9 +121,7 @@ impl Hub {
             leader_link: LeaderLink::new(),
             followers: Followers::new(),
             leader: None,
-            writer: Writer::new(parts.replica.clone(), parts.quotas),
-            logged: 0,
-            snapshots: JoinSet::new(),
+            writer: Writer::new(parts.replica.clone(), parts.limits.clone()),
             reported: Instant::now(),
             drains: None,
             leaving: Vec::new(),
@@ -152,34 +149,52 @@ impl Hub {
     async fn work(&mut self) -> Result<Infallible, BoxError> {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut timer, mut inputs) = (pin!(tokio::time::sleep(Duration::ZERO)), Vec::new());
         loop {
-            let pause = self.leader.as_ref().and_then(|leader| leader.dispatcher.pause(clock::read()));
-            let wake = pause.into_iter().chain(self.followers.are_congested().then_some(CONGESTION_INTERVAL)).min();
-            let is_reading = self.leader.as_ref().is_some_and(|leader| leader.unread.is_some());
+            let pause = self.pause();
+            // A timer that is too early costs less than setting it for each event.
+            if let Some(wake) = pause.and_then(|pause| Instant::now().checked_add(pause))
+                && (timer.is_elapsed() || wake < timer.deadline())
+            {
+                timer.as_mut().reset(wake);
+            }
+            let reads = OptionFuture::from(self.leader.as_mut().map(|leader| leader.reads.next()));
+            // In a fixed order, so that a simulation can be repeated. Each input delivers due jobs, as the timer does.
             tokio::select! {
-                _ = check.tick() => self.check(),
+                biased;
+                _ = check.tick() => self.check()?,
                 changed = self.leadership.changed() => {
                     changed?;
                     self.check_leadership();
                 }
+                proposed = self.writer.proposed() => self.proposal_ended(proposed),
                 () = self.parts.replica.machine.applied() => self.read_updates(),
-                proposed = self.writer.proposed() => self.proposal_ended(proposed?),
+                Some(portions) = reads => self.jobs_read(portions?)?,
                 stream = self.streams.panicked() => self.close_stream(stream),
-                Some(input) = self.inbox.recv() => self.handle_input(input),
-                () = tokio::time::sleep(wake.unwrap_or_default()), if wake.is_some() => self.step(Event::Tick),
-                // `select!` chooses at random, so other events wait for a few batches of jobs at most.
-                () = std::future::ready(()), if is_reading => {
-                    self.read_jobs();
-                    tokio::task::yield_now().await;
+                1.. = self.inbox.recv_many(&mut inputs, INPUTS_AT_ONCE) => {
+                    for input in inputs.drain(..) {
+                        self.handle_input(input);
+                    }
+                    self.step(Event::Tick);
                 }
+                () = &mut timer, if pause.is_some() => self.step(Event::Tick),
             }
-            if let Some(leader) = &self.leader {
+            if let Some(leader) = &mut self.leader {
+                leader.reads.start(&self.parts.replica);
                 self.writer.propose(leader.term);
             }
         }
     }
 
-    fn check(&mut self) {
+    /// How long the leader may wait for the next event.
+    fn pause(&self) -> Option<Duration> {
+        let due = self.leader.as_ref()?.dispatcher.pause(clock::read());
+        let congestion = self.followers.are_congested().then_some(CONGESTION_INTERVAL);
+        [due, congestion, self.writer.pause()].into_iter().flatten().min()
+    }
+
+    fn check(&mut self) -> Result<(), DiskError> {
+        self.parts.replica.machine.with(|state| state.jobs().check())?;
         self.check_leadership();
         self.check_connections();
         self.writer.resume();
@@ -206,8 +221,8 @@ impl Hub {
         }
         self.step(Event::Tick);
         self.check_hosts();
-        self.check_log();
         self.update_metrics();
+        Ok(())
     }
 
     /// Closes silent connections, and asks the leader whether it still leads.
@@ -222,26 +237,18 @@ impl Hub {
 
     fn update_metrics(&mut self) {
         let metrics = &self.parts.metrics;
-        let size = self.parts.replica.machine.with(|state| state.jobs().size());
+        let (size, omitted) = self.parts.replica.machine.with(|state| (state.jobs().size(), state.omitted()));
+        let format = self.parts.replica.format();
+        metrics.report_store(format, omitted, self.writer.almost_full());
         let status = self.parts.replica.node.status();
         metrics.count_voters(&status);
-        metrics.etcd.report(&status, size, self.writer.quota());
+        metrics.etcd.report(&status, size, self.parts.limits.quotas(format).total);
         metrics.etcd.set_pending(self.writer.pending());
         if let Some(leader) = &self.leader
             && self.reported.elapsed() >= LIMITS_INTERVAL
         {
             metrics.limits.set(leader.dispatcher.limits());
             self.reported = Instant::now();
-        }
-    }
-
-    /// Replaces the log by a snapshot if it is larger than the jobs.
-    fn check_log(&mut self) {
-        while self.snapshots.try_join_next().is_some() {}
-        if self.logged > SHORT_LOG && self.logged > self.parts.replica.machine.with(|state| state.jobs().size()) {
-            self.logged = 0;
-            let node = self.parts.replica.node.clone();
-            self.snapshots.spawn(async move { node.shorten_log().await });
         }
     }
 
@@ -254,14 +261,9 @@ impl Hub {
 
     fn read_updates(&mut self) {
         let updates = self.parts.replica.machine.with(ReplicatedState::take_updates);
-        self.handle_updates(updates);
-    }
-
-    fn handle_updates(&mut self, updates: Vec<Update>) {
         for update in updates {
             match update {
-                Update::Entry { proposal, results, size } => {
-                    self.logged += size;
+                Update::Entry { proposal, results } => {
                     self.parts.metrics.etcd.entry_applied();
                     self.apply_changes(results.iter().flatten().flatten());
                     self.writer.applied(proposal, results);
@@ -314,6 +316,7 @@ impl Hub {
             Input::Write(write) if self.leader.is_some() => self.writer.push(write),
             Input::Write(Write { reply: Some(reply), .. }) => drop(reply.send(Err(Refusal::NotLeading))),
             Input::Write(Write { reply: None, .. }) => {}
+            Input::Importing => self.step(Event::Importing),
             Input::StreamOpened { watch, outbox, results } => self.open_stream(watch, outbox, results),
             Input::StreamResult { stream, id, outcome } => self.answered(stream, id, outcome),
             Input::StreamEnded { stream } => self.close_stream(stream),
@@ -362,7 +365,7 @@ impl Hub {
         }
     }
 
-    fn open_stream(&mut self, watch: Arc<Watch>, outbox: Outbox, results: Box<Results>) {
+    fn open_stream(&mut self, watch: Arc<Watch>, outbox: Outbox, results: Results) {
         if self.drains.is_some() {
             return outbox.end(Refusal::Closing);
         }
@@ -370,7 +373,7 @@ impl Hub {
         let stream = StreamId { replica: self.parts.replica.id(), number: self.last_stream };
         self.tracker.open(stream, watch.clone());
         self.streams.open(stream, outbox, results, self.handle.clone());
-        self.report(Event::Opened { stream, watch, is_paused: false, under_way: Vec::new() });
+        self.report(Event::opened(stream, watch, false, Vec::new()));
     }
 
     fn answered(&mut self, stream: StreamId, id: u64, outcome: Outcome) {

@@ -1,28 +1,52 @@
-//! Reads and writes the jobs on the leader.
+//! Reads and writes the jobs. Most of it works only on the leader.
 
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft::Leadership;
 
-use crate::core::{Audience, Job, Jobs, Record, Selection};
-use crate::hub::HubHandle;
+use crate::core::{Audience, Job, JobView, Jobs, MAX_INLINE, Record, Selection, Sizes, UploadId};
+use crate::hub::{HubHandle, Input, MAX_WRITE};
+use crate::limits::Limits;
 use crate::replica::Replica;
-use crate::replicated_state::ApplyResult;
+use crate::replicated_state::{ApplyResult, FORMAT_2};
 use crate::status::Refusal;
 
-/// Number of jobs that are listed or deleted in one step. Other requests are served between two steps.
+/// Number and size of the jobs that are deleted in one step. Other requests are served between two steps.
 const AT_ONCE: usize = 1000;
+const SIZE_AT_ONCE: usize = 4 << 20;
+/// How long a follower waits for a large job that it is to deliver, and how often it looks.
+const ARRIVAL_LIMIT: Duration = Duration::from_secs(30);
+const ARRIVAL_CHECK: Duration = Duration::from_millis(10);
 
-/// Access to the jobs. On followers, only [`Self::size_of`] works. Clones share the jobs.
+/// Access to the jobs. Clones share them.
 #[derive(Clone)]
 pub struct JobStore {
     replica: Replica,
     hub: HubHandle,
+    limits: Limits,
+    /// Uploads whose requests still run here.
+    uploads: Arc<Mutex<HashSet<UploadId>>>,
+}
+
+/// Keeps the parts of an upload from being discarded.
+struct Uploading<'a>(&'a JobStore, UploadId);
+
+impl Drop for Uploading<'_> {
+    fn drop(&mut self) {
+        self.0.uploads.lock().remove(&self.1);
+    }
 }
 
 impl JobStore {
-    pub fn new(replica: Replica, hub: HubHandle) -> Self {
-        Self { replica, hub }
+    pub fn new(replica: Replica, hub: HubHandle, limits: Limits) -> Self {
+        Self { replica, hub, limits, uploads: Arc::default() }
+    }
+
+    pub fn limits(&self) -> &Limits {
+        &self.limits
     }
 
     /// Whether this replica is the leader and has all jobs, including those of upstream's scheduler.
@@ -37,11 +61,35 @@ impl JobStore {
         drop(leadership.wait_for(|now| !matches!(now, Leadership::Leading { .. })).await);
     }
 
-    /// Gives access to all jobs. No record is applied meanwhile.
+    /// Gives access to all jobs on the leader. No record is applied meanwhile.
     pub fn read<T>(&self, look: impl FnOnce(&Jobs) -> T) -> Result<T, Refusal> {
-        let seen = self.replica.machine.with(|state| look(state.jobs()));
+        let seen = self.replica.machine.with(|state| {
+            let seen = look(state.jobs());
+            state.jobs().check().map(|()| seen)
+        })?;
         // Checked afterwards, because the lease may have expired before the jobs were read.
         if self.leads() { Ok(seen) } else { Err(Refusal::NotLeading) }
+    }
+
+    /// Reads the jobs of the leader as they are now, on a thread that may wait for the disk.
+    pub async fn search<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&JobView) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        self.search_in(self.read(Jobs::view)?, look).await
+    }
+
+    async fn search_in<T: Send + 'static>(
+        &self,
+        jobs: JobView,
+        look: impl FnOnce(&JobView) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let search = move || {
+            let found = look(&jobs);
+            jobs.check()?;
+            found
+        };
+        self.replica.compute(search).await.map_err(|_| Refusal::Closing)?
     }
 
     /// Size of all jobs for an audience, as far as this replica knows them.
@@ -49,36 +97,126 @@ impl JobStore {
         self.replica.machine.with(|state| state.jobs().size_of(audience))
     }
 
-    /// The job with this key.
-    pub fn get(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
-        self.read(|jobs| jobs.get(key).cloned())
+    /// Size of the content of a large job, as far as this replica knows it.
+    pub fn upload_size(&self, key: &str) -> Option<usize> {
+        let jobs = self.replica.machine.with(|state| state.jobs().view());
+        Some(jobs.get(key)?.spec.upload?.size)
     }
 
-    /// Selected jobs, ordered by key. Jobs may change while a long list is created.
-    pub async fn list(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, Refusal> {
-        let (mut found, mut next) = self.read(|jobs| jobs.list(selection, None, AT_ONCE))?;
-        while let Some(from) = next {
-            tokio::task::yield_now().await;
-            let (jobs, rest) = self.read(|jobs| jobs.list(selection, Some(&from), AT_ONCE))?;
-            found.extend(jobs);
+    /// The job with this key, with its whole content.
+    pub async fn get(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
+        let key = key.to_owned();
+        self.search(move |jobs| Ok(jobs.get(&key).and_then(|job| jobs.whole(job)))).await
+    }
+
+    /// Converts the selected jobs, with their whole content and in the order of their keys.
+    pub async fn list<T: Send + 'static>(
+        &self,
+        selection: Selection,
+        convert: impl Fn(Arc<Job>) -> T + Send + 'static,
+    ) -> Result<Vec<T>, Refusal> {
+        let most = self.limits.in_memory;
+        self.search(move |jobs| {
+            let (mut found, mut size) = (Vec::new(), 0);
+            for job in jobs.list(&selection) {
+                size += job.spec.size();
+                if size > most {
+                    return Err(Refusal::LongList { most });
+                }
+                found.extend(jobs.whole(job).map(&convert));
+            }
+            Ok(found)
+        })
+        .await
+    }
+
+    /// Deletes selected jobs, and shows each to `deleted`. Large ones lack their content.
+    pub async fn delete(&self, selection: &Selection, mut deleted: impl FnMut(Arc<Job>)) -> Result<(), Refusal> {
+        let mut next = Some(Arc::<str>::from(&*selection.prefix));
+        while let Some(from) = next.take() {
+            let selection = selection.clone();
+            let portion = self.search(move |jobs| {
+                let (mut records, mut size) = (Vec::new(), 0);
+                for job in jobs.list_from(&selection, &from) {
+                    if records.len() == AT_ONCE || size > SIZE_AT_ONCE {
+                        return Ok((records, Some(job.spec.key.clone())));
+                    }
+                    size += job.spec.inline_size();
+                    records.push(Record::Delete(job.spec.key.clone()));
+                }
+                Ok((records, None))
+            });
+            let (records, rest) = portion.await?;
+            if !records.is_empty() {
+                let changes = self.write(records).await?.into_iter().flatten().flatten();
+                changes.filter_map(|change| change.before).for_each(&mut deleted);
+            }
             next = rest;
         }
-        Ok(found)
-    }
-
-    /// Deletes selected jobs, and returns them.
-    pub async fn delete(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, Refusal> {
-        let mut deleted = Vec::new();
-        for jobs in self.list(selection).await?.chunks(AT_ONCE) {
-            let records: Vec<_> = jobs.iter().map(|job| Record::Delete(job.spec.key.clone())).collect();
-            let changes = self.write(&records).await?.into_iter().flatten().flatten();
-            deleted.extend(changes.filter_map(|change| change.before));
-        }
-        Ok(deleted)
+        Ok(())
     }
 
     /// Writes all records or none, and returns the result of each. Refuses new jobs if a size limit is exceeded.
-    pub async fn write(&self, records: &[Record]) -> Result<Vec<ApplyResult>, Refusal> {
-        if self.leads() { self.hub.write(records).await } else { Err(Refusal::NotLeading) }
+    ///
+    /// The content of large jobs is written before, in parts that take turns with the records of others.
+    pub async fn write(&self, mut records: Vec<Record>) -> Result<Vec<ApplyResult>, Refusal> {
+        if !self.leads() {
+            return Err(Refusal::NotLeading);
+        }
+        let size = |record: &Record| record.spec().map_or(0, |spec| spec.content.len());
+        records.iter().try_for_each(|record| self.limits.check_job(size(record)))?;
+        let are_too_many = records.iter().map(size).sum::<usize>() > MAX_WRITE / 2;
+        let inline = if are_too_many { MAX_INLINE.min(MAX_WRITE / 2 / records.len()) } else { MAX_INLINE };
+        let mut uploads = Vec::new();
+        if records.iter().any(|record| size(record) > inline) && self.replica.format() >= FORMAT_2 {
+            let (specs, quotas) = (records.iter().filter_map(Record::spec), self.limits.quotas(FORMAT_2));
+            self.read(|jobs| jobs.make_room(specs.map(|spec| &**spec), &mut Sizes::default(), &quotas))??;
+            for record in &mut records {
+                if size(record) > inline {
+                    uploads.push(self.upload(record).await?);
+                }
+            }
+        }
+        self.hub.write(&records).await
+    }
+
+    async fn upload(&self, put: &mut Record) -> Result<Uploading<'_>, Refusal> {
+        let uploading = Uploading(self, UploadId(rand::random()));
+        self.uploads.lock().insert(uploading.1);
+        for part in put.take_parts(uploading.1) {
+            self.hub.write(&[part]).await?;
+        }
+        Ok(uploading)
+    }
+
+    /// Keeps imported jobs that lack their finished ticks from being delivered for a while.
+    pub async fn importing(&self) {
+        self.hub.send(Input::Importing).await;
+    }
+
+    /// Removes the parts of requests that ended before their job was stored.
+    pub async fn discard_unused_uploads(&self) -> Result<(), Refusal> {
+        let mut unused: Vec<_> = self.read(|jobs| jobs.unused_uploads().collect())?;
+        unused.retain(|id| !self.uploads.lock().contains(id));
+        for id in unused {
+            self.hub.write(&[Record::Discard(id)]).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the content to a large job that this replica is to deliver. `None` if it was replaced or deleted since.
+    pub async fn fetch(&self, job: Arc<Job>) -> Result<Option<Arc<Job>>, Refusal> {
+        let arrived = async {
+            loop {
+                let jobs = self.replica.machine.with(|state| state.jobs().view());
+                if jobs.last_version() >= job.version {
+                    return jobs;
+                }
+                // Only the hub is told when entries are applied.
+                tokio::time::sleep(ARRIVAL_CHECK).await;
+            }
+        };
+        let jobs = tokio::time::timeout(ARRIVAL_LIMIT, arrived).await.map_err(|_| Refusal::Behind)?;
+        self.search_in(jobs, |jobs| Ok(jobs.whole(job))).await
     }
 }

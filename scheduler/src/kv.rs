@@ -23,32 +23,39 @@ use crate::status;
 
 /// Access to the jobs.
 pub trait JobTable: Send + Sync + 'static {
-    fn job(&self, key: &str) -> Result<Option<Arc<Job>>, status::Refusal>;
+    fn job(&self, key: &str) -> impl Future<Output = Result<Option<Arc<Job>>, status::Refusal>> + Send;
 
     /// Selected jobs, in the order of their keys.
     fn jobs(&self, selection: &Selection) -> impl Future<Output = Result<Vec<Arc<Job>>, status::Refusal>> + Send;
 
-    /// Deletes selected jobs, and returns them.
-    fn delete(&self, selection: &Selection) -> impl Future<Output = Result<Vec<Arc<Job>>, status::Refusal>> + Send;
+    /// Deletes selected jobs, and shows each to `deleted`.
+    fn delete(
+        &self,
+        selection: &Selection,
+        deleted: impl FnMut(Arc<Job>) + Send,
+    ) -> impl Future<Output = Result<(), status::Refusal>> + Send;
 
     /// Writes all records or none, and returns the result of each.
-    fn write(&self, records: &[Record]) -> impl Future<Output = Result<Vec<ApplyResult>, status::Refusal>> + Send;
+    fn write(&self, records: Vec<Record>) -> impl Future<Output = Result<Vec<ApplyResult>, status::Refusal>> + Send;
 }
 
 impl JobTable for JobStore {
-    fn job(&self, key: &str) -> Result<Option<Arc<Job>>, status::Refusal> {
-        self.get(key)
+    async fn job(&self, key: &str) -> Result<Option<Arc<Job>>, status::Refusal> {
+        self.get(key).await
     }
 
     async fn jobs(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, status::Refusal> {
-        self.list(selection).await
+        self.list(selection.clone(), |job| job).await
     }
 
-    async fn delete(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, status::Refusal> {
-        self.delete(selection).await
+    async fn delete(&self, selection: &Selection, deleted: impl FnMut(Arc<Job>) + Send) -> Result<(), status::Refusal> {
+        self.delete(selection, deleted).await
     }
 
-    async fn write(&self, records: &[Record]) -> Result<Vec<ApplyResult>, status::Refusal> {
+    async fn write(&self, records: Vec<Record>) -> Result<Vec<ApplyResult>, status::Refusal> {
+        if !records.iter().all(|record| matches!(record, Record::Delete(_))) {
+            self.importing().await;
+        }
         self.write(records).await
     }
 }

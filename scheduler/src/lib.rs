@@ -13,18 +13,19 @@
 //! | `scheduler.peers` | the port for other replicas | other replicas | Raft, hub | stop |
 //! | `scheduler.uplink` | the link to the leader | the leader | hub | stop |
 //! | `scheduler.takeover` | jobs that upstream's scheduler left | the folders of all replicas | Raft | stop |
+//! | `scheduler.upkeep` | the format, the size of the volume, unused parts of large jobs | other replicas, time | Raft, hub | stop |
 //! | `scheduler.hub` | streams, and all decisions while this replica leads | sidecars, links, Raft, time | streams, links, Raft | stop; ends all streams |
 //! | `scheduler.grpc` | the port for sidecars | sidecars | hub, the leader | stop, then at most 5 s |
 //! | `scheduler.namespaces` | clean-up of deleted namespaces, in Kubernetes | API server | hub | stop |
-//! | `scheduler.cli` | the port for `dapr scheduler` | the CLI | hub, the leader | stop |
+//! | `scheduler.cli` | the port for `dapr scheduler` and backups | the CLI | hub, the leader | stop |
 //! | `scheduler.health`, `scheduler.metrics` | their ports | probes, scrapes | | stop |
 
 #![allow(missing_docs, reason = "no other service uses this library")]
 
 pub mod address;
 pub mod args;
+pub mod backup;
 mod caller;
-mod capacity;
 mod clock;
 pub mod codec;
 pub mod core;
@@ -32,9 +33,10 @@ pub mod grpc;
 pub mod hub;
 pub mod job_store;
 pub mod kv;
+pub mod limits;
 pub mod metrics;
 pub mod namespaces;
-mod outbox;
+pub mod outbox;
 pub mod peers;
 mod quantity;
 mod readiness;
@@ -43,6 +45,8 @@ pub mod replicated_state;
 mod scaling;
 pub mod status;
 pub mod takeover;
+pub mod upkeep;
+pub mod volume;
 mod wire;
 
 use std::net::SocketAddr;
@@ -59,15 +63,18 @@ use tokio::net::TcpListener;
 use tonic::service::Routes;
 
 use crate::args::{Config, StoreOptions};
-use crate::core::Quotas;
+use crate::backup::BackupService;
 use crate::grpc::{LeaderClient, LeaderService, SidecarServer, SidecarService};
 use crate::hub::{Hub, HubHandle, HubParts, LinksService, UplinkTask};
 use crate::job_store::JobStore;
+use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::namespaces::NamespacesTask;
 use crate::peers::{PeerServer, Peers};
 use crate::replica::Replica;
+use crate::replicated_state::FORMAT_2;
 use crate::takeover::{TakeoverTask, UpstreamFolder};
+use crate::volume::{Folder, Volume};
 
 /// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
 /// expect.
@@ -93,9 +100,6 @@ const CALLS: usize = 196_608;
 /// Free calls and streams of each connection. A connection for jobs has one stream, and a second one while the sidecar
 /// replaces it.
 const FREE_CALLS: usize = 4;
-/// Bytes of all requests that are still arriving. One namespace can have 256 MiB, because a workflow may schedule jobs
-/// of some megabytes at once.
-const REQUEST_BYTES: usize = 384 << 20;
 /// Limit for all connections. A namespace can have two thirds of it: five for each of 12,000 sidecars. Three are for
 /// jobs, one for calls and one for the list of replicas.
 const CONNECTIONS: usize = 90_000;
@@ -103,8 +107,8 @@ const CONNECTIONS: usize = 90_000;
 const CONNECTIONS_PER_PEER: usize = 640;
 /// Connections of one address without mTLS: all sidecars of a machine are one peer then.
 const CONNECTIONS_PER_ADDRESS: usize = 8192;
-/// The file with jobs and log, in the folder of the store.
-const STORE_FILE: &str = "jobs.redb";
+/// The file of the store, in the data folder. From format 2 on, jobs and log are in a folder beside it.
+pub const STORE_FILE: &str = "jobs.redb";
 /// The folder in which upstream's scheduler left its jobs, beside that file.
 const UPSTREAM_FOLDER: &str = "dapr-0.1";
 /// How long a replica without a log waits for a leader before it founds a cluster. A leader contacts each member
@@ -172,22 +176,24 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let advertised = config.broadcast.clone().address(&config.listen_address, address.port())?;
     let peers = spawn_identity(&mut tasks, &config, &health)?;
 
-    let capacity = capacity::of(&config.store.folder.join(STORE_FILE));
+    let limits = Limits::new(&config.store.folder.join(STORE_FILE), config.store.quotas, config.store.max_job_size);
+    let folder = UpstreamFolder::new(&config.store.folder.join(UPSTREAM_FOLDER), limits.takeover());
     let shrinking = scaling::shrinking(config.kube.as_ref(), &config.store.id);
-    let (replica, raft_tasks) = open_store(&config.store, shrinking, &peers, capacity).await?;
+    let (replica, raft_tasks) = open_store(&config.store, shrinking, &peers, &limits).await?;
     spawn_health(&mut tasks, health_listener, &health, replica.clone());
     let (hub, hub_handle) = Hub::new(HubParts {
         replica: replica.clone(),
         address: advertised.into(),
         configured_replicas: config.store.members.len(),
-        quotas: Quotas { total: capacity.min(config.store.quotas.total), ..config.store.quotas },
+        limits: limits.clone(),
         metrics: metrics.clone(),
     });
     tasks.spawn("scheduler.hub", |stop| hub.run(stop));
-    let jobs = JobStore::new(replica.clone(), hub_handle.clone());
+    let jobs = JobStore::new(replica.clone(), hub_handle.clone(), limits);
+    tasks.spawn("scheduler.upkeep", |stop| upkeep::run(replica.clone(), jobs.clone(), stop));
 
-    let folder = UpstreamFolder::new(&config.store.folder.join(UPSTREAM_FOLDER), capacity);
-    let routes = peer_routes(raft_tasks.service.clone(), &jobs, &hub_handle, &folder);
+    let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
+    let routes = peer_routes(raft_tasks.service.clone(), &leader, &replica, &hub_handle, &folder);
     let (node, port) = (replica.node.clone(), peer_port);
     let peer_server = PeerServer { node, peers: peers.clone(), routes, certificate, port };
     tasks.spawn("scheduler.peers", |stop| peer_server.run(stop));
@@ -201,8 +207,7 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     tasks.spawn("scheduler.takeover", |stop| takeover.run(stop));
 
     spawn_namespaces(&mut tasks, &config, &health, jobs.clone()).await?;
-    let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
-    spawn_cli(&mut tasks, &config, leader.clone()).await?;
+    spawn_cli(&mut tasks, &config, &leader, &replica).await?;
     let service = SidecarService::new(leader, hub_handle.clone(), config.workload.is_some(), metrics);
     let up = serving.clone();
     tasks.spawn("scheduler.grpc", |stop| async move {
@@ -211,7 +216,7 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
         }
         up.ready();
         let incoming = Incoming::new(listener, peers.security.server(PeerRule::AnySpiffeId));
-        grpc_server::serve(incoming, SidecarServer::new(service), admission, stop).await
+        grpc_server::serve(incoming, SidecarServer::new(service, config.store.max_job_size), admission, stop).await
     });
     Ok(Scheduler { tasks, address, health_address, node: replica.node, jobs, hub: hub_handle, serving })
 }
@@ -236,9 +241,17 @@ fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, rep
     });
 }
 
-/// The services for other replicas.
-fn peer_routes(raft: PeerService, jobs: &JobStore, hub: &HubHandle, folder: &UpstreamFolder) -> Routes {
+/// The services for other replicas, and for the pods that make backups.
+fn peer_routes(
+    raft: PeerService,
+    leader: &LeaderClient,
+    replica: &Replica,
+    hub: &HubHandle,
+    folder: &UpstreamFolder,
+) -> Routes {
+    let jobs = leader.jobs();
     Routes::new(raft.into_server())
+        .add_service(BackupService::server(leader.clone(), replica.clone()))
         .add_service(LeaderService::server(jobs.clone()))
         .add_service(LeaderService::stream_server(jobs.clone()))
         .add_service(LinksService::server(hub.clone()))
@@ -261,10 +274,16 @@ async fn spawn_namespaces(
     Ok(())
 }
 
-/// Serves the `dapr` CLI.
-async fn spawn_cli(tasks: &mut TaskSet, config: &Config, leader: LeaderClient) -> Result<(), BoxError> {
+/// Serves the `dapr` CLI, and the commands for backups.
+async fn spawn_cli(
+    tasks: &mut TaskSet,
+    config: &Config,
+    leader: &LeaderClient,
+    replica: &Replica,
+) -> Result<(), BoxError> {
     let listener = admin::listen(&config.cli_address, config.cli_port).await?;
-    let routes = Routes::new(kv::KvProxy::server(leader));
+    let routes = Routes::new(kv::KvProxy::server(leader.clone()));
+    let routes = routes.add_service(BackupService::server(leader.clone(), replica.clone()));
     tasks.spawn("scheduler.cli", |stop| raft::serve(routes, Incoming::new(listener, None), stop));
     Ok(())
 }
@@ -274,15 +293,20 @@ async fn open_store(
     options: &StoreOptions,
     shrinking: Shrinking,
     peers: &Peers,
-    capacity: usize,
+    limits: &Limits,
 ) -> Result<(Replica, raft::Tasks), BoxError> {
     let StoreOptions { id, members, discovery, folder, snapshot_after, force_new_cluster, .. } = options.clone();
     let (file, upstream) = (folder.join(STORE_FILE), folder.join(UPSTREAM_FOLDER));
     takeover::set_aside_if_outdated(&file, &upstream)?;
     if !file.try_exists()? {
-        tokio::task::spawn_blocking(move || takeover::check_size(&upstream, capacity)).await??;
+        let most = limits.takeover();
+        tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
     }
     let store = Store::open(Some(&file))?;
+    if store.format() < FORMAT_2 {
+        takeover::set_aside_stray_folder(&file)?;
+    }
+    let volume: Arc<dyn Volume> = Arc::new(Folder::open(&file)?);
     let address = members.get(&id).cloned().unwrap_or_default();
     let options = Options {
         // A single replica has no other member that could contact it.
@@ -295,7 +319,7 @@ async fn open_store(
         snapshot_after: Some(snapshot_after),
     };
     let transport = Arc::new(Channels::new(peers.security.clone(), peers.identity.clone()));
-    let (node, machine, tasks) = Node::start(options, store, transport).await?;
+    let (node, machine, tasks) = Node::start_durable(options, store, volume, limits.log(), transport).await?;
     Ok((Replica { node, machine }, tasks))
 }
 
@@ -308,7 +332,8 @@ fn admission(config: &Config) -> Admission {
         .first_request(FIRST_REQUEST_LIMIT)
         .streams(CALLS_PER_CONNECTION)
         .requests(CALLS, FREE_CALLS)
-        .request_bytes(REQUEST_BYTES)
+        // A namespace can have two thirds of the bytes that are still arriving: its whole budget.
+        .request_bytes(grpc::budget_for(config.store.max_job_size) / 2 * 3)
 }
 
 fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: Peers) {

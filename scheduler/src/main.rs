@@ -1,11 +1,24 @@
-//! The `scheduler` binary: reads its flags and runs the service.
+//! The `scheduler` binary: reads its flags and runs the service, or a command for backups.
 
 use std::process::ExitCode;
 
 use scheduler::args::{Args, Environment};
+use scheduler::backup::Command;
+
+const COMMANDS: &str = "`scheduler backup` and `scheduler restore` save and restore all jobs. Each has its own --help.";
+
+#[derive(clap::Parser)]
+#[command(name = "scheduler", after_help = COMMANDS)]
+struct Line {
+    #[command(flatten)]
+    args: Args,
+}
 
 fn main() -> ExitCode {
-    let args: Args = runtime::args::parse("scheduler");
+    if let Some(command) = Command::of_process() {
+        return command.run();
+    }
+    let Line { args } = runtime::args::parse("scheduler");
     if let Err(error) = runtime::logging::init("dapr.scheduler", &args.log) {
         eprintln!("{error}");
         return ExitCode::FAILURE;

@@ -65,6 +65,9 @@ pub struct Metrics {
     /// 1 while the jobs of upstream's scheduler cannot be taken over.
     pub takeover_blocked: Gauge,
     pub parked: Counter,
+    format: Gauge,
+    omitted: Gauge,
+    almost_full: Gauge,
 }
 
 impl Metrics {
@@ -87,6 +90,9 @@ impl Metrics {
             missing_voters: Gauge::default(),
             takeover_blocked: Gauge::default(),
             parked: Counter::default(),
+            format: Gauge::default(),
+            omitted: Gauge::default(),
+            almost_full: Gauge::default(),
         };
         let r = registry.sub_registry_with_prefix("dapr_scheduler");
         r.register("sidecars_connected", "Open streams of sidecars", metrics.streams.clone());
@@ -107,6 +113,14 @@ impl Metrics {
         let help = "1 if the jobs of upstream's scheduler cannot be taken over";
         r.register("takeover_blocked", help, metrics.takeover_blocked.clone());
         r.register("parked_jobs", "Jobs whose schedule cannot be read any more", metrics.parked.clone());
+        r.register("store_format", "Format of the store, as this replica knows it", metrics.format.clone());
+        r.register(
+            "takeover_omitted_jobs",
+            "Jobs of upstream's scheduler that could not be used",
+            metrics.omitted.clone(),
+        );
+        let help = "Apps and actor types that have used 80 % of their quota";
+        r.register("app_quotas_almost_used", help, metrics.almost_full.clone());
         metrics
     }
 
@@ -119,6 +133,12 @@ impl Metrics {
     pub fn count_voters(&self, status: &raft::Status) {
         self.voters.set(i64::try_from(status.voters).unwrap_or(i64::MAX));
         self.missing_voters.set(i64::try_from(status.missing.len()).unwrap_or(i64::MAX));
+    }
+
+    pub fn report_store(&self, format: u32, omitted: u64, almost_full: usize) {
+        self.format.set(format.into());
+        self.omitted.set(i64::try_from(omitted).unwrap_or(i64::MAX));
+        self.almost_full.set(i64::try_from(almost_full).unwrap_or(i64::MAX));
     }
 
     pub fn count_streams(&self, open: usize) {

@@ -100,7 +100,7 @@ impl NamespacesTask {
 
     async fn delete(&self, namespace: &Arc<str>) -> Result<(), Refusal> {
         for selection in Selection::namespace(namespace) {
-            self.jobs.delete(&selection).await?;
+            self.jobs.delete(&selection, drop).await?;
         }
         Ok(())
     }

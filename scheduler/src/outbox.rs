@@ -9,16 +9,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
-use proto::scheduler::v1::WatchJobsResponse;
 use tokio_stream::Stream;
 use tonic::Status;
 
-use crate::core::{Job, QueueState};
-use crate::wire;
+use crate::core::{Job, QueueState, StreamId};
+
+#[derive(Debug)]
+pub struct Delivery {
+    pub stream: StreamId,
+    pub id: u64,
+    pub job: Arc<Job>,
+}
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: VecDeque<(u64, Arc<Job>)>,
+    waiting: VecDeque<Delivery>,
     /// Number of deliveries that the connection has taken.
     taken: u64,
     end: Option<Status>,
@@ -41,15 +46,15 @@ pub fn outbox() -> (Outbox, Deliveries) {
 }
 
 impl Outbox {
-    pub fn push(&self, id: u64, job: Arc<Job>) {
+    pub fn push(&self, delivery: Delivery) {
         let mut queue = self.0.lock();
-        queue.waiting.push_back((id, job));
+        queue.waiting.push_back(delivery);
         queue.wake();
     }
 
     /// Removes the deliveries that the connection has not taken, and returns their ids.
     pub fn take_back(&self) -> Vec<u64> {
-        self.0.lock().waiting.drain(..).map(|(id, _)| id).collect()
+        self.0.lock().waiting.drain(..).map(|delivery| delivery.id).collect()
     }
 
     pub fn state(&self) -> QueueState {
@@ -80,7 +85,7 @@ impl Queue {
 }
 
 impl Stream for Deliveries {
-    type Item = Result<WatchJobsResponse, Status>;
+    type Item = Result<Delivery, Status>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let mut queue = self.0.lock();
@@ -91,13 +96,12 @@ impl Stream for Deliveries {
             queue.is_over = true;
             return Poll::Ready(Some(Err(status)));
         }
-        let Some((id, job)) = queue.waiting.pop_front() else {
+        let Some(delivery) = queue.waiting.pop_front() else {
             queue.connection = Some(cx.waker().clone());
             return Poll::Pending;
         };
         queue.taken += 1;
-        drop(queue);
-        Poll::Ready(Some(Ok(wire::delivery(id, &job))))
+        Poll::Ready(Some(Ok(delivery)))
     }
 }
 
@@ -113,10 +117,11 @@ mod tests {
         let (outbox, mut deliveries) = outbox();
         let mut next = || deliveries.next().now_or_never().flatten().map(|next| next.map(|delivery| delivery.id).ok());
         assert_eq!((outbox.state(), next(), outbox.state()), (QueueState::Waiting(0), None, QueueState::Empty));
-        (1..4).for_each(|id| outbox.push(id, sample::job(0)));
+        let delivery = |id| Delivery { stream: StreamId { replica: 1, number: 1 }, id, job: sample::job(0) };
+        (1..4).for_each(|id| outbox.push(delivery(id)));
         assert_eq!((next(), outbox.state()), (Some(Some(1)), QueueState::Waiting(1)));
         assert_eq!((outbox.take_back(), next(), outbox.state()), (vec![2, 3], None, QueueState::Empty));
-        outbox.push(4, sample::job(0));
+        outbox.push(delivery(4));
         drop(outbox);
         assert_eq!((next(), next()), (Some(None), None), "a stream that ends delivers nothing more");
     }

@@ -18,6 +18,10 @@ struct Readiness {
     status: raft::Status,
     /// Whether the jobs of upstream's scheduler were taken over, if there were any.
     complete: bool,
+    /// Number of those that could not be used.
+    omitted: u64,
+    /// Format of the store.
+    format: u32,
 }
 
 pub fn routes(replica: Replica) -> Router {
@@ -25,8 +29,8 @@ pub fn routes(replica: Replica) -> Router {
 }
 
 async fn readyz(State(replica): State<Replica>) -> Response {
-    let complete = replica.machine.with(|state| state.is_complete());
-    let readiness = Readiness { status: replica.node.status(), complete };
+    let (complete, omitted) = replica.machine.with(|state| (state.is_complete(), state.omitted()));
+    let readiness = Readiness { status: replica.node.status(), complete, omitted, format: replica.format() };
     let is_ready = readiness.status.quorum && readiness.complete;
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, Json(readiness)).into_response()

@@ -5,7 +5,7 @@
 
 use tonic::{Code, Status};
 
-use crate::core::{AlreadyExists, ForeignType, InvalidJob, InvalidName, NoRoom};
+use crate::core::{AlreadyExists, DiskError, ForeignType, InvalidJob, InvalidName, NoRoom};
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,8 +46,17 @@ pub enum Refusal {
     /// The requests of a namespace take too much memory, or come faster than they are written.
     #[error("too much is under way for this namespace")]
     Busy,
-    #[error("a job of {size} bytes is above the limit of {most}")]
+    #[error("a job of {size} bytes is above the limit of {most}: raise dapr_scheduler.maxJobSize (--max-job-size)")]
     TooLarge { size: usize, most: usize },
+    /// In format 1, or with very many jobs in one request.
+    #[error("a request of {size} bytes is above the limit of {most}: if an upgrade is under way, try again after it")]
+    LongEntry { size: usize, most: usize },
+    #[error("the list would have more than {most} bytes: ask for fewer jobs, or take a backup")]
+    LongList { most: usize },
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error("this replica is behind the leader")]
+    Behind,
     /// The request had no effect.
     #[error("this replica does not lead")]
     NotLeading,
@@ -71,15 +80,16 @@ impl From<Refusal> for Status {
             | Refusal::Job(_)
             | Refusal::NoInitial
             | Refusal::DuplicateType(_)
+            | Refusal::TooLarge { .. }
             | Refusal::TooManyNamed { .. } => Code::InvalidArgument,
             Refusal::NoIdentity => Code::Unauthenticated,
             Refusal::ForeignIdentity | Refusal::ForeignType(_) => Code::PermissionDenied,
             Refusal::Exists(_) => Code::AlreadyExists,
             Refusal::NotFound(_) => Code::NotFound,
-            Refusal::NoRoom(_) | Refusal::TooLarge { .. } => Code::ResourceExhausted,
+            Refusal::NoRoom(_) | Refusal::LongEntry { .. } | Refusal::LongList { .. } => Code::ResourceExhausted,
             Refusal::NotLeading => Code::FailedPrecondition,
             Refusal::Unclear => Code::Aborted,
-            Refusal::Busy | Refusal::NoLeader => Code::Unavailable,
+            Refusal::Busy | Refusal::NoLeader | Refusal::Behind | Refusal::Disk(_) => Code::Unavailable,
             Refusal::Closing => Code::Cancelled,
         };
         Self::new(code, refusal.to_string())

@@ -22,15 +22,12 @@ use std::path::Path;
 use jiff::Timestamp;
 use prost::Message as _;
 use proto::scheduler::v1::StoredCounter;
-use raft::MAX_RECORD;
 
-use crate::codec;
 use crate::core::{Existing, Record};
 use crate::kv::stored::{Unusable, UpstreamJob};
-use crate::status::Refusal;
 use etcd_store::EtcdStore;
 pub use folder::{UpstreamFolder, check_size};
-pub use outdated_store::set_aside_if_outdated;
+pub use outdated_store::{set_aside_if_outdated, set_aside_stray_folder};
 pub use task::TakeoverTask;
 
 /// etcd's database, within its folder.
@@ -56,10 +53,12 @@ pub enum Error {
     #[error("upstream's database ends before log entry {0}, which the log lacks")]
     MissingEntries(u64),
     #[error(
-        "the jobs of upstream's scheduler take {size} bytes, and there is room for {most}: go back to upstream's, and \
-         delete some of them first"
+        "the jobs of upstream's scheduler take {size} bytes, and there is room for {most}: give the scheduler more \
+         memory or a larger volume, or go back to upstream's, and delete some of them first"
     )]
     NoRoom { size: usize, most: usize },
+    #[error("the job {0:?} is too large for a replica of an earlier release: finish the upgrade")]
+    Large(String),
 }
 
 /// The jobs that one member of upstream's cluster had.
@@ -78,7 +77,7 @@ pub struct UpstreamJobs {
 impl UpstreamJobs {
     /// Size of all jobs, as it counts for the limit.
     pub fn size(&self) -> usize {
-        let size = |record: &Record| if let Record::Put { spec, .. } = record { spec.size() } else { 0 };
+        let size = |record: &Record| record.spec().map_or(0, |spec| spec.size());
         self.records.iter().map(size).sum()
     }
 }
@@ -125,11 +124,7 @@ fn record(key: &str, job: &[u8], counter: Option<&[u8]>, now: Timestamp) -> Resu
     let job = UpstreamJob::read(key, job)?;
     let Some(progress) = job.progress(counter.as_ref(), now) else { return Ok(None) };
     let (spec, progress) = (job.spec.into(), Some(progress));
-    let put = Record::Put { spec, progress, existing: Existing::Keep, request: None };
-    match codec::write_record(&put).len() {
-        size if size > MAX_RECORD => Err(Refusal::TooLarge { size, most: MAX_RECORD }.into()),
-        _ => Ok(Some(put)),
-    }
+    Ok(Some(Record::Put { spec, progress, existing: Existing::Keep, request: None }))
 }
 
 #[cfg(test)]

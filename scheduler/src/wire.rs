@@ -64,7 +64,14 @@ pub fn spec(request: ScheduleJobRequest, now: Timestamp) -> Result<Spec, Refusal
     let WireJob { schedule, repeats, due_time, ttl, data, failure_policy } = job.ok_or(Refusal::NoJob)?;
     let failure_policy = failure_policy.and_then(|policy| policy.policy).map(read_policy);
     let plan = Request { schedule, due_time, ttl, repeats, failure_policy }.plan(now)?;
-    Ok(Spec { key, target, concurrency_key: concurrency_key(&known)?, plan, content: write_content(data, kept)? })
+    Ok(Spec {
+        key,
+        target,
+        concurrency_key: concurrency_key(&known)?,
+        plan,
+        content: write_content(data, kept)?,
+        upload: None,
+    })
 }
 
 pub fn concurrency_key(metadata: &JobMetadata) -> Result<Option<Arc<str>>, Refusal> {
@@ -84,7 +91,7 @@ pub fn write_content(data: Option<Bytes>, metadata: Bytes) -> Result<Arc<[u8]>, 
 /// Payload and metadata of a job.
 pub fn content(spec: &Spec) -> WatchJobsResponse {
     // `write_content` has encoded it.
-    WatchJobsResponse::decode(&*spec.content).unwrap_or_default()
+    WatchJobsResponse::decode(Bytes::from_owner(spec.content.clone())).unwrap_or_default()
 }
 
 pub fn delivery(id: u64, job: &Job) -> WatchJobsResponse {

@@ -157,6 +157,11 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "The jobs of upstream's scheduler cannot be taken over, so no jobs, reminders and workflows run."
+  - alert: DaprSchedulerTakeoverOmittedJobs
+    expr: max(dapr_scheduler_takeover_omitted_jobs) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} jobs of upstream's scheduler could not be taken over, so they are not delivered."
   - alert: DaprSchedulerVotersMissing
     expr: max(dapr_scheduler_raft_missing_voters) > 0
     for: 5m
@@ -174,7 +179,12 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "Stored jobs use {{ $value | humanizePercentage }} of their size limit. At the limit, new ones are refused."
+      summary: "Stored jobs use {{ $value | humanizePercentage }} of their size limit, which is a third of the volume or etcdSpaceQuota. At the limit, new ones are refused."
+  - alert: DaprSchedulerAppAlmostFull
+    expr: max(dapr_scheduler_app_quotas_almost_used) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} apps or actor types use more than 80 % of appSpaceQuota. At the limit, their new jobs are refused."
   - alert: DaprSchedulerJobSuspended
     expr: increase(dapr_scheduler_parked_jobs_total[10m]) > 0
     labels: {severity: warning}

@@ -18,11 +18,11 @@ fn refused(arguments: &[&str]) -> String {
 fn without_flags_it_is_a_plaintext_single_replica() {
     let config = config(&[]).unwrap();
     assert_eq!((config.port, config.healthz_port, config.metrics_port), (50006, 8080, Some(9090)));
-    let StoreOptions { members, folder, quotas, snapshot_after, .. } = config.store;
+    let StoreOptions { members, folder, quotas, max_job_size, snapshot_after, .. } = config.store;
     assert_eq!(members, Members::from([("dapr-scheduler-server-0".into(), "localhost:2380".into())]));
     assert_eq!(folder, PathBuf::from("./data/default-dapr-scheduler-server-0"));
-    assert_eq!((quotas.total, snapshot_after), (MAX_BYTES, 100_000));
-    assert!(quotas.each > quotas.total, "an app has no limit of its own");
+    assert_eq!((max_job_size, snapshot_after), (128 << 20, 100_000));
+    assert!(quotas.total > 1 << 60 && !quotas.limits_each(), "only the volume limits jobs");
     assert!(config.workload.is_none());
 }
 
@@ -44,6 +44,10 @@ fn values_that_upstream_refuses_are_refused_with_its_texts() {
     for of in ["etcd", "app"] {
         let text = refused(&[&format!("--{of}-space-quota=much")]);
         assert_eq!(text, format!("failed to parse {of} space quota: \"much\""));
+    }
+    for size in ["much", "4095Ki", "1025Mi"] {
+        let text = refused(&[&format!("--max-job-size={size}")]);
+        assert_eq!(text, format!("invalid value for --max-job-size: {size:?} is not a quantity from 4Mi to 1Gi"));
     }
     for peer in ["a", "a=b:1", "a=http://b", "a=http://b:port"] {
         let text = refused(&["--id=a", &format!("--etcd-initial-cluster={peer}")]);

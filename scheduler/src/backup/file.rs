@@ -13,7 +13,7 @@ use proto::jobs::v1 as encoded;
 
 use super::frames::{FileError, FrameReader, FrameWriter};
 use crate::core::encoding::{self, Unreadable};
-use crate::core::{Job, JobView, Spec};
+use crate::core::{Job, JobView, MAX_KEY_LENGTH, Spec};
 
 /// A description has been a part of a log entry.
 const MAX_DESCRIPTION: usize = raft::MAX_RECORD;
@@ -82,7 +82,12 @@ impl<R: Read> Reader<R> {
         self.frames.fill(&mut description)?;
         let job = encoded::Job::decode(&*description).map_err(Unreadable::from).and_then(encoding::read_job);
         self.count += 1;
-        Ok(Some((job.map_err(|error| self.frames.damaged(error.to_string()))?, self.unread)))
+        let job = job.map_err(|error| self.frames.damaged(error.to_string()))?;
+        if job.spec.key.len() > MAX_KEY_LENGTH {
+            let length = job.spec.key.len();
+            return Err(self.frames.damaged(format!("a key has {length} bytes, allowed are {MAX_KEY_LENGTH}")));
+        }
+        Ok(Some((job, self.unread)))
     }
 
     /// Adds its content to the job that [`Self::next_job`] returned last.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, TryStreamExt as _, future};
+use futures::{StreamExt as _, future};
 use proto::jobs::v1::backups_client::BackupsClient;
 use proto::jobs::v1::backups_server::{Backups, BackupsServer};
 use proto::jobs::v1::{BackupChunk, Restored, SaveBackup};
@@ -27,6 +27,7 @@ const LEADER_CHECK: Duration = Duration::from_millis(100);
 const FORWARDED: &str = "forwarded";
 /// No namespace has this name, so backups have their own connection to the leader.
 const CONNECTION: &str = "||backups";
+const VOLUME_FILLS: &str = "the leader's volume fills up during this backup: read it faster, or enlarge the volumes";
 
 /// Trusts its callers, who get the jobs of all namespaces.
 pub struct BackupService {
@@ -80,7 +81,14 @@ impl Backups for BackupService {
             tracing::info!(jobs, "backup sent");
             Ok(())
         });
-        Ok(Response::new(chunks.map_err(|error| Status::aborted(error.to_string())).boxed()))
+        // Files that are merged meanwhile cannot be deleted before the backup ends.
+        let limits = self.leader.jobs().limits().clone();
+        let least = limits.free() / 4;
+        let chunks = chunks.map(move |chunk| match chunk {
+            Ok(_) if limits.free() < least => Err(Status::resource_exhausted(VOLUME_FILLS)),
+            chunk => chunk.map_err(|error| Status::aborted(error.to_string())),
+        });
+        Ok(Response::new(chunks.boxed()))
     }
 
     async fn restore(&self, request: Request<Streaming<BackupChunk>>) -> Result<Response<Restored>, Status> {

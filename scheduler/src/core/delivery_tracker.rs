@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::event::Event;
 use super::job::{Job, Trigger};
-use super::jobs::{Change, Jobs};
+use super::job_view::JobView;
+use super::jobs::Change;
 use super::plan::Outcome;
 use super::sizes::subtract;
 use super::streams::{StreamId, Watch};
@@ -66,7 +67,7 @@ impl DeliveryTracker {
     }
 
     /// Records a delivery. Returns its id on the stream, starting at 1; `None` if the stream has ended.
-    pub fn start(&mut self, stream_id: StreamId, job: Arc<Job>, jobs: &Jobs) -> Option<u64> {
+    pub fn start(&mut self, stream_id: StreamId, job: Arc<Job>, jobs: &JobView) -> Option<u64> {
         let stream = self.streams.get_mut(&stream_id)?;
         stream.last_id += 1;
         let id = stream.last_id;
@@ -165,7 +166,7 @@ impl DeliveryTracker {
     }
 
     /// Compares all deliveries with the jobs, after changes were missed.
-    pub fn catch_up(&mut self, jobs: &Jobs) {
+    pub fn catch_up(&mut self, jobs: &JobView) {
         let deliveries = self.streams.values().flat_map(|stream| stream.deliveries.values());
         let outdated = deliveries.map(|delivery| delivery.job.clone()).filter(|job| jobs.has_outdated(job));
         for job in outdated.collect::<Vec<_>>() {
@@ -180,7 +181,7 @@ impl DeliveryTracker {
             let deliveries = || stream.deliveries.values();
             let under_way = deliveries().map(|delivery| delivery.job.clone()).collect();
             let (watch, is_paused) = (stream.watch.clone(), stream.is_paused);
-            events.push(Event::Opened { stream: *id, watch, is_paused, under_way });
+            events.push(Event::opened(*id, watch, is_paused, under_way));
             let answered = deliveries().filter_map(|delivery| Some((delivery.job.trigger(), delivery.outcome?)));
             events.extend(answered.map(|(trigger, outcome)| Event::Answered { trigger, outcome }));
         }
@@ -191,7 +192,7 @@ impl DeliveryTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::{Existing, Record, sample};
+    use crate::core::{Existing, Jobs, Record, sample};
 
     #[test]
     fn a_result_is_needed_until_the_log_contains_it() {

@@ -9,14 +9,13 @@
 //! the replica had proposed before, perhaps when their jobs are under way again. The next delivery then waits for the
 //! end of the current one.
 //!
-//! A new leader reads all stored jobs before it delivers the first one. Meanwhile jobs may change, but events of
-//! streams wait.
+//! Only the next jobs of audiences with a stream are in memory. The others are [read](windows) when their time comes.
 
 mod deliveries;
 mod invariants;
-mod loading;
+mod windows;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,33 +25,53 @@ use jiff::Timestamp;
 use super::event::{Command, Event};
 use super::job::{Job, Trigger};
 use super::job_queues::{JobQueues, Queue};
+use super::job_view::Portion;
 use super::jobs::{Change, Record};
 use super::key::Audience;
 use super::limiter::{LimitKey, LimitState, Limiter};
 use super::now::Now;
-use super::plan::{Outcome, Progress};
+use super::plan::{Counter, Outcome, Progress};
 use super::schedule::Schedule;
 use super::streams::{StreamId, Streams, Watch};
 use deliveries::{Deliveries, Delivery};
 pub use invariants::Violation;
-use loading::Loading;
+use windows::Windows;
 
 /// Largest number of jobs in one step, so that many due jobs do not delay other events.
 pub const MAX_AT_ONCE: usize = 1000;
 /// Size of the jobs in one step, which the last one may exceed. Only after a step is it known whether the connection of
 /// a replica has room for more.
 pub const SIZE_AT_ONCE: usize = 1 << 20;
+/// Size of the jobs in the queue of an audience, above which the last ones are left on the disk. A quarter of it is
+/// read at a time, when less than a quarter is left.
+pub const WINDOW: usize = 8 << 20;
+/// No jobs of an actor type are read while so many windows of them wait for their concurrency keys. Above twice as
+/// many, further ones are left on the disk.
+const LIMITED_WINDOWS: usize = 4;
+/// No jobs are read while so many bytes of them are held back.
+const MAX_HELD: usize = 32 << 20;
+/// An import has ended if it has stored nothing for so long.
+pub const IMPORT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The state of a leader. It lasts as long as the leadership.
 #[derive(Debug)]
 pub struct Dispatcher {
-    /// `None` once all stored jobs are read.
-    loading: Option<Loading>,
+    windows: Windows,
+    /// See [`WINDOW`].
+    window: usize,
+    /// Audiences whose next read waits until no job is held back.
+    postponed: BTreeSet<Audience>,
+    /// Deliveries whose result is on its way to the log.
+    resting: HashSet<Trigger>,
+    /// The uptime at which the running import counts as ended, and the audiences that wait for that.
+    import: Option<(Duration, BTreeSet<Audience>)>,
     /// How long the deliveries of an unreachable replica are not repeated.
     hold: Duration,
     queues: JobQueues,
     /// Jobs that an earlier leader may have delivered, on streams that were not reported yet.
     held: Queue,
+    /// Of `held`, in bytes.
+    held_size: usize,
     /// The uptime from which neither these jobs nor limited ones are held back.
     release: Duration,
     /// Deliveries that became possible since this replica leads, until `release`. No other leader can have made them.
@@ -70,14 +89,18 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Starts a leadership, which needs all stored jobs ([`Event::Stored`]). The streams of an unreachable replica
-    /// count as closed after `hold`.
+    /// Starts a leadership. The streams of an unreachable replica count as closed after `hold`.
     pub fn new(now: Now, hold: Duration) -> Self {
         Self {
-            loading: Some(Loading::default()),
+            windows: Windows::default(),
+            window: WINDOW,
+            postponed: BTreeSet::new(),
+            resting: HashSet::new(),
+            import: None,
             hold,
             queues: JobQueues::default(),
             held: Queue::new(),
+            held_size: 0,
             release: now.uptime + hold,
             fresh: BTreeSet::new(),
             limiter: Limiter::closed(),
@@ -97,28 +120,31 @@ impl Dispatcher {
         self
     }
 
+    /// Sets another size of the jobs that wait in memory for each audience.
+    #[must_use]
+    pub fn with_window(self, window: usize) -> Self {
+        Self { window, ..self }
+    }
+
     /// Handles an event, then delivers due jobs.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Command> {
         self.clock = now.clock;
-        match &mut self.loading {
-            Some(loading) if !matches!(event, Event::Stored { .. } | Event::Changed(_) | Event::Tick) => {
-                loading.defer(now.uptime, event);
-            }
-            _ => self.handle(now.uptime, event),
+        self.handle(now.uptime, event);
+        self.end_holds(now.uptime);
+        while let Some(audience) = self.windows.next_due(self.clock) {
+            self.plan_read(&audience);
         }
-        if self.loading.is_none() {
-            self.end_holds(now.uptime);
-            self.deliver_due();
-        }
+        self.deliver_due();
         mem::take(&mut self.commands)
     }
 
     fn handle(&mut self, now: Duration, event: Event) {
         match event {
-            Event::Stored { jobs, is_last } => self.load(jobs, is_last),
+            Event::Read(portion) => self.load(portion),
+            Event::Importing => self.import.get_or_insert_default().0 = now + IMPORT_PAUSE,
             Event::Changed(changes) => changes.into_iter().for_each(|change| self.apply(change)),
-            Event::Opened { stream, watch, is_paused, under_way } => {
-                self.open(stream, &watch, under_way);
+            Event::Opened { stream, watch, is_paused, under_way, outdated } => {
+                self.open(stream, &watch, under_way, &outdated);
                 if !is_paused {
                     self.resume(stream);
                 }
@@ -149,31 +175,61 @@ impl Dispatcher {
         }
     }
 
-    /// Adds stored jobs. After the last ones, handles the events that waited for them.
-    fn load(&mut self, jobs: Vec<Arc<Job>>, is_last: bool) {
-        let Some(loading) = &self.loading else { return };
-        for job in jobs.into_iter().filter(|job| !loading.is_known(job)) {
-            self.commands.extend(parked(&job));
-            if job.progress.due <= self.clock {
-                self.held.insert(job.trigger(), job);
-            } else {
-                self.queues.insert(job);
+    /// Adds jobs that were read, unless the dispatcher has them.
+    fn load(&mut self, portion: Portion) {
+        let audience = portion.read.audience.clone();
+        self.commands.extend(portion.parked.iter().filter_map(parked));
+        for job in self.windows.received(portion).into_values() {
+            if self.windows.includes(&job, self.clock) {
+                self.remove_waiting(&job);
+                self.enqueue(job);
             }
         }
-        if is_last {
-            for (then, event) in self.loading.take().into_iter().flat_map(Loading::into_events) {
-                self.handle(then, event);
-            }
+        self.trim(&audience);
+    }
+
+    /// Adds a stored job to its queue, unless it is under way or has a result.
+    fn enqueue(&mut self, job: Arc<Job>) {
+        if !self.deliveries.has(&job.trigger()) && !self.resting.contains(&job.trigger()) {
+            self.queues.insert(job);
+        }
+    }
+
+    /// Leaves the last jobs of a long queue to the disk, or reads more for a short one.
+    fn trim(&mut self, audience: &Audience) {
+        while let Some(job) = self.queues.take_excess(audience, self.window) {
+            self.windows.evict(&job);
+            // The limiter may have admitted this job, and then has room for another one.
+            self.admit_next(&LimitKey::of_job(&job));
+        }
+        self.plan_read(audience);
+    }
+
+    /// Reads the next jobs of an audience, now or in time, if its queue is short or has only later ones.
+    fn plan_read(&mut self, audience: &Audience) {
+        let Some(unread) = self.windows.unread(audience) else { return };
+        let most = self.window / 4;
+        if self.queues.size(audience) >= most && self.queues.first(audience).is_some_and(|job| job.trigger() < unread) {
+            return;
+        }
+        if self.limiter.size(audience) / LIMITED_WINDOWS >= self.window {
+            return;
+        }
+        if self.held_size >= MAX_HELD {
+            self.postponed.insert(audience.clone());
+        } else {
+            self.commands.extend(self.windows.plan(audience, self.clock, most).map(Command::Read));
         }
     }
 
     /// How long to wait for an event before the next [`Event::Tick`]. It is zero if there is more to deliver.
     pub fn pause(&self, now: Now) -> Option<Duration> {
-        let due = self.queues.next_at();
+        let due = self.queues.next_at().into_iter().chain(self.windows.next_at()).min();
         let due = due.map(|due| Duration::try_from(due.duration_since(now.clock)).unwrap_or_default());
         let release = (!self.held.is_empty() || self.limiter.is_closed()).then_some(self.release);
         let loss = self.losses.first().map(|(until, _)| *until);
-        let limit = release.into_iter().chain(loss).min().map(|limit| limit.saturating_sub(now.uptime));
+        let import = self.import.as_ref().map(|(end, _)| *end);
+        let limit = release.into_iter().chain(loss).chain(import).min().map(|limit| limit.saturating_sub(now.uptime));
         due.into_iter().chain(limit).min()
     }
 
@@ -196,8 +252,19 @@ impl Dispatcher {
             self.fresh.clear();
             for _ in 0..MAX_AT_ONCE {
                 let Some((_, job)) = self.held.pop_first() else { break };
+                self.held_size -= job.spec.inline_size();
+                let audience = job.spec.target.audience.clone();
                 self.queues.insert(job);
+                self.trim(&audience);
             }
+        }
+        if self.held_size < MAX_HELD {
+            for audience in mem::take(&mut self.postponed) {
+                self.plan_read(&audience);
+            }
+        }
+        for audience in self.import.take_if(|(end, _)| *end <= now).into_iter().flat_map(|(_, waiting)| waiting) {
+            self.queues.wake(&audience);
         }
         while let Some((until, stream)) = self.losses.first().copied().filter(|(until, _)| *until <= now) {
             self.losses.pop_first();
@@ -215,6 +282,7 @@ impl Dispatcher {
             }
             let Some(audience) = self.queues.next(self.clock) else { return };
             size += self.deliver_next(&audience).unwrap_or_default();
+            self.plan_read(&audience);
         }
     }
 
@@ -230,9 +298,16 @@ impl Dispatcher {
         if !self.limiter.has_room(&LimitKey::of_type(audience)) {
             return None;
         }
+        if let Some((_, waiting)) = &mut self.import
+            && self.queues.first(audience).is_some_and(|job| awaits_counter(job))
+        {
+            waiting.insert(audience.clone());
+            return None;
+        }
         let job = self.queues.take_due(audience, self.clock)?;
         // The clock of the last leader may have been ahead.
         if self.limiter.is_closed() && !self.fresh.contains(&job.trigger()) {
+            self.held_size += job.spec.inline_size();
             self.held.insert(job.trigger(), job);
             return None;
         }
@@ -244,10 +319,14 @@ impl Dispatcher {
             return None;
         }
         if !self.limiter.has_room(&limit) {
-            self.limiter.hold_back(job);
+            if self.limiter.size(audience) / (2 * LIMITED_WINDOWS) < self.window {
+                self.limiter.hold_back(job);
+            } else {
+                self.windows.evict(&job);
+            }
             return None;
         }
-        let size = job.spec.size();
+        let size = job.spec.inline_size();
         self.streams.set_last(audience, stream);
         self.start(Delivery { job: job.clone(), stream, is_stale: false });
         self.commands.push(Command::Deliver { stream, job });
@@ -301,24 +380,31 @@ impl Dispatcher {
         let Some(job) = self.finish(trigger) else { return };
         let suspended = Progress::parked(job.progress.counter.next(job.progress.tick));
         let progress = job.spec.plan.settle(&job.progress, outcome, self.clock).unwrap_or(Some(suspended));
+        self.resting.insert(*trigger);
         self.commands.push(Command::Propose(Record::Settle { key: job.spec.key.clone(), trigger: *trigger, progress }));
     }
 
-    fn apply(&mut self, change: Change) {
-        if let Some(loading) = &mut self.loading {
-            loading.note_change(&change);
+    fn apply(&mut self, Change { before, after }: Change) {
+        // An import may repeat the progress that a job has.
+        if let (Some(before), Some(after)) = (&before, &after)
+            && before.trigger() == after.trigger()
+            && !self.resting.contains(&after.trigger())
+        {
+            return;
         }
-        let Change { before, after } = change;
-        self.commands.extend(after.as_ref().and_then(parked));
-        // While jobs are read, all of them wait, also those that are not read yet.
-        let waited = before.filter(|job| self.forget(job) || self.loading.is_some()).map(|job| job.version);
-        match after {
-            // An earlier leadership settled it. A later one may have delivered it again, on a stream that was not
-            // reported yet.
-            Some(job) if waited == Some(job.version) => self.queues.insert(job),
-            Some(job) => self.insert_fresh(job),
-            None => {}
+        let waited = before.filter(|job| self.forget(job)).map(|job| job.version);
+        let Some(job) = after else { return };
+        self.commands.extend(parked(&job));
+        // If it waited, an earlier leadership settled it. A later one may have delivered it again, on a stream that was
+        // not reported yet.
+        if self.limiter.is_closed() && waited != Some(job.version) {
+            self.fresh.insert(job.trigger());
         }
+        let audience = job.spec.target.audience.clone();
+        if self.windows.includes(&job, self.clock) {
+            self.enqueue(job);
+        }
+        self.trim(&audience);
     }
 
     /// Adds a job that is certainly not under way.
@@ -329,43 +415,54 @@ impl Dispatcher {
         self.queues.insert(job);
     }
 
-    /// Forgets a job that has changed, and returns whether it waited.
+    /// Forgets a job that has changed. Returns whether it waited, here or on the disk.
     fn forget(&mut self, job: &Job) -> bool {
-        !self.deliveries.set_stale(&job.trigger()) && self.remove_waiting(job)
+        self.windows.forget(job);
+        let (has_result, is_under_way) =
+            (self.resting.remove(&job.trigger()), self.deliveries.set_stale(&job.trigger()));
+        let waited = !has_result && !is_under_way;
+        if waited {
+            self.remove_waiting(job);
+        }
+        waited
     }
 
-    /// Removes a job from wherever it waits, and returns whether it did.
-    fn remove_waiting(&mut self, job: &Job) -> bool {
-        if self.held.remove(&job.trigger()).is_some() || self.limiter.remove(job) || self.deliveries.remove_next(job) {
-            return true;
-        }
-        let did_wait = self.queues.remove(job);
-        if did_wait {
+    /// Removes a job from wherever it waits.
+    fn remove_waiting(&mut self, job: &Job) {
+        if let Some(held) = self.held.remove(&job.trigger()) {
+            self.held_size -= held.spec.inline_size();
+        } else if self.limiter.remove(job) {
+            self.plan_read(&job.spec.target.audience);
+        } else if !self.deliveries.remove_next(job) && self.queues.remove(job) {
             // The limiter may have admitted this job, and then has room for another one.
             self.admit_next(&LimitKey::of_job(job));
+            self.plan_read(&job.spec.target.audience);
         }
-        did_wait
     }
 
-    fn open(&mut self, stream: StreamId, watch: &Arc<Watch>, under_way: Vec<Arc<Job>>) {
+    fn open(&mut self, stream: StreamId, watch: &Arc<Watch>, under_way: Vec<Arc<Job>>, outdated: &BTreeSet<Trigger>) {
+        watch.audiences.iter().for_each(|audience| self.windows.open(audience));
         let known = self.streams.open(stream, watch);
         self.limiter.add_limits(watch);
-        let mut unconfirmed = BTreeSet::new();
+        let (mut unconfirmed, mut former) = (BTreeSet::new(), Arc::default());
         if let Some(known) = known {
             self.remove_limits(&known.watch);
-            unconfirmed = known.under_way;
+            (unconfirmed, former) = (known.under_way, known.watch);
         }
         for job in under_way {
             if unconfirmed.remove(&job.trigger()) {
                 self.streams.add_delivery(stream, job.trigger());
             } else if !self.deliveries.has(&job.trigger()) {
                 // An earlier leader delivered the job.
-                let is_stale = !self.remove_waiting(&job);
+                self.remove_waiting(&job);
+                let is_stale = outdated.contains(&job.trigger()) || self.resting.contains(&job.trigger());
                 self.start(Delivery { job, stream, is_stale });
             }
         }
         // The other deliveries did not reach the stream.
         self.take_back(&unconfirmed);
+        self.close_windows(&former);
+        watch.audiences.iter().for_each(|audience| self.plan_read(audience));
     }
 
     /// Resumes a stream, and wakes the queue of each audience that it serves.
@@ -380,6 +477,17 @@ impl Dispatcher {
         let Some(stream) = self.streams.close(id) else { return };
         self.remove_limits(&stream.watch);
         self.take_back(&stream.under_way);
+        self.close_windows(&stream.watch);
+    }
+
+    /// Forgets the jobs that have lost their last stream.
+    fn close_windows(&mut self, watch: &Watch) {
+        for audience in &watch.audiences {
+            if self.windows.close(audience) {
+                self.queues.clear(audience);
+                self.limiter.clear(audience);
+            }
+        }
     }
 
     fn remove_limits(&mut self, watch: &Watch) {
@@ -388,6 +496,12 @@ impl Dispatcher {
             self.admit_next(&limit.into());
         }
     }
+}
+
+/// Whether an import has delayed the job, because its finished ticks may still come.
+fn awaits_counter(job: &Job) -> bool {
+    let Progress { counter, tick, due } = job.progress;
+    counter == Counter::default() && due > tick
 }
 
 /// Reports a stored job that is never delivered, because its schedule cannot be parsed.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::job::{Job, Trigger};
+use super::job_view::{JobView, Portion, Read};
 use super::jobs::{Change, Record};
 use super::plan::Outcome;
 use super::schedule::ScheduleError;
@@ -12,8 +13,10 @@ use super::streams::{StreamId, Watch};
 /// An input of the dispatcher.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The next stored jobs. A new leader gets them in portions, because there may be a million.
-    Stored { jobs: Vec<Arc<Job>>, is_last: bool },
+    /// The answer to [`Command::Read`]. All changes that led to these jobs must have come before.
+    Read(Portion),
+    /// `dapr scheduler import` has stored something, and may store more.
+    Importing,
     /// An entry of the log was applied.
     Changed(Vec<Change>),
     /// A stream is open: it is new, or its replica reports it to a new leader.
@@ -24,6 +27,8 @@ pub enum Event {
         is_paused: bool,
         /// Unfinished deliveries, each with the job as it was then; none on a new stream.
         under_way: Vec<Arc<Job>>,
+        /// Those of them whose jobs have changed since; see [`Event::compared_with`].
+        outdated: BTreeSet<Trigger>,
     },
     /// The sidecar reported the result of a delivery.
     Answered { trigger: Trigger, outcome: Outcome },
@@ -51,6 +56,27 @@ pub enum Event {
     Tick,
 }
 
+impl Event {
+    /// A stream whose unfinished deliveries were not compared with the stored jobs yet.
+    pub fn opened(stream: StreamId, watch: Arc<Watch>, is_paused: bool, under_way: Vec<Arc<Job>>) -> Self {
+        Self::Opened { stream, watch, is_paused, under_way, outdated: BTreeSet::new() }
+    }
+
+    /// Replaces the unfinished deliveries of a stream by the leader's jobs, or marks them as outdated.
+    #[must_use]
+    pub fn compared_with(mut self, jobs: &JobView) -> Self {
+        if let Self::Opened { under_way, outdated, .. } = &mut self {
+            for job in under_way {
+                match jobs.get(&job.spec.key).filter(|stored| stored.trigger() == job.trigger()) {
+                    Some(stored) => *job = stored,
+                    None => outdated.extend([job.trigger()]),
+                }
+            }
+        }
+        self
+    }
+}
+
 /// An output of the dispatcher, to be carried out in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
@@ -60,8 +86,10 @@ pub enum Command {
         /// The result of the sidecar is for its [`Job::trigger`].
         job: Arc<Job>,
     },
+    /// Read the next jobs of an audience, and answer with [`Event::Read`].
+    Read(Read),
     /// Replicate a record. Repeat it until it is applied or the leadership ends: the job rests until then.
     Propose(Record),
-    /// The job is not delivered any more, because its schedule cannot be parsed. Each leader reports it once.
+    /// The job is not delivered any more, because its schedule cannot be parsed.
     Parked { job: Arc<Job>, error: ScheduleError },
 }

@@ -11,6 +11,22 @@ use super::request::Request;
 /// Bytes of the times, counts and field tags of an encoded job at most.
 const OVERHEAD: usize = 224;
 
+/// Content above this size is stored in parts, so that it delays no other job.
+pub const MAX_INLINE: usize = 256 << 10;
+/// Size of each part but the last. Rows depend on it.
+pub const PART: usize = 512 << 10;
+
+/// Identifies the parts of one content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct UploadId(pub u64);
+
+/// Content that is stored in parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Upload {
+    pub id: UploadId,
+    pub size: usize,
+}
+
 /// Distinguishes a job from earlier ones with the same key. It is the same on all replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version(pub u64);
@@ -26,6 +42,8 @@ pub struct Spec {
     pub plan: Plan,
     /// Payload and metadata. The core does not read them.
     pub content: Arc<[u8]>,
+    /// Where the content is, if it is not here.
+    pub upload: Option<Upload>,
 }
 
 /// A job and its progress.
@@ -49,14 +67,29 @@ pub struct Trigger {
     pub attempts: u32,
 }
 
+impl Trigger {
+    /// Comes before every delivery.
+    pub const FIRST: Self = Self::at(Timestamp::MIN, Version(0));
+
+    /// Comes before the deliveries of this version at this time, and after all earlier ones.
+    pub(super) const fn at(due: Timestamp, version: Version) -> Self {
+        Self { due, version, count: 0, attempts: 0 }
+    }
+}
+
 impl Spec {
     /// The name in the request.
     pub fn name(&self) -> &str {
         self.key.strip_prefix(&self.target.prefix()).unwrap_or(&self.key)
     }
 
-    /// Its part of the size limit of the store: its bytes in a snapshot at most.
+    /// Its part of the size limit of the store.
     pub fn size(&self) -> usize {
+        self.inline_size() + self.upload.map_or(0, |upload| upload.size)
+    }
+
+    /// Its bytes when it is encoded, at most. Those of an upload do not count.
+    pub fn inline_size(&self) -> usize {
         let Request { schedule, due_time, ttl, .. } = &self.plan.request;
         let texts: usize = [schedule, due_time, ttl].into_iter().flatten().map(String::len).sum();
         let concurrency_key = self.concurrency_key.as_ref().map_or(0, |key| key.len());
@@ -67,7 +100,7 @@ impl Spec {
 impl Job {
     /// The job without content, schedule and texts, for a delivery that is under way.
     pub fn emptied(&self) -> Arc<Self> {
-        let Spec { key, target, concurrency_key, plan, content: _ } = &*self.spec;
+        let Spec { key, target, concurrency_key, plan, content: _, upload: _ } = &*self.spec;
         let Request { repeats, failure_policy, .. } = plan.request;
         let request = Request { repeats, failure_policy, ..Request::default() };
         let spec = Spec {
@@ -76,6 +109,7 @@ impl Job {
             concurrency_key: concurrency_key.clone(),
             plan: Plan { request, ..*plan },
             content: Arc::default(),
+            upload: None,
         };
         Arc::new(Self { spec: spec.into(), ..*self })
     }

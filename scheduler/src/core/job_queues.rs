@@ -20,9 +20,17 @@ pub(super) type Queue = BTreeMap<Trigger, Arc<Job>>;
 #[derive(Debug, Default)]
 struct AudienceQueue {
     jobs: Queue,
+    /// Of `jobs`, in bytes.
+    size: usize,
     /// Key of its entry in `timers`.
     timer: Option<Timestamp>,
     is_ready: bool,
+}
+
+impl AudienceQueue {
+    fn remove(&mut self, trigger: &Trigger) -> Option<Arc<Job>> {
+        self.jobs.remove(trigger).inspect(|job| self.size -= job.spec.inline_size())
+    }
 }
 
 #[derive(Debug, Default)]
@@ -37,7 +45,10 @@ pub(super) struct JobQueues {
 impl JobQueues {
     pub fn insert(&mut self, job: Arc<Job>) {
         let (audience, due) = (job.spec.target.audience.clone(), job.progress.due);
-        self.queues.entry(audience.clone()).or_default().jobs.insert(job.trigger(), job);
+        let queue = self.queues.entry(audience.clone()).or_default();
+        queue.size += job.spec.inline_size();
+        let same = queue.jobs.insert(job.trigger(), job);
+        queue.size -= same.map_or(0, |job| job.spec.inline_size());
         self.wake_at(&audience, due);
     }
 
@@ -45,9 +56,33 @@ impl JobQueues {
     pub fn remove(&mut self, job: &Job) -> bool {
         let audience = &job.spec.target.audience;
         let queue = self.queues.get_mut(audience);
-        let was_here = queue.is_some_and(|queue| queue.jobs.remove(&job.trigger()).is_some());
+        let was_here = queue.is_some_and(|queue| queue.remove(&job.trigger()).is_some());
         self.tidy(audience);
         was_here
+    }
+
+    /// Removes all jobs of an audience.
+    pub fn clear(&mut self, audience: &Audience) {
+        if let Some(queue) = self.queues.get_mut(audience) {
+            (queue.jobs, queue.size) = (Queue::new(), 0);
+        }
+        self.tidy(audience);
+    }
+
+    /// Takes the last job of a queue, if the others have at least `most` bytes.
+    pub fn take_excess(&mut self, audience: &Audience, most: usize) -> Option<Arc<Job>> {
+        let queue = self.queues.get_mut(audience).filter(|queue| queue.size > most)?;
+        let last = queue.jobs.last_key_value().filter(|(_, job)| queue.size - job.spec.inline_size() >= most);
+        queue.remove(&last.map(|(last, _)| *last)?)
+    }
+
+    pub fn first(&self, audience: &Audience) -> Option<&Arc<Job>> {
+        Some(self.queues.get(audience)?.jobs.first_key_value()?.1)
+    }
+
+    /// Size of the jobs of an audience in bytes.
+    pub fn size(&self, audience: &Audience) -> usize {
+        self.queues.get(audience).map_or(0, |queue| queue.size)
     }
 
     /// Makes a queue ready at `due`, unless it becomes ready earlier.
@@ -92,10 +127,8 @@ impl JobQueues {
     /// Takes the first job of a queue if it is due, and plans when the queue is ready again.
     pub fn take_due(&mut self, audience: &Audience, now: Timestamp) -> Option<Arc<Job>> {
         let queue = self.queues.get_mut(audience)?;
-        let due = match queue.jobs.first_entry() {
-            Some(first) if first.key().due <= now => Some(first.remove()),
-            _ => None,
-        };
+        let first = queue.jobs.first_key_value().map(|(first, _)| *first);
+        let due = first.filter(|first| first.due <= now).and_then(|first| queue.remove(&first));
         match queue.jobs.first_key_value().map(|(next, _)| next.due) {
             Some(next) if next <= now => self.wake(audience),
             Some(next) => self.wake_at(audience, next),

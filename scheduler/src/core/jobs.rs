@@ -3,16 +3,21 @@
 //! Raft's state machine applies [`Record`]s in log order. Everything that depends on a clock, a parser or random
 //! numbers is decided before a record is proposed, so that replicas of different builds have the same state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Deref;
 use std::sync::Arc;
 
+use prost::Message as _;
+use proto::jobs::v1::{Header, UnusedUpload};
+
 use super::idempotency::{RecentRequests, RequestId};
-use super::job::{Job, Spec, Trigger, Version};
+use super::job::{Job, PART, Spec, Trigger, Upload, UploadId, Version};
+use super::job_view::JobView;
 use super::key::{self, Audience};
 use super::plan::Progress;
-use super::selection::Selection;
-use super::shared_map::SharedMap;
-use super::sizes::{NoRoom, Quotas, Sizes};
+use super::rows::Rows;
+use super::sizes::{NoRoom, Quotas, Sizes, Usage, subtract};
+use super::{encoding, layout};
 
 /// What happens to a job that already has the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +48,43 @@ pub enum Record {
         /// The next delivery; `None` deletes the job.
         progress: Option<Progress>,
     },
+    /// The next part of the content of a large job, whose `Put` follows the last one.
+    Part { upload: UploadId, namespace: Arc<str>, data: Arc<[u8]> },
+    /// No job will have these parts.
+    Discard(UploadId),
 }
 
 impl Record {
+    /// Key of the changed job.
+    pub fn key(&self) -> Option<&str> {
+        match self {
+            Self::Put { spec, .. } => Some(&spec.key),
+            Self::Delete(key) | Self::Settle { key, .. } => Some(key),
+            Self::Part { .. } | Self::Discard(_) => None,
+        }
+    }
+
+    /// The job that is stored.
+    pub fn spec(&self) -> Option<&Arc<Spec>> {
+        if let Self::Put { spec, .. } = self { Some(spec) } else { None }
+    }
+
     /// Namespace of the changed job.
     pub fn namespace(&self) -> &str {
-        key::namespace(match self {
-            Self::Put { spec, .. } => &spec.key,
-            Self::Delete(key) | Self::Settle { key, .. } => key,
+        if let Self::Part { namespace, .. } = self { namespace } else { key::namespace(self.key().unwrap_or_default()) }
+    }
+
+    /// Takes the content out of a `Put`, and returns the records that must come before it instead.
+    pub fn take_parts(&mut self, id: UploadId) -> impl Iterator<Item = Self> + use<> {
+        let (mut content, mut namespace): (Arc<[u8]>, Arc<str>) = Default::default();
+        if let Self::Put { spec, .. } = self {
+            let spec = Arc::make_mut(spec);
+            (content, namespace) = (std::mem::take(&mut spec.content), spec.target.audience.namespace.clone());
+            spec.upload = Some(Upload { id, size: content.len() }).filter(|upload| upload.size > 0);
+        }
+        (0..content.len()).step_by(PART).map(move |from| {
+            let data = content[from..content.len().min(from + PART)].into();
+            Self::Part { upload: id, namespace: namespace.clone(), data }
         })
     }
 }
@@ -67,44 +101,92 @@ pub struct Change {
 #[error("job already exists: '{0}'")]
 pub struct AlreadyExists(pub Arc<str>);
 
+/// Reads like a [`JobView`].
 #[derive(Clone, Debug, Default)]
 pub struct Jobs {
-    by_key: SharedMap<Arc<str>, Arc<Job>>,
-    last_version: Version,
+    view: JobView,
     requests: RecentRequests,
-    sizes: Sizes,
+    /// Size of the jobs and of the unused uploads, by namespace and in total.
+    sizes: HashMap<Arc<str>, usize>,
+    size: usize,
+    /// Namespace and size of the uploads that no job has yet.
+    uploads: BTreeMap<UploadId, (Arc<str>, usize)>,
+}
+
+impl Deref for Jobs {
+    type Target = JobView;
+
+    fn deref(&self) -> &JobView {
+        &self.view
+    }
 }
 
 impl Jobs {
-    /// Restores the content of a snapshot.
-    pub fn restore(last_version: Version, requests: RecentRequests, jobs: impl IntoIterator<Item = Job>) -> Self {
-        let mut sizes = Sizes::default();
-        let add = |mut job: Job| {
-            share_names(&mut job.spec, &sizes);
-            sizes.add(&job.spec.target.audience, job.spec.size());
-            (job.spec.key.clone(), Arc::new(job))
+    /// Continues with the rows that there were when [`Self::header`] was called.
+    pub fn open(rows: Rows, header: Header) -> Self {
+        let size = |(namespace, size): (String, u64)| (namespace.into(), size.try_into().unwrap_or(usize::MAX));
+        let sizes: HashMap<_, _> = header.sizes.into_iter().map(size).collect();
+        let upload = |UnusedUpload { upload, namespace }| {
+            let Upload { id, size } = encoding::read_upload(upload.unwrap_or_default());
+            (id, (namespace.into(), size))
         };
-        Self { by_key: jobs.into_iter().map(add).collect(), last_version, requests, sizes }
+        Self {
+            view: JobView { rows, last_version: Version(header.last_version) },
+            requests: header.requests.into_iter().map(RequestId).collect(),
+            size: sizes.values().sum(),
+            sizes,
+            uploads: header.uploads.into_iter().map(upload).collect(),
+        }
     }
 
-    /// The version of the job that was stored last.
-    pub fn last_version(&self) -> Version {
-        self.last_version
+    /// Everything that is not in the rows.
+    pub fn header(&self) -> Header {
+        let upload = |(id, (namespace, size)): (&UploadId, &(Arc<str>, usize))| UnusedUpload {
+            upload: Some(encoding::write_upload(Upload { id: *id, size: *size })),
+            namespace: namespace.to_string(),
+        };
+        Header {
+            last_version: self.view.last_version.0,
+            requests: self.requests.ids().map(|request| request.0).collect(),
+            sizes: self.sizes.iter().map(|(namespace, size)| (namespace.to_string(), *size as u64)).collect(),
+            uploads: self.uploads.iter().map(upload).collect(),
+            ..Header::default()
+        }
     }
 
-    /// The last requests that stored a job.
-    pub fn requests(&self) -> &RecentRequests {
-        &self.requests
+    /// Adds a job of a snapshot in format 1.
+    pub fn restore(&mut self, job: Job) {
+        self.change(None, Some(job));
+    }
+
+    /// The jobs as they are now.
+    pub fn view(&self) -> JobView {
+        self.view.clone()
+    }
+
+    /// For checkpoints.
+    pub fn rows_mut(&mut self) -> &mut Rows {
+        &mut self.view.rows
     }
 
     /// The size of all jobs; see [`Spec::size`].
     pub fn size(&self) -> usize {
-        self.sizes.total()
+        self.size
     }
 
-    /// The size of the jobs for an audience.
-    pub fn size_of(&self, audience: &Audience) -> usize {
-        self.sizes.of(audience)
+    /// All namespaces with jobs.
+    pub fn namespaces(&self) -> BTreeSet<Arc<str>> {
+        self.sizes.keys().cloned().collect()
+    }
+
+    /// The uploads that no job has yet.
+    pub fn unused_uploads(&self) -> impl Iterator<Item = UploadId> {
+        self.uploads.keys().copied()
+    }
+
+    /// Whether all parts of the job's content are there, if it has any.
+    pub fn has_parts(&self, spec: &Spec) -> bool {
+        spec.upload.is_none_or(|upload| self.uploads.get(&upload.id).is_some_and(|(_, size)| *size == upload.size))
     }
 
     /// Checks whether there is room for jobs besides `others`, which are stored with them. Adds all of them to
@@ -117,19 +199,27 @@ impl Jobs {
     ) -> Result<(), NoRoom> {
         let mut added = Vec::new();
         for spec in specs {
-            let former = self.get(&spec.key).map_or(0, |job| job.spec.size());
-            let (audience, more) = (&spec.target.audience, spec.size().saturating_sub(former));
-            if more == 0 {
-                continue;
-            }
-            if let Err(no_room) = self.sizes.check(others, audience, more, quotas) {
-                for (audience, more) in added {
-                    others.subtract(audience, more);
+            let audience = &spec.target.audience;
+            let used = Usage {
+                total: self.size,
+                namespace: self.sizes.get(&audience.namespace).copied().unwrap_or_default(),
+                audience: if quotas.limits_each() { self.size_of(audience) } else { 0 },
+            };
+            let used = used + others.usage(audience);
+            // The parts of an upload already count for the store.
+            let check = |former: usize| {
+                let more = |size: usize| size.saturating_sub(former);
+                quotas.check(spec, used, more(spec.inline_size()), more(spec.size()))
+            };
+            let room = check(0).or_else(|no_room| check(self.get(&spec.key).ok_or(no_room)?.spec.size()));
+            if let Err(no_room) = room {
+                for (audience, size) in added {
+                    others.subtract(audience, size);
                 }
                 return Err(no_room);
             }
-            others.add(audience, more);
-            added.push((audience, more));
+            others.add(audience, spec.inline_size());
+            added.push((audience, spec.inline_size()));
         }
         Ok(())
     }
@@ -137,89 +227,113 @@ impl Jobs {
     /// Applies a record. A repeated request, and a late or repeated settlement, change nothing.
     pub fn apply(&mut self, record: Record) -> Result<Option<Change>, AlreadyExists> {
         match record {
-            Record::Put { request: Some(request), .. } if self.requests.has(request) => Ok(None),
-            Record::Put { spec, existing: Existing::Keep, .. } if self.get(&spec.key).is_some() => {
-                Err(AlreadyExists(spec.key.clone()))
-            }
-            Record::Put { mut spec, progress, existing: _, request } => {
-                share_names(&mut spec, &self.sizes);
-                if let Some(request) = request {
-                    self.requests.add(request);
+            Record::Put { spec, progress, existing, request } => {
+                let upload = spec.upload;
+                let stored = self.put(spec, progress, existing, request);
+                if let Some(unused) = upload {
+                    self.discard(unused.id);
                 }
-                self.last_version.0 += 1;
-                let version = self.last_version;
-                let job = progress.map(|progress| Job { spec: spec.clone(), version, progress });
-                Ok(self.set(&spec.key, job))
+                stored
             }
-            Record::Delete(key) => Ok(self.set(&key, None)),
+            Record::Delete(key) => Ok(self.change(self.get(&key), None)),
             Record::Settle { key, trigger, progress } => {
                 let Some(job) = self.get(&key).filter(|job| job.trigger() == trigger) else { return Ok(None) };
-                let job = progress.map(|progress| Job { progress, ..Job::clone(job) });
-                Ok(self.set(&key, job))
+                let after = progress.map(|progress| Job { progress, ..Job::clone(&job) });
+                Ok(self.change(Some(job), after))
+            }
+            Record::Part { upload, namespace, data } => {
+                let (namespace, size) = self.uploads.entry(upload).or_insert((namespace, 0));
+                *self.sizes.entry(namespace.clone()).or_default() += data.len();
+                let part = *size / PART;
+                (*size, self.size) = (*size + data.len(), self.size + data.len());
+                self.view.rows.set(layout::part(upload, part).into(), Some(data), false);
+                Ok(None)
+            }
+            Record::Discard(upload) => {
+                self.discard(upload);
+                Ok(None)
             }
         }
     }
 
-    fn set(&mut self, key: &Arc<str>, job: Option<Job>) -> Option<Change> {
-        let after = job.map(Arc::new);
-        let before = match &after {
-            Some(job) => self.by_key.insert(key.clone(), job.clone()),
-            None => self.by_key.remove(key),
-        };
-        if let Some(job) = &after {
-            self.sizes.add(&job.spec.target.audience, job.spec.size());
+    fn put(
+        &mut self,
+        spec: Arc<Spec>,
+        progress: Option<Progress>,
+        existing: Existing,
+        request: Option<RequestId>,
+    ) -> Result<Option<Change>, AlreadyExists> {
+        if request.is_some_and(|request| self.requests.has(request)) || !self.has_parts(&spec) {
+            return Ok(None);
         }
+        let before = self.get(&spec.key);
+        if before.is_some() && existing == Existing::Keep {
+            return Err(AlreadyExists(spec.key.clone()));
+        }
+        if let Some(request) = request {
+            self.requests.add(request);
+        }
+        if let Some(used) = spec.upload.filter(|_| progress.is_some()) {
+            self.take_upload(used.id);
+        }
+        self.view.last_version.0 += 1;
+        let version = self.view.last_version;
+        Ok(self.change(before, progress.map(|progress| Job { spec, version, progress })))
+    }
+
+    /// Removes an upload from the unused ones.
+    fn take_upload(&mut self, id: UploadId) -> Option<Upload> {
+        let (namespace, size) = self.uploads.remove(&id)?;
+        self.size -= size;
+        subtract(&mut self.sizes, &namespace, size);
+        Some(Upload { id, size })
+    }
+
+    fn discard(&mut self, id: UploadId) {
+        if let Some(upload) = self.take_upload(id) {
+            self.remove_parts(upload);
+        }
+    }
+
+    fn remove_parts(&mut self, Upload { id, size }: Upload) {
+        for part in 0..size.div_ceil(PART) {
+            self.view.rows.set(layout::part(id, part).into(), None, true);
+        }
+    }
+
+    /// Replaces the rows of a job.
+    fn change(&mut self, before: Option<Arc<Job>>, after: Option<Job>) -> Option<Change> {
+        let after = after.map(Arc::new);
+        let rows = &mut self.view.rows;
+        let value = after.as_ref().map(|job| encoding::write_job(job).encode_to_vec().into());
+        rows.set(layout::job(&before.as_ref().or(after.as_ref())?.spec.key).into(), value, before.is_some());
+        let due = |job: &Job| layout::due(&job.spec.target.audience, &job.trigger()).into();
         if let Some(job) = &before {
-            self.sizes.subtract(&job.spec.target.audience, job.spec.size());
+            rows.set(due(job), None, true);
         }
-        (before.is_some() || after.is_some()).then_some(Change { before, after })
-    }
-
-    /// Whether a job was settled, replaced or deleted since it was like this. The log may also be behind it.
-    pub fn has_outdated(&self, job: &Job) -> bool {
-        let place = |job: &Job| (job.version, job.progress.counter.count, job.progress.counter.attempts);
-        self.get(&job.spec.key).map_or(job.version <= self.last_version, |stored| place(stored) > place(job))
-    }
-
-    pub fn get(&self, key: &str) -> Option<&Arc<Job>> {
-        self.by_key.get(key).map(|(_, job)| job)
-    }
-
-    /// Selected jobs, in the order of their keys. Looks at `most` keys, the first one or `from` and those after it.
-    /// Returns the key at which the next list starts.
-    pub fn list(&self, selection: &Selection, from: Option<&str>, most: usize) -> (Vec<Arc<Job>>, Option<Arc<str>>) {
-        let from = from.unwrap_or(&selection.prefix);
-        let mut rest = self.by_key.starting_at(from).take_while(|(key, _)| key.starts_with(&selection.prefix));
-        let found = rest.by_ref().take(most).map(|(_, job)| job).filter(|job| selection.includes(&job.spec));
-        let found = found.cloned().collect();
-        (found, rest.next().map(|(key, _)| key.clone()))
-    }
-
-    /// All namespaces with jobs.
-    pub fn namespaces(&self) -> BTreeSet<Arc<str>> {
-        let (mut found, mut from) = (BTreeSet::new(), String::new());
-        loop {
-            let Some((key, job)) = self.by_key.starting_at(&*from).next() else { return found };
-            let namespace = &job.spec.target.audience.namespace;
-            let all = Selection::namespace(namespace).into_iter().find(|all| key.starts_with(&all.prefix));
-            // The prefix ends with `|`. With the next character instead it is greater than every key of the namespace.
-            let end = all.as_ref().and_then(|all| all.prefix.strip_suffix('|')).map(|prefix| format!("{prefix}}}"));
-            from = end.unwrap_or_else(|| format!("{key}\0"));
-            found.insert(namespace.clone());
+        if let Some(job) = &after {
+            rows.set(due(job), Some(job.spec.key.as_bytes().into()), false);
         }
+        let version = |job: &Option<Arc<Job>>| job.as_ref().map(|job| job.version);
+        if version(&before) != version(&after) {
+            if let Some(job) = &after {
+                self.count(&job.spec.target.audience, job.spec.size(), 0);
+            }
+            if let Some(job) = &before {
+                self.count(&job.spec.target.audience, 0, job.spec.size());
+                job.spec.upload.into_iter().for_each(|upload| self.remove_parts(upload));
+            }
+        }
+        Some(Change { before, after })
     }
 
-    /// All jobs, in the order of their keys.
-    pub fn all(&self) -> impl Iterator<Item = &Arc<Job>> {
-        self.by_key.entries().map(|(_, job)| job)
-    }
-}
-
-/// Lets a new job share the names of its audience with the other jobs, which saves about 100 bytes for each.
-fn share_names(spec: &mut Arc<Spec>, sizes: &Sizes) {
-    if let Some(known) = sizes.known(&spec.target.audience)
-        && let Some(spec) = Arc::get_mut(spec)
-    {
-        spec.target.audience = known;
+    fn count(&mut self, audience: &Audience, more: usize, less: usize) {
+        self.size = self.size + more - less;
+        *self.sizes.entry(audience.namespace.clone()).or_default() += more;
+        subtract(&mut self.sizes, &audience.namespace, less);
+        let former = self.size_of(audience);
+        let size = (former + more).saturating_sub(less) as u64;
+        let value = (size > 0).then(|| size.to_be_bytes().into());
+        self.view.rows.set(layout::size(audience).into(), value, former > 0);
     }
 }

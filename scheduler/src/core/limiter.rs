@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use super::job::{Job, Spec, Trigger};
 use super::job_queues::Queue;
 use super::key::{Audience, Recipients};
+use super::sizes::subtract;
 use super::streams::{Limit, Watch};
 
 /// What a limit counts: the reminders of an actor type, or only those with a concurrency key.
@@ -79,6 +80,8 @@ pub struct LimitState {
 #[derive(Debug, Default)]
 pub(super) struct Limiter {
     usage: BTreeMap<LimitKey, Usage>,
+    /// Of the waiting jobs, in bytes.
+    sizes: HashMap<Audience, usize>,
     /// No limited job may start, because it is not known yet how many are under way.
     is_closed: bool,
 }
@@ -145,15 +148,37 @@ impl Limiter {
 
     /// Keeps a job whose concurrency key has reached its limit.
     pub fn hold_back(&mut self, job: Arc<Job>) {
+        *self.sizes.entry(job.spec.target.audience.clone()).or_default() += job.spec.inline_size();
         self.usage.entry(LimitKey::of_job(&job)).or_default().waiting.insert(job.trigger(), job);
+    }
+
+    /// Size of the waiting jobs of an audience in bytes.
+    pub fn size(&self, audience: &Audience) -> usize {
+        self.sizes.get(audience).copied().unwrap_or_default()
     }
 
     /// Removes a waiting job. Returns whether there was one.
     pub fn remove(&mut self, job: &Job) -> bool {
         let key = LimitKey::of_job(job);
-        let did_wait = self.usage.get_mut(&key).is_some_and(|usage| usage.waiting.remove(&job.trigger()).is_some());
+        let Some(job) = self.usage.get_mut(&key).and_then(|usage| usage.waiting.remove(&job.trigger())) else {
+            return false;
+        };
+        subtract(&mut self.sizes, &key.audience, job.spec.inline_size());
         self.tidy(&key);
-        did_wait
+        true
+    }
+
+    /// Removes all waiting jobs of an audience.
+    pub fn clear(&mut self, audience: &Audience) {
+        self.sizes.remove(audience);
+        let own = self.usage.range_mut(LimitKey::of_type(audience)..).take_while(|(key, _)| key.audience == *audience);
+        let clear = |(key, usage): (&LimitKey, &mut Usage)| {
+            usage.waiting.clear();
+            key.clone()
+        };
+        for key in own.map(clear).collect::<Vec<_>>() {
+            self.tidy(&key);
+        }
     }
 
     /// The first job that waits for a limit, if there is room again.
@@ -162,6 +187,7 @@ impl Limiter {
             return None;
         }
         let (_, job) = self.usage.get_mut(key)?.waiting.pop_first()?;
+        subtract(&mut self.sizes, &key.audience, job.spec.inline_size());
         self.tidy(key);
         Some(job)
     }

@@ -2,6 +2,10 @@
 
 use identity::may_host;
 
+use super::key::{Audience, Recipients};
+
+/// Beginning of these actor types.
+const RESERVED: &str = "dapr.internal.";
 /// Beginning of the name of a reminder that carries the result of an activity.
 const ACTIVITY_RESULT: &str = "activity-result-";
 
@@ -25,10 +29,15 @@ impl ForeignType {
     }
 }
 
+/// Whether these are the reminders that drive the workflows and activities of an app.
+pub(super) fn is_of_workflows(audience: &Audience) -> bool {
+    matches!(&audience.recipients, Recipients::ActorType(name) if name.starts_with(RESERVED))
+}
+
 /// Whether every app of the namespace may create this reminder, unless it exists. An activity of one app leaves its
 /// result in this way for a workflow of another (docs/compatibility/scheduler.md#keys).
 pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str) -> bool {
-    let of_app = actor_type.strip_prefix("dapr.internal.").and_then(|rest| rest.strip_prefix(namespace));
+    let of_app = actor_type.strip_prefix(RESERVED).and_then(|rest| rest.strip_prefix(namespace));
     let app_id = of_app.and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".workflow"));
     app_id.is_some() && name.starts_with(ACTIVITY_RESULT)
 }

@@ -13,7 +13,7 @@ pub fn spec(size: usize) -> Spec {
     let request = Request { due_time: Some("0s".into()), ..Request::default() };
     let plan = request.plan(Timestamp::UNIX_EPOCH).expect("a valid job");
     let key = target.key("job").expect("a valid name");
-    Spec { key, target, concurrency_key: None, plan, content: vec![0; size].into() }
+    Spec { key, target, concurrency_key: None, plan, content: vec![0; size].into(), upload: None }
 }
 
 /// The record that stores it.

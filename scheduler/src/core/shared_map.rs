@@ -1,6 +1,6 @@
 //! An ordered map with structural sharing, so that a copy takes no time.
 //!
-//! Snapshots are encoded from a copy of all jobs, and nothing else can happen while it is made. Existing crates have a
+//! Jobs are read from a copy of the changes, and nothing else can happen while it is made. Existing crates have a
 //! licence that this repository does not accept (`im`, `imbl`), or allocate memory for each entry (`rpds`).
 
 use std::borrow::Borrow;
@@ -9,7 +9,7 @@ use std::mem;
 use std::sync::Arc;
 
 /// Largest number of entries in a part.
-const MAX_PART: usize = 512;
+const MAX_PART: usize = 128;
 
 /// A copy shares all parts with the original. Each part is copied when it first changes.
 #[derive(Clone, Debug)]
@@ -45,16 +45,12 @@ impl<K: Ord, V> SharedMap<K, V> {
     }
 
     /// All entries from a key on.
-    pub fn starting_at<Q: Ord + ?Sized>(&self, key: &Q) -> impl Iterator<Item = &(K, V)>
+    pub fn starting_at<'a, Q: Ord + ?Sized>(&'a self, key: &Q) -> impl Iterator<Item = &'a (K, V)> + use<'a, K, V, Q>
     where
         K: Borrow<Q>,
     {
         let (part, Ok(position) | Err(position)) = self.find(key);
         self.parts[part..].iter().flat_map(|part| part.iter()).skip(position)
-    }
-
-    pub fn entries(&self) -> impl Iterator<Item = &(K, V)> {
-        self.parts.iter().flat_map(|part| part.iter())
     }
 }
 
@@ -95,16 +91,6 @@ impl<K: Clone + Ord, V: Clone> SharedMap<K, V> {
     }
 }
 
-impl<K: Clone + Ord, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
-    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        let mut map = Self::default();
-        for (key, value) in entries {
-            map.insert(key, value);
-        }
-        map
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -115,7 +101,10 @@ mod tests {
 
     #[test]
     fn a_change_copies_only_the_part_that_has_the_entry() {
-        let mut map: SharedMap<_, _> = (0..10_000).map(|key| (key, "old")).collect();
+        let mut map = SharedMap::default();
+        for key in 0..10_000 {
+            map.insert(key, "old");
+        }
         let copy = map.clone();
         assert_eq!(map.insert(5000, "new"), Some("old"));
         let shared = copy.parts.iter().zip(&map.parts).filter(|(theirs, ours)| Arc::ptr_eq(theirs, ours));
@@ -144,7 +133,7 @@ mod tests {
             copies.push((map, expected));
             for (map, expected) in copies {
                 let entry = |(key, number): (&u16, &usize)| (*key, *number);
-                prop_assert!(map.entries().copied().eq(expected.iter().map(entry)));
+                prop_assert!(map.starting_at(&0).copied().eq(expected.iter().map(entry)));
                 prop_assert!(map.starting_at(&from).copied().eq(expected.range(from..).map(entry)));
                 prop_assert_eq!(map.get(&from).map(|(_, number)| number), expected.get(&from));
             }

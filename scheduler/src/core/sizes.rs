@@ -1,16 +1,26 @@
 //! Sizes of jobs, and their limits.
+//!
+//! Each limit has a reserve of two shares above it, because a workflow stores its next reminder before the last one
+//! ends. New workflows and small namespaces may use the first share, and running workflows both.
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::ops::Add;
 use std::sync::Arc;
 
+use super::job::Spec;
 use super::key::Audience;
-use super::shared_map::SharedMap;
+use super::reserved_types::is_of_workflows;
 
-/// A namespace may use this many bytes for each free byte. If it is the only one, it may use two thirds of the total.
-const SHARE: usize = 2;
+/// A share of the reserve is this fraction of the limit.
+const SHARES: usize = 20;
+const MIN_SHARE: usize = 1 << 20;
+/// A namespace is small if it has at most this fraction of the limit.
+const SMALL: usize = 100;
+/// A quota from this size on limits nothing.
+const UNLIMITED: usize = usize::MAX / 4;
 
-/// Size limits in bytes, as [`Spec::size`](super::Spec::size) counts them.
+/// Size limits in bytes, as [`Spec::size`] counts them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quotas {
     /// All jobs of all namespaces together.
@@ -28,61 +38,79 @@ pub enum NoRoom {
     OfEach(usize),
 }
 
-/// Total size of jobs, also by namespace and audience.
+/// Sizes of all jobs, and of those with the namespace and the audience of a new one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Usage {
+    pub total: usize,
+    pub namespace: usize,
+    pub audience: usize,
+}
+
+impl Add for Usage {
+    type Output = Self;
+
+    fn add(self, Self { total, namespace, audience }: Self) -> Self {
+        Self { total: self.total + total, namespace: self.namespace + namespace, audience: self.audience + audience }
+    }
+}
+
+impl Quotas {
+    pub fn limits_each(&self) -> bool {
+        self.each < UNLIMITED
+    }
+
+    /// Whether an audience with jobs of this size has used four fifths of its quota.
+    pub fn is_almost_used(&self, size: usize) -> bool {
+        size > self.each / 5 * 4
+    }
+
+    /// Checks the limits for a job that adds `more` bytes to the store, and `own` to its audience.
+    pub(super) fn check(&self, spec: &Spec, used: Usage, more: usize, own: usize) -> Result<(), NoRoom> {
+        let shares = match is_of_workflows(&spec.target.audience) {
+            true if spec.name().starts_with("start") => 1,
+            true => 2,
+            false => 0,
+        };
+        let with = |limit: usize, shares: usize| limit.saturating_add(shares * (limit / SHARES).max(MIN_SHARE));
+        let is_small = used.namespace + more <= self.total / SMALL;
+        if more > 0 && used.total + more > with(self.total, shares.max(is_small.into())) {
+            return Err(NoRoom::InStore);
+        }
+        if own > 0 && used.audience + own > with(self.each, shares) { Err(NoRoom::OfEach(self.each)) } else { Ok(()) }
+    }
+}
+
+/// Sizes of jobs that are stored together.
 #[derive(Clone, Debug, Default)]
 pub struct Sizes {
     total: usize,
     by_namespace: HashMap<Arc<str>, usize>,
-    by_audience: SharedMap<Audience, usize>,
+    by_audience: HashMap<Audience, usize>,
 }
 
 impl Sizes {
-    pub fn total(&self) -> usize {
-        self.total
+    pub(super) fn usage(&self, audience: &Audience) -> Usage {
+        Usage {
+            total: self.total,
+            namespace: self.by_namespace.get(&audience.namespace).copied().unwrap_or_default(),
+            audience: self.by_audience.get(audience).copied().unwrap_or_default(),
+        }
     }
 
-    pub(super) fn of(&self, audience: &Audience) -> usize {
-        self.by_audience.get(audience).map_or(0, |(_, size)| *size)
-    }
-
-    /// The equal audience of other jobs, if there are any.
-    pub(super) fn known(&self, audience: &Audience) -> Option<Audience> {
-        self.by_audience.get(audience).map(|(known, _)| known.clone())
+    pub fn audiences(&self) -> impl Iterator<Item = &Audience> {
+        self.by_audience.keys()
     }
 
     pub(super) fn add(&mut self, audience: &Audience, size: usize) {
         self.total += size;
         *self.by_namespace.entry(audience.namespace.clone()).or_default() += size;
-        self.by_audience.insert(audience.clone(), self.of(audience) + size);
+        *self.by_audience.entry(audience.clone()).or_default() += size;
     }
 
     pub(super) fn subtract(&mut self, audience: &Audience, size: usize) {
         self.total -= size;
         subtract(&mut self.by_namespace, &audience.namespace, size);
-        let left = self.of(audience) - size;
-        if left > 0 {
-            self.by_audience.insert(audience.clone(), left);
-        } else {
-            self.by_audience.remove(audience);
-        }
-    }
-
-    /// Whether a namespace may store `more` bytes if the limit of all jobs is `most`. A namespace may use twice the
-    /// free size, so that others always have room.
-    fn has_room(&self, namespace: &str, more: usize, most: usize) -> bool {
-        let used = self.by_namespace.get(namespace).copied().unwrap_or_default();
-        most.checked_sub(self.total + more).is_some_and(|free| used + more <= SHARE * free)
-    }
-
-    /// Checks the limits for `more` bytes besides `others`, which are stored at the same time.
-    pub(super) fn check(&self, others: &Self, audience: &Audience, more: usize, quotas: &Quotas) -> Result<(), NoRoom> {
-        let of_namespace = others.by_namespace.get(&audience.namespace).copied().unwrap_or_default();
-        let of_others = others.total - of_namespace;
-        if !self.has_room(&audience.namespace, of_namespace + more, quotas.total.saturating_sub(of_others)) {
-            return Err(NoRoom::InStore);
-        }
-        let used = self.of(audience) + others.of(audience);
-        if used + more > quotas.each { Err(NoRoom::OfEach(quotas.each)) } else { Ok(()) }
+        subtract(&mut self.by_audience, audience, size);
     }
 }
 

@@ -16,14 +16,16 @@ use grpc_server::Tenant;
 use hyper::body::{Frame, SizeHint};
 use identity::Peer;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tonic::body::Body;
 use tonic::{Request, Status};
 
 use crate::status::Refusal;
 
-/// Size of each part of a budget in bytes.
+/// Size of each part of a budget in bytes, unless two of the largest jobs need more.
 const BUDGET: usize = 256 << 20;
+/// A request may be so much larger than the content of its job.
+pub const BESIDES_CONTENT: usize = 64 << 10;
 /// How long a list waits for other lists of its namespace to be sent.
 const LIST_WAIT_LIMIT: Duration = Duration::from_secs(15);
 
@@ -34,21 +36,48 @@ pub struct Budget {
     requests: Semaphore,
     /// For lists. They wait until there is memory for them.
     lists: Semaphore,
+    /// For the content of large jobs that are delivered. It has half the size, so that their messages fit in `requests`.
+    deliveries: Arc<Semaphore>,
+    size: usize,
+    /// Size limit of a job.
+    job: usize,
+}
+
+impl Budget {
+    /// Waits for the memory for a large job.
+    pub async fn for_delivery(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.deliveries.clone().acquire_many_owned(permits(bytes.min(self.size / 2))).await.ok()
+    }
+}
+
+/// Size of each part of a budget, if jobs may have `job` bytes.
+pub fn budget_for(job: usize) -> usize {
+    BUDGET.max(2 * (job + BESIDES_CONTENT))
 }
 
 /// The budgets of all namespaces. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Budgets(Arc<Mutex<HashMap<Tenant, Weak<Budget>>>>);
+pub struct Budgets {
+    in_use: Arc<Mutex<HashMap<Tenant, Weak<Budget>>>>,
+    /// Size limit of a job.
+    job: usize,
+}
 
 impl Budgets {
+    pub fn new(job: usize) -> Self {
+        Self { in_use: Arc::default(), job }
+    }
+
     pub fn of(&self, peer: &Peer) -> Arc<Budget> {
         let tenant = Tenant::of(peer);
-        let mut budgets = self.0.lock();
+        let mut budgets = self.in_use.lock();
         if let Some(known) = budgets.get(&tenant).and_then(Weak::upgrade) {
             return known;
         }
         budgets.retain(|_, budget| budget.strong_count() > 0);
-        let budget = Arc::new(Budget { requests: Semaphore::new(BUDGET), lists: Semaphore::new(BUDGET) });
+        let size = budget_for(self.job);
+        let [requests, lists, deliveries] = [size, size, size / 2].map(Semaphore::new);
+        let budget = Arc::new(Budget { requests, lists, deliveries: deliveries.into(), size, job: self.job });
         budgets.insert(tenant, Arc::downgrade(&budget));
         budget
     }
@@ -72,6 +101,10 @@ impl Reservation {
         request.extensions().get::<Arc<Self>>().map(|reservation| &**reservation)
     }
 
+    pub fn budget(&self) -> Arc<Budget> {
+        self.budget.clone()
+    }
+
     /// Reserves memory. Fails if there is not enough.
     pub fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
         let permit = self.budget.requests.try_acquire_many(permits(bytes)).map_err(|_| Refusal::Busy)?;
@@ -86,7 +119,7 @@ impl Reservation {
 
     /// Waits for the memory for a list. If a list is larger than the budget, it waits for the whole budget.
     pub async fn reserve_for_list(&self, bytes: usize) -> Result<(), Refusal> {
-        let permit = self.budget.lists.acquire_many(permits(bytes.min(BUDGET)));
+        let permit = self.budget.lists.acquire_many(permits(bytes.min(self.budget.size)));
         let permit = tokio::time::timeout(LIST_WAIT_LIMIT, permit).await.ok().and_then(Result::ok);
         keep(&self.for_lists, permit.ok_or(Refusal::Busy)?);
         Ok(())
@@ -112,6 +145,8 @@ fn permits(bytes: usize) -> u32 {
 /// The part of a body for which memory is reserved.
 #[derive(Debug)]
 enum Metered {
+    /// Like `All`, before the first bytes, which tell the size of the message.
+    Begin,
     /// All bytes, until the reservation is dropped.
     All,
     /// The last frame. A connection requests the next one when it has sent almost all of this one.
@@ -130,7 +165,7 @@ pub struct MeteredBody {
 impl MeteredBody {
     /// The body of a request. Its message is in memory until the answer.
     pub fn request(body: Body, reservation: Arc<Reservation>) -> Body {
-        Body::new(Self { body, reservation, metered: Metered::All })
+        Body::new(Self { body, reservation, metered: Metered::Begin })
     }
 
     /// The body of an answer for which memory was reserved before.
@@ -142,6 +177,15 @@ impl MeteredBody {
     pub fn stream(body: Body, reservation: Arc<Reservation>) -> Body {
         Body::new(Self { body, reservation, metered: Metered::Last(0) })
     }
+}
+
+/// Refuses a message that is too large for a job as soon as its header has arrived.
+fn check_size(first: Option<&Bytes>, most: usize) -> Result<(), Refusal> {
+    let Some([_compressed, size @ ..]) = first.and_then(|bytes| bytes.first_chunk::<5>().copied()) else {
+        return Ok(());
+    };
+    let size = u32::from_be_bytes(size) as usize;
+    if size > most + BESIDES_CONTENT { Err(Refusal::TooLarge { size, most }) } else { Ok(()) }
 }
 
 impl hyper::body::Body for MeteredBody {
@@ -158,7 +202,15 @@ impl hyper::body::Body for MeteredBody {
         let size = data.map_or(0, Bytes::len);
         let reserved = match metered {
             Metered::All => reservation.reserve(size),
-            Metered::Last(bytes) => reservation.reserve(size).map(|()| *bytes = size),
+            Metered::Begin => {
+                *metered = Metered::All;
+                check_size(data, reservation.budget.job).and_then(|()| reservation.reserve(size))
+            }
+            Metered::Last(bytes) => {
+                // A job may be from a time with a higher limit.
+                let size = size.min(reservation.budget.size / 2);
+                reservation.reserve(size).map(|()| *bytes = size)
+            }
             Metered::None => Ok(()),
         };
         Poll::Ready(reserved.map_or_else(|refusal| Some(Err(refusal.into())), |()| frame))
@@ -221,6 +273,6 @@ mod tests {
         let budgets = Budgets::default();
         drop(reservation(&budgets, "10.0.0.1:1"));
         let _other = reservation(&budgets, "10.0.0.2:1");
-        assert_eq!(budgets.0.lock().len(), 1);
+        assert_eq!(budgets.in_use.lock().len(), 1);
     }
 }

@@ -1,5 +1,6 @@
 //! Sends requests to the leader, and repeats them while there is no leader.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 use super::job_stream::JobStream;
-use crate::core::{Audience, RequestId};
+use crate::core::RequestId;
 use crate::job_store::JobStore;
 use crate::peers::Peers;
 use crate::status::Refusal;
@@ -29,30 +30,38 @@ const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), longest: Du
 /// Pause before a stopping replica cancels a request. Sidecars before 1.18.3 repeat it without a pause of their own.
 const CANCEL_DELAY: Duration = Duration::from_millis(100);
 
+/// A connection that was not used for so long is closed when another one is opened.
+const UNUSED_LIMIT: Duration = Duration::from_mins(1);
+/// Further namespaces share a connection. Without mTLS, a client may name any number of them.
+const MAX_CHANNELS: usize = 256;
+
 /// Header with the [`RequestId`].
 const REQUEST_ID: &str = "request-id";
 
-/// Clones share the connection.
+/// Connections by the address of the leader and by namespace, with their last use.
+type Channels = HashMap<(String, String), (Channel, Instant)>;
+
+/// Clones share the connections.
 #[derive(Clone)]
 pub struct LeaderClient {
     /// Used while this replica is the leader itself.
     jobs: JobStore,
     node: Node,
     peers: Peers,
-    /// Address and connection of the last known leader.
-    channel: Arc<Mutex<Option<(String, Channel)>>>,
-    /// The last stream for small jobs on that connection.
+    /// A connection takes a limited number of calls and bytes at a time, so each namespace has its own.
+    channels: Arc<Mutex<Channels>>,
+    /// The last stream for small jobs, which all namespaces share.
     stream: Arc<Mutex<Option<Arc<JobStream>>>>,
 }
 
 impl LeaderClient {
     pub fn new(jobs: JobStore, node: Node, peers: Peers) -> Self {
-        Self { jobs, node, peers, channel: Arc::default(), stream: Arc::default() }
+        Self { jobs, node, peers, channels: Arc::default(), stream: Arc::default() }
     }
 
-    /// Size of all jobs for an audience, as far as this replica knows them.
-    pub fn size_of(&self, audience: &Audience) -> usize {
-        self.jobs.size_of(audience)
+    /// The jobs of this replica.
+    pub fn jobs(&self) -> &JobStore {
+        &self.jobs
     }
 
     /// Sends a request to the leader, or calls `local` if this replica is the leader. If the leader is lost before it
@@ -60,6 +69,7 @@ impl LeaderClient {
     pub async fn call<Q, A, F>(
         &self,
         path: &'static str,
+        namespace: &str,
         message: Q,
         local: impl Fn(JobStore, Request<Q>) -> F,
     ) -> Result<Response<A>, Status>
@@ -68,20 +78,21 @@ impl LeaderClient {
         A: Message + Default + 'static,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        self.repeat(path, message, local, |_id, request| self.forward(path, request)).await
+        self.repeat(path, message, local, |_id, request| self.forward(path, namespace, request)).await
     }
 
     /// Like [`Self::call`], for a new job. Small ones share a stream to the leader.
     pub async fn schedule<F>(
         &self,
         path: &'static str,
+        namespace: &str,
         message: ScheduleJobRequest,
         local: impl Fn(JobStore, Request<ScheduleJobRequest>) -> F,
     ) -> Result<Response<ScheduleJobResponse>, Status>
     where
         F: Future<Output = Result<Response<ScheduleJobResponse>, Status>>,
     {
-        self.repeat(path, message, local, |id, request| self.forward_job(path, id, request)).await
+        self.repeat(path, message, local, |id, request| self.forward_job(path, namespace, id, request)).await
     }
 
     /// Calls `local` while this replica is the leader, otherwise `forward`, until the leader answers.
@@ -120,21 +131,27 @@ impl LeaderClient {
     async fn forward_job(
         &self,
         path: &'static str,
+        namespace: &str,
         id: RequestId,
         request: Request<ScheduleJobRequest>,
     ) -> Result<Response<ScheduleJobResponse>, Status> {
         match self.stream()?.schedule(id, request.get_ref()).await {
             Some(answer) => answer,
-            None => self.forward(path, request).await,
+            None => self.forward(path, namespace, request).await,
         }
     }
 
-    async fn forward<Q, A>(&self, path: &'static str, request: Request<Q>) -> Result<Response<A>, Status>
+    async fn forward<Q, A>(
+        &self,
+        path: &'static str,
+        namespace: &str,
+        request: Request<Q>,
+    ) -> Result<Response<A>, Status>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        let mut grpc = Grpc::new(self.channel(&self.leader()?)?)
+        let mut grpc = Grpc::new(self.channel(namespace)?)
             .max_decoding_message_size(usize::MAX)
             .max_encoding_message_size(usize::MAX);
         grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
@@ -154,18 +171,22 @@ impl LeaderClient {
         if let Some(stream) = known.as_ref().filter(|stream| stream.is_open_to(&address)) {
             return Ok(stream.clone());
         }
-        let channel = self.channel(&address)?;
+        let channel = self.peers.channel(&address)?;
         Ok(known.insert(Arc::new(JobStream::open(address, channel))).clone())
     }
 
-    fn channel(&self, address: &str) -> Result<Channel, Status> {
-        let mut known = self.channel.lock();
-        if let Some((_, channel)) = known.as_ref().filter(|(to, _)| to == address) {
+    /// The connection to the leader for the calls of a namespace.
+    pub fn channel(&self, namespace: &str) -> Result<Channel, Status> {
+        let key = (self.leader()?, namespace.to_owned());
+        let mut channels = self.channels.lock();
+        if let Some((channel, used)) = channels.get_mut(&key) {
+            *used = Instant::now();
             return Ok(channel.clone());
         }
-        let channel = self.peers.channel(address)?;
-        *known = Some((address.to_owned(), channel.clone()));
-        Ok(channel)
+        channels.retain(|(address, _), (_, used)| *address == key.0 && used.elapsed() < UNUSED_LIMIT);
+        let key = if channels.len() < MAX_CHANNELS { key } else { (key.0, String::new()) };
+        let new = (self.peers.channel(&key.0)?, Instant::now());
+        Ok(channels.entry(key).or_insert(new).0.clone())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Handles the requests of sidecars on the leader. The replica that a sidecar is connected to has authorized them.
 
+use prost::Message as _;
 use proto::jobs::v1::forwarding_server::ForwardingServer;
 use proto::scheduler::v1::scheduler_server::{Scheduler, SchedulerServer};
 use proto::scheduler::v1::{
@@ -8,12 +9,11 @@ use proto::scheduler::v1::{
     ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest, WatchHostsResponse, WatchJobsRequest,
     WatchJobsResponse,
 };
-use raft::MAX_RECORD;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::leader_client::request_id;
-use crate::core::{Counter, Existing, InvalidJob, Record, RequestId, Selection};
+use crate::core::{Counter, Existing, InvalidJob, MAX_INLINE, Record, RequestId, Selection};
 use crate::job_store::JobStore;
 use crate::status::Refusal;
 use crate::{clock, wire};
@@ -25,7 +25,8 @@ pub struct LeaderService(pub JobStore);
 impl LeaderService {
     /// Serves requests that other replicas forward.
     pub fn server(jobs: JobStore) -> SchedulerServer<Self> {
-        SchedulerServer::new(Self(jobs)).max_decoding_message_size(MAX_RECORD).max_encoding_message_size(usize::MAX)
+        // The follower has checked the size, with its own limit.
+        SchedulerServer::new(Self(jobs)).max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX)
     }
 
     /// Serves the streams on which other replicas forward small jobs.
@@ -37,10 +38,15 @@ impl LeaderService {
     pub async fn schedule(&self, id: Option<RequestId>, request: ScheduleJobRequest) -> Result<(), Status> {
         let now = clock::now();
         let existing = if request.overwrite { Existing::Replace } else { Existing::Keep };
-        let spec = wire::spec(request, now)?;
+        let spec = if request.encoded_len() > MAX_INLINE {
+            // Copying it would delay other requests.
+            self.0.search(move |_| wire::spec(request, now)).await?
+        } else {
+            wire::spec(request, now)?
+        };
         let progress = spec.plan.progress(Counter::default(), now);
         let progress = progress.map_err(|error| Refusal::Job(InvalidJob::Schedule(error)))?;
-        for result in self.0.write(&[Record::Put { spec: spec.into(), progress, existing, request: id }]).await? {
+        for result in self.0.write(vec![Record::Put { spec: spec.into(), progress, existing, request: id }]).await? {
             result.map_err(Refusal::Exists)?;
         }
         Ok(())
@@ -63,21 +69,21 @@ impl Scheduler for LeaderService {
     async fn get_job(&self, request: Request<GetJobRequest>) -> Result<Response<GetJobResponse>, Status> {
         let GetJobRequest { name, metadata } = request.into_inner();
         let key = wire::target(metadata.as_ref())?.key(&name).map_err(Refusal::Name)?;
-        let job = self.0.get(&key)?.ok_or(Refusal::NotFound(name))?;
+        let job = self.0.get(&key).await?.ok_or(Refusal::NotFound(name))?;
         Ok(Response::new(GetJobResponse { job: Some(wire::job(&job.spec)) }))
     }
 
     async fn delete_job(&self, request: Request<DeleteJobRequest>) -> Result<Response<DeleteJobResponse>, Status> {
         let DeleteJobRequest { name, metadata } = request.into_inner();
         let key = wire::target(metadata.as_ref())?.key(&name).map_err(Refusal::Name)?;
-        self.0.write(&[Record::Delete(key)]).await?;
+        self.0.write(vec![Record::Delete(key)]).await?;
         Ok(Response::new(DeleteJobResponse {}))
     }
 
     async fn list_jobs(&self, request: Request<ListJobsRequest>) -> Result<Response<ListJobsResponse>, Status> {
         let target = wire::target(request.into_inner().metadata.as_ref())?;
-        let jobs = self.0.list(&Selection::of(&target)).await?;
-        Ok(Response::new(ListJobsResponse { jobs: jobs.iter().map(|job| wire::named_job(&job.spec)).collect() }))
+        let jobs = self.0.list(Selection::of(&target), |job| wire::named_job(&job.spec)).await?;
+        Ok(Response::new(ListJobsResponse { jobs }))
     }
 
     async fn delete_by_metadata(
@@ -88,7 +94,7 @@ impl Scheduler for LeaderService {
         let target = wire::target(metadata.as_ref())?;
         let is_prefix = id_prefix_match.unwrap_or_default();
         let selection = if is_prefix { Selection::with_id_prefix(&target) } else { Selection::of(&target) };
-        self.0.delete(&selection).await?;
+        self.0.delete(&selection, drop).await?;
         Ok(Response::new(DeleteByMetadataResponse {}))
     }
 
@@ -98,7 +104,7 @@ impl Scheduler for LeaderService {
     ) -> Result<Response<DeleteByNamePrefixResponse>, Status> {
         let DeleteByNamePrefixRequest { name_prefix, metadata } = request.into_inner();
         let selection = Selection::of(&wire::target(metadata.as_ref())?).with_name_prefix(&name_prefix);
-        self.0.delete(&selection).await?;
+        self.0.delete(&selection, drop).await?;
         Ok(Response::new(DeleteByNamePrefixResponse {}))
     }
 

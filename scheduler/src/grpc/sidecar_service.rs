@@ -11,17 +11,19 @@ use proto::scheduler::v1::{
     DeleteByMetadataRequest, DeleteByMetadataResponse, DeleteByNamePrefixRequest, DeleteByNamePrefixResponse,
     DeleteJobRequest, DeleteJobResponse, GetJobRequest, GetJobResponse, Host, JobMetadata, ListJobsRequest,
     ListJobsResponse, ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest, WatchHostsResponse, WatchJobsRequest,
+    WatchJobsResponse,
 };
 use tokio_stream::wrappers::WatchStream;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::budget::Reservation;
+use super::deliveries::Messages;
 use super::{LeaderClient, LeaderService};
 use crate::core::{Addresses, ForeignType, SentHosts, is_activity_result};
 use crate::hub::{HubHandle, Input};
 use crate::metrics::Metrics;
-use crate::outbox::{Deliveries, outbox};
+use crate::outbox::outbox;
 use crate::status::{Refusal, like_bulk_deletion};
 use crate::{caller, wire};
 
@@ -55,11 +57,13 @@ impl SidecarService {
         Ok(checked.inspect_err(|_| self.metrics.identity_refused())?)
     }
 
-    fn authorize_job<T>(&self, request: &Request<T>, metadata: Option<&JobMetadata>) -> Result<(), Status> {
+    /// Returns the namespace.
+    fn authorize_job<T>(&self, request: &Request<T>, metadata: Option<&JobMetadata>) -> Result<String, Status> {
         let (namespace, app_id) = metadata.map_or(("", ""), |metadata| (&*metadata.namespace, &*metadata.app_id));
         self.authorize(request, namespace, app_id)?;
         let actor_type = metadata.and_then(wire::actor_type);
-        actor_type.map_or(Ok(()), |name| ForeignType::check(name, namespace, app_id).map_err(|e| self.refuse(e)))
+        actor_type.map_or(Ok(()), |name| ForeignType::check(name, namespace, app_id).map_err(|e| self.refuse(e)))?;
+        Ok(namespace.to_owned())
     }
 
     /// Returns the refusal for a request that may create its job but not replace one.
@@ -86,7 +90,7 @@ impl SidecarService {
 
 #[tonic::async_trait]
 impl Scheduler for SidecarService {
-    type WatchJobsStream = Deliveries;
+    type WatchJobsStream = BoxStream<WatchJobsResponse>;
     type WatchHostsStream = BoxStream<WatchHostsResponse>;
 
     async fn schedule_job(
@@ -98,7 +102,7 @@ impl Scheduler for SidecarService {
         let mut request = request.into_inner();
         request.overwrite &= if_exists.is_none();
         let local = |jobs, request| async move { LeaderService(jobs).schedule_job(request).await };
-        let answer = self.leader.schedule(path!("ScheduleJob"), request, local).await;
+        let answer = self.leader.schedule(path!("ScheduleJob"), &metadata.namespace, request, local).await;
         self.metrics.scheduled(wire::target(Some(&metadata)).ok().as_ref(), answer.is_err());
         answer.map_err(|status| match if_exists {
             Some(foreign) if status.code() == Code::AlreadyExists => self.refuse(foreign),
@@ -107,27 +111,34 @@ impl Scheduler for SidecarService {
     }
 
     async fn get_job(&self, request: Request<GetJobRequest>) -> Result<Response<GetJobResponse>, Status> {
-        self.authorize_job(&request, request.get_ref().metadata.as_ref())?;
+        let namespace = self.authorize_job(&request, request.get_ref().metadata.as_ref())?;
+        if let Some(reservation) = Reservation::of(&request) {
+            let GetJobRequest { name, metadata } = request.get_ref();
+            let key = wire::target(metadata.as_ref())?.key(name).map_err(Refusal::Name)?;
+            if let Some(size) = self.leader.jobs().upload_size(&key) {
+                reservation.reserve_for_list(size).await?;
+            }
+        }
         let local = |jobs, request| async move { LeaderService(jobs).get_job(request).await };
-        self.leader.call(path!("GetJob"), request.into_inner(), local).await
+        self.leader.call(path!("GetJob"), &namespace, request.into_inner(), local).await
     }
 
     async fn delete_job(&self, request: Request<DeleteJobRequest>) -> Result<Response<DeleteJobResponse>, Status> {
-        self.authorize_job(&request, request.get_ref().metadata.as_ref())?;
+        let namespace = self.authorize_job(&request, request.get_ref().metadata.as_ref())?;
         let target = wire::target(request.get_ref().metadata.as_ref())?;
         let local = |jobs, request| async move { LeaderService(jobs).delete_job(request).await };
-        let answer = self.leader.call(path!("DeleteJob"), request.into_inner(), local).await;
+        let answer = self.leader.call(path!("DeleteJob"), &namespace, request.into_inner(), local).await;
         answer.inspect(|_| self.metrics.deleted(&target))
     }
 
     async fn list_jobs(&self, request: Request<ListJobsRequest>) -> Result<Response<ListJobsResponse>, Status> {
-        self.authorize_job(&request, request.get_ref().metadata.as_ref())?;
+        let namespace = self.authorize_job(&request, request.get_ref().metadata.as_ref())?;
         if let Some(reservation) = Reservation::of(&request) {
             let target = wire::target(request.get_ref().metadata.as_ref())?;
-            reservation.reserve_for_list(self.leader.size_of(&target.audience)).await?;
+            reservation.reserve_for_list(self.leader.jobs().size_of(&target.audience)).await?;
         }
         let local = |jobs, request| async move { LeaderService(jobs).list_jobs(request).await };
-        self.leader.call(path!("ListJobs"), request.into_inner(), local).await
+        self.leader.call(path!("ListJobs"), &namespace, request.into_inner(), local).await
     }
 
     async fn delete_by_metadata(
@@ -135,9 +146,9 @@ impl Scheduler for SidecarService {
         request: Request<DeleteByMetadataRequest>,
     ) -> Result<Response<DeleteByMetadataResponse>, Status> {
         let authorized = self.authorize_job(&request, request.get_ref().metadata.as_ref());
-        authorized.map_err(|status| like_bulk_deletion(&status))?;
+        let namespace = authorized.map_err(|status| like_bulk_deletion(&status))?;
         let local = |jobs, request| async move { LeaderService(jobs).delete_by_metadata(request).await };
-        let answer = self.leader.call(path!("DeleteByMetadata"), request.into_inner(), local).await;
+        let answer = self.leader.call(path!("DeleteByMetadata"), &namespace, request.into_inner(), local).await;
         answer.inspect(|_| self.metrics.bulk_deleted())
     }
 
@@ -146,16 +157,16 @@ impl Scheduler for SidecarService {
         request: Request<DeleteByNamePrefixRequest>,
     ) -> Result<Response<DeleteByNamePrefixResponse>, Status> {
         let authorized = self.authorize_job(&request, request.get_ref().metadata.as_ref());
-        authorized.map_err(|status| like_bulk_deletion(&status))?;
+        let namespace = authorized.map_err(|status| like_bulk_deletion(&status))?;
         let local = |jobs, request| async move { LeaderService(jobs).delete_by_name_prefix(request).await };
-        let answer = self.leader.call(path!("DeleteByNamePrefix"), request.into_inner(), local).await;
+        let answer = self.leader.call(path!("DeleteByNamePrefix"), &namespace, request.into_inner(), local).await;
         answer.inspect(|_| self.metrics.bulk_deleted())
     }
 
     async fn watch_jobs(
         &self,
         mut request: Request<Streaming<WatchJobsRequest>>,
-    ) -> Result<Response<Deliveries>, Status> {
+    ) -> Result<Response<Self::WatchJobsStream>, Status> {
         let first = request.get_mut().message().await?.and_then(|first| first.watch_job_request_type);
         let Some(WatchJobRequestType::Initial(initial)) = first else { return Err(Refusal::NoInitial.into()) };
         self.authorize(&request, &initial.namespace, &initial.app_id)?;
@@ -165,9 +176,10 @@ impl Scheduler for SidecarService {
         let watch = wire::watch(&initial)?;
         Reservation::of(&request).map_or(Ok(()), |memory| memory.reserve(STREAM_SIZE + initial.encoded_len()))?;
         let (outbox, deliveries) = outbox();
-        let results = Box::new(request.into_inner());
+        let budget = Reservation::of(&request).map(Reservation::budget);
+        let results = request.into_inner().boxed();
         self.hub.send(Input::StreamOpened { watch: watch.into(), outbox, results }).await;
-        Ok(Response::new(deliveries))
+        Ok(Response::new(Messages::stream(deliveries, self.leader.jobs().clone(), self.hub.clone(), budget)))
     }
 
     async fn watch_hosts(

@@ -38,7 +38,7 @@ impl Links for LinksService {
 
     async fn carry(&self, request: Request<Streaming<ToLeader>>) -> Result<Response<Self::CarryStream>, Status> {
         let (queue, to_follower) = FollowerQueue::new();
-        self.0.send(Input::FollowerConnecting { to_leader: Box::new(request.into_inner()), queue }).await;
+        self.0.send(Input::FollowerConnecting { to_leader: Box::pin(request.into_inner()), queue }).await;
         Ok(Response::new(to_follower))
     }
 }

@@ -56,7 +56,7 @@ impl FollowerQueue {
 
     /// Delivers a job on a stream of the follower. Returns whether there was room.
     pub fn deliver(&self, stream: u64, job: Arc<Job>) -> bool {
-        let size = job.spec.size().try_into().unwrap_or(u32::MAX);
+        let size = job.spec.inline_size().try_into().unwrap_or(u32::MAX);
         let room = self.room.clone().try_acquire_many_owned(size);
         room.is_ok_and(|room| self.jobs.send(Delivery { stream, job, _room: room }).is_ok())
     }

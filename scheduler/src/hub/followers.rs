@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
+use futures::TryStreamExt as _;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{Hello, ToLeader};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tonic::Streaming;
+use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use super::input::{HubHandle, Input};
@@ -47,7 +48,7 @@ impl Followers {
     }
 
     /// Passes the messages of a follower to the hub.
-    pub fn accept(&mut self, to_leader: Box<Streaming<ToLeader>>, queue: FollowerQueue, hub: HubHandle) {
+    pub fn accept(&mut self, to_leader: BoxStream<ToLeader>, queue: FollowerQueue, hub: HubHandle) {
         while self.readers.try_join_next().is_some() {}
         self.last_connection += 1;
         self.readers.spawn(read(self.last_connection, to_leader, queue, hub));
@@ -161,13 +162,14 @@ impl Followers {
 }
 
 /// Passes the messages of a follower to the hub until the connection ends.
-async fn read(connection: u64, mut to_leader: Box<Streaming<ToLeader>>, queue: FollowerQueue, hub: HubHandle) {
-    let Ok(Some(ToLeader { follower_message: Some(FollowerMessage::Hello(hello)) })) = to_leader.message().await else {
+async fn read(connection: u64, mut to_leader: BoxStream<ToLeader>, queue: FollowerQueue, hub: HubHandle) {
+    let Ok(Some(ToLeader { follower_message: Some(FollowerMessage::Hello(hello)) })) = to_leader.try_next().await
+    else {
         return;
     };
     let replica = hello.replica;
     hub.send(Input::FollowerConnected { connection, hello, queue }).await;
-    while let Ok(Some(message)) = to_leader.message().await {
+    while let Ok(Some(message)) = to_leader.try_next().await {
         if let Some(message) = message.follower_message {
             hub.send(Input::FollowerMessage { connection, replica, message }).await;
         }

@@ -7,7 +7,7 @@ use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{Hello, ToLeader};
 use proto::scheduler::v1::WatchJobsRequest;
 use tokio::sync::{mpsc, oneshot, watch};
-use tonic::Streaming;
+use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use crate::codec;
@@ -20,7 +20,7 @@ use crate::status::Refusal;
 pub const MAX_WRITE: usize = raft::MAX_RECORD - 32;
 
 /// Requests of a sidecar on its stream.
-pub type Results = Streaming<WatchJobsRequest>;
+pub type Results = BoxStream<WatchJobsRequest>;
 
 /// A connection of this replica to the leader.
 pub type Uplink = raft::Uplink<ToLeader>;
@@ -36,18 +36,21 @@ pub struct Write {
     pub namespace: Arc<str>,
     /// Jobs that need room.
     pub jobs: Vec<Arc<Spec>>,
+    /// Only ends a job, so it may wait a moment for other records.
+    pub may_wait: bool,
     /// Gets the results; `None` for records of the leader itself.
     pub reply: Option<oneshot::Sender<Result<Vec<ApplyResult>, Refusal>>>,
 }
 
-#[derive(Debug)]
 pub enum Input {
     Write(Write),
+    /// See [`Event::Importing`](crate::core::Event::Importing).
+    Importing,
     /// A sidecar has opened a stream.
     StreamOpened {
         watch: Arc<Watch>,
         outbox: Outbox,
-        results: Box<Results>,
+        results: Results,
     },
     /// A sidecar has sent the result of a delivery.
     StreamResult {
@@ -66,7 +69,7 @@ pub enum Input {
     EndStreams(oneshot::Sender<()>),
     /// A follower has opened a connection to this replica.
     FollowerConnecting {
-        to_leader: Box<Streaming<ToLeader>>,
+        to_leader: BoxStream<ToLeader>,
         queue: FollowerQueue,
     },
     /// A follower has sent its first message.
@@ -97,12 +100,12 @@ pub enum Input {
 
 impl Write {
     pub fn new(records: &[Record]) -> Self {
-        let job = |record: &Record| if let Record::Put { spec, .. } = record { Some(spec.clone()) } else { None };
         Self {
             records: records.iter().map(codec::write_record).collect::<Vec<_>>().concat(),
             count: records.len(),
             namespace: records.first().map(Record::namespace).unwrap_or_default().into(),
-            jobs: records.iter().filter_map(job).collect(),
+            jobs: records.iter().filter_map(Record::spec).cloned().collect(),
+            may_wait: matches!(records, [Record::Settle { progress: None, .. }]),
             reply: None,
         }
     }
@@ -128,7 +131,7 @@ impl HubHandle {
     pub async fn write(&self, records: &[Record]) -> Result<Vec<ApplyResult>, Refusal> {
         let write = Write::new(records);
         if write.records.len() > MAX_WRITE {
-            return Err(Refusal::TooLarge { size: write.records.len(), most: MAX_WRITE });
+            return Err(Refusal::LongEntry { size: write.records.len(), most: MAX_WRITE });
         }
         let (reply, written) = oneshot::channel();
         self.send(Input::Write(Write { reply: Some(reply), ..write })).await;

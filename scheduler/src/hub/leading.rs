@@ -13,17 +13,17 @@ use super::Hub;
 use super::follower_queue::FollowerQueue;
 use super::input::Write;
 use super::messages;
+use super::reads::Reads;
 use super::times::{FIRST_HOLD, HOLD};
 use crate::clock;
 use crate::codec::{self, Unreadable};
-use crate::core::{Command, Dispatcher, Event, Hosts, Job, MAX_AT_ONCE, Outcome, StreamId};
+use crate::core::{Command, DiskError, Dispatcher, Event, Hosts, Outcome, Portion, StreamId};
 
 /// State that lasts as long as a leadership.
 pub struct Leader {
     pub term: u64,
     pub dispatcher: Dispatcher,
-    /// Key of the first job that the dispatcher has not read yet; `None` once it has read all.
-    pub unread: Option<Arc<str>>,
+    pub reads: Reads,
     /// Replicas that have reported all their streams. If one is lost later, the dispatcher knows what was under way.
     reported: BTreeSet<u64>,
     hosts: Hosts,
@@ -51,7 +51,7 @@ impl Hub {
         let dispatcher = Dispatcher::new(now, HOLD).released_after(now, FIRST_HOLD);
         let hosts = Hosts::new(self.hosts.borrow().clone(), self.parts.configured_replicas, now.uptime);
         self.leader_link.close();
-        self.leader = Some(Leader { term, dispatcher, unread: Some(Arc::default()), reported: BTreeSet::new(), hosts });
+        self.leader = Some(Leader { term, dispatcher, reads: Reads::default(), reported: BTreeSet::new(), hosts });
         self.parts.metrics.set_leader(true);
         for event in self.tracker.report_all() {
             self.step(event);
@@ -68,7 +68,11 @@ impl Hub {
     }
 
     /// Passes an event to the dispatcher if this replica is certainly the leader.
-    pub(super) fn step(&mut self, event: Event) {
+    pub(super) fn step(&mut self, mut event: Event) {
+        if matches!(&event, Event::Opened { under_way, .. } if !under_way.is_empty()) {
+            let jobs = self.parts.replica.machine.with(|state| state.jobs().view());
+            event = event.compared_with(&jobs);
+        }
         let Some(leader) = &mut self.leader else { return };
         if self.parts.replica.node.leads_until().is_none() {
             return self.step_down();
@@ -85,6 +89,11 @@ impl Hub {
         match command {
             Command::Deliver { stream, job } if stream.replica == self.parts.replica.id() => self.deliver(stream, job),
             Command::Deliver { stream, job } => self.followers.deliver(stream, job),
+            Command::Read(read) => {
+                if let Some(leader) = &mut self.leader {
+                    leader.reads.push(read);
+                }
+            }
             Command::Propose(record) => self.writer.push(Write::new(&[record])),
             Command::Parked { job, error } => {
                 self.parts.metrics.parked.inc();
@@ -93,18 +102,15 @@ impl Hub {
         }
     }
 
-    /// Passes the next stored jobs to the dispatcher. All at once would stop the log, requests and heartbeats.
-    pub(super) fn read_jobs(&mut self) {
-        let Some(from) = self.leader.as_ref().and_then(|leader| leader.unread.clone()) else { return };
-        // Under one lock: the dispatcher gets all changes that led to these jobs before it gets the jobs.
-        let (updates, (jobs, next)) =
-            self.parts.replica.machine.with(|state| (state.take_updates(), state.deliverable(&from, MAX_AT_ONCE)));
-        self.handle_updates(updates);
-        if let Some(leader) = &mut self.leader {
-            let is_last = next.is_none();
-            leader.unread = next;
-            self.step(Event::Stored { jobs, is_last });
+    /// Passes jobs that were read to the dispatcher.
+    pub(super) fn jobs_read(&mut self, portions: Vec<Portion>) -> Result<(), DiskError> {
+        self.parts.replica.machine.with(|state| state.jobs().check())?;
+        // The dispatcher gets all changes that led to these jobs before it gets the jobs.
+        self.read_updates();
+        for portion in portions {
+            self.step(Event::Read(portion));
         }
+        Ok(())
     }
 
     /// Updates the list of replicas for all sidecars.
@@ -172,16 +178,14 @@ impl Hub {
         let stream = |number| StreamId { replica, number };
         Ok(match message {
             FollowerMessage::UnderWay(UnderWay { jobs }) => {
-                let jobs = jobs.into_iter().map(codec::read_job).collect::<Result<Vec<_>, _>>()?;
-                self.read_updates();
-                let jobs = jobs.into_iter().map(|job| self.share(job)).collect();
+                let jobs = jobs.into_iter().map(|job| codec::read_job(job).map(Arc::new)).collect::<Result<_, _>>()?;
                 self.followers.add_under_way(replica, jobs);
                 Event::Tick
             }
             FollowerMessage::Opened(opened) => {
                 let (stream, is_paused) = (stream(opened.stream), opened.paused);
                 let watch = messages::read_watch(opened)?;
-                Event::Opened { stream, watch, is_paused, under_way: self.followers.take_under_way(replica) }
+                Event::opened(stream, watch, is_paused, self.followers.take_under_way(replica))
             }
             FollowerMessage::Answered(Answered { trigger, success }) => {
                 let outcome = if success { Outcome::Success } else { Outcome::Failed };
@@ -194,14 +198,6 @@ impl Hub {
             FollowerMessage::Closed(number) => Event::Closed { stream: stream(number) },
             FollowerMessage::Hello(_) | FollowerMessage::Announced(_) | FollowerMessage::Asked(_) => Event::Tick,
         })
-    }
-
-    /// Returns the stored job if it is the same, so that its content is in memory only once. The log of this replica
-    /// may be ahead of the sender's or behind it.
-    pub(super) fn share(&self, job: Job) -> Arc<Job> {
-        let is_same = |stored: &&Arc<Job>| stored.trigger() == job.trigger();
-        let stored = self.parts.replica.machine.with(|state| state.jobs().get(&job.spec.key).filter(is_same).cloned());
-        stored.unwrap_or_else(|| Arc::new(job))
     }
 
     /// A replica has reported all its streams. Once all members have, no delivery is unknown.

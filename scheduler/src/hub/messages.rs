@@ -26,7 +26,7 @@ pub fn hosts(addresses: &Addresses) -> LeaderMessage {
 /// Messages that report an event of a stream to the leader, in order. Other events have none.
 pub fn reports(event: &Event) -> Vec<FollowerMessage> {
     match event {
-        Event::Opened { stream, watch, is_paused, under_way } => {
+        Event::Opened { stream, watch, is_paused, under_way, .. } => {
             // Without content, which the leader has in its own store.
             let brief = |job: &Arc<Job>| codec::write_job(&job.emptied());
             let parts = under_way.chunks(MAX_AT_ONCE);
@@ -49,7 +49,8 @@ pub fn reports(event: &Event) -> Vec<FollowerMessage> {
         }
         Event::Reading { stream } => vec![FollowerMessage::Reading(stream.number)],
         Event::Closed { stream } => vec![FollowerMessage::Closed(stream.number)],
-        Event::Stored { .. }
+        Event::Read(_)
+        | Event::Importing
         | Event::Changed(_)
         | Event::ReplicaConnected { .. }
         | Event::ReplicaLost { .. }
@@ -107,7 +108,7 @@ mod tests {
         let audiences = vec![job.spec.target.audience.clone()];
         let watch = Arc::new(Watch { audiences, limits: vec![limit(None, 2), limit(Some("work"), 1)] });
         let (stream, under_way) = (StreamId { replica: 1, number: 7 }, vec![job.clone(); MAX_AT_ONCE + 1]);
-        let mut messages = reports(&Event::Opened { stream, watch: watch.clone(), is_paused: true, under_way });
+        let mut messages = reports(&Event::opened(stream, watch.clone(), true, under_way));
         let Some(FollowerMessage::Opened(opened)) = messages.pop() else { panic!("the stream comes last") };
         assert_eq!((opened.stream, opened.paused), (7, true));
         assert_eq!(read_watch(opened).expect("readable"), watch);

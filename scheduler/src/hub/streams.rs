@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use futures::StreamExt as _;
 use proto::scheduler::v1::WatchJobsRequestResultStatus;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use tokio::task::{AbortHandle, JoinSet};
@@ -12,7 +13,7 @@ use super::input::{HubHandle, Input, Results};
 use crate::clock;
 use crate::core::{Job, Outcome, ReadState, StallDetector, StreamId};
 use crate::metrics::{Kind, Metrics};
-use crate::outbox::Outbox;
+use crate::outbox::{Delivery, Outbox};
 use crate::status::Refusal;
 
 /// A delivery without a result.
@@ -49,7 +50,7 @@ impl Streams {
         Self { open: HashMap::new(), readers: JoinSet::new(), behind: BTreeSet::new(), metrics }
     }
 
-    pub fn open(&mut self, stream: StreamId, outbox: Outbox, results: Box<Results>, hub: HubHandle) {
+    pub fn open(&mut self, stream: StreamId, outbox: Outbox, results: Results, hub: HubHandle) {
         let reader = self.readers.spawn(read(stream, results, hub, self.metrics.clone()));
         let stalls = StallDetector::new(outbox.state(), clock::read().uptime);
         self.open.insert(stream, Open { outbox, reader, under_way: HashMap::new(), stalls });
@@ -107,7 +108,7 @@ impl Streams {
     pub fn deliver(&mut self, stream: StreamId, id: u64, job: Arc<Job>) {
         let Some(open) = self.open.get_mut(&stream) else { return };
         open.under_way.insert(id, Started { at: Instant::now(), kind: Kind::of(&job.spec.target) });
-        open.outbox.push(id, job);
+        open.outbox.push(Delivery { stream, id, job });
         if self.behind.insert(stream) {
             open.stalls = StallDetector::new(open.outbox.state(), clock::read().uptime);
         }
@@ -161,7 +162,7 @@ impl Streams {
 }
 
 /// Forwards results until the sidecar ends the stream or violates the protocol, and then the end.
-async fn read(stream: StreamId, mut results: Box<Results>, hub: HubHandle, metrics: Metrics) {
+async fn read(stream: StreamId, mut results: Results, hub: HubHandle, metrics: Metrics) {
     while let Some(WatchJobRequestType::Result(result)) = next_message(stream, &mut results, &metrics).await {
         let is_success = result.status == i32::from(WatchJobsRequestResultStatus::Success);
         let outcome = if is_success { Outcome::Success } else { Outcome::Failed };
@@ -172,8 +173,8 @@ async fn read(stream: StreamId, mut results: Box<Results>, hub: HubHandle, metri
 }
 
 async fn next_message(stream: StreamId, results: &mut Results, metrics: &Metrics) -> Option<WatchJobRequestType> {
-    match results.message().await {
-        Ok(request) => request?.watch_job_request_type,
+    match results.next().await? {
+        Ok(request) => request.watch_job_request_type,
         Err(error) => {
             tracing::debug!(%error, ?stream, "stream of a sidecar failed");
             metrics.receiving_failed();

@@ -1,38 +1,62 @@
 //! Writes records to the log. All waiting records go into one entry, so that they need only one write to the disk.
 //! Namespaces take turns.
 
-use raft::NotReplicated;
-use tokio::task::{JoinError, JoinSet};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use raft::{Durable as _, NotReplicated};
+use tokio::time::Instant;
 
 use super::input::{MAX_WRITE, Write};
 use crate::codec::{self, ProposalId};
-use crate::core::{FairQueue, Quotas, Sizes};
+use crate::core::{Audience, FairQueue, PART, Sizes};
+use crate::limits::Limits;
 use crate::replica::Replica;
 use crate::replicated_state::ApplyResult;
 use crate::status::Refusal;
 
 /// Bytes of records that may wait for each namespace. Further requests are refused.
 const MAX_WAITING: u64 = 256 << 20;
+/// No more records are added to an entry of this size, because all others wait for it.
+const ENTRY_SIZE: usize = PART;
+/// How long results that end their jobs wait for another record, and how many do. The next step of a workflow would
+/// otherwise wait for the entry with the result of the last one.
+const LINGER: Duration = Duration::from_millis(10);
+const MAX_LINGERING: usize = 256;
 
 pub type Proposed = (ProposalId, Result<(), NotReplicated>);
 
 /// The records of one leadership that are not applied yet.
 pub struct Writer {
     replica: Replica,
-    quotas: Quotas,
+    limits: Limits,
     waiting: FairQueue<Write>,
+    /// When the waiting records are proposed; `None` if there are none.
+    due: Option<Instant>,
     /// The only entry that is being replicated.
     under_way: Option<(ProposalId, Vec<Write>)>,
-    proposals: JoinSet<Proposed>,
+    proposal: Option<BoxFuture<'static, Proposed>>,
     last_number: u64,
     /// The last proposal failed, so the next one waits for [`Self::resume`].
     is_paused: bool,
+    /// Audiences that have used most of their quota.
+    almost_full: BTreeSet<Audience>,
 }
 
 impl Writer {
-    pub fn new(replica: Replica, quotas: Quotas) -> Self {
-        let (waiting, proposals) = (FairQueue::default(), JoinSet::new());
-        Self { replica, quotas, waiting, under_way: None, proposals, last_number: 0, is_paused: false }
+    pub fn new(replica: Replica, limits: Limits) -> Self {
+        Self {
+            replica,
+            limits,
+            waiting: FairQueue::default(),
+            due: None,
+            under_way: None,
+            proposal: None,
+            last_number: 0,
+            is_paused: false,
+            almost_full: BTreeSet::new(),
+        }
     }
 
     pub fn push(&mut self, mut write: Write) {
@@ -41,6 +65,9 @@ impl Writer {
         {
             return drop(reply.send(Err(Refusal::Busy)));
         }
+        let may_wait = write.may_wait && self.waiting.len() < MAX_LINGERING;
+        let due = Instant::now() + if may_wait { LINGER } else { Duration::ZERO };
+        self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
         let cost = write.records.len().try_into().unwrap_or(u64::MAX);
         self.waiting.push(&write.namespace.clone(), cost, write);
     }
@@ -49,25 +76,45 @@ impl Writer {
     /// replicated and the size of all jobs is known.
     fn gather(&mut self) -> Vec<Write> {
         let (mut writes, mut size, mut new_jobs) = (Vec::new(), 0, Sizes::default());
-        while self.waiting.first().is_some_and(|next| size + next.records.len() <= MAX_WRITE)
-            && let Some(next) = self.waiting.pop()
-        {
-            let jobs = next.jobs.iter().map(|job| &**job);
-            let room = self.replica.machine.with(|state| state.jobs().make_room(jobs, &mut new_jobs, &self.quotas));
-            match (room, next.reply) {
-                (Err(no_room), Some(reply)) => drop(reply.send(Err(no_room.into()))),
-                (_, reply) => {
-                    size += next.records.len();
-                    writes.push(Write { reply, ..next });
+        self.replica.machine.with(|state| {
+            let (jobs, quotas) = (state.jobs(), self.limits.quotas(state.format()));
+            while self.waiting.first().is_some_and(|next| size < ENTRY_SIZE && size + next.records.len() <= MAX_WRITE)
+                && let Some(next) = self.waiting.pop()
+            {
+                let specs = || next.jobs.iter().map(|job| &**job);
+                let room = if specs().all(|spec| jobs.has_parts(spec)) {
+                    jobs.make_room(specs(), &mut new_jobs, &quotas).map_err(Refusal::from)
+                } else {
+                    // Another leader in between has discarded the parts.
+                    Err(Refusal::NotLeading)
+                };
+                match (room, next.reply) {
+                    (Err(refusal), Some(reply)) => drop(reply.send(Err(refusal))),
+                    (_, reply) => {
+                        size += next.records.len();
+                        writes.push(Write { reply, ..next });
+                    }
                 }
             }
-        }
+            for audience in new_jobs.audiences().filter(|_| quotas.limits_each()) {
+                if quotas.is_almost_used(jobs.size_of(audience)) && self.almost_full.insert(audience.clone()) {
+                    tracing::warn!(jobs = audience.prefix(), "an app or actor type has used 80 % of its quota");
+                }
+            }
+        });
+        self.due = self.due.filter(|_| !self.waiting.is_empty());
         writes
     }
 
-    /// Proposes the next entry, unless one is being replicated.
+    /// How long to wait before [`Self::propose`]; `None` if the next entry waits for something else.
+    pub fn pause(&self) -> Option<Duration> {
+        let due = self.due.filter(|_| self.under_way.is_none() && !self.is_paused)?;
+        Some(due.saturating_duration_since(Instant::now()))
+    }
+
+    /// Proposes the next entry if it is due.
     pub fn propose(&mut self, term: u64) {
-        if self.under_way.is_some() || self.is_paused {
+        if self.pause() != Some(Duration::ZERO) {
             return;
         }
         let writes = self.gather();
@@ -77,20 +124,22 @@ impl Writer {
         self.last_number += 1;
         let proposal = ProposalId { term, number: self.last_number };
         let mut entry = codec::begin_entry(proposal);
+        entry.reserve_exact(writes.iter().map(|write| write.records.len()).sum());
         for write in &writes {
             entry.extend_from_slice(&write.records);
         }
         self.under_way = Some((proposal, writes));
         let node = self.replica.node.clone();
-        self.proposals.spawn(async move { (proposal, node.propose(entry.into()).await) });
+        // The one before has been applied.
+        self.proposal = Some(Box::pin(async move { (proposal, node.propose(entry.into()).await) }));
     }
 
-    /// Waits for the next proposal that ends.
-    pub async fn proposed(&mut self) -> Result<Proposed, JoinError> {
-        match self.proposals.join_next().await {
-            Some(proposed) => proposed,
-            None => std::future::pending().await,
-        }
+    /// Carries the last proposal out, and returns when it has ended.
+    pub async fn proposed(&mut self) -> Proposed {
+        let Some(proposal) = &mut self.proposal else { return std::future::pending().await };
+        let proposed = proposal.await;
+        self.proposal = None;
+        proposed
     }
 
     /// An entry was applied: returns the results to the callers.
@@ -127,9 +176,13 @@ impl Writer {
         self.waiting.len() + self.under_way.as_ref().map_or(0, |(_, writes)| writes.len())
     }
 
-    /// The size limit of all jobs.
-    pub fn quota(&self) -> usize {
-        self.quotas.total
+    /// Number of apps and actor types that have used most of their quota, among those that got a job from this replica.
+    pub fn almost_full(&mut self) -> usize {
+        self.replica.machine.with(|state| {
+            let quotas = self.limits.quotas(state.format());
+            self.almost_full.retain(|audience| quotas.is_almost_used(state.jobs().size_of(audience)));
+        });
+        self.almost_full.len()
     }
 
     /// Allows another proposal after a failure.
@@ -139,8 +192,7 @@ impl Writer {
 
     /// Refuses all waiting requests, because the leadership has ended.
     pub fn clear(&mut self) {
-        self.proposals = JoinSet::new();
-        self.is_paused = false;
+        (self.proposal, self.due, self.is_paused) = (None, None, false);
         let under_way = self.under_way.take().into_iter().flat_map(|(_, writes)| writes);
         for reply in under_way.filter_map(|write| write.reply) {
             drop(reply.send(Err(Refusal::Unclear)));

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use super::service::KvService;
 use crate::clock;
-use crate::grpc::LeaderClient;
+use crate::grpc::{LeaderClient, budget_for};
 use crate::job_store::JobStore;
 
 /// `etcdserverpb.KV`, for clients. A deletion that is repeated because the leader was lost may find nothing.
@@ -18,13 +18,14 @@ pub struct KvProxy(LeaderClient);
 
 impl KvProxy {
     pub fn server(leader: LeaderClient) -> KvServer<Self> {
-        KvServer::new(Self(leader))
+        let longest = budget_for(leader.jobs().limits().job);
+        KvServer::new(Self(leader)).max_decoding_message_size(longest)
     }
 }
 
 /// Serves requests that other replicas forward to the leader.
 pub fn leader_server(jobs: JobStore) -> KvServer<KvService<JobStore>> {
-    KvServer::new(service(jobs))
+    KvServer::new(service(jobs)).max_decoding_message_size(usize::MAX)
 }
 
 fn service(jobs: JobStore) -> KvService<JobStore> {
@@ -35,12 +36,12 @@ fn service(jobs: JobStore) -> KvService<JobStore> {
 impl Kv for KvProxy {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let local = |jobs, request| async move { service(jobs).range(request).await };
-        self.0.call("/etcdserverpb.KV/Range", request.into_inner(), local).await
+        self.0.call("/etcdserverpb.KV/Range", "", request.into_inner(), local).await
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let local = |jobs, request| async move { service(jobs).put(request).await };
-        self.0.call("/etcdserverpb.KV/Put", request.into_inner(), local).await
+        self.0.call("/etcdserverpb.KV/Put", "", request.into_inner(), local).await
     }
 
     async fn delete_range(
@@ -48,11 +49,11 @@ impl Kv for KvProxy {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let local = |jobs, request| async move { service(jobs).delete_range(request).await };
-        self.0.call("/etcdserverpb.KV/DeleteRange", request.into_inner(), local).await
+        self.0.call("/etcdserverpb.KV/DeleteRange", "", request.into_inner(), local).await
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let local = |jobs, request| async move { service(jobs).txn(request).await };
-        self.0.call("/etcdserverpb.KV/Txn", request.into_inner(), local).await
+        self.0.call("/etcdserverpb.KV/Txn", "", request.into_inner(), local).await
     }
 }

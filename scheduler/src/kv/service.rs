@@ -25,8 +25,9 @@ use crate::core::{Existing, Job, Record};
 /// Operations in a transaction, as in etcd. `dapr scheduler import` sends as many.
 const MAX_OPERATIONS: usize = 128;
 
-/// How long an imported job that is overdue waits for its counter. An import sends all jobs before the first counter,
-/// and a job without its counter would repeat finished ticks.
+/// How long an imported job that is overdue waits for its counter at least; the dispatcher holds it back until the
+/// import has ended. An import sends all jobs before the first counter, and a job without its counter would repeat
+/// finished ticks.
 const COUNTER_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
 /// etcd's service `etcdserverpb.KV`, for `dapr scheduler`.
@@ -43,6 +44,15 @@ struct JobRecords {
     counter: Option<Vec<u8>>,
 }
 
+/// What a deletion has removed.
+#[derive(Default)]
+struct Deleted {
+    jobs: usize,
+    counters: usize,
+    /// The jobs, if the client wants them.
+    kept: Vec<Arc<Job>>,
+}
+
 impl<T: JobTable> KvService<T> {
     pub fn new(table: T, clock: fn() -> Timestamp) -> Self {
         Self { table, clock }
@@ -56,10 +66,7 @@ impl<T: JobTable> KvService<T> {
             return Err(Refusal::Order);
         }
         let KeyRange { folder, keys } = KeyRange::parse(&request.key, &request.range_end)?;
-        let mut jobs: Vec<_> = match &keys {
-            Keys::One(key) => self.table.job(key)?.into_iter().collect(),
-            Keys::Prefix(prefix) => self.table.jobs(&selection(prefix)).await?,
-        };
+        let mut jobs = self.select(&keys).await?;
         jobs.retain(|job| folder.has(job));
         let count = jobs.len();
         if request.sort_order() == SortOrder::Descend {
@@ -81,12 +88,12 @@ impl<T: JobTable> KvService<T> {
         let now = (self.clock)();
         let mut records = Vec::new();
         for (key, stored) in group_by_job(requests)? {
-            let known = if stored.job.is_none() { self.table.job(&key)? } else { None };
+            let known = if stored.job.is_none() { self.table.job(&key).await? } else { None };
             let change = change(&key, &stored, known, now);
             records.extend(change.map_err(|reason| Refusal::Record { key, reason })?);
         }
         if !records.is_empty() {
-            self.table.write(&records).await?;
+            self.table.write(records).await?;
         }
         Ok(responses)
     }
@@ -99,26 +106,43 @@ impl<T: JobTable> KvService<T> {
         let deletions = ranges.iter().map(|range| jobs.iter().position(|deleted| deleted.keys == range.keys));
         let deletions: Vec<usize> = deletions.collect::<Option<_>>().ok_or(Refusal::LoneCounter)?;
         let mut all_deleted = Vec::new();
+        let are_kept = requests.iter().any(|request| request.prev_kv);
         for range in &jobs {
-            all_deleted.push(self.delete(&range.keys).await?);
+            all_deleted.push(self.delete(&range.keys, are_kept).await?);
         }
         let response = |((request, range), deletion): ((&DeleteRangeRequest, &KeyRange), usize)| {
-            let deleted = all_deleted.get(deletion).into_iter().flatten();
-            let deleted: Vec<&Job> = deleted.map(|job| &**job).filter(|job| range.folder.has(job)).collect();
-            let reported = if request.prev_kv { &*deleted } else { &[] };
-            let prev_kvs = reported.iter().map(|job| range.folder.record(job)).collect();
-            DeleteRangeResponse { header: HEADER, deleted: number(deleted.len()), prev_kvs }
+            let Deleted { jobs, counters, kept } = &all_deleted[deletion];
+            let reported = kept.iter().filter(|job| request.prev_kv && range.folder.has(job));
+            let prev_kvs = reported.map(|job| range.folder.record(job)).collect();
+            let deleted = number(if range.folder == Folder::Jobs { *jobs } else { *counters });
+            DeleteRangeResponse { header: HEADER, deleted, prev_kvs }
         };
         Ok(requests.iter().zip(&ranges).zip(deletions).map(response).collect())
     }
 
-    async fn delete(&self, keys: &Keys) -> Result<Vec<Arc<Job>>, Refusal> {
-        let key = match keys {
-            Keys::One(key) => key.as_str().into(),
-            Keys::Prefix(prefix) => return Ok(self.table.delete(&selection(prefix)).await?),
+    async fn delete(&self, keys: &Keys, are_kept: bool) -> Result<Deleted, Refusal> {
+        // Read before, because the content of a large job is gone with it.
+        let kept = if are_kept { self.select(keys).await? } else { Vec::new() };
+        let mut deleted = Deleted { kept, ..Deleted::default() };
+        let count = |job: Arc<Job>| {
+            deleted.jobs += 1;
+            deleted.counters += usize::from(Folder::Counters.has(&job));
         };
-        let changes = self.table.write(&[Record::Delete(key)]).await?.into_iter().flatten().flatten();
-        Ok(changes.filter_map(|change| change.before).collect())
+        match keys {
+            Keys::One(key) => {
+                let results = self.table.write(vec![Record::Delete(key.as_str().into())]).await?;
+                results.into_iter().flatten().flatten().filter_map(|change| change.before).for_each(count);
+            }
+            Keys::Prefix(prefix) => self.table.delete(&selection(prefix), count).await?,
+        }
+        Ok(deleted)
+    }
+
+    async fn select(&self, keys: &Keys) -> Result<Vec<Arc<Job>>, Refusal> {
+        Ok(match keys {
+            Keys::One(key) => self.table.job(key).await?.into_iter().collect(),
+            Keys::Prefix(prefix) => self.table.jobs(&selection(prefix)).await?,
+        })
     }
 
     async fn transact(&self, request: TxnRequest) -> Result<TxnResponse, Refusal> {

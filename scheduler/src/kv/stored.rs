@@ -61,7 +61,7 @@ impl UpstreamJob {
         let plan = Plan { request, begin, expiry: expiration.as_ref().map(read_time) };
         let concurrency_key = wire::concurrency_key(&metadata)?;
         let content = wire::write_content(payload, kept)?;
-        Ok(Self { spec: Spec { key, target, concurrency_key, plan, content }, partition_id })
+        Ok(Self { spec: Spec { key, target, concurrency_key, plan, content, upload: None }, partition_id })
     }
 
     /// Progress of the job; `None` if it is finished.

@@ -10,6 +10,9 @@ use proto::jobs::v1::{FromUpstream, LogEnd, ReadUpstream, UnusableJob};
 use tonic::{Request, Response, Status};
 
 use super::{Error, UpstreamJobs};
+use crate::core::{MAX_INLINE, Record, UploadId};
+use crate::hub::MAX_WRITE;
+use crate::replicated_state::FORMAT_2;
 use crate::{clock, codec};
 
 /// Size of a log entry with several jobs. A larger job gets its own entry.
@@ -36,12 +39,14 @@ impl UpstreamFolder {
         UpstreamServer::new(self).max_encoding_message_size(usize::MAX)
     }
 
-    pub async fn open(&self) -> Result<Parts, Status> {
+    /// `format`: that of the cluster.
+    pub async fn open(&self, format: u32) -> Result<Parts, Status> {
         let Self { path, most } = self.clone();
-        let reading = tokio::task::spawn_blocking(move || find(&path, most));
+        let reading =
+            tokio::task::spawn_blocking(move || find(&path, most)?.map(|jobs| parts(jobs, format)).transpose());
         let found = reading.await.map_err(|error| Status::internal(error.to_string()))?;
         let found = found.map_err(|error| Status::unavailable(runtime::error_chain(&error)))?;
-        Ok(stream::iter(found.into_iter().flat_map(parts)).map(Ok).boxed())
+        Ok(stream::iter(found.into_iter().flatten()).map(Ok).boxed())
     }
 }
 
@@ -49,8 +54,8 @@ impl UpstreamFolder {
 impl Upstream for UpstreamFolder {
     type ReadStream = Parts;
 
-    async fn read(&self, _request: Request<ReadUpstream>) -> Result<Response<Parts>, Status> {
-        Ok(Response::new(self.open().await?))
+    async fn read(&self, request: Request<ReadUpstream>) -> Result<Response<Parts>, Status> {
+        Ok(Response::new(self.open(request.get_ref().format).await?))
     }
 }
 
@@ -76,11 +81,21 @@ pub fn check_size(folder: &Path, most: usize) -> Result<(), Error> {
     }
 }
 
-fn parts(UpstreamJobs { records, unusable, term, index }: UpstreamJobs) -> impl Iterator<Item = FromUpstream> {
+fn parts(jobs: UpstreamJobs, format: u32) -> Result<impl Iterator<Item = FromUpstream>, Error> {
+    let UpstreamJobs { records, unusable, term, index } = jobs;
+    let has_parts = format >= FORMAT_2;
+    if let Some(spec) = records.iter().filter_map(Record::spec).find(|spec| !has_parts && spec.size() > MAX_WRITE) {
+        return Err(Error::Large(spec.key.to_string()));
+    }
+    let in_parts = move |mut record: Record| {
+        let is_large = has_parts && record.spec().is_some_and(|spec| spec.content.len() > MAX_INLINE);
+        let parts = is_large.then(|| record.take_parts(UploadId(rand::random())));
+        parts.into_iter().flatten().chain([record])
+    };
     let end = Part::End(LogEnd { term, index, jobs: records.len() as u64 });
     let unusable = unusable.into_iter();
     let unusable = unusable.map(|(key, reason)| Part::Unusable(UnusableJob { key, reason: reason.to_string() }));
-    let mut records = records.into_iter().map(|record| codec::write_record(&record)).peekable();
+    let mut records = records.into_iter().flat_map(in_parts).map(|record| codec::write_record(&record)).peekable();
     let entries = std::iter::from_fn(move || {
         let mut entry = records.next()?;
         while let Some(next) = records.next_if(|next| entry.len() + next.len() <= ENTRY_SIZE) {
@@ -88,5 +103,34 @@ fn parts(UpstreamJobs { records, unusable, term, index }: UpstreamJobs) -> impl 
         }
         Some(Part::Records(entry))
     });
-    [end].into_iter().chain(unusable).chain(entries).map(|part| FromUpstream { part: Some(part) })
+    Ok([end].into_iter().chain(unusable).chain(entries).map(|part| FromUpstream { part: Some(part) }))
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::Durable as _;
+
+    use super::*;
+    use crate::core::{Existing, sample};
+    use crate::replicated_state::ReplicatedState;
+
+    #[test]
+    fn a_large_job_is_taken_over_in_parts_or_stops_the_takeover() {
+        let jobs = || UpstreamJobs {
+            records: vec![sample::put(5 << 20, Existing::Keep)],
+            unusable: vec![],
+            term: 1,
+            index: 1,
+        };
+        assert!(matches!(parts(jobs(), 1), Err(Error::Large(key)) if key == "app||ns||app||job"));
+        let mut state = ReplicatedState::default();
+        for FromUpstream { part } in parts(jobs(), FORMAT_2).expect("it can be split") {
+            if let Some(Part::Records(entry)) = part {
+                assert!(entry.len() < MAX_WRITE);
+                state.apply(&entry).expect("an entry");
+            }
+        }
+        let whole = state.jobs().all().filter_map(|job| state.jobs().whole(job));
+        assert_eq!(whole.map(|job| job.spec.content.len()).collect::<Vec<_>>(), [5 << 20]);
+    }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::DATABASE;
 use super::bolt::Bolt;
+use crate::volume::folder_of;
 
 /// Renames `store` if upstream's scheduler has written to its `folder` since the store was created, because the jobs in
 /// the store are then outdated.
@@ -31,6 +32,9 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
         }
         let former = free_name(store)?;
         fs::rename(store, &former)?;
+        if folder_of(store).try_exists()? {
+            fs::rename(folder_of(store), folder_of(&former))?;
+        }
         tracing::warn!(file = %former.display(), "upstream's scheduler has run since: setting the jobs of this replica aside");
     }
     if let Some(data) = store.parent() {
@@ -42,10 +46,20 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     fs::rename(draft, note)
 }
 
+/// Renames the folder of a store in format 1 if it has the log of format 2, and so belongs to a store that was removed.
+pub fn set_aside_stray_folder(store: &Path) -> io::Result<()> {
+    if folder_of(store).join("log").try_exists()? {
+        let former = folder_of(&free_name(store)?);
+        fs::rename(folder_of(store), &former)?;
+        tracing::warn!(folder = %former.display(), "setting the folder of an earlier store aside");
+    }
+    Ok(())
+}
+
 /// A name for `store` that no earlier one has: they may hold the only copy of their jobs.
 fn free_name(store: &Path) -> io::Result<PathBuf> {
     let (mut name, mut number) = (store.with_added_extension("former"), 1);
-    while name.try_exists()? {
+    while name.try_exists()? || folder_of(&name).try_exists()? {
         number += 1;
         name = store.with_added_extension(format!("former.{number}"));
     }

@@ -21,6 +21,8 @@ use crate::codec;
 use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::replica::Replica;
+use crate::replicated_state::FORMAT_2;
+use crate::upkeep::raise_format;
 
 /// Interval at which a replica checks whether it is the leader.
 const LEADER_CHECK: Duration = Duration::from_millis(50);
@@ -78,23 +80,29 @@ impl TakeoverTask {
     }
 
     async fn take_over(&self) -> Result<(), Status> {
+        raise_format(&self.replica).await;
         let StoreOptions { members, force_new_cluster, .. } = &self.options;
         let reading: FuturesUnordered<_> = members.iter().map(|(name, address)| self.read(name, address)).collect();
         // A new cluster without upstream's jobs can be forced to continue without missing replicas.
-        let own = async { read_end(self.folder.open().await?).await };
+        let own = async { read_end(self.folder.open(self.replica.format()).await?).await };
         let is_new = *force_new_cluster && matches!(own.await, Ok(None));
         let needed = if is_new { 0 } else { members.len() / 2 + 1 };
+        let mut omitted = 0;
         if let Some(Content { end, jobs }) = newest(needed, reading).await? {
-            self.store(end.jobs, jobs).await?;
+            omitted = self.store(end.jobs, jobs).await?;
         }
-        self.propose(codec::takeover_end()).await
+        self.propose(codec::takeover_end(if self.replica.format() >= FORMAT_2 { omitted } else { 0 })).await
     }
 
     /// Reads the folder of a replica, which may be this one. `None` if it has none.
     async fn read(&self, name: &str, address: &str) -> Result<Option<Content>, Status> {
         let node = &self.replica.node;
         let address = node.address_of(&Member { name: name.to_owned(), address: address.to_owned() });
-        let parts = if name == node.member().name { self.folder.open().await } else { self.ask(&address).await };
+        let parts = if name == node.member().name {
+            self.folder.open(self.replica.format()).await
+        } else {
+            self.ask(&address).await
+        };
         let content = match parts {
             Ok(parts) => read_end(parts).await,
             Err(status) => Err(status),
@@ -104,11 +112,13 @@ impl TakeoverTask {
 
     async fn ask(&self, address: &str) -> Result<Parts, Status> {
         let client = UpstreamClient::new(self.peers.channel(address)?);
-        let answer = client.max_decoding_message_size(usize::MAX).read(ReadUpstream {}).await?;
+        let answer =
+            client.max_decoding_message_size(usize::MAX).read(ReadUpstream { format: self.replica.format() }).await?;
         Ok(answer.into_inner().boxed())
     }
 
-    async fn store(&self, jobs: u64, mut parts: Parts) -> Result<(), Status> {
+    /// Returns the number of jobs that cannot be used.
+    async fn store(&self, jobs: u64, mut parts: Parts) -> Result<u64, Status> {
         let mut unusable = 0;
         while let Some(FromUpstream { part }) = parts.try_next().await? {
             match part {
@@ -120,8 +130,12 @@ impl TakeoverTask {
                 Some(Part::End(_)) | None => {}
             }
         }
-        tracing::info!(jobs, unusable, "jobs of upstream's scheduler were taken over");
-        Ok(())
+        if unusable == 0 {
+            tracing::info!(jobs, "jobs of upstream's scheduler were taken over");
+        } else {
+            tracing::error!(jobs, unusable, "not all jobs of upstream's scheduler were taken over");
+        }
+        Ok(unusable)
     }
 
     async fn propose(&self, entry: Vec<u8>) -> Result<(), Status> {

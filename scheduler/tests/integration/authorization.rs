@@ -187,3 +187,22 @@ async fn no_sidecar_reaches_an_rpc_of_the_replicas() {
         }
     }
 }
+
+/// The test above shows that no other identity reaches them.
+#[tokio::test]
+async fn the_port_for_replicas_serves_backups_only_with_the_schedulers_certificate() {
+    let cluster = Cluster::start().await;
+    let mut sidecar = cluster.sidecar("ns", "app");
+    sidecar.schedule(&sidecar.jobs(), "job", once("1h")).await.expect("it is stored");
+    let address = format!("--address=127.0.0.1:{}", cluster.peer_port);
+    let [tls, anchors, sentry] = cluster.tls_flags.each_ref().map(String::as_str);
+    let mut backup = Vec::new();
+    let commands = [("save", "backup", "jobs saved: 1\n"), ("restore", "restore", "jobs stored: 0, existing: 1\n")];
+    testkit::rpcs::assert_complete("Backups", commands.map(|(method, ..)| method));
+    for (_, command, expected) in commands {
+        crate::backup::run(&[command, &address], &backup).await.expect_err("it has no certificate");
+        let done = crate::backup::run(&[command, &address, tls, anchors, sentry], &backup).await.expect(command);
+        assert_eq!(done.1, expected);
+        backup = done.0;
+    }
+}

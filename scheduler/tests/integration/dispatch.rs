@@ -11,3 +11,4 @@ mod simulation;
 mod store;
 mod ticks;
 mod tracker;
+mod windows;

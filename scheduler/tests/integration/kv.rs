@@ -29,22 +29,23 @@ const REPORT: &str = "app||default||shop||yearly-01";
 struct Table(Arc<Mutex<Jobs>>);
 
 impl JobTable for Table {
-    fn job(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
-        Ok(self.0.lock().get(key).cloned())
+    async fn job(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
+        Ok(self.0.lock().get(key))
     }
 
     async fn jobs(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, Refusal> {
-        Ok(self.0.lock().list(selection, None, usize::MAX).0)
+        Ok(self.0.lock().list(selection).collect())
     }
 
-    async fn delete(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, Refusal> {
+    async fn delete(&self, selection: &Selection, deleted: impl FnMut(Arc<Job>)) -> Result<(), Refusal> {
         let jobs = self.jobs(selection).await?;
-        let records: Vec<_> = jobs.iter().map(|job| Record::Delete(job.spec.key.clone())).collect();
-        self.write(&records).await.map(|_| jobs)
+        self.write(jobs.iter().map(|job| Record::Delete(job.spec.key.clone())).collect()).await?;
+        jobs.into_iter().for_each(deleted);
+        Ok(())
     }
 
-    async fn write(&self, records: &[Record]) -> Result<Vec<ApplyResult>, Refusal> {
-        Ok(records.iter().map(|record| self.0.lock().apply(record.clone())).collect())
+    async fn write(&self, records: Vec<Record>) -> Result<Vec<ApplyResult>, Refusal> {
+        Ok(records.into_iter().map(|record| self.0.lock().apply(record)).collect())
     }
 }
 
@@ -229,7 +230,7 @@ async fn imported(schedule: &str) -> Arc<Job> {
     ticking.value = job.encode_to_vec();
     client.import(&[ticking]).await;
     let table = client.table.0.lock();
-    table.all().next().expect("it is stored").clone()
+    table.all().next().expect("it is stored")
 }
 
 #[tokio::test]

@@ -1,7 +1,9 @@
 //! Tests of the scheduler through its public API.
 
 mod authorization;
+mod backup;
 mod dispatch;
+mod formats;
 mod ipv6;
 mod kv;
 mod members;
@@ -13,6 +15,7 @@ mod server;
 mod service;
 mod sidecar;
 mod upgrade;
+mod volume;
 
 use tokio::sync::Mutex;
 

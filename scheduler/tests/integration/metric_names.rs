@@ -23,6 +23,8 @@ fn streams_limits_and_the_store_have_upstreams_names() {
         r#"dapr_scheduler_concurrency_throttled_total{concurrency_key="type"} 6"#,
         "dapr_scheduler_raft_voters 0",
         "dapr_scheduler_raft_missing_voters 0",
+        "dapr_scheduler_takeover_omitted_jobs 0",
+        "dapr_scheduler_app_quotas_almost_used 0",
         "etcd_server_has_leader 0",
         "etcd_mvcc_db_total_size_in_bytes 0",
         "# TYPE etcd_server_proposals_committed_total gauge",

@@ -14,9 +14,9 @@ use proto::scheduler::v1::{
     JobFailurePolicyConstant, JobMetadata, ScheduleJobRequest, WatchJobsRequestInitial, WatchJobsRequestResult,
     job_failure_policy,
 };
-use raft::MAX_RECORD;
 use runtime::CancellationToken;
 use runtime::health::Health;
+use scheduler::core::{Jobs, Record, UploadId};
 use scheduler::grpc::LeaderService;
 use scheduler::kv::{KvService, stored};
 use scheduler::namespaces::NamespacesTask;
@@ -239,7 +239,7 @@ async fn an_import_that_does_not_fit_stores_nothing() {
     let mut sidecar = server.sidecar("app").await;
     let jobs = sidecar.jobs();
     sidecar.schedule(&jobs, "job", once("1h")).await.expect("there is room");
-    let job = server.scheduler.jobs.get("app||ns||app||job").expect("it leads").expect("it is stored");
+    let job = server.scheduler.jobs.get("app||ns||app||job").await.expect("it leads").expect("it is stored");
     let put = |number: i32| {
         let (key, value) = (format!("dapr/jobs/app||ns||app||{number}"), stored::write_job(&job).encode_to_vec());
         let put = PutRequest { key: key.into_bytes(), value, lease: 0 };
@@ -252,17 +252,32 @@ async fn an_import_that_does_not_fit_stores_nothing() {
     assert_eq!(sidecar.list(jobs).await, ["job"]);
 }
 
-/// The log takes records of up to 4 MiB.
+/// Sidecars repeat a refused step of a workflow for ever, unless it has this code.
 #[tokio::test]
-async fn a_job_may_have_almost_four_megabytes() {
-    let server = Server::start().await;
+async fn a_job_above_the_limit_is_refused_as_invalid_with_the_name_of_the_limit() {
+    let server = Server::start_in(tempfile::tempdir().expect("a folder"), &["--max-job-size=5Mi"]).await;
     let mut sidecar = server.sidecar("app").await;
     let jobs = sidecar.jobs();
     let of_size = |size| Job { data: Some(data(size)), ..once("1h") };
-    sidecar.schedule(&jobs, "large", of_size(MAX_RECORD - 1024)).await.expect("it fits");
-    let refused = sidecar.schedule(&jobs, "larger", of_size(MAX_RECORD - 100)).await.expect_err("it is too large");
-    assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+    sidecar.schedule(&jobs, "large", of_size((5 << 20) - 1024)).await.expect("it fits");
+    for size in [5 << 20, 20 << 20] {
+        let refused = sidecar.schedule(&jobs, "larger", of_size(size)).await.expect_err("it is too large");
+        assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
+        assert!(refused.message().ends_with("5242880: raise dapr_scheduler.maxJobSize (--max-job-size)"), "{refused}");
+    }
     assert_eq!(sidecar.list(jobs).await, ["large"]);
+}
+
+#[tokio::test]
+async fn the_parts_of_a_request_that_was_given_up_are_removed() {
+    let server = Server::start().await;
+    let mut sidecar = server.sidecar("app").await;
+    assert!(sidecar.list(sidecar.jobs()).await.is_empty(), "this waits for a leader");
+    let part = Record::Part { upload: UploadId(7), namespace: "ns".into(), data: [1, 2, 3].into() };
+    server.scheduler.hub.write(&[part]).await.expect("it is stored");
+    let size = || server.scheduler.jobs.read(Jobs::size).expect("it leads");
+    assert_eq!(size(), 3);
+    testkit::wait_until("it is removed", DEADLINE, || async { (size() == 0).then_some(()) }).await;
 }
 
 #[tokio::test]
@@ -350,7 +365,6 @@ async fn a_replica_that_is_about_to_stop_accepts_results_but_no_streams_and_deli
 async fn large_jobs_that_come_at_once_are_listed_in_one_response() {
     let server = Server::start().await;
     let mut sidecar = server.sidecar("app").await;
-    sidecar.client = sidecar.client.max_decoding_message_size(usize::MAX);
     let large = Job { data: Some(data(2 << 20)), ..once("1h") };
     let stored = (0..20).map(|number: i32| {
         let (mut sidecar, large) = (sidecar.clone(), large.clone());

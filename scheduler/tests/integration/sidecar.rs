@@ -29,7 +29,7 @@ pub struct Sidecar {
 impl Sidecar {
     /// Connects a sidecar in the namespace `ns`.
     pub async fn connect(address: SocketAddr, app_id: &str) -> Result<Self, tonic::transport::Error> {
-        let client = SchedulerClient::connect(format!("http://{address}")).await?;
+        let client = SchedulerClient::connect(format!("http://{address}")).await?.max_decoding_message_size(usize::MAX);
         Ok(Self { namespace: "ns".into(), app_id: app_id.into(), client })
     }
 

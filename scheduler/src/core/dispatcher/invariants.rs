@@ -25,12 +25,15 @@ pub enum Violation {
 }
 
 impl Dispatcher {
+    /// All jobs that wait in memory.
+    pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.held.values().chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
+    }
+
     pub fn check(&self) -> Result<(), Violation> {
         let mut seen = BTreeSet::new();
-        let waiting = self.held.values().chain(self.queues.jobs()).chain(self.limiter.waiting());
-        let waiting = waiting.chain(self.deliveries.waiting());
         let under_way = self.deliveries.all().filter(|delivery| !delivery.is_stale).map(|delivery| &delivery.job);
-        for job in waiting.chain(under_way) {
+        for job in self.waiting().chain(under_way) {
             if !seen.insert(job.version) {
                 return Err(Violation::Twice(job.version));
             }
@@ -47,8 +50,10 @@ impl Dispatcher {
 
     fn check_turns(&self) -> Result<(), Violation> {
         let has_stream = |audience: &Audience| self.streams.next(audience).is_some();
-        let is_served =
-            |audience: &Audience| has_stream(audience) && self.limiter.has_room(&LimitKey::of_type(audience));
+        let is_served = |audience: &Audience| {
+            let awaits_import = self.import.as_ref().is_some_and(|(_, waiting)| waiting.contains(audience));
+            has_stream(audience) && self.limiter.has_room(&LimitKey::of_type(audience)) && !awaits_import
+        };
         self.queues.forgotten(is_served).map_or(Ok(()), |version| Err(Violation::Forgotten(version)))
     }
 

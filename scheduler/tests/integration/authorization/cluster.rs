@@ -21,6 +21,8 @@ const SENTRY: &str = "spiffe://localhost/ns/default/dapr-sentry";
 pub struct Cluster {
     /// The port for other replicas.
     pub peer_port: u16,
+    /// The flags with which the scheduler gets its certificate.
+    pub tls_flags: [String; 3],
     server: Server,
     ca: Arc<TestCa>,
     _sentry: JoinSet<()>,
@@ -34,17 +36,18 @@ impl Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let (anchors, peer_port) = (folder.path().join("ca.crt"), testkit::free_port());
         std::fs::write(&anchors, ca.root_pem()).expect("a file");
-        let flags = [
+        let tls_flags = [
             "--tls-enabled".to_owned(),
             format!("--trust-anchors-file={}", anchors.display()),
             format!("--sentry-address={}", incoming.local_addr().expect("it is bound")),
-            format!("--etcd-initial-cluster=dapr-scheduler-server-0=https://127.0.0.1:{peer_port}"),
         ];
+        let members = format!("--etcd-initial-cluster=dapr-scheduler-server-0=https://127.0.0.1:{peer_port}");
+        let flags: Vec<_> = tls_flags.iter().chain([&members]).map(String::as_str).collect();
         let router = tonic::transport::Server::builder().add_service(CaServer::new(Signer(Arc::clone(&ca))));
         let mut sentry = JoinSet::new();
         sentry.spawn(async move { router.serve_with_incoming(incoming).await.expect("it serves") });
-        let server = Server::member(folder, &flags.each_ref().map(String::as_str)).await;
-        Self { peer_port, server, ca, _sentry: sentry }
+        let server = Server::member(folder, &flags).await;
+        Self { peer_port, tls_flags, server, ca, _sentry: sentry }
     }
 
     /// The port for sidecars.

@@ -28,18 +28,15 @@ fn a_job_whose_schedule_cannot_be_read_any_more_is_suspended() {
 
 #[test]
 fn a_job_that_was_taken_over_with_an_unreadable_schedule_is_reported_by_each_leader() {
-    let (mut jobs, now) = (Jobs::default(), at(start()));
-    let mut spec = spec(&app("a"), "job", every("@every 1s"), now.clock).unwrap();
+    let mut model = Model::new();
+    let mut spec = spec(&app("a"), "job", every("@every 1s"), model.now).unwrap();
     spec.plan.request.schedule = Some("TZ=Gone/Away 0 0 0 * * *".into());
     let progress = Some(Progress::parked(Counter::default()));
-    let taken_over = Record::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None };
-    jobs.apply(taken_over).unwrap();
-    let stored = Event::Stored { jobs: jobs.all().cloned().collect(), is_last: true };
-    for _ in 0..2 {
-        let mut leader = Dispatcher::new(now, HOLD.unsigned_abs());
-        let commands = leader.step(now, stored.clone());
-        assert!(matches!(&commands[..], [Command::Parked { job, .. }] if job.name() == "job"), "{commands:?}");
-    }
+    // The dispatcher gets no change for it.
+    model.jobs.apply(Record::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None }).unwrap();
+    model.open(&[&app("a")]);
+    model.change_leader();
+    assert_eq!(model.parked, ["job", "job"]);
 }
 
 #[test]
@@ -72,13 +69,16 @@ fn crowd(count: usize, size: usize) -> (Jobs, Dispatcher) {
         let spec = Spec { content: content.clone(), ..spec };
         jobs.apply(put(spec, Existing::Replace, now)).expect("there is room");
     }
-    let dispatcher = lead(&jobs, at(now));
+    let dispatcher = lead(at(now)).with_window(usize::MAX);
     (jobs, dispatcher)
 }
 
-fn opened(number: u64, target: &Target) -> Event {
-    let watch = Arc::new(Watch { audiences: vec![target.audience.clone()], limits: vec![] });
-    Event::Opened { stream: StreamId { replica: 0, number }, watch, is_paused: false, under_way: vec![] }
+/// Opens a stream, and reads the jobs for it. Returns the commands that follow.
+fn open(dispatcher: &mut Dispatcher, jobs: &Jobs, number: u64, target: &Target) -> Vec<Command> {
+    let (now, watch) = (at(start() + HOLD), Watch { audiences: vec![target.audience.clone()], limits: vec![] });
+    let commands = dispatcher.step(now, Event::opened(StreamId { replica: 0, number }, watch.into(), false, vec![]));
+    let Some(Command::Read(read)) = commands.into_iter().next() else { panic!("the jobs are not read") };
+    dispatcher.step(now, Event::Read(jobs.read(read)))
 }
 
 #[test]
@@ -86,10 +86,10 @@ fn a_crowd_of_due_jobs_delays_other_apps_and_namespaces_by_one_delivery() {
     let mut elsewhere = app("a");
     elsewhere.audience.namespace = "other".into();
     for other in [app("b"), elsewhere] {
-        let (mut jobs, mut dispatcher) = crowd(3 * MAX_AT_ONCE, 0);
+        let (mut jobs, mut dispatcher) = crowd(4 * MAX_AT_ONCE, 0);
         let now = at(start() + HOLD);
-        dispatcher.step(now, opened(1, &app("a")));
-        dispatcher.step(now, opened(2, &other));
+        open(&mut dispatcher, &jobs, 1, &app("a"));
+        open(&mut dispatcher, &jobs, 2, &other);
         let spec = spec(&other, "job", once("0s"), now.clock).unwrap();
         let changes = jobs.apply(put(spec, Existing::Replace, now.clock)).unwrap();
         let commands = dispatcher.step(now, Event::Changed(changes.into_iter().collect()));
@@ -99,9 +99,9 @@ fn a_crowd_of_due_jobs_delays_other_apps_and_namespaces_by_one_delivery() {
 }
 
 /// Returns how many jobs each step delivers.
-fn portions(mut dispatcher: Dispatcher) -> Vec<usize> {
+fn portions((jobs, mut dispatcher): (Jobs, Dispatcher)) -> Vec<usize> {
     let later = at(start() + HOLD);
-    let mut portions = vec![dispatcher.step(later, opened(1, &app("a"))).len()];
+    let mut portions = vec![open(&mut dispatcher, &jobs, 1, &app("a")).len()];
     while dispatcher.pause(later).is_some_and(|pause| pause.is_zero()) {
         portions.push(dispatcher.step(later, Event::Tick).len());
     }
@@ -110,8 +110,8 @@ fn portions(mut dispatcher: Dispatcher) -> Vec<usize> {
 
 #[test]
 fn a_crowd_of_due_jobs_is_delivered_in_portions() {
-    assert_eq!(portions(crowd(2 * MAX_AT_ONCE + 1, 0).1), [MAX_AT_ONCE, MAX_AT_ONCE, 1]);
-    assert_eq!(portions(crowd(9, SIZE_AT_ONCE / 4).1), [4, 4, 1], "large jobs");
+    assert_eq!(portions(crowd(2 * MAX_AT_ONCE + 1, 0)), [MAX_AT_ONCE, MAX_AT_ONCE, 1]);
+    assert_eq!(portions(crowd(9, SIZE_AT_ONCE / 4)), [4, 4, 1], "large jobs");
 }
 
 /// Generates texts that resemble real schedules and times.
@@ -154,7 +154,7 @@ proptest! {
             prop_assert_eq!(entry.records, [record.clone()]);
             jobs.apply(record).expect("there is room");
             let Some((job, is_success)) = jobs.all().next().zip(results.next()) else { break };
-            prop_assert!(codec::write_job(job).encoded_len() < job.spec.size());
+            prop_assert!(codec::write_job(&job).encoded_len() < job.spec.size());
             let outcome = if is_success { Outcome::Success } else { Outcome::Failed };
             let progress = job.spec.plan.settle(&job.progress, outcome, start()).expect("it was read before");
             record = Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress };

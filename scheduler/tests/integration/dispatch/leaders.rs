@@ -1,10 +1,8 @@
 //! Jobs under way when a leader, a replica or its connection is lost.
 
-use std::sync::Arc;
+use scheduler::core::{Event, Outcome, Record};
 
-use scheduler::core::{Command, Dispatcher, Event, Existing, Jobs, Outcome, Record, Selection, StreamId, Watch};
-
-use super::model::{HOLD, Model, app, at, every, once, put, seconds, spec, start};
+use super::model::{HOLD, Model, app, every, once, seconds};
 
 #[test]
 fn streams_that_outlive_a_leader_get_nothing_twice() {
@@ -52,7 +50,7 @@ fn assert_delivered_again_after_the_hold(model: &mut Model) {
 
 /// Applies the success of the current delivery, which an earlier leader had proposed.
 fn settle_late(model: &mut Model) {
-    let job = model.jobs.all().next().cloned().expect("it recurs");
+    let job = model.jobs.all().next().expect("it recurs");
     let progress = job.spec.plan.settle(&job.progress, Outcome::Success, model.now).expect("a valid schedule");
     let settled = Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress };
     model.apply(settled).expect("nothing is put");
@@ -131,46 +129,4 @@ fn streams_may_stay_open_after_each_loss_of_their_connection() {
     model.feed(Event::ReplicaConnected { replica: lost.replica, streams: [lost].into() });
     model.feed(Event::ReplicaLost { replica: lost.replica });
     assert_delivered_again_after_the_hold(&mut model);
-}
-
-#[test]
-fn a_new_leader_reads_all_jobs_in_portions_and_delivers_each_once() {
-    let (mut jobs, now) = (Jobs::default(), at(start() + HOLD));
-    let store = |jobs: &mut Jobs, name: &str| {
-        let spec = spec(&app("a"), name, once("0s"), start()).unwrap();
-        let change = jobs.apply(put(spec, Existing::Replace, start())).unwrap();
-        Event::Changed(change.into_iter().collect())
-    };
-    for name in ["0", "1", "2", "3"] {
-        store(&mut jobs, name);
-    }
-    let mut dispatcher = Dispatcher::new(at(start()), HOLD.unsigned_abs());
-    let mut step = |event| {
-        let commands = dispatcher.step(now, event);
-        assert_eq!(dispatcher.check(), Ok(()));
-        let name = |command: &Command| match command {
-            Command::Deliver { job, .. } => job.name().to_owned(),
-            Command::Propose(_) => "result".into(),
-            Command::Parked { .. } => "parked".into(),
-        };
-        let mut names: Vec<_> = commands.iter().map(name).collect();
-        names.sort();
-        names.join(" ")
-    };
-
-    // An earlier leader delivered 0 and 3, and the result of 0 is not in the log.
-    let under_way = ["0", "3"].map(|name| jobs.get(&format!("app||ns||a||{name}")).unwrap().clone());
-    let answered = Event::Answered { trigger: under_way[0].trigger(), outcome: Outcome::Success };
-    let watch = Arc::new(Watch { audiences: vec![app("a").audience], limits: vec![] });
-    let stream = StreamId { replica: 0, number: 1 };
-    assert_eq!(step(Event::Opened { stream, watch, is_paused: false, under_way: under_way.into() }), "");
-    assert_eq!(step(answered), "");
-    let (first, next) = jobs.list(&Selection::default(), None, 2);
-    assert_eq!(step(Event::Stored { jobs: first, is_last: false }), "");
-    // The second job was read before it is replaced, the third was not, and the last is new.
-    for name in ["1", "2", "4"] {
-        assert_eq!(step(store(&mut jobs, name)), "");
-    }
-    let (rest, _) = jobs.list(&Selection::default(), next.as_deref(), usize::MAX);
-    assert_eq!(step(Event::Stored { jobs: rest, is_last: true }), "1 2 4 result");
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use scheduler::core::{
     AlreadyExists, Audience, Command, Counter, DeliveryTracker, Dispatcher, Event, Existing, Jobs, Limit, Now, Outcome,
-    Recipients, Record, Request, Selection, Spec, StreamId, Target, UnknownId, Watch,
+    Recipients, Record, Request, Selection, Spec, StreamId, Target, UnknownId, WINDOW, Watch,
 };
 
 /// How long streams of an unreachable replica may stay open.
@@ -53,6 +53,7 @@ pub fn spec(target: &Target, name: &str, request: Request, now: Timestamp) -> Re
         concurrency_key: None,
         plan: request.plan(now).map_err(|error| error.to_string())?,
         content: name.as_bytes().into(),
+        upload: None,
     })
 }
 
@@ -61,12 +62,9 @@ pub fn put(spec: Spec, existing: Existing, now: Timestamp) -> Record {
     Record::Put { spec: spec.into(), progress, existing, request: None }
 }
 
-/// Makes a new leader that has read all jobs.
-pub fn lead(jobs: &Jobs, now: Now) -> Dispatcher {
-    let mut dispatcher = Dispatcher::new(now, HOLD.unsigned_abs());
-    let stored = Event::Stored { jobs: jobs.all().cloned().collect(), is_last: true };
-    assert!(dispatcher.step(now, stored).is_empty());
-    dispatcher
+/// Makes a new leader.
+pub fn lead(now: Now) -> Dispatcher {
+    Dispatcher::new(now, HOLD.unsigned_abs())
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -88,6 +86,9 @@ pub struct Model {
     pub delivered: Vec<Delivery>,
     /// Names of jobs that can no longer be delivered.
     pub parked: Vec<String>,
+    /// Number of jobs that were read from the store.
+    pub read: usize,
+    window: usize,
     dispatcher: Dispatcher,
     tracker: DeliveryTracker,
     streams: u64,
@@ -98,7 +99,7 @@ pub struct Model {
 impl Model {
     pub fn new() -> Self {
         let (jobs, now) = (Jobs::default(), start());
-        let mut dispatcher = lead(&jobs, at(now - HOLD));
+        let mut dispatcher = lead(at(now - HOLD));
         dispatcher.step(at(now), Event::Tick);
         let reply: Reply = Box::new(|_| Some(Outcome::Success));
         Self {
@@ -107,6 +108,8 @@ impl Model {
             jobs,
             delivered: vec![],
             parked: vec![],
+            read: 0,
+            window: WINDOW,
             dispatcher,
             tracker: DeliveryTracker::default(),
             streams: 0,
@@ -118,6 +121,17 @@ impl Model {
     pub fn replying(mut self, reply: impl FnMut(&Delivery) -> Option<Outcome> + 'static) -> Self {
         self.reply = Box::new(reply);
         self
+    }
+
+    /// Lets the leader keep only so many bytes of the jobs of an audience.
+    #[must_use]
+    pub fn with_window(self, window: usize) -> Self {
+        Self { window, dispatcher: self.dispatcher.with_window(window), ..self }
+    }
+
+    /// Number of jobs that wait in the memory of the leader.
+    pub fn in_memory(&self) -> usize {
+        self.dispatcher.waiting().count()
     }
 
     /// Makes sidecars send no results by themselves.
@@ -165,7 +179,7 @@ impl Model {
         let audiences = targets.iter().map(|target| target.audience.clone()).collect();
         let watch = Arc::new(Watch { audiences, limits: limits.iter().map(limit).collect() });
         self.tracker.open(stream, watch.clone());
-        self.feed(Event::Opened { stream, watch, is_paused: false, under_way: vec![] });
+        self.feed(Event::opened(stream, watch, false, vec![]));
         stream
     }
 
@@ -213,13 +227,13 @@ impl Model {
 
     /// Another replica leads now, and no stream is reported to it.
     pub fn forget_streams(&mut self) {
-        self.dispatcher = lead(&self.jobs, self.read_clocks());
+        self.dispatcher = lead(self.read_clocks()).with_window(self.window);
     }
 
     pub fn feed(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
-            for command in self.dispatcher.step(self.read_clocks(), event) {
+            for command in self.dispatcher.step(self.read_clocks(), event.compared_with(&self.jobs)) {
                 match command {
                     Command::Deliver { stream, job } => {
                         let id = self.tracker.start(stream, job.clone(), &self.jobs).expect("the stream is open");
@@ -229,6 +243,11 @@ impl Model {
                             events.push_back(self.tracker.answer(stream, id, outcome).expect("it was just given"));
                         }
                         self.delivered.push(delivery);
+                    }
+                    Command::Read(read) => {
+                        let portion = self.jobs.read(read);
+                        self.read += portion.jobs.len();
+                        events.push_back(Event::Read(portion));
                     }
                     Command::Propose(record) => events.push_back(self.change(record).expect("nothing is put")),
                     Command::Parked { job, .. } => self.parked.push(job.name().to_owned()),
@@ -277,12 +296,11 @@ impl Model {
     }
 
     pub fn list(&self, selection: &Selection) -> Vec<String> {
-        let (jobs, _) = self.jobs.list(selection, None, usize::MAX);
-        jobs.iter().map(|job| job.name().to_owned()).collect()
+        self.jobs.list(selection).map(|job| job.name().to_owned()).collect()
     }
 
     pub fn delete(&mut self, selection: &Selection) {
-        for job in self.jobs.list(selection, None, usize::MAX).0 {
+        for job in self.jobs.list(selection).collect::<Vec<_>>() {
             self.apply(Record::Delete(job.spec.key.clone())).expect("nothing is put");
         }
     }

@@ -31,8 +31,8 @@ use jiff::{SignedDuration, Timestamp};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use scheduler::core::{
-    Command, Dispatcher, Event, Existing, FailurePolicy, Job, Jobs, Now, Outcome, Plan, Record, Request, StreamId,
-    Target,
+    Command, Dispatcher, Event, Existing, FailurePolicy, Job, Jobs, Now, Outcome, Plan, Portion, Read, Record, Request,
+    StreamId, Target,
 };
 use testkit::seeds::{Violations, explore, replayed, survey, wanted};
 
@@ -107,8 +107,9 @@ struct World {
     elected: Timestamp,
     /// When it last had a majority.
     proven: Timestamp,
-    /// Key of the first job that a new leader has not read yet.
-    next_job: Option<Arc<str>>,
+    /// Reads of the leader that have not begun, and answers on their way to it.
+    reads: Vec<Read>,
+    portions: Vec<Portion>,
     replicas: [Replica; MOST],
     streams: BTreeSet<StreamId>,
     /// Streams that are not read, and what waits for them.
@@ -150,7 +151,8 @@ impl World {
             leader: 0,
             elected: start(),
             proven: start(),
-            next_job: None,
+            reads: vec![],
+            portions: vec![],
             replicas: Default::default(),
             streams: BTreeSet::new(),
             unread: BTreeMap::new(),
@@ -260,13 +262,14 @@ impl World {
     fn lead(&mut self, event: Event) {
         let now = self.read_clocks();
         let Some(dispatcher) = &mut self.dispatcher else { return };
-        for command in dispatcher.step(now, event) {
+        for command in dispatcher.step(now, event.compared_with(self.replicas[self.leader].state.jobs())) {
             match command {
                 Command::Propose(record) => {
                     let record = self.spoil(record);
                     self.invariants.check_end(&record, &self.jobs, now.clock);
                     self.propose(record);
                 }
+                Command::Read(read) => self.reads.push(read),
                 Command::Deliver { stream, job } => self.deliver(stream, job),
                 Command::Parked { job, error } => {
                     self.invariants.blame(ALL_TICKS, format!("{}: {error}", job.name()));

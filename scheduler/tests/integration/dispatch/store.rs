@@ -1,15 +1,12 @@
 //! Jobs are stored, read, listed and deleted.
 
-use std::sync::Arc;
-
 use jiff::SignedDuration;
-use scheduler::codec;
 use scheduler::core::{
-    Audience, Existing, FailurePolicy, MAX_KEY_LENGTH, Quotas, Recipients, Record, Request, Selection, Sizes, Spec,
-    Target,
+    Audience, Existing, FailurePolicy, Jobs, MAX_KEY_LENGTH, PART, Quotas, Recipients, Record, Request, Selection,
+    Sizes, Spec, Target, UploadId,
 };
 
-use super::model::{Model, actor, app, every, once, seconds, spec, start};
+use super::model::{Model, actor, app, every, once, put, seconds, spec, start};
 
 fn in_namespace(namespace: &str, mut target: Target) -> Target {
     target.audience.namespace = namespace.into();
@@ -65,13 +62,13 @@ fn the_same_name_in_another_app_namespace_actor_type_or_actor_is_another_job() {
 fn without_overwrite_the_old_job_stays_untouched() {
     let mut model = Model::new();
     model.schedule(&app("a"), "job", every("@hourly"));
-    let before = model.jobs.get("app||ns||a||job").cloned();
+    let before = model.jobs.get("app||ns||a||job");
     let new = spec(&app("a"), "job", every("@daily"), model.now).unwrap();
     let refusal = model.store(new.clone(), Existing::Keep).unwrap_err();
     assert_eq!(refusal.to_string(), "job already exists: 'app||ns||a||job'");
-    assert_eq!(model.jobs.get("app||ns||a||job").cloned(), before);
+    assert_eq!(model.jobs.get("app||ns||a||job"), before);
     model.store(new, Existing::Replace).unwrap();
-    assert_ne!(model.jobs.get("app||ns||a||job").cloned(), before);
+    assert_ne!(model.jobs.get("app||ns||a||job"), before);
 }
 
 /// Returns the keys of six reminders that remain after a deletion.
@@ -87,20 +84,16 @@ fn left_after(selection: &Selection) -> Vec<String> {
 }
 
 #[test]
-fn a_list_that_is_made_in_parts_has_every_job_once() {
+fn a_list_continues_at_a_key_with_only_the_jobs_of_its_actor_type() {
     let mut model = Model::new();
-    for (kind, id) in [("t", "1"), ("t", "2"), ("t||u", "1"), ("t||u", "2"), ("t||u", "3"), ("t||v", "1"), ("u", "1")] {
+    for (kind, id) in
+        [("t", "1"), ("t", "u||3"), ("t||u", "1"), ("t||u", "2"), ("t||u", "4"), ("t||v", "1"), ("u", "1")]
+    {
         model.schedule(&actor(kind, id), "job", every("@hourly"));
     }
     let selection = Selection::of(&actor("t||u", ""));
-    let (mut found, mut next) = model.jobs.list(&selection, None, 2);
-    while let Some(from) = next {
-        let (jobs, rest) = model.jobs.list(&selection, Some(&from), 2);
-        found.extend(jobs);
-        next = rest;
-    }
-    let ids: Vec<_> = found.iter().map(|job| &*job.spec.target.actor_id).collect();
-    assert_eq!(ids, ["1", "2", "3"]);
+    let rest = model.jobs.list_from(&selection, "actorreminder||ns||t||u||2||job");
+    assert_eq!(rest.map(|job| job.spec.target.actor_id.to_string()).collect::<Vec<_>>(), ["2", "4"]);
 }
 
 #[test]
@@ -118,7 +111,7 @@ fn deletion_by_prefix_takes_no_job_of_another_app() {
         model.schedule(&target, "job", every("@hourly"));
     }
     model.delete(&Selection::with_id_prefix(&app("shop")));
-    let left: Vec<_> = model.jobs.all().map(|job| &*job.spec.key).collect();
+    let left: Vec<_> = model.jobs.all().map(|job| job.spec.key.to_string()).collect();
     assert_eq!(
         left,
         ["actorreminder||ns||shop||1||job", "app||ns-2||shop||job", "app||ns||other||job", "app||ns||shop-2||job"]
@@ -195,26 +188,34 @@ fn names_that_are_invalid_in_paths_or_too_long_are_refused() {
     assert!(app("a").key(&"a".repeat(MAX_KEY_LENGTH - audience.prefix().len())).is_ok());
 }
 
+/// Stores jobs of 10,000 bytes until one is refused, and returns their number.
+fn fill(model: &mut Model, target: &Target, name: &str, quotas: &Quotas) -> usize {
+    let job = |number: usize| spec(target, &format!("{name}{number:05}"), once("1h"), start()).expect("a valid job");
+    let content = vec![0; 10_000 + job(0).content.len() - job(0).size()];
+    let jobs = (0..).map(|number| Spec { content: content.as_slice().into(), ..job(number) });
+    let store = |job: &Spec| {
+        model.jobs.make_room([job], &mut Sizes::default(), quotas).is_ok()
+            && model.store(job.clone(), Existing::Keep).is_ok()
+    };
+    jobs.take_while(store).count()
+}
+
 #[test]
-fn a_namespace_alone_has_two_thirds_and_leaves_room_for_the_others() {
-    let mut model = Model::new();
-    let job = |namespace: &str, number: usize| {
-        spec(&in_namespace(namespace, app("a")), &format!("{number:03}"), every("@hourly"), start()).unwrap()
-    };
-    let quotas = Quotas { total: 90 * job("n1", 0).size(), each: usize::MAX };
-    let fill = |model: &mut Model, namespace: &str| {
-        let mut stored = 0;
-        while model.jobs.make_room([&job(namespace, stored)], &mut Sizes::default(), &quotas).is_ok() {
-            model.store(job(namespace, stored), Existing::Keep).unwrap();
-            stored += 1;
-        }
-        stored
-    };
-    assert_eq!((fill(&mut model, "n1"), fill(&mut model, "n2"), fill(&mut model, "n3") > 0), (60, 20, true));
-    for selection in Selection::namespace(&"n1".into()) {
-        model.delete(&selection);
+fn one_namespace_may_fill_the_store_and_small_ones_still_have_room() {
+    let (mut model, quotas) = (Model::new(), Quotas { total: 10_000_000, each: usize::MAX });
+    let fill = |namespace| fill(&mut model, &in_namespace(namespace, app("a")), "", &quotas);
+    assert_eq!(["n1", "n2", "n3"].map(fill), [1000, 10, 10]);
+}
+
+#[test]
+fn running_workflows_have_more_room_than_new_ones_and_those_more_than_other_jobs() {
+    for quotas in [Quotas { total: 1_000_000, each: usize::MAX }, Quotas { total: usize::MAX, each: 1_000_000 }] {
+        let (mut model, workflow) = (Model::new(), actor("dapr.internal.ns.a.workflow", "1"));
+        let [new, running] = ["start-", "timer-"].map(|name| fill(&mut model, &workflow, name, &quotas));
+        // Each share of the reserve has a mebibyte.
+        assert_eq!((new, running), (204, 105));
+        assert_eq!(fill(&mut model, &app("a"), "", &quotas), if quotas.limits_each() { 100 } else { 0 });
     }
-    assert!(fill(&mut model, "n4") > 10);
 }
 
 #[test]
@@ -243,7 +244,7 @@ fn jobs_that_are_stored_together_cannot_exceed_the_size_limit_together() {
     let quotas = Quotas { total: 9 * job("1").size(), each: usize::MAX };
     let mut together = Sizes::default();
     let has_room = |name: &i32| model.jobs.make_room([&job(&name.to_string())], &mut together, &quotas).is_ok();
-    assert_eq!((0..9).take_while(has_room).count(), 6, "a namespace alone has two thirds");
+    assert_eq!((0..10).take_while(has_room).count(), 9);
 }
 
 #[test]
@@ -256,15 +257,44 @@ fn jobs_that_are_refused_together_take_no_room_from_others() {
     assert_eq!(model.jobs.make_room(&["4", "5"].map(job), &mut together, &quotas), Ok(()));
 }
 
+/// The records that store a job with content in three parts.
+fn in_parts(name: &str, existing: Existing, upload: u64) -> Vec<Record> {
+    let content = (0..=2 * PART).map(|at| u8::try_from(at % 251).expect("small")).collect();
+    let large = Spec { content, ..spec(&app("a"), name, once("1h"), start()).expect("a valid job") };
+    let mut put = put(large, existing, start());
+    put.take_parts(UploadId(upload)).chain([put]).collect()
+}
+
 #[test]
-fn jobs_for_the_same_sidecars_share_their_names_in_memory() {
+fn the_parts_of_a_large_job_count_once_and_go_with_it() {
+    let mut jobs = Jobs::default();
+    for record in [in_parts("job", Existing::Keep, 1), in_parts("job", Existing::Replace, 2)].concat() {
+        jobs.apply(record).unwrap();
+    }
+    let job = jobs.get("app||ns||a||job").unwrap();
+    let content = &jobs.whole(job.clone()).unwrap().spec.content;
+    assert!(job.spec.content.is_empty() && content.len() == 2 * PART + 1);
+    assert!(content.iter().enumerate().all(|(at, byte)| usize::from(*byte) == at % 251));
+    assert_eq!((jobs.size(), jobs.size_of(&app("a").audience)), (job.spec.size(), job.spec.size()));
+    jobs.apply(Record::Delete(job.spec.key.clone())).unwrap();
+    assert_eq!((jobs.whole(job), jobs.size(), jobs.rows().unsaved()), (None, 0, 0));
+}
+
+#[test]
+fn parts_whose_job_is_refused_or_never_comes_are_removed() {
     let mut model = Model::new();
-    for id in ["1", "2"] {
-        model.schedule(&actor("t", id), "job", every("@hourly"));
+    model.schedule(&app("a"), "job", once("1h"));
+    let jobs = &mut model.jobs;
+    let before = (jobs.size(), jobs.rows().unsaved());
+    let results: Vec<_> = in_parts("job", Existing::Keep, 1).into_iter().map(|record| jobs.apply(record)).collect();
+    assert!(results[3].is_err());
+    assert_eq!((jobs.size(), jobs.rows().unsaved()), before);
+
+    let mut records = in_parts("other", Existing::Keep, 2);
+    records.insert(3, Record::Discard(UploadId(2)));
+    for (number, record) in records.into_iter().enumerate() {
+        assert_eq!(jobs.apply(record), Ok(None), "a job without its parts is not stored");
+        assert_eq!(jobs.unused_uploads().count(), usize::from(number < 3));
     }
-    let restored = codec::read_jobs(&codec::write_jobs(&model.jobs)).unwrap();
-    for jobs in [&model.jobs, &restored] {
-        let namespaces: Vec<_> = jobs.all().map(|job| &job.spec.target.audience.namespace).collect();
-        assert!(Arc::ptr_eq(namespaces[0], namespaces[1]));
-    }
+    assert_eq!((jobs.size(), jobs.rows().unsaved()), before);
 }

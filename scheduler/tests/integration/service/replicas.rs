@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use proto::scheduler::v1::{GetJobRequest, Job};
 use scheduler::Scheduler;
+use scheduler::core::Jobs;
 use tonic::Code;
 
 use super::data;
@@ -64,6 +65,30 @@ async fn each_of_many_jobs_that_come_at_once_is_stored_or_refused_by_itself() {
         assert!(refusals.iter().all(|refusal| refusal.code() == Code::AlreadyExists), "{refusals:?}");
         assert_eq!((refusals.len(), sidecar.clone().list(sidecar.jobs()).await.len()), (100, 100));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_of_64_mebibytes_is_stored_in_turns_with_others_and_delivered_by_a_follower() {
+    let _alone = ONE_CLUSTER.lock().await;
+    let mut servers = Vec::from(Server::cluster().await);
+    let leader = take(&mut servers, true).await;
+    let (mut sidecar, mut other) = (servers[0].sidecar("app").await, servers[0].sidecar("app").await);
+    other.namespace = "other".into();
+    let (jobs, large) = (sidecar.jobs(), Job { data: Some(data(64 << 20)), ..once("0s") });
+    let is_arriving = || leader.scheduler.jobs.read(|jobs| jobs.unused_uploads().count() > 0) == Ok(true);
+    let meanwhile = async {
+        testkit::wait_until("its first part is stored", DEADLINE, || async { is_arriving().then_some(()) }).await;
+        other.schedule(&other.jobs(), "small", once("1h")).await.expect("it is stored");
+        assert!(is_arriving(), "the small job has waited for all parts");
+    };
+    let (stored, ()) = tokio::join!(sidecar.schedule(&jobs, "large", large.clone()), meanwhile);
+    stored.expect("it is stored");
+    let mut stream = servers[1].sidecar("app").await.watch(&[]).await;
+    let delivered = stream.next().await;
+    assert!(delivered.data == large.data);
+    stream.answer(delivered.id, 0).await;
+    let is_gone = || async { leader.scheduler.jobs.read(Jobs::size).ok().filter(|size| *size < 1000) };
+    testkit::wait_until("its parts are gone", DEADLINE, is_gone).await;
 }
 
 #[tokio::test]

@@ -171,7 +171,7 @@ impl World {
         let watch = Arc::new(Watch { audiences: targets().map(|target| target.audience).into(), limits });
         self.replicas[replica].tracker.open(stream, watch.clone());
         self.streams.insert(stream);
-        self.tell(replica, Event::Opened { stream, watch, is_paused: false, under_way: vec![] });
+        self.tell(replica, Event::opened(stream, watch, false, vec![]));
     }
 
     fn close(&mut self, stream: StreamId) {

@@ -90,7 +90,7 @@ impl Invariants {
         let Record::Settle { key, trigger, progress: None } = record else { return };
         let Some(job) = jobs.get(key).filter(|job| job.trigger() == *trigger) else { return };
         let had = self.ticks.get(&job.version).map_or(0, BTreeSet::len);
-        if !is_over(job, had, clock) {
+        if !is_over(&job, had, clock) {
             self.blame(ALL_TICKS, format!("{} ended after {had} ticks", job.name()));
         }
     }
@@ -136,7 +136,7 @@ impl Invariants {
     /// Checks that no due job waits too long. `leap`: difference between the leader's clock and `now`.
     pub fn check_delays(&mut self, jobs: &Jobs, under_way: &[&Arc<Job>], now: Timestamp, leap: SignedDuration) {
         self.worked_on.extend(under_way.iter().map(|job| (job.version, now)));
-        let is_late = |job: &&Arc<Job>| {
+        let is_late = |job: &Arc<Job>| {
             let due = (job.progress.due - leap).max(start() + FAULTS_END);
             let since = self.worked_on.get(&job.version).map_or(due, |worked_on| due.max(*worked_on));
             !is_limited(job) && now.duration_since(since) > LATEST

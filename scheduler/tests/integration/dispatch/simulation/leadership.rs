@@ -8,11 +8,10 @@
 //! - Entries that were not committed may be lost with their leader, or committed later.
 //! - After the end of all faults there is a leader. (`heal`)
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use rand::Rng;
-use scheduler::core::{Dispatcher, Event};
+use scheduler::core::{Dispatcher, Event, WINDOW};
 use scheduler::hub::times::{FIRST_HOLD, HOLD, SILENCE_LIMIT};
 
 use super::replica::{Condition, Link, Replica, receive};
@@ -95,25 +94,27 @@ impl World {
         let (hold, first_hold) =
             if self.mistake == Mistake::NoHold { (Duration::ZERO, Duration::ZERO) } else { (HOLD, FIRST_HOLD) };
         let now = self.read_clocks();
-        self.dispatcher = Some(Dispatcher::new(now, hold).released_after(now, first_hold));
-        self.next_job = Some(Arc::default());
+        // Room for one job, for a few, or for all.
+        let window = [4, 1500, WINDOW][self.random.random_range(0..3)];
+        self.dispatcher = Some(Dispatcher::new(now, hold).released_after(now, first_hold).with_window(window));
+        (self.reads, self.portions) = (vec![], vec![]);
         for replica in &mut self.replicas {
             replica.cut();
             (replica.is_missed, replica.is_known) = (true, false);
         }
     }
 
-    /// A new leader reads the next jobs.
+    /// The leader reads jobs. Some answers come only after further changes.
     pub(super) fn read_jobs(&mut self) {
-        if self.dispatcher.is_none() {
-            return;
+        loop {
+            let read = self.replicas[self.leader].state.reader();
+            self.portions.extend(self.reads.drain(..).map(read));
+            if self.portions.is_empty() || self.random.random_ratio(1, 4) {
+                return;
+            }
+            let portion = self.portions.remove(0);
+            self.lead(Event::Read(portion));
         }
-        let Some(from) = self.next_job.take() else { return };
-        let most = self.random.random_range(1..40);
-        let (jobs, next) = self.replicas[self.leader].state.deliverable(&from, most);
-        let is_last = next.is_none();
-        self.next_job = next;
-        self.lead(Event::Stored { jobs, is_last });
     }
 
     /// Commits records while the leader has a majority. The other replicas follow a little later.

@@ -1,8 +1,8 @@
 //! The committed log, as Raft keeps it: a snapshot, and the entries after it.
 
-use raft::Application as _;
+use raft::Durable as _;
 use scheduler::codec::{self, ProposalId};
-use scheduler::core::Record;
+use scheduler::core::{Record, Rows};
 use scheduler::replicated_state::ReplicatedState;
 
 /// Entries after which a snapshot replaces them. Replicas that were away for longer get the snapshot.
@@ -20,7 +20,7 @@ pub struct Log {
 impl Log {
     pub fn new(is_restored: bool) -> Self {
         // Upstream's scheduler left no jobs.
-        Self { snapshot: Vec::new(), replaced: 0, entries: vec![codec::takeover_end()], is_restored }
+        Self { snapshot: Vec::new(), replaced: 0, entries: vec![codec::takeover_end(0)], is_restored }
     }
 
     pub fn append(&mut self, record: &Record) {
@@ -31,7 +31,7 @@ impl Log {
     /// Brings a state up to date that has this number of entries. Returns the number that it has then.
     pub fn replay(&self, state: &mut ReplicatedState, applied: usize) -> usize {
         if applied < self.replaced && self.is_restored {
-            *state = ReplicatedState::restore(&self.snapshot).expect("a snapshot");
+            *state = ReplicatedState::from_snapshot(Rows::default(), &self.snapshot).expect("a snapshot");
         }
         for entry in self.entries.iter().skip(applied.saturating_sub(self.replaced)) {
             state.apply(entry).expect("an entry");
@@ -42,7 +42,7 @@ impl Log {
     /// Replaces the entries by a snapshot of this state, which has all of them, if there are many.
     pub fn shorten(&mut self, state: &ReplicatedState) {
         if self.entries.len() >= SNAPSHOT_AFTER {
-            self.snapshot = state.save();
+            self.snapshot = state.save()().expect("it is in memory");
             self.replaced += self.entries.len();
             self.entries.clear();
         }

@@ -1,0 +1,130 @@
+//! The folder with this replica's jobs.
+//!
+//! Each subfolder is a [tree](tree) with a number. The file `current` names the one with the last checkpoint. Another
+//! one is written while a snapshot arrives, and earlier ones stay while they are read.
+
+mod tree;
+
+use std::fmt::{Debug, Display};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::core::{DiskError, Table};
+use tree::Tree;
+
+const CURRENT: &str = "current";
+
+/// Where a replica keeps its tables: a folder, or a simulated disk.
+pub trait Volume: Debug + Send + Sync {
+    /// The last table that was written with the row [`META`](crate::core::layout::META).
+    fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError>;
+    /// A table without rows.
+    fn empty(&self) -> Result<Arc<dyn Table>, DiskError>;
+}
+
+/// Clones share the folder.
+#[derive(Clone, Debug)]
+pub struct Folder(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    path: PathBuf,
+    /// Number of the tree with the last checkpoint, and that tree while it is open.
+    current: Mutex<(Option<u64>, Weak<Tree>)>,
+    last_number: AtomicU64,
+    /// Keeps other processes out.
+    _lock: File,
+}
+
+fn failure(path: &Path, error: impl Display) -> DiskError {
+    DiskError(format!("{}: {error}", path.display()))
+}
+
+/// The folder that belongs to the file of a store. The log of format 2 is in it, too.
+pub fn folder_of(store: &Path) -> PathBuf {
+    store.with_added_extension("d")
+}
+
+impl Folder {
+    /// Opens or creates the folder for the file of a store. Removes the trees that an earlier process left unfinished.
+    pub fn open(store: &Path) -> Result<Self, DiskError> {
+        let path = folder_of(store).join("state");
+        Self::open_at(&path).map_err(|error| failure(&path, error))
+    }
+
+    fn open_at(path: &Path) -> io::Result<Self> {
+        fs::create_dir_all(path)?;
+        let lock = File::open(path)?;
+        // Not all file systems have locks.
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            return Err(io::Error::other("another scheduler uses it"));
+        }
+        let current = match fs::read_to_string(path.join(CURRENT)) {
+            Ok(text) => Some(text.trim().parse().map_err(|_| io::Error::other("its file `current` is damaged"))?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+        for entry in fs::read_dir(path)? {
+            let entry = entry?;
+            let number = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
+            if number.is_some() && number != current {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+        let (last_number, current) = (current.unwrap_or_default().into(), Mutex::new((current, Weak::new())));
+        Ok(Self(Arc::new(Shared { path: path.to_owned(), current, last_number, _lock: lock })))
+    }
+
+    fn path_of(&self, number: u64) -> PathBuf {
+        self.0.path.join(number.to_string())
+    }
+
+    /// This tree has the last checkpoint from now on, also after a crash.
+    fn make_current(&self, tree: &Arc<Tree>) -> io::Result<()> {
+        let mut current = self.0.current.lock();
+        if current.0 == Some(tree.number) {
+            return Ok(());
+        }
+        tree.keep(true);
+        let draft = self.0.path.join(CURRENT).with_added_extension("draft");
+        let mut file = File::create(&draft)?;
+        writeln!(file, "{}", tree.number)?;
+        file.sync_all()?;
+        fs::rename(draft, self.0.path.join(CURRENT))?;
+        // The folders above may be new as well.
+        for folder in self.0.path.ancestors().take(3).filter(|folder| folder.is_dir()) {
+            File::open(folder)?.sync_all()?;
+        }
+        let (number, former) = std::mem::replace(&mut *current, (Some(tree.number), Arc::downgrade(tree)));
+        match (former.upgrade(), number) {
+            (Some(former), _) => former.keep(false),
+            // What remains is removed at the next start.
+            (None, Some(number)) => drop(fs::remove_dir_all(self.path_of(number))),
+            (None, None) => {}
+        }
+        Ok(())
+    }
+}
+
+impl Volume for Folder {
+    fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError> {
+        let mut current = self.0.current.lock();
+        let Some(number) = current.0 else { return Ok(None) };
+        if !self.path_of(number).is_dir() {
+            return Err(failure(&self.path_of(number), "it is missing"));
+        }
+        let tree = Tree::open(self.clone(), number, true)?;
+        current.1 = Arc::downgrade(&tree);
+        Ok(Some(tree.first_table()))
+    }
+
+    fn empty(&self) -> Result<Arc<dyn Table>, DiskError> {
+        let number = self.0.last_number.fetch_add(1, Ordering::Relaxed) + 1;
+        Ok(Tree::open(self.clone(), number, false)?.first_table())
+    }
+}

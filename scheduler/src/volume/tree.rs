@@ -1,0 +1,267 @@
+//! Rows in a log-structured merge tree (`lsm-tree`). Raft's log is its write-ahead log, and each checkpoint one sorted
+//! file. A thread merges the files.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use lsm_tree::compaction::Leveled;
+use lsm_tree::config::{CompressionPolicy, PinningPolicy};
+use lsm_tree::{AbstractTree as _, AnyTree, Cache, CompressionType, Config, Guard as _, SeqNo, SequenceNumberCounter};
+use parking_lot::{Mutex, RwLock};
+
+use super::{Folder, failure};
+use crate::core::{Bytes, DiskError, RowChange, Table, TableRows, layout};
+
+/// Memory for blocks of the files. The Bloom filters of ten million jobs take 25 MiB of it.
+const CACHE: u64 = 48 << 20;
+/// Size of a merged file.
+const FILE_SIZE: u64 = 16 << 20;
+/// All files are merged if they take a quarter more than their rows need, and this many bytes.
+const GARBAGE: u64 = 16 << 20;
+/// A checkpoint waits while so many are not merged. `lsm-tree` cannot open more than 255.
+const MAX_UNMERGED: usize = 64;
+
+pub struct Tree {
+    pub number: u64,
+    rows: AnyTree,
+    /// Sequence number from which the last change of the files is visible.
+    visible: SequenceNumberCounter,
+    /// The tables that are in use, the newest last. Locked while one is added.
+    tables: Mutex<Vec<Weak<RwLock<SeqNo>>>>,
+    merging: Mutex<Merging>,
+    /// Locked during a merge.
+    turn: Mutex<()>,
+    place: Place,
+}
+
+#[derive(Debug, Default)]
+struct Merging {
+    is_running: bool,
+    /// Size of the rows at the last checkpoint, until the thread has seen it.
+    request: Option<u64>,
+    /// What the files took beyond the size of their rows when all were last merged.
+    excess: u64,
+}
+
+/// The folder of a tree. It is removed with the tree, unless it has the last checkpoint.
+struct Place {
+    path: PathBuf,
+    is_kept: AtomicBool,
+    folder: Folder,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        if !*self.is_kept.get_mut() {
+            let (path, folder) = (self.path.clone(), self.folder.clone());
+            // It may have gigabytes. What remains is removed at the next start.
+            let remove = move || drop((std::fs::remove_dir_all(path), folder));
+            drop(std::thread::Builder::new().name("remove".into()).spawn(remove));
+        }
+    }
+}
+
+impl fmt::Debug for Tree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.place.path.fmt(f)
+    }
+}
+
+impl Tree {
+    /// Opens or creates the tree with this number.
+    pub fn open(folder: Folder, number: u64, is_kept: bool) -> Result<Arc<Self>, DiskError> {
+        let place = Place { path: folder.path_of(number), is_kept: is_kept.into(), folder };
+        let [next, visible] = [(); 2].map(|()| SequenceNumberCounter::default());
+        let rows = Config::new(&place.path, next.clone(), visible.clone())
+            .use_cache(Arc::new(Cache::with_capacity_bytes(CACHE)))
+            .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
+            // In partitions, so that only the cache decides how much of them is in memory.
+            .filter_block_partitioning_policy(PinningPolicy::all(true))
+            .index_block_partitioning_policy(PinningPolicy::all(true))
+            .open()
+            .map_err(|error| failure(&place.path, error))?;
+        let first = rows.get_highest_persisted_seqno().unwrap_or_default() + 1;
+        next.set(first);
+        visible.set(first);
+        let (tables, merging, turn) = Default::default();
+        Ok(Arc::new(Self { number, rows, visible, tables, merging, turn, place }))
+    }
+
+    pub fn keep(&self, is_kept: bool) {
+        self.place.is_kept.store(is_kept, Ordering::Relaxed);
+    }
+
+    /// The rows as they were opened.
+    pub fn first_table(self: &Arc<Self>) -> Arc<dyn Table> {
+        self.add_table(&mut self.tables.lock())
+    }
+
+    fn add_table(self: &Arc<Self>, tables: &mut Vec<Weak<RwLock<SeqNo>>>) -> Arc<dyn Table> {
+        let seqno = Arc::new(RwLock::new(self.visible.get()));
+        tables.retain(|table| table.strong_count() > 0);
+        tables.push(Arc::downgrade(&seqno));
+        Arc::new(Version { tree: self.clone(), seqno })
+    }
+
+    fn failure(&self, error: impl fmt::Display) -> DiskError {
+        failure(&self.place.path, error)
+    }
+
+    /// The sequence number before which no table reads. The newest one moves on to the merged files.
+    fn watermark(&self) -> SeqNo {
+        let tables = self.tables.lock();
+        if let Some(newest) = tables.last().and_then(Weak::upgrade) {
+            *newest.write() = self.visible.get();
+        }
+        tables.iter().filter_map(Weak::upgrade).map(|seqno| *seqno.read()).fold(self.visible.get(), SeqNo::min)
+    }
+
+    /// Lets the thread look at the files. `live`: size of the rows.
+    fn request_merge(self: &Arc<Self>, live: u64) -> std::io::Result<()> {
+        let mut merging = self.merging.lock();
+        merging.request = Some(live);
+        if !merging.is_running {
+            let tree = self.clone();
+            std::thread::Builder::new().name("merge".into()).spawn(move || tree.merge_while_requested())?;
+            merging.is_running = true;
+        }
+        Ok(())
+    }
+
+    fn merge_while_requested(&self) {
+        let next = || {
+            let mut merging = self.merging.lock();
+            merging.is_running = merging.request.is_some();
+            merging.request.take()
+        };
+        while let Some(live) = next() {
+            if let Err(error) = self.merge(live) {
+                tracing::warn!(%error, folder = ?self, "files of the jobs cannot be merged, and take more space");
+            }
+        }
+    }
+
+    fn merge(&self, live: u64) -> lsm_tree::Result<()> {
+        let _turn = self.turn.lock();
+        let strategy = Arc::new(Leveled::default().with_table_target_size(FILE_SIZE));
+        loop {
+            // Files are deleted with their last version. So this happens here, and not under a lock that readers need.
+            let before = self.rows.current_version();
+            self.rows.compact(strategy.clone(), self.watermark())?;
+            self.remove_unread_files()?;
+            if self.rows.current_version().id() == before.id() {
+                break;
+            }
+        }
+        // Deleted jobs keep their space until their files are merged with those of the deletions.
+        let (live, excess) = {
+            let merging = self.merging.lock();
+            (merging.request.unwrap_or(live), merging.excess)
+        };
+        if self.rows.disk_space() > (live + excess) / 4 * 5 + GARBAGE {
+            let _before = self.rows.current_version();
+            self.rows.major_compact(FILE_SIZE, self.watermark())?;
+            self.remove_unread_files()?;
+            self.merging.lock().excess = self.rows.disk_space().saturating_sub(live).min(4 * live);
+        }
+        Ok(())
+    }
+
+    fn remove_unread_files(&self) -> lsm_tree::Result<()> {
+        let watermark = self.watermark();
+        self.rows.get_version_history_lock().maintenance(&self.place.path, watermark)
+    }
+}
+
+/// The rows of a tree after one of its checkpoints.
+#[derive(Debug)]
+struct Version {
+    tree: Arc<Tree>,
+    /// Locked while the files are chosen with it.
+    seqno: Arc<RwLock<SeqNo>>,
+}
+
+/// `lsm-tree` panics at longer keys. All stored ones are much shorter, so their order to the result is the same.
+fn shortened(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(u16::MAX.into())]
+}
+
+impl Table for Version {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DiskError> {
+        let value = self.tree.rows.get(shortened(key), *self.seqno.read()).map_err(|error| self.tree.failure(error))?;
+        Ok(value.map(|value| Bytes::from(&*value)))
+    }
+
+    fn range(&self, from: &[u8], until: &[u8]) -> TableRows {
+        let tree = self.tree.clone();
+        Box::new(self.tree.rows.range(shortened(from)..shortened(until), *self.seqno.read(), None).map(move |row| {
+            let (key, value) = row.into_inner().map_err(|error| tree.failure(error))?;
+            Ok((Bytes::from(&*key), Bytes::from(&*value)))
+        }))
+    }
+
+    fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, live: usize) -> Result<Arc<dyn Table>, DiskError> {
+        let (tree, mut is_checkpoint) = (&self.tree, false);
+        let write = || -> lsm_tree::Result<_> {
+            if tree.rows.l0_run_count() >= MAX_UNMERGED {
+                tree.merge(live as u64)?;
+            }
+            let mut file = tree.rows.ingestion()?;
+            for (key, value) in changes {
+                is_checkpoint |= *key == *layout::META;
+                match value {
+                    Some(value) => file.write(&*key, &*value)?,
+                    None => file.write_tombstone(&*key)?,
+                }
+            }
+            let mut tables = tree.tables.lock();
+            file.finish()?;
+            Ok(tree.add_table(&mut tables))
+        };
+        let table = write().map_err(|error| tree.failure(error))?;
+        if is_checkpoint {
+            tree.place.folder.make_current(tree).map_err(|error| tree.failure(error))?;
+        }
+        tree.request_merge(live as u64).map_err(|error| tree.failure(error))?;
+        Ok(table)
+    }
+
+    fn size(&self) -> u64 {
+        self.tree.rows.disk_space()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tree(folder: &tempfile::TempDir) -> Arc<Tree> {
+        Tree::open(Folder::open(&folder.path().join("jobs.redb")).expect("a folder"), 1, true).expect("it opens")
+    }
+
+    fn write(table: &dyn Table, value: u16) -> Arc<dyn Table> {
+        let row = (b"key".as_slice().into(), Some(value.to_be_bytes().into()));
+        table.with(&mut [row].into_iter(), 0).expect("the disk works")
+    }
+
+    #[test]
+    fn checkpoints_that_come_faster_than_merges_can_be_opened() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let first = tree(&folder);
+        first.merging.lock().is_running = true;
+        drop((0..300).fold(first.first_table(), |table, value| write(&*table, value)));
+        let again = Tree::open(first.place.folder.clone(), first.number, true).expect("it opens");
+        assert_eq!(again.first_table().get(b"key"), Ok(Some(299_u16.to_be_bytes().into())));
+    }
+
+    #[test]
+    fn keys_of_any_length_can_be_looked_up() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let table = write(&*tree(&folder).first_table(), 0);
+        let [a, z, zz] = [(b'a', 70_000), (b'z', 70_000), (b'z', 70_001)].map(|(byte, length)| vec![byte; length]);
+        assert_eq!(table.get(&a), Ok(None));
+        assert_eq!([table.range(&a, &z).count(), table.range(&z, &zz).count()], [1, 0]);
+    }
+}
