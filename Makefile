@@ -28,6 +28,9 @@ ONLY ?=
 SEEDS ?= 10000
 SIM := cargo test --package placement --test sim
 SIM_SCHEDULER := cargo test --package scheduler --test integration simulation::every_job
+SIM_CLUSTERS := cargo test --package scheduler --test sim clusters_keep
+# A seed of a whole cluster takes longer, so there are fewer unless SEEDS is given.
+CLUSTER_SEEDS := $(if $(filter file,$(origin SEEDS)),1000,$(SEEDS))
 
 .PHONY: help
 help: ## List the targets
@@ -88,12 +91,15 @@ else
 endif
 
 .PHONY: sim-scheduler
-sim-scheduler: ## The scheduler's simulation, with the same variables
+sim-scheduler: ## The scheduler's simulations of deliveries and of whole clusters, with the same variables
 ifdef SIM_SEED
 	$(SIM_SCHEDULER) -- --nocapture
+	$(SIM_CLUSTERS) -- --nocapture
 else
 	$(SIM_SCHEDULER) --profile sim --no-run
 	time SIM_SEEDS=$(SEEDS) $(SIM_SCHEDULER) --profile sim
+	$(SIM_CLUSTERS) --profile sim --no-run
+	time SIM_SEEDS=$(CLUSTER_SEEDS) $(SIM_CLUSTERS) --profile sim
 endif
 
 .PHONY: bench
