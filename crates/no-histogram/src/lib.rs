@@ -1,0 +1,25 @@
+//! Takes the place of `base2histogram`, with which `raft-log` measures its writes. That crate fills 26 MiB with tables
+//! at its first use, twice the memory of an idle scheduler, and nothing here reads the measurements.
+
+/// Records nothing.
+#[derive(Debug, Default)]
+pub struct Histogram;
+
+/// All are zero.
+#[derive(Debug, Default)]
+#[allow(missing_docs, reason = "they are named after their percentiles")]
+pub struct PercentileStats {
+    pub p50: u64,
+    pub p90: u64,
+    pub p99: u64,
+}
+
+impl Histogram {
+    /// Ignores the value.
+    pub fn record(&mut self, _value: u64) {}
+
+    /// The percentiles of no values.
+    pub fn percentile_stats(&self) -> PercentileStats {
+        PercentileStats::default()
+    }
+}
