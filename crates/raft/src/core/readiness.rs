@@ -10,6 +10,8 @@ use super::{Answer, Moment, majority};
 
 /// Members that can elect a leader do so within this time.
 const ELECTIONS: Duration = Duration::from_secs(10);
+/// A silent member may return for so long. Kubernetes waits as long for a node.
+const RETURN: Duration = Duration::from_mins(5);
 
 /// Whether the cluster of a member lacks a leader.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,11 +34,15 @@ impl Leaderless {
             return self.has_leader();
         }
         let lasts = now.saturating_sub(*self.since.get_or_insert(now));
-        let silent = answers.iter().filter(|answer| **answer == Answer::Silent).count();
-        self.is_certain = if answers.len() - silent < majority(answers.len()) {
+        let count = |kind| answers.iter().filter(|answer| **answer == kind).count();
+        let (silent, with_log, majority) = (count(Answer::Silent), count(Answer::Belongs), majority(answers.len()));
+        self.is_certain = if answers.len() - silent < majority {
             !self.had_leader && lasts >= patience
+        } else if with_log < majority && with_log + silent >= majority {
+            // The silent members may complete the majority, which the next step of a rollout would destroy.
+            lasts >= RETURN || with_log == 0
         } else {
-            lasts >= ELECTIONS || !answers.contains(&Answer::Belongs)
+            lasts >= ELECTIONS || with_log == 0
         };
     }
 
@@ -53,7 +59,7 @@ mod tests {
 
     /// After how many seconds with these answers the member is ready.
     fn ready_after(mut state: Leaderless, answers: &[Answer]) -> Option<u64> {
-        (0..100).find(|second| {
+        (0..1000).find(|second| {
             state.answered(answers, Moment::from_secs(*second), Duration::from_secs(35));
             state.is_certain()
         })
@@ -67,6 +73,7 @@ mod tests {
             ([Blank, Blank, Silent], Some(0), "the second of upstream's replicas is replaced"),
             ([Blank, Silent, Silent], Some(35), "the first one is, or DNS is outdated"),
             ([Blank, Belongs, Belongs], Some(10), "an election, or a lost majority"),
+            ([Blank, Belongs, Silent], Some(300), "the majority needs the silent one"),
         ] {
             assert_eq!(ready_after(Leaderless::default(), &answers), expected, "{case}");
         }
