@@ -181,7 +181,7 @@ impl Hub {
             }
             if let Some(leader) = &mut self.leader {
                 leader.reads.start(&self.parts.replica);
-                self.writer.propose(leader.term);
+                self.writer.propose(leader.term, leader.dispatcher.under_way());
             }
         }
     }

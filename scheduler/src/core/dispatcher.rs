@@ -233,6 +233,11 @@ impl Dispatcher {
         due.into_iter().chain(limit).min()
     }
 
+    /// Number of deliveries without a result.
+    pub fn under_way(&self) -> usize {
+        self.deliveries.count()
+    }
+
     /// The states of all concurrency limits.
     pub fn limits(&self) -> Vec<LimitState> {
         self.limiter.states(|audience| self.queues.count_due(audience, self.clock))

@@ -24,6 +24,10 @@ const ENTRY_SIZE: usize = PART;
 /// otherwise wait for the entry with the result of the last one.
 const LINGER: Duration = Duration::from_millis(10);
 const MAX_LINGERING: usize = 256;
+/// While so many deliveries are under way, more records are about to come. Entries are then at least so far apart,
+/// unless they are full, because each costs every replica more than a job does.
+const BUSY: usize = 4;
+const INTERVAL: Duration = Duration::from_millis(5);
 
 pub type Proposed = (ProposalId, Result<(), NotReplicated>);
 
@@ -38,6 +42,9 @@ pub struct Writer {
     under_way: Option<(ProposalId, Vec<Write>)>,
     proposal: Option<BoxFuture<'static, Proposed>>,
     last_number: u64,
+    last_proposed: Instant,
+    /// See [`BUSY`].
+    is_busy: bool,
     /// The last proposal failed, so the next one waits for [`Self::resume`].
     is_paused: bool,
     /// Audiences that have used most of their quota.
@@ -54,6 +61,8 @@ impl Writer {
             under_way: None,
             proposal: None,
             last_number: 0,
+            last_proposed: Instant::now(),
+            is_busy: false,
             is_paused: false,
             almost_full: BTreeSet::new(),
         }
@@ -65,8 +74,12 @@ impl Writer {
         {
             return drop(reply.send(Err(Refusal::Busy)));
         }
-        let may_wait = write.may_wait && self.waiting.len() < MAX_LINGERING;
-        let due = Instant::now() + if may_wait { LINGER } else { Duration::ZERO };
+        let has_room = self.waiting.len() < MAX_LINGERING && write.records.len() < ENTRY_SIZE / 16;
+        let due = match (has_room, write.may_wait, self.is_busy) {
+            (true, true, _) => Instant::now() + LINGER,
+            (true, false, true) => self.last_proposed + INTERVAL,
+            _ => Instant::now(),
+        };
         self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
         let cost = write.records.len().try_into().unwrap_or(u64::MAX);
         self.waiting.push(&write.namespace.clone(), cost, write);
@@ -112,8 +125,9 @@ impl Writer {
         Some(due.saturating_duration_since(Instant::now()))
     }
 
-    /// Proposes the next entry if it is due.
-    pub fn propose(&mut self, term: u64) {
+    /// Proposes the next entry if it is due. `deliveries`: how many are under way.
+    pub fn propose(&mut self, term: u64, deliveries: usize) {
+        self.is_busy = deliveries >= BUSY;
         if self.pause() != Some(Duration::ZERO) {
             return;
         }
@@ -122,6 +136,7 @@ impl Writer {
             return;
         }
         self.last_number += 1;
+        self.last_proposed = Instant::now();
         let proposal = ProposalId { term, number: self.last_number };
         let mut entry = codec::begin_entry(proposal);
         entry.reserve_exact(writes.iter().map(|write| write.records.len()).sum());

@@ -46,6 +46,10 @@ impl Deliveries {
         Some((delivery, next))
     }
 
+    pub fn count(&self) -> usize {
+        self.under_way.len()
+    }
+
     pub fn has(&self, trigger: &Trigger) -> bool {
         self.under_way.contains_key(trigger)
     }
