@@ -72,7 +72,7 @@ use crate::metrics::Metrics;
 use crate::namespaces::NamespacesTask;
 use crate::peers::{PeerServer, Peers};
 use crate::replica::Replica;
-use crate::replicated_state::FORMAT_2;
+use crate::replicated_state::{FORMAT_2, ReplicatedState};
 use crate::takeover::{TakeoverTask, UpstreamFolder};
 use crate::volume::{Folder, Volume};
 
@@ -162,7 +162,7 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let metrics = Metrics::register(&mut registry);
     let admission = admission(&config);
     registry.sub_registry_with_prefix("dapr_scheduler").register_collector(Box::new(admission.clone()));
-    let (certificate, peer_port) = (health.target("security-provider"), health.target("scheduler-etcd-embed"));
+    let (certificate, port) = (health.target("security-provider"), health.target("scheduler-etcd-embed"));
     let serving = Arc::new(health.target("scheduler-server"));
     if let Some(port) = config.metrics_port {
         let listener = admin::listen(&config.listen_address, port).await?;
@@ -194,8 +194,7 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
 
     let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
     let routes = peer_routes(raft_tasks.service.clone(), &leader, &replica, &hub_handle, &folder);
-    let (node, port) = (replica.node.clone(), peer_port);
-    let peer_server = PeerServer { node, peers: peers.clone(), routes, certificate, port };
+    let peer_server = PeerServer { node: replica.node.clone(), peers: peers.clone(), routes, certificate, port };
     tasks.spawn("scheduler.peers", |stop| peer_server.run(stop));
     spawn_raft(&mut tasks, replica.node.clone(), raft_tasks, peers.clone());
     let uplink =
@@ -303,8 +302,10 @@ async fn open_store(
         tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
     }
     let store = Store::open(Some(&file))?;
+    store.admit(<ReplicatedState as raft::Durable>::NEWEST_FORMAT)?;
     if store.format() < FORMAT_2 {
         takeover::set_aside_stray_folder(&file)?;
+        Folder::open(&file)?.remove_unfinished()?;
     }
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(&file)?);
     let address = members.get(&id).cloned().unwrap_or_default();

@@ -50,8 +50,14 @@ pub fn folder_of(store: &Path) -> PathBuf {
     store.with_added_extension("d")
 }
 
+/// The numbers of the trees in a folder.
+fn numbers(path: &Path) -> io::Result<Vec<u64>> {
+    let entries = fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(entries.iter().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
+}
+
 impl Folder {
-    /// Opens or creates the folder for the file of a store. Removes the trees that an earlier process left unfinished.
+    /// Opens or creates the folder for the file of a store. If it has a checkpoint, removes the other trees.
     pub fn open(store: &Path) -> Result<Self, DiskError> {
         let path = folder_of(store).join("state");
         Self::open_at(&path).map_err(|error| failure(&path, error))
@@ -69,15 +75,22 @@ impl Folder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
-        for entry in fs::read_dir(path)? {
-            let entry = entry?;
-            let number = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
-            if number.is_some() && number != current {
-                fs::remove_dir_all(entry.path())?;
-            }
+        let last_number = numbers(path)?.into_iter().chain(current).max().unwrap_or_default().into();
+        let (path, has_checkpoint) = (path.to_owned(), current.is_some());
+        let folder =
+            Self(Arc::new(Shared { path, current: Mutex::new((current, Weak::new())), last_number, _lock: lock }));
+        // If that file was lost, a tree may be the only copy of the jobs.
+        if has_checkpoint {
+            folder.remove_unfinished()?;
         }
-        let (last_number, current) = (current.unwrap_or_default().into(), Mutex::new((current, Weak::new())));
-        Ok(Self(Arc::new(Shared { path: path.to_owned(), current, last_number, _lock: lock })))
+        Ok(folder)
+    }
+
+    /// Removes the trees that an earlier process left without a checkpoint.
+    pub fn remove_unfinished(&self) -> io::Result<()> {
+        let current = self.0.current.lock().0;
+        let mut others = numbers(&self.0.path)?.into_iter().filter(|number| Some(*number) != current);
+        others.try_for_each(|number| fs::remove_dir_all(self.path_of(number)))
     }
 
     fn path_of(&self, number: u64) -> PathBuf {

@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 const DATED: &str = "jobs-%Y-%m-%dT%H-%M-%SZ.backup";
 /// Beginning and end of the name of a [`Draft`].
 const DRAFT_PREFIX: &str = "jobs-";
-const DRAFT_SUFFIX: &str = ".partial";
+const DRAFT_SUFFIX: &str = ".unfinished";
 
 /// A file that is being written. Only its owner may read it. Dropping it removes it.
 pub struct Draft {

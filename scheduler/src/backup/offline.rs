@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft::{Machine, Store};
+use raft::{Durable as _, Machine, Store};
 use runtime::BoxError;
 
 use super::file;
@@ -18,6 +18,7 @@ pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
         return Err(format!("{} is not the file of a store, such as {}", store.display(), crate::STORE_FILE).into());
     }
     let opened = Store::open(Some(store))?;
+    opened.admit(ReplicatedState::NEWEST_FORMAT)?;
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(store)?);
     let state = Machine::<ReplicatedState>::read_stopped(opened, volume)?;
     if !state.is_complete() {

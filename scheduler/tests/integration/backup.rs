@@ -315,7 +315,7 @@ async fn a_backup_overwrites_no_file_and_one_that_fails_leaves_none() {
 async fn a_folder_keeps_its_newest_backups_and_all_other_files() {
     let (backups, data) = (folder(), folder());
     let dated = |year: u16| format!("jobs-{year}-01-31T03-17-00Z.backup");
-    for name in [dated(2001), dated(2002), dated(2003), "jobs-killed.partial".into(), "jobs-mine.backup".into()] {
+    for name in [dated(2001), dated(2002), dated(2003), "jobs-killed.unfinished".into(), "jobs-mine.backup".into()] {
         fs::write(backups.path().join(name), "old").expect("a file");
     }
     let (path, store) = (text(backups.path()), former_store(data.path()));

@@ -118,6 +118,20 @@ async fn a_snapshot_has_the_jobs_of_its_checkpoint_and_replaces_others_only_when
 }
 
 #[tokio::test]
+async fn jobs_stay_on_the_disk_if_the_file_that_names_their_tree_is_lost() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut state = ReplicatedState::restore(&volume(&folder).await, None).expect("a folder");
+    store(&mut state, 1, 10);
+    checkpoint(&mut state, "stored");
+    drop(state);
+    let (current, aside) = (folder.path().join("jobs.redb.d/state/current"), folder.path().join("aside"));
+    fs::rename(&current, &aside).expect("it exists");
+    assert!(ReplicatedState::open(&volume(&folder).await).is_err());
+    fs::rename(&aside, &current).expect("it exists");
+    assert_eq!(names(&ReplicatedState::open(&volume(&folder).await).expect("it has a checkpoint")), ["1"]);
+}
+
+#[tokio::test]
 async fn the_space_of_deleted_jobs_is_freed() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut state = ReplicatedState::restore(&volume(&folder).await, None).expect("a folder");

@@ -71,7 +71,15 @@ impl<D: Durable> Machine<D> {
     pub fn read_stopped(store: Store, volume: D::Volume) -> Result<D, StartError> {
         store.admit(D::NEWEST_FORMAT)?;
         let (mut state, _) = load::<D>(&store, &volume)?;
-        store.replay(state.last_applied, |entries| state.apply(entries, D::apply))?;
+        store.replay(state.last_applied, |entries| {
+            let next = state.last_applied.map_or(0, |id| id.index + 1);
+            if entries.first().is_some_and(|first| first.log_id.index != next) {
+                return Err(unreadable(
+                    "the log does not continue the checkpoint: they were copied at different times",
+                ));
+            }
+            state.apply(entries, D::apply)
+        })?;
         Ok(state.application)
     }
 }

@@ -46,7 +46,7 @@ impl Store {
     }
 
     /// Fails if the format is above `newest`.
-    pub(crate) fn admit(&self, newest: u32) -> Result<(), OpenError> {
+    pub fn admit(&self, newest: u32) -> Result<(), OpenError> {
         if self.format() > newest {
             return Err(OpenError::Format { found: self.format(), supported: newest });
         }
