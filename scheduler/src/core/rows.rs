@@ -107,12 +107,13 @@ impl Rows {
 
     /// Sets or removes a row. `existed`: whether it may have had a value.
     pub fn set(&mut self, key: Bytes, value: Option<Bytes>, existed: bool) {
-        let size = |value: &Option<Bytes>| key.len() + value.as_ref().map_or(0, |value| value.len()) + OVERHEAD;
+        let key_size = key.len();
+        let size = |value: &Option<Bytes>| key_size + value.as_ref().map_or(0, |value| value.len()) + OVERHEAD;
         let Layer { cells, size: total } = &mut self.changed;
         let hides = cells.get(&key).map_or(existed && self.table.is_some(), |(_, known)| known.hides);
         let former = if hides || value.is_some() {
             *total += size(&value);
-            cells.insert(key.clone(), Cell { value, hides })
+            cells.insert(key, Cell { value, hides })
         } else {
             cells.remove(&key)
         };

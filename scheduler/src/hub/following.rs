@@ -54,7 +54,7 @@ impl Hub {
             }
             LeaderMessage::Deliver(Delivery { stream, job }) => match job.map(codec::read_job) {
                 Some(Ok(job)) => {
-                    self.deliver(StreamId { replica: self.parts.replica.id(), number: stream }, job.into())
+                    self.deliver(StreamId { replica: self.parts.replica.id(), number: stream }, job.into());
                 }
                 unreadable => {
                     tracing::error!(?unreadable, "message of the leader cannot be decoded: it may run another release");

@@ -140,12 +140,12 @@ impl Operator {
             }
             Step::PowerLoss => world.set.lock().kill(&world, one, State::Lost),
             Step::Blackout if self.has_volumes => {
-                (0..replicas).for_each(|each| world.set.lock().kill(&world, each, State::Lost))
+                (0..replicas).for_each(|each| world.set.lock().kill(&world, each, State::Lost));
             }
             Step::LoseDisk if replicas > 1 => self.lose_disk(one),
             Step::Recover if replicas > 1 && self.has_volumes => self.recover(one).await,
             Step::Crash | Step::Blackout | Step::LoseDisk | Step::Recover => {
-                world.set.lock().kill(&world, one, State::Ended)
+                world.set.lock().kill(&world, one, State::Ended);
             }
             Step::Pause => world.processes().get(one).into_iter().for_each(|process| self.pause(process, time)),
             Step::PauseMajority => self.pause_majority(one, ms(world.draw("majority", 3000..10_000))).await,
@@ -202,7 +202,9 @@ impl Operator {
         self.change(|template| template.forced = None);
         self.until_whole().await;
         let others: Vec<_> = self.world.set.lock().drives.keys().copied().filter(|other| *other != survivor).collect();
-        others.into_iter().for_each(|other| self.lose_disk(other));
+        for other in others {
+            self.lose_disk(other);
+        }
         sleep(ms(3000)).await;
         {
             let mut ledger = self.world.ledger.lock();

@@ -136,7 +136,9 @@ async fn refusal(leader: &Running<Journal>) -> String {
     let to_name = leader.node.member().name.clone();
     let probe = Some(wire::request::Body::Probe(wire::ProbeRequest {}));
     let state = leader.service.answer(wire::Request { body: probe, ..wire::Request::default() }).await;
-    let Some(wire::reply::Body::Probe(state)) = state.expect("an answer").body else { panic!("no state") };
+    let Some(wire::reply::Body::Probe(state)) = state.expect("an answer").body else {
+        unreachable!("a probe gets a state")
+    };
     let member = Some(wire::Member { name: "old".into(), address: "old:1".into() });
     let body = Some(wire::request::Body::Join(wire::JoinRequest { node: 7, member, newest_format: 0 }));
     let join = wire::Request { cluster: state.cluster, to_node: state.node, to_name, body, ..wire::Request::default() };
