@@ -1,6 +1,6 @@
 //! The folder with this replica's jobs.
 //!
-//! Each subfolder is a [tree](tree) with a number. The file `current` names the one with the last checkpoint. Another
+//! Each subfolder is a tree with a number. The file `current` names the one with the last checkpoint. Another
 //! one is written while a snapshot arrives, and earlier ones stay while they are read.
 
 mod tree;

@@ -1,4 +1,4 @@
-//! The jobs in a backup, which are inside of its [frames](super::frames).
+//! The jobs in a backup, which are inside of its frames.
 //!
 //! Each job is the length of its description, the length of its content, the description and the content. The
 //! description is a `daprcp.jobs.v1.Job` with its progress, without content and version. After the last job come a
