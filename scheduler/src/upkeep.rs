@@ -24,7 +24,6 @@ pub async fn raise_format(replica: &Replica) {
     }
 }
 
-/// Runs until stopped.
 pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {
     let work = async {
         loop {

@@ -15,13 +15,12 @@ use tonic::{Request, Response, Status, Streaming};
 use super::chunks::{self, STALL_LIMIT};
 use super::{file, restore};
 use crate::core::Jobs;
-use crate::grpc::LeaderClient;
+use crate::grpc::{LEADER_WAIT_LIMIT, LeaderClient};
 use crate::replica::Replica;
 use crate::status::Refusal;
 use crate::upkeep;
 
-/// How long a call waits for a leader, and how often it looks. An election takes a few seconds at most.
-const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);
+/// How often a call that waits for a leader looks for one.
 const LEADER_CHECK: Duration = Duration::from_millis(100);
 /// Marks a call that a follower has passed on, so that it is not passed back.
 const FORWARDED: &str = "forwarded";

@@ -24,7 +24,7 @@ use crate::peers::Peers;
 use crate::status::Refusal;
 
 /// How long a request waits for a leader. An election takes a few seconds at most, and sidecars wait for 30 s.
-const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);
+pub const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);
 /// Pauses before a request is sent to the same leader again.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_secs(1) };
 /// Pause before a stopping replica cancels a request. Sidecars before 1.18.3 repeat it without a pause of their own.
