@@ -17,9 +17,9 @@ ARCHIVES := cargo run --quiet --package programs --bin images --
 PACKAGES ?= target/chart
 HELM ?= helm
 
-# Counts the releases of the chart for one version of the runtime: 1.18.3, 1.18.3+1, …
+# Counts the releases of the chart for one version of the runtime: 1.19.0, 1.19.0+1, …
 REVISION ?=
-CHART_VERSION = 1.18.3$(if $(REVISION),+$(REVISION))
+CHART_VERSION = 1.19.0$(if $(REVISION),+$(REVISION))
 
 # Files in e2e/tests that `make e2e` or `make test-compat` runs instead of all: ONLY=compat_nodes.
 ONLY ?=
@@ -150,7 +150,7 @@ images: ## Build the images with Docker, and push them: make images REGISTRY=reg
 	docker build --file e2e/Dockerfile --build-arg REGISTRY=$(REGISTRY) --output target/images .
 	for component in operator sentry placement injector scheduler; do \
 		docker load --input target/images/$$component.tar; \
-		$(if $(PUSH),docker push $(REGISTRY)/$$component:1.18.3;) \
+		$(if $(PUSH),docker push $(REGISTRY)/$$component:1.19.0;) \
 	done
 	cat target/images/images.txt
 
