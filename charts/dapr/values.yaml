@@ -85,6 +85,9 @@ global:
     serviceName: ""
   scheduler:
     enabled: true
+    placement:
+      # true: the scheduler places actors, and placement is not installed.
+      enabled: false
 
   daprControlPlaneOs: linux
   # Unset: any architecture.
@@ -117,6 +120,9 @@ global:
   # mtls.enabled, another trust domain or certificate authority) is refused unless this
   # is true.
   allowDisruptiveUpgrade: false
+  # added: Jobs before and after an upgrade apply the CRDs, and replace placement so
+  # that actors wait only seconds. They run only if there is something to do.
+  upgradeHooks: true
   # added: the state of the cluster, for `helm template` and GitOps tools, which render
   # without access to it: mtls.enabled, mtls.controlPlaneTrustDomain, trustAnchors (PEM).
   installed: {}
@@ -267,6 +273,8 @@ dapr_sentry:
   runAsNonRoot: true
   resources: {}
   extraEnvVars: {}
+  # Further arguments of sentry, for example "--jwt-ttl=48h".
+  extraArgs: []
   mode: kubernetes
 
 dapr_sidecar_injector:
@@ -446,7 +454,7 @@ dapr_scheduler:
     inMemoryStorage: false
   etcdSpaceQuota: 9.2E
   etcdCompactionMode: revision
-  etcdCompactionRetention: "1000000"
+  etcdCompactionRetention: "10000"
   etcdSnapshotCount: 100000
   etcdMaxSnapshots: 10
   etcdMaxWals: 10

@@ -61,6 +61,7 @@ annotations:
   port: {{ .Values.global.prometheus.port }}
   targetPort: {{ .Values.global.prometheus.port }}
   protocol: TCP
+  appProtocol: http
 {{- end }}
 {{- end -}}
 
@@ -92,6 +93,20 @@ The default applies to empty names, which `--reuse-values` takes from the values
 {{- $own := .scope.Values.global.controlPlane -}}
 {{ toString $own.registry | trimSuffix "/" }}/{{ default .default .name }}:{{ default .scope.Chart.AppVersion $own.tag }}
 {{- end -}}
+{{- end -}}
+
+{{/*
+dict "global" . "name" image.name: returns "true" if the image may be upstream's, otherwise nothing. That is a complete
+reference outside of the registry of this control plane.
+*/}}
+{{- define "dapr.mayBeUpstreams" -}}
+{{- $own := print (toString .global.controlPlane.registry | trimSuffix "/") "/" -}}
+{{- if and (contains "/" .name) (not (hasPrefix $own .name)) }}true{{ end -}}
+{{- end -}}
+
+{{/* Takes an image reference. Returns the version with which its tag begins, such as 1.19.0, or nothing. */}}
+{{- define "dapr.imageVersion" -}}
+{{ regexFind ":v?[0-9]+[.][0-9]+[.][0-9]+" (base .) | trimPrefix ":" | trimPrefix "v" }}
 {{- end -}}
 
 {{/* dict "scope" . "name" image.name "default" name: an image of upstream. */}}
@@ -494,7 +509,7 @@ rules:
 
 {{/* Takes global. Returns "true" if placement is installed, otherwise nothing. */}}
 {{- define "dapr.placementEnabled" -}}
-{{- if and .actors.enabled (eq .actors.serviceName "placement") }}true{{ end -}}
+{{- if and .actors.enabled (eq .actors.serviceName "placement") (not .scheduler.placement.enabled) }}true{{ end -}}
 {{- end -}}
 
 {{/* dict "key" path of the value "name" its value: the address of the service with this name. */}}

@@ -11,6 +11,8 @@ dict "root" . "v" values "installed" dict: fills `installed` with
   bundle     metadata of the Secret with the certificate authority
   sentry     whose sentry runs, `rust` or `upstream`; `upstream` also if there is none
   image      image of the running operator
+  sidecar    image that the running injector adds
+  sets       the StatefulSets by their names
   claims     volume claim templates by the name of their StatefulSet, if that is installed
   scheduler  whose scheduler runs, `rust` or `upstream`; empty if there is none
 */}}
@@ -35,14 +37,20 @@ dict "root" . "v" values "installed" dict: fills `installed` with
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "Deployment" $namespace "dapr-operator") -}}
 {{- if eq .name "dapr-operator" }}{{ $_ := set $installed "image" .image }}{{ end -}}
 {{- end -}}
+{{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "Deployment" $namespace "dapr-sidecar-injector") -}}
+{{- range .env }}{{ if eq .name "SIDECAR_IMAGE" }}{{ $_ := set $installed "sidecar" .value }}{{ end }}{{ end -}}
+{{- end -}}
+{{- $sets := dict -}}
 {{- $claims := dict -}}
 {{- $implementations := dict -}}
 {{- range $name := list "dapr-placement-server" "dapr-scheduler-server" -}}
 {{- with lookup "apps/v1" "StatefulSet" $namespace $name -}}
+{{- $_ := set $sets $name . -}}
 {{- $_ := set $claims $name (dig "spec" "volumeClaimTemplates" list .) -}}
 {{- $_ := set $implementations $name (dig "spec" "template" "metadata" "labels" "dapr.io/implementation" "upstream" .) -}}
 {{- end -}}
 {{- end -}}
+{{- $_ := set $installed "sets" $sets -}}
 {{- $_ := set $installed "claims" $claims -}}
 {{- $_ := set $installed "scheduler" (get $implementations "dapr-scheduler-server") -}}
 {{- end -}}

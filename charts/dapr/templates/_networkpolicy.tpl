@@ -53,3 +53,32 @@ spec:
     {{- toYaml . | nindent 2 }}
   {{- end }}
 {{- end -}}
+
+{{/*
+Takes global.networkPolicy. Returns the connections to the API server as a JSON list. A NetworkPolicy cannot select it as
+a pod, so the values have its addresses. With Cilium the list is empty, because dapr.ciliumPolicy allows them.
+*/}}
+{{- define "dapr.toAPIServer" -}}
+{{- $peers := list -}}
+{{- range .apiServerCIDRs }}{{ $peers = append $peers (dict "ipBlock" (dict "cidr" .)) }}{{ end -}}
+{{ ternary list (list (dict "ports" .apiServerPorts "peers" $peers)) (eq .cilium true) | toJson }}
+{{- end -}}
+
+{{/* dict "scope" . "name" name "apps" list: a CiliumNetworkPolicy that lets these pods connect to the API server. */}}
+{{- define "dapr.ciliumPolicy" -}}
+apiVersion: cilium.io/v2
+kind: CiliumNetworkPolicy
+metadata:
+  name: {{ .name }}
+  namespace: {{ .scope.Release.Namespace }}
+  labels:
+    {{- include "dapr.labels" .scope | nindent 4 }}
+spec:
+  endpointSelector:
+    matchExpressions:
+    - key: app
+      operator: In
+      values: {{ toJson .apps }}
+  egress:
+  - toEntities: [kube-apiserver]
+{{- end -}}

@@ -18,6 +18,17 @@ Documentation: https://docs.dapr.io
 > Warning: this chart does not know these values, so they have no effect:
 {{ trim $unknown | indent 4 }}
 {{- end }}
+{{- include "dapr.sidecarNotes" . }}
+{{- include "dapr.pinnedImageNotes" . }}
+{{- include "dapr.hookNotes" . }}
+{{- if include "dapr.schedulerServesPlacement" .V }}
+
+The scheduler places actors, also for sidecars before 1.19. Placement is not installed.
+{{- else if .V.global.scheduler.placement.enabled }}
+
+> Warning: upstream's scheduler places actors, and placement is not installed. Sidecars
+> before 1.19 have no actors and no workflows.
+{{- end }}
 {{- if include "dapr.localImages" (dict "root" . "v" .V) }}
 
 > Warning: images with the registry localhost cannot be pulled, so they run only on nodes
@@ -61,19 +72,79 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
 {{- end }}
 {{- end -}}
 
-{{/* One line for each image. If a value is a complete reference, its key follows. */}}
-{{- define "dapr.imageNotes" -}}
+{{/* The images that are installed, as a YAML list: program, reference, and the value that names it. */}}
+{{- define "dapr.images" -}}
+{{- $injects := .V.dapr_sidecar_injector.enabled -}}
 {{- range $image := list
-  (list "operator" "dapr_operator" "image" "dapr.controlPlaneImage")
-  (list "sentry" "dapr_sentry" "image" "dapr.controlPlaneImage")
-  (list "placement" "dapr_placement" "image" "dapr.controlPlaneImage")
-  (list "injector" "dapr_sidecar_injector" "injectorImage" "dapr.controlPlaneImage")
-  (list "scheduler" "dapr_scheduler" "image" "dapr.schedulerImage")
-  (list "daprd" "dapr_sidecar_injector" "image" "dapr.runtimeImage") }}
+  (list "operator" "dapr_operator" "image" "dapr.controlPlaneImage" true)
+  (list "sentry" "dapr_sentry" "image" "dapr.controlPlaneImage" true)
+  (list "placement" "dapr_placement" "image" "dapr.controlPlaneImage" (include "dapr.placementEnabled" .V.global))
+  (list "injector" "dapr_sidecar_injector" "injectorImage" "dapr.controlPlaneImage" $injects)
+  (list "scheduler" "dapr_scheduler" "image" "dapr.schedulerImage" .V.global.scheduler.enabled)
+  (list "daprd" "dapr_sidecar_injector" "image" "dapr.runtimeImage" $injects) }}
+{{- if index $image 4 }}
 {{- $scope := index $.Scope (index $image 1) }}
 {{- $name := (index $scope.Values (index $image 2)).name }}
-{{- $given := ternary (printf " (from %s.%s.name)" (index $image 1) (index $image 2)) "" (contains "/" $name) }}
-  {{ printf "%-10s" (index $image 0) }} {{ include (index $image 3) (dict "scope" $scope "name" $name "default" (index $image 0)) }}{{ $given }}
+- program: {{ index $image 0 }}
+  reference: {{ include (index $image 3) (dict "scope" $scope "name" $name "default" (index $image 0)) | toJson }}
+  key: {{ index $image 1 }}.{{ index $image 2 }}.name
+  name: {{ toJson $name }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* One line for each image. If a value is a complete reference, its key follows. */}}
+{{- define "dapr.imageNotes" -}}
+{{- range include "dapr.images" . | fromYamlArray }}
+  {{ printf "%-10s" .program }} {{ .reference }}{{ if contains "/" .name }} (from {{ .key }}){{ end }}
+{{- end }}
+{{- end -}}
+
+{{- define "dapr.pinnedImageNotes" -}}
+{{- $keys := list }}
+{{- range include "dapr.images" . | fromYamlArray }}
+{{- $isChosen := or (eq .program "daprd") (and (eq .program "scheduler") (not (include "dapr.ownScheduler" $.V))) }}
+{{- if and (not $isChosen) (include "dapr.mayBeUpstreams" (dict "global" $.V.global "name" .name)) }}{{ $keys = append $keys .key }}{{ end }}
+{{- end }}
+{{- if $keys }}
+
+> Warning: these values name images outside of global.controlPlane.registry. If these are
+> upstream's, its services run, and the added values have no effect on them. Remove the
+> values, or set global.controlPlane.registry if the images are of this control plane:
+{{ join "\n" $keys | indent 4 }}
+{{- end }}
+{{- end -}}
+
+{{- define "dapr.sidecarNotes" -}}
+{{- range include "dapr.images" . | fromYamlArray }}
+{{- $version := include "dapr.imageVersion" .reference }}
+{{- if and (eq .program "daprd") $version }}
+{{- $key := ternary .key "global.tag" (contains "/" .name) }}
+{{- $installed := include "dapr.imageVersion" (default "" $.Installed.sidecar) }}
+{{- if not (semverCompare ">=1.16.0, <1.20.0" $version) }}
+
+> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, but this control plane
+> supports only 1.16 to 1.19. Remove the value, or name one of these releases.
+{{- end }}
+{{- if and $installed (semverCompare (print "<" $installed) $version) }}
+
+> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which is older than {{ $installed }},
+> which they got until now. They lack its fixes, and ignore fields that it added.
+{{- end }}
+{{- if and (eq $key "global.tag") (ne (toString $.Values.global.tag) $.V.global.tag) (not (dig "global" "tag" "" (default dict $.Values.dapr))) $.Values.global.tag }}
+
+global.tag was {{ $.Values.global.tag }}, the default of the chart whose values are reused, and is now {{ $version }}.
+To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag={{ $.Values.global.tag }}.
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "dapr.hookNotes" -}}
+{{- if and (include "dapr.upgradeSteps" . | fromJson) (not (include "dapr.canRunHooks" .)) }}
+
+> Warning: no upgrade hooks ran, because dapr_operator.image.name or global.controlPlane.tag
+> names an image that may lack them. Apply the CRDs of this chart yourself.
 {{- end }}
 {{- end -}}
 

@@ -7,6 +7,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- include "dapr.refusePartialCA" .v.dapr_sentry.tls -}}
 {{- include "dapr.refuseTwoPasswords" .v.dapr_scheduler -}}
 {{- include "dapr.refuseOtherScheduler" .v.dapr_scheduler -}}
+{{- include "dapr.refusePlacementWithoutScheduler" .v.global -}}
 {{- include "dapr.refuseBackupsWithoutVolume" .v.dapr_scheduler.backup -}}
 {{- include "dapr.refuseSilentMetrics" .v.global.prometheus -}}
 {{- include "dapr.refuseReservedKeys" .v -}}
@@ -48,6 +49,19 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- end -}}
 {{- if and .backup.schedule (ne .implementation "rust") -}}
 {{- fail "dapr_scheduler.backup.schedule is set, but upstream's scheduler has no backups: remove it, or set dapr_scheduler.implementation to rust" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The messages begin like upstream's. */}}
+{{- define "dapr.refusePlacementWithoutScheduler" -}}
+{{- if .scheduler.placement.enabled -}}
+{{- if not .scheduler.enabled -}}
+{{- fail "global.scheduler.placement.enabled requires global.scheduler.enabled, which is false: nothing would place actors" -}}
+{{- else if not .actors.enabled -}}
+{{- fail "global.scheduler.placement.enabled requires global.actors.enabled, which is false: sidecars would have no actors" -}}
+{{- else if ne .actors.serviceName "placement" -}}
+{{- fail (printf "global.scheduler.placement.enabled requires global.actors.serviceName=placement, but it is %q" .actors.serviceName) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 

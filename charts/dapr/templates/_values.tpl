@@ -16,13 +16,14 @@ Neither .Values nor the values of a parent chart are changed.
 {{- $v := deepCopy (omit .Values "dapr") -}}
 {{- /* Helm removes only those keys with `null` that the chart has by default. */ -}}
 {{- include "dapr.overlay" (dict "into" $v "from" $v) -}}
-{{- $without := ternary $index.without dict (eq (toString $v.valuesVersion) .Chart.Version) -}}
+{{- $without := ternary dict $index.without (empty $v.valuesVersion) -}}
 {{- /* Every chart that has this key also has both fsGroups. So if reused values lack one, `null` has removed it. */ -}}
 {{- if and (not $without) (hasKey (dig "dapr_scheduler" "securityContext" dict $v) "runAsNonRoot") -}}
 {{- $without = dict "dapr_placement" (dict "fsGroup" "") "dapr_scheduler" (dict "securityContext" (dict "fsGroup" "")) -}}
 {{- end -}}
 {{- $missing := dict "into" $v "defaults" $index.defaults "known" $index.known "without" $without -}}
 {{- include "dapr.fill" $missing -}}
+{{- include "dapr.resolveOldTag" (dict "v" $v "default" $index.defaults.global.tag) -}}
 {{- with .Values.dapr -}}
 {{- include "dapr.refuseConflict" (dict "nested" . "top" $v "defaults" $index.defaults "path" "") -}}
 {{- include "dapr.overlay" (dict "into" $v "from" .) -}}
@@ -32,7 +33,7 @@ Neither .Values nor the values of a parent chart are changed.
 {{- include "dapr.resolveReplicas" $v -}}
 {{- if not .Values.valuesVersion }}{{ include "dapr.resolveOldDefaults" (dict "v" $v "defaults" $index.defaults) }}{{ end -}}
 {{- include "dapr.resolvePlacement" $v -}}
-{{- include "dapr.resolveScheduler" $v.dapr_scheduler -}}
+{{- include "dapr.resolveScheduler" $v -}}
 {{- include "dapr.resolveDnsSuffix" $v.global -}}
 {{- include "dapr.resolveNamespaces" (dict "rbac" $v.global.rbac "own" .Release.Namespace) -}}
 {{- include "dapr.resolveHardened" $v -}}
@@ -54,8 +55,9 @@ Neither .Values nor the values of a parent chart are changed.
 Adds missing keys to the values.
 
 - With `--reuse-values` from another chart, missing keys are new in this one, and get their defaults.
-- In values of this chart, which `valuesVersion` identifies, `null` has removed the missing keys. They get the
-  `default` of the schema, or their usual default if the schema has none.
+- In values of any release of this chart, which have `valuesVersion`, `null` has removed the missing keys. They get
+  the `default` of the schema, or their usual default if the schema has none. So a key that a later release adds must
+  have no other `default` in the schema than its usual one.
 
 Maps with arbitrary keys, such as labels, are only added as a whole, so a key that was removed from one stays
 removed.
@@ -160,6 +162,13 @@ Replaces defaults of upstream's older charts, which `--reuse-values` keeps. dict
 {{- end -}}
 {{- end -}}
 
+{{/* Replaces the default tag of an earlier release of this chart, which `--reuse-values` keeps. dict "v" values "default" tag */}}
+{{- define "dapr.resolveOldTag" -}}
+{{- if eq (toString .v.global.tag) (toString .v.valuesVersion | splitList "+" | first) -}}
+{{- $_ := set .v.global "tag" .default -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Adds the dot that must separate the suffix from the name before it. */}}
 {{- define "dapr.resolveDnsSuffix" -}}
 {{- $suffix := toString .dnsSuffix -}}
@@ -211,8 +220,15 @@ no replicas, but the members stay.
 
 {{/* Sets `replicas` and `implementation`, if they are missing. */}}
 {{- define "dapr.resolveScheduler" -}}
+{{- $global := .global -}}
+{{- with .dapr_scheduler -}}
+{{- $isUnclear := and (not .implementation) (not (include "dapr.externalEtcd" .)) (include "dapr.mayBeUpstreams" (dict "global" $global "name" .image.name)) -}}
+{{- if and $isUnclear $global.scheduler.placement.enabled -}}
+{{- fail (printf "dapr_scheduler.image.name is %s, which may be upstream's scheduler, and that one needs other flags for global.scheduler.placement.enabled: set dapr_scheduler.implementation to upstream or rust" .image.name) -}}
+{{- end -}}
 {{- if kindIs "invalid" .replicas }}{{ $_ := set . "replicas" 3 }}{{ end -}}
 {{- if not .implementation }}{{ $_ := set . "implementation" (ternary "rust" "upstream" (eq (include "dapr.externalEtcd" .) "")) }}{{ end -}}
+{{- end -}}
 {{- end -}}
 
 {{/* Returns "true" if the scheduler's values name an external etcd, which only upstream's can use, otherwise nothing. */}}

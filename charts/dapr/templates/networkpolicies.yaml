@@ -2,22 +2,13 @@
 {{- if .V.global.networkPolicy.enabled }}
 {{- $v := .V }}
 {{- $policy := $v.global.networkPolicy }}
-{{- /* A NetworkPolicy cannot select the API server as a pod, so the values have its addresses. */}}
-{{- $apiServers := list }}
-{{- range $policy.apiServerCIDRs }}
-{{- $apiServers = append $apiServers (dict "ipBlock" (dict "cidr" .)) }}
-{{- end }}
 {{- /* No selector matches sidecars on the network of their host. The services authenticate every client. */}}
 {{- $anywhere := list }}
 {{- $pods := dict }}
 {{- range list "dapr-sentry" "dapr-placement-server" "dapr-scheduler-server" "dapr-scheduler-backup" }}
 {{- $_ := set $pods . (list (dict "podSelector" (dict "matchLabels" (dict "app" .)))) }}
 {{- end }}
-{{- /* With Cilium, the CiliumNetworkPolicy below allows connections to the API server. */}}
-{{- $toAPIServer := list }}
-{{- if not $policy.cilium }}
-{{- $toAPIServer = list (dict "ports" $policy.apiServerPorts "peers" $apiServers) }}
-{{- end }}
+{{- $toAPIServer := include "dapr.toAPIServer" $policy | fromJsonArray }}
 {{- $toSentry := dict "ports" (list $v.dapr_sentry.ports.targetPort) "peers" (index $pods "dapr-sentry") }}
 
 {{- /* Sidecars list and watch resources. The API server calls the webhook that converts Subscriptions. */}}
@@ -54,7 +45,8 @@
 ---
 {{- /* Sidecars schedule and receive jobs. Replicas replicate them. */}}
 {{- $etcd := dict "ports" (list 2379 2380) "peers" (index $pods "dapr-scheduler-server") }}
-{{- $toScheduler := list (dict "ports" (list 50006) "peers" $anywhere) $etcd }}
+{{- $fromSidecars := ternary (list 50006) (list 50006 50005) (empty (include "dapr.schedulerServesPlacement" $v)) }}
+{{- $toScheduler := list (dict "ports" $fromSidecars "peers" $anywhere) $etcd }}
 {{- if include "dapr.schedulerBackups" $v }}
 {{- $toScheduler = append $toScheduler (dict "ports" (list 2380) "peers" (index $pods "dapr-scheduler-backup")) }}
 {{- end }}
@@ -70,20 +62,7 @@
 {{- end }}
 {{- if $policy.cilium }}
 ---
-apiVersion: cilium.io/v2
-kind: CiliumNetworkPolicy
-metadata:
-  name: dapr-to-api-server
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "dapr.labels" .Scope.dapr_config | nindent 4 }}
-spec:
-  endpointSelector:
-    matchExpressions:
-    - key: app
-      operator: In
-      values: [dapr-operator, dapr-sentry, dapr-sidecar-injector, dapr-scheduler-server]
-  egress:
-  - toEntities: [kube-apiserver]
+{{ include "dapr.ciliumPolicy" (dict "scope" .Scope.dapr_config "name" "dapr-to-api-server"
+  "apps" (list "dapr-operator" "dapr-sentry" "dapr-sidecar-injector" "dapr-scheduler-server")) }}
 {{- end }}
 {{- end }}

@@ -91,8 +91,8 @@ fn one_value_puts_upstreams_scheduler_in_the_place_of_ours() {
     let kinds: Vec<_> = changed.map(|((kind, _, _), _)| kind.as_str()).collect();
     assert_eq!(kinds, ["Role", "RoleBinding", "StatefulSet"]);
     let [ours, theirs] = [&ours, &theirs].map(|objects| container(objects, SCHEDULER));
-    assert_eq!(ours["image"], "localhost/dapr/scheduler:1.18.3");
-    assert_eq!(theirs["image"], "ghcr.io/dapr/scheduler:1.18.3");
+    assert_eq!(ours["image"], "localhost/dapr/scheduler:1.19.0");
+    assert_eq!(theirs["image"], "ghcr.io/dapr/scheduler:1.19.0");
     assert_eq!(arguments(ours), arguments(theirs));
 }
 
@@ -104,7 +104,7 @@ fn an_external_etcd_keeps_upstreams_scheduler() {
         "dapr_scheduler.etcdClientPasswordSecret.name=etcd",
     ] {
         let objects = render(&["--set", external]);
-        assert_eq!(container(&objects, SCHEDULER)["image"], "ghcr.io/dapr/scheduler:1.18.3", "{external}");
+        assert_eq!(container(&objects, SCHEDULER)["image"], "ghcr.io/dapr/scheduler:1.19.0", "{external}");
     }
 }
 
@@ -308,7 +308,7 @@ fn advice_covers_the_same_namespaces_as_injection_and_can_be_switched_off() {
         assert!(advice[selector].is_object() && advice[selector] == pods[selector], "{advice}");
     }
     assert_eq!((&advice["failurePolicy"], &advice["timeoutSeconds"]), (&"Ignore".into(), &3.into()));
-    assert!(arguments(container(&objects, "dapr-sidecar-injector")).contains(&"--advice=warn".to_owned()));
+    assert_eq!(variable(container(&objects, "dapr-sidecar-injector"), "DAPRCP_INJECTOR_ADVICE"), Some("warn"));
 
     let off = render(&["--set", "dapr_sidecar_injector.advice=none"]);
     assert!(!off.keys().any(|(kind, ..)| kind == "ValidatingWebhookConfiguration"));

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use crate::render::{NAMESPACE, Objects, refusal, render};
 
 /// Kind, where its group is served, plural, whether it is namespaced.
-const KINDS: [(&str, &str, &str, bool); 8] = [
+const KINDS: [(&str, &str, &str, bool); 9] = [
+    ("CustomResourceDefinition", "/apis/apiextensions.k8s.io/v1", "customresourcedefinitions", false),
     ("Namespace", "/api/v1", "namespaces", false),
     ("Node", "/api/v1", "nodes", false),
     ("Secret", "/api/v1", "secrets", true),

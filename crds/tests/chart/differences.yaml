@@ -1,4 +1,4 @@
-# Every deliberate difference between what our chart and upstream's of 1.18.3 render for the cases
+# Every deliberate difference between what our chart and upstream's of 1.19.0 render for the cases
 # of `cases/`. `*` stands for any text. `upstream.rs` fails on a difference that no entry covers and
 # on an entry that covers none.
 
@@ -20,6 +20,9 @@
   why: our own image
 
 # Pods.
+- object: Deployment/dapr-sentry
+  path: /spec/template/spec/volumes/credentials/secret/defaultMode
+  why: the same mode in decimal, because parsers of YAML 1.2 do not read 0440 as octal
 - object: "*"
   path: /spec/template/spec/volumes/dapr-trust-bundle/configMap/items*
   why: a pod starts as soon as sentry has written the trust anchors, instead of waiting for an update of its volume
@@ -133,7 +136,7 @@
 - object: ValidatingWebhookConfiguration/dapr-sidecar-injector
   why: the user who applies a workload gets warnings about its pods
 - object: Deployment/dapr-sidecar-injector
-  path: /spec/template/spec/containers/dapr-sidecar-injector/args/--advice
+  path: /spec/template/spec/containers/dapr-sidecar-injector/env/DAPRCP_INJECTOR_ADVICE/*
   why: as the ValidatingWebhookConfiguration
 
 # Rights that were added.

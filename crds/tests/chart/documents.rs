@@ -58,7 +58,7 @@ fn helm_renders_what_its_documented_commands_ask_for() {
             continue;
         }
         let flags = words.iter().skip(2).filter(|word| *word != "--install").map(|word| match word.as_str() {
-            "." | "charts/dapr" | "target/chart/dapr-1.18.3.tgz" => chart_folder().display().to_string(),
+            "." | "charts/dapr" | "target/chart/dapr-1.19.0.tgz" => chart_folder().display().to_string(),
             "values.yaml" => repository().join("e2e/acceptance/values.yaml").display().to_string(),
             other => other.to_owned(),
         });

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::render::{Copy, Objects, WORKLOADS, arguments, container, crate_folder, object, pod, render, render_chart};
+use crate::render::{
+    Copy, Objects, WORKLOADS, arguments, container, crate_folder, object, pod, render, render_chart, variable,
+};
 
 fn budgets(objects: &Objects) -> Vec<&str> {
     let budgets = objects.keys().filter(|(kind, _, _)| kind == "PodDisruptionBudget");
@@ -131,10 +133,10 @@ fn one_value_turns_on_what_may_need_a_look_at_the_applications_first() {
 #[test]
 fn rights_in_chosen_namespaces_replace_those_in_the_cluster() {
     let objects = render(&["--set", "global.rbac.namespaces={shop,dapr-system}"]);
-    for (service, workload) in [("operator", "dapr-operator"), ("injector", "dapr-sidecar-injector")] {
-        let arguments = arguments(container(&objects, workload)).join(" ");
-        assert!(arguments.contains("shop") && !arguments.contains("shop,dapr-system"), "{service}: {arguments}");
-    }
+    let arguments = arguments(container(&objects, "dapr-operator")).join(" ");
+    assert!(arguments.contains("--watch-namespace dapr-system,shop"), "{arguments}");
+    let injector = container(&objects, "dapr-sidecar-injector");
+    assert_eq!(variable(injector, "DAPRCP_INJECTOR_WATCH_NAMESPACE"), Some("shop"));
     let namespaced = render(&["--set", "global.rbac.namespaced=true"]);
     for name in ["dapr-operator", "dapr-sentry", "dapr-injector"] {
         let key = |kind: &str| (kind.to_owned(), "shop".to_owned(), name.to_owned());

@@ -32,11 +32,11 @@ fn the_notes_list_unknown_keys_and_only_these() {
 
 #[test]
 fn the_notes_say_which_images_run_and_who_chose_them() {
-    let text = notes(&["--set", "dapr_operator.image.name=ghcr.io/dapr/operator:1.18.3"]);
+    let text = notes(&["--set", "dapr_operator.image.name=ghcr.io/dapr/operator:1.19.0"]);
     for line in [
-        "operator   ghcr.io/dapr/operator:1.18.3 (from dapr_operator.image.name)",
-        "sentry     localhost/dapr/sentry:1.18.3\n",
-        "daprd      ghcr.io/dapr/daprd:1.18.3\n",
+        "operator   ghcr.io/dapr/operator:1.19.0 (from dapr_operator.image.name)",
+        "sentry     localhost/dapr/sentry:1.19.0\n",
+        "daprd      ghcr.io/dapr/daprd:1.19.0\n",
     ] {
         assert!(text.contains(line), "{line}: {text}");
     }
@@ -79,4 +79,35 @@ fn the_notes_warn_of_values_with_unwanted_effects() {
         let text = notes(&["--set", set]);
         assert!(text.contains(warning), "{set}: {text}");
     }
+}
+
+#[test]
+fn the_notes_name_the_value_of_a_sidecar_that_is_not_supported_or_older_than_the_installed_one() {
+    let cluster = Cluster::with([object(&recorded("default.yaml"), "Deployment", "dapr-sidecar-injector")]);
+    let pinned = "dapr_sidecar_injector.image.name";
+    for (key, value, is_unsupported, is_older) in [
+        ("global.tag", "1.12.0", true, true),
+        ("global.tag", "1.20.0-rc.1", true, false),
+        ("global.tag", "1.16.0-mariner", false, true),
+        ("global.tag", "1.19.0-mariner", false, false),
+        ("global.tag", "edge", false, false),
+        (pinned, "mirror.example:5000/daprd:1.18.9@sha256:00", false, true),
+    ] {
+        let text = notes(&[&cluster.flags()[..], &["--set", &format!("{key}={value}")]].concat());
+        let warnings: Vec<_> = text.split("> Warning: ").filter(|warning| warning.starts_with(key)).collect();
+        let says = |part| warnings.iter().any(|warning| warning.contains(part));
+        assert_eq!((says("only 1.16 to 1.19"), says("older than 1.19.0")), (is_unsupported, is_older), "{text}");
+    }
+}
+
+#[test]
+fn the_notes_name_values_that_may_pin_upstreams_images_and_list_no_image_that_is_off() {
+    let pinned = "dapr_operator.image.name=mirror.example/operator@sha256:00,\
+                  dapr_sentry.image.name=localhost/dapr/sentry@sha256:00,\
+                  dapr_placement.image.name=mirror.example/placement@sha256:00,\
+                  dapr_sidecar_injector.image.name=mirror.example/daprd@sha256:00";
+    let text = notes(&["--set", pinned, "--set", "global.actors.enabled=false"]);
+    let listed: Vec<&str> = text.lines().filter(|line| line.starts_with("    ")).map(str::trim).collect();
+    assert_eq!(listed, ["dapr_operator.image.name"]);
+    assert!(!text.contains("placement"), "{text}");
 }

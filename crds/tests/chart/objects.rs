@@ -8,7 +8,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     ValidatingWebhookConfiguration,
 };
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{ConfigMap, ResourceQuota, Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::render::{chart_folder, crate_folder, helm, render};
+use crate::render::{Objects, chart_folder, crate_folder, helm, render};
 
 /// What is left of an object once it was read as this type.
 fn read<T: DeserializeOwned + Serialize>(object: &Value) -> Value {
@@ -33,6 +33,7 @@ fn known(kind: &str, object: &Value) -> Value {
         "ConfigMap" => read::<ConfigMap>,
         "CronJob" => read::<CronJob>,
         "Deployment" => read::<Deployment>,
+        "Job" => read::<Job>,
         "MutatingWebhookConfiguration" => read::<MutatingWebhookConfiguration>,
         "NetworkPolicy" => read::<NetworkPolicy>,
         "PodDisruptionBudget" => read::<PodDisruptionBudget>,
@@ -63,6 +64,12 @@ fn given(value: &Value) -> Value {
     }
 }
 
+pub fn assert_fields_exist(objects: &Objects) {
+    for ((kind, _, name), object) in objects {
+        assert_eq!(known(kind, object), given(object), "{kind} {name}");
+    }
+}
+
 #[test]
 fn every_field_exists() {
     let more = "global.hardened=true,global.networkPolicy.cilium=true,global.argoRolloutServiceReconciler.enabled=true,\
@@ -82,9 +89,7 @@ fn every_field_exists() {
 #[test]
 fn every_field_of_the_backups_exists() {
     let more = "global.hardened=true,global.nodeSelector.pool=a,global.imagePullSecrets=b,global.priorityClassName=c";
-    for ((kind, _, name), object) in &render(&["--set", crate::backup::ON, "--set", more]) {
-        assert_eq!(known(kind, object), given(object), "{kind} {name}");
-    }
+    assert_fields_exist(&render(&["--set", crate::backup::ON, "--set", more]));
 }
 
 #[test]

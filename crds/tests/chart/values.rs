@@ -6,7 +6,8 @@ use std::fs;
 use serde_json::{Map, Value, json};
 
 use crate::render::{
-    Copy, arguments, chart_folder, container, crate_folder, object, render, render_chart, template_of, variable,
+    Copy, arguments, chart_folder, container, crate_folder, object, recorded, render, render_chart, template_of,
+    variable,
 };
 
 fn defaults() -> Value {
@@ -64,7 +65,7 @@ fn compare(values: &Value, known: &Value, path: &str, unknown: &mut Vec<String>)
 /// `dapr mtls renew-certificate` may render upstream's chart with the values of this one.
 #[test]
 fn no_value_that_upstreams_chart_reads_is_missing() {
-    let file = crate_folder().join("tests/upstream/values/1.18.3.yaml");
+    let file = crate_folder().join("tests/upstream/values/1.19.0.yaml");
     let upstreams: Value = serde_yaml::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let mut missing = Vec::new();
     compare(&upstreams, &defaults(), "", &mut missing);
@@ -89,7 +90,9 @@ fn every_part_may_also_be_given_below_dapr() {
 fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_given() {
     let docker = "docker.io/daprio/daprd:edge";
     let github = "ghcr.io/dapr/daprd:edge";
-    for (version, daprd) in [("1.8.4", docker), ("1.11.2", docker), ("1.16.5", github), ("1.18.3", github)] {
+    for (version, daprd) in
+        [("1.8.4", docker), ("1.11.2", docker), ("1.16.5", github), ("1.18.3", github), ("1.19.0", github)]
+    {
         let copy = Copy::of_the_chart();
         let old = crate_folder().join(format!("tests/upstream/values/{version}.yaml"));
         fs::copy(old, copy.folder().join("values.yaml")).unwrap();
@@ -107,7 +110,7 @@ fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_
             assert_eq!(container["securityContext"]["seccompProfile"]["type"], "RuntimeDefault", "{version}: {name}");
             let image = container["image"].as_str().unwrap();
             let short = name.trim_end_matches("-server").trim_start_matches("sidecar-");
-            assert_eq!(image, format!("localhost/dapr/{short}:1.18.3"), "{version}");
+            assert_eq!(image, format!("localhost/dapr/{short}:1.19.0"), "{version}");
         }
         let sidecar = variable(container(&objects, "dapr-sidecar-injector"), "SIDECAR_IMAGE");
         assert_eq!(sidecar, Some(daprd), "{version}");
@@ -120,6 +123,44 @@ fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_
         let secret = &object(&objects, "Secret", "dapr-trust-bundle")["data"];
         assert_eq!(*secret, json!({ "ca.crt": "Ug==", "issuer.crt": "SQ==", "issuer.key": "Sw==" }));
     }
+}
+
+/// `golden/former-values.yaml` has the defaults of the release f76a02a5.
+#[test]
+fn reused_values_of_the_former_release_bring_the_images_of_this_one() {
+    let reused = |values: &str, arguments: &[&str]| {
+        let copy = Copy::of_the_chart();
+        fs::write(copy.folder().join("values.yaml"), values).unwrap();
+        render_chart(&copy.folder(), arguments)
+    };
+    let former = include_str!("golden/former-values.yaml");
+    assert_eq!(reused(former, &[]), render(&["--set-string", "dapr_scheduler.etcdCompactionRetention=1000000"]));
+    let pinned = reused(former, &["--set", "global.tag=1.17.5"]);
+    assert_eq!(
+        variable(container(&pinned, "dapr-sidecar-injector"), "SIDECAR_IMAGE"),
+        Some("ghcr.io/dapr/daprd:1.17.5")
+    );
+    let removed = reused(&former.replace("  secretReader:\n    enabled: true\n", "  secretReader:\n"), &[]);
+    assert!(removed.keys().all(|(_, _, name)| name != "secret-reader"), "`null` is forgotten");
+}
+
+#[test]
+fn upstreams_injector_gets_upstreams_flags_and_the_right_that_it_needs() {
+    let injector = "dapr-sidecar-injector";
+    let pinned = "dapr_sidecar_injector.injectorImage.name=mirror.example/injector@sha256:00";
+    let objects = render(&["--set", pinned, "--set", "global.rbac.namespaces={shop}"]);
+    assert_eq!(arguments(container(&objects, injector)), arguments(container(&recorded("default.yaml"), injector)));
+    let may_list = |objects| object(objects, "ClusterRole", "dapr-injector").to_string().contains("serviceaccounts");
+    assert!(may_list(&objects) && !may_list(&render(&[])));
+}
+
+#[test]
+fn sentry_gets_extra_arguments_last_and_reads_its_files_only_in_standalone_mode() {
+    let objects =
+        render(&["--set-json", r#"dapr_sentry={"extraArgs":["--jwt-issuer","a: \"b\""],"mode":"standalone"}"#]);
+    assert!(arguments(container(&objects, "dapr-sentry")).ends_with(&["--jwt-issuer".into(), "a: \"b\"".into()]));
+    let mode = |objects| template_of(objects, "dapr-sentry")["spec"]["volumes"][0]["secret"]["defaultMode"].clone();
+    assert_eq!((mode(&objects), mode(&render(&[]))), (Value::Null, json!(0o440)));
 }
 
 #[test]
@@ -187,11 +228,11 @@ fn one_value_moves_our_images_and_another_daprd() {
     let objects = render(&["--set", "global.controlPlane.registry=mine.example/x,global.registry=theirs.example"]);
     for name in ["dapr-operator", "dapr-sentry", "dapr-placement-server", "dapr-scheduler-server"] {
         let image = container(&objects, name)["image"].as_str().unwrap();
-        assert!(image.starts_with("mine.example/x/") && image.ends_with(":1.18.3"), "{image}");
+        assert!(image.starts_with("mine.example/x/") && image.ends_with(":1.19.0"), "{image}");
     }
-    assert_eq!(container(&objects, "dapr-sidecar-injector")["image"], "mine.example/x/injector:1.18.3");
+    assert_eq!(container(&objects, "dapr-sidecar-injector")["image"], "mine.example/x/injector:1.19.0");
     let sidecar = variable(container(&objects, "dapr-sidecar-injector"), "SIDECAR_IMAGE");
-    assert_eq!(sidecar, Some("theirs.example/daprd:1.18.3"));
+    assert_eq!(sidecar, Some("theirs.example/daprd:1.19.0"));
     let slashes = render(&["--set", "global.controlPlane.registry=mine.example/x/,global.registry=theirs.example/"]);
     assert_eq!(slashes, objects);
     let whole = render(&["--set", "dapr_operator.image.name=a.example/op@sha256:00"]);

@@ -1,4 +1,5 @@
-{{/* Environment of the injector, with upstream's names and order. */}}
+{{/* Environment of the injector, with upstream's names and order. Added settings are variables, because
+upstream's image would refuse unknown flags. */}}
 {{- define "dapr.injectorEnv" -}}
 {{- $values := .Values -}}
 {{- include "dapr.validateSidecarUser" $values -}}
@@ -45,6 +46,12 @@
 {{- with $values.annotationDefaults }}
 - name: DAPRCP_INJECTOR_ANNOTATION_DEFAULTS
   value: {{ toJson . | quote }}
+{{- end }}
+- name: DAPRCP_INJECTOR_ADVICE
+  value: {{ $values.advice | quote }}
+{{- with rest $values.global.rbac.namespaces }}
+- name: DAPRCP_INJECTOR_WATCH_NAMESPACE
+  value: {{ join "," . | quote }}
 {{- end }}
 {{ include "dapr.namespaceEnv" . }}
 {{- with $values.ignoreEntrypointTolerations }}

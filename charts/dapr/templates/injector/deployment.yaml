@@ -45,10 +45,6 @@ spec:
         - "--healthz-port"
         - {{ .Values.healthzPort | quote }}
         - "--scheduler-enabled={{ .Values.global.scheduler.enabled }}"
-        - "--advice={{ .Values.advice }}"
-        {{- with rest .Values.global.rbac.namespaces }}
-        - "--watch-namespace={{ join "," . }}"
-        {{- end }}
         env:
         {{- include "dapr.env" (dict "scope" . "own" (include "dapr.injectorEnv" .)) | nindent 8 }}
         ports:

@@ -18,6 +18,7 @@ spec:
     port: 443
     targetPort: https
     protocol: TCP
+    appProtocol: https
   {{- include "dapr.metricsServicePort" . | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -17,12 +17,14 @@ spec:
     protocol: TCP
     port: {{ .Values.ports.port }}
     targetPort: {{ .Values.ports.targetPort }}
+    appProtocol: tls
   {{- if ne (int .Values.ports.port) 80 }}
   # Sidecars before 1.14 connect to port 80.
   - name: legacy
     protocol: TCP
     port: 80
     targetPort: {{ .Values.ports.targetPort }}
+    appProtocol: tls
   {{- end }}
   {{- include "dapr.metricsServicePort" . | nindent 2 }}
 ---
@@ -45,4 +47,5 @@ spec:
   - port: 443
     targetPort: 19443
     protocol: TCP
+    appProtocol: https
 {{- end }}

@@ -1,6 +1,11 @@
 {{- include "dapr.prepare" . }}
 {{- with .Scope.dapr_placement }}
-{{- if include "dapr.placementEnabled" .Values.global }}
+{{- $isSeparate := include "dapr.placementEnabled" .Values.global }}
+{{- if or $isSeparate (include "dapr.schedulerServesPlacement" $.V) }}
+{{- /* Upstream's scheduler stops placing actors when the name of placement resolves, so its pods are not selected. */}}
+{{- $selector := ternary (dict "app" "dapr-scheduler-server" "dapr.io/serves-placement" "true") (dict "app" "dapr-placement-server") (empty $isSeparate) }}
+{{- $api := dict "name" "api" "port" .Values.ports.apiPort "appProtocol" "tls" }}
+{{- if not $isSeparate }}{{ $_ := set $api "targetPort" 50005 }}{{ end }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,19 +14,26 @@ metadata:
   labels:
     app: dapr-placement-server
     {{- include "dapr.labels" . | nindent 4 }}
+  {{- if $isSeparate }}
   {{- include "dapr.serviceAnnotations" (dict "scope" . "extra" .Values.service.annotations) | nindent 2 }}
+  {{- else if .Values.service.annotations }}
+  annotations:
+    {{- include "dapr.merged" (list .Values.service.annotations) | nindent 4 }}
+  {{- end }}
 spec:
   clusterIP: None
   selector:
-    app: dapr-placement-server
-  # Peers resolve each other before any of them is ready.
-  publishNotReadyAddresses: true
+    {{- toYaml $selector | nindent 4 }}
   ports:
-  - name: api
-    port: {{ .Values.ports.apiPort }}
+  {{- toYaml (list $api) | nindent 2 }}
+  {{- if $isSeparate }}
   - name: raft-node
     port: {{ .Values.ports.raftRPCPort }}
+    appProtocol: tls
   {{- include "dapr.metricsServicePort" . | nindent 2 }}
+  # Peers resolve each other before any of them is ready.
+  publishNotReadyAddresses: true
+  {{- end }}
 ---
 # Sidecars connect to this address, which never changes. With the headless Service they would wait 20 s at each address
 # of a deleted pod that DNS still has.
@@ -38,10 +50,11 @@ metadata:
     helm.sh/resource-policy: keep
 spec:
   selector:
-    app: dapr-placement-server
+    {{- toYaml $selector | nindent 4 }}
   ports:
-  - name: api
-    port: {{ .Values.ports.apiPort }}
+  {{- toYaml (list $api) | nindent 2 }}
+{{- end }}
+{{- if $isSeparate }}
 ---
 # Replicas meet at this address, which never changes, while DNS has outdated addresses of their pods.
 apiVersion: v1
@@ -59,5 +72,6 @@ spec:
   ports:
   - name: raft-node
     port: {{ .Values.ports.raftRPCPort }}
+    appProtocol: tls
 {{- end }}
 {{- end }}

@@ -13,6 +13,12 @@ rules:
 - apiGroups: [""]
   resources: ["namespaces"]
   verbs: ["list", "watch"]
+{{- if include "dapr.mayBeUpstreams" (dict "global" .Values.global "name" $.V.dapr_sidecar_injector.injectorImage.name) }}
+# Upstream's injector exits without this right.
+- apiGroups: [""]
+  resources: ["serviceaccounts"]
+  verbs: ["get", "list"]
+{{- end }}
 {{- if not .Values.global.rbac.namespaced }}
 {{ include "dapr.injectorPodRules" . }}
 {{- end }}

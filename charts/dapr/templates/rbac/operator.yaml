@@ -5,6 +5,7 @@
 {{- $operator := $.V.dapr_operator }}
 {{- $watchdog := ne (toString $operator.watchInterval) "0" }}
 {{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "reconciler" $operator.serviceReconciler.enabled }}
+{{- $_ := set $rules "upstreams" (include "dapr.mayBeUpstreams" (dict "global" $global "name" $operator.image.name)) }}
 {{ include "dapr.serviceAccount" (dict "scope" . "name" "operator") }}
 ---
 {{ include "dapr.roleHead" (dict "scope" . "kind" "ClusterRole" "name" "dapr-operator-admin") }}
@@ -65,7 +66,7 @@ rules:
 
 {{/*
 Rights of the operator in the namespaces that it watches.
-dict "global" . "secrets" bool "watchdog" bool "reconciler" bool: features that need further rights
+dict "global" . "secrets" bool "watchdog" bool "reconciler" bool "upstreams" text: what needs further rights
 */}}
 {{- define "dapr.operatorRules" -}}
 - apiGroups: ["dapr.io"]
@@ -91,6 +92,12 @@ dict "global" . "secrets" bool "watchdog" bool "reconciler" bool: features that 
 - apiGroups: ["apps"]
   resources: ["deployments"]
   verbs: ["list"]
+{{- if .upstreams }}
+# Upstream's watchdog deletes pods.
+- apiGroups: [""]
+  resources: ["pods"]
+  verbs: ["delete"]
+{{- end }}
 {{- end }}
 {{- if .reconciler }}
 - apiGroups: ["apps"]

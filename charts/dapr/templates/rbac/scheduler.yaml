@@ -11,6 +11,15 @@ rules:
   verbs: ["get", "list", "watch"]
 ---
 {{ include "dapr.binding" (dict "scope" . "kind" "ClusterRole" "name" "dapr-scheduler" "account" "dapr-scheduler") }}
+---
+# A scheduler places actors only while no pod of placement exists. Upstream's is not ready without this watch.
+{{ include "dapr.roleHead" (dict "scope" . "kind" "Role" "name" "dapr-scheduler-pods") }}
+rules:
+- apiGroups: [""]
+  resources: ["pods"]
+  verbs: ["get", "list", "watch"]
+---
+{{ include "dapr.binding" (dict "scope" . "kind" "Role" "name" "dapr-scheduler-pods" "account" "dapr-scheduler") }}
 {{- if eq $.V.dapr_scheduler.implementation "rust" }}
 ---
 # A replica that stops reads how many replicas remain, to let those that leave for good stop first.

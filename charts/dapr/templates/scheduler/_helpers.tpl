@@ -3,6 +3,26 @@
 {{- if and .global.scheduler.enabled (eq .dapr_scheduler.implementation "rust") }}true{{ end -}}
 {{- end -}}
 
+{{/*
+Takes the values. Returns "true" if the scheduler of this control plane places actors, otherwise nothing. It also serves
+the port and the Services of placement then.
+*/}}
+{{- define "dapr.schedulerServesPlacement" -}}
+{{- if and (include "dapr.ownScheduler" .) .global.scheduler.placement.enabled }}true{{ end -}}
+{{- end -}}
+
+{{/* No flag is set unless the scheduler places actors, because an older image would refuse it. */}}
+{{- define "dapr.schedulerPlacementArgs" -}}
+{{- if .Values.global.scheduler.placement.enabled }}
+- "--placement-enabled=true"
+{{- if eq .Values.implementation "rust" }}
+- "--placement-port=50005"
+{{- /* Sidecars deactivate all actors when the address of the leader changes. This one never does. */}}
+- "--placement-leader-address=dapr-scheduler-server-a.{{ .Release.Namespace }}.svc{{ .Values.global.dnsSuffix }}:443"
+{{- end }}
+{{- end }}
+{{- end -}}
+
 {{/* Takes the values. Returns "true" if backups are made on a schedule, otherwise nothing. */}}
 {{- define "dapr.schedulerBackups" -}}
 {{- if and (include "dapr.ownScheduler" .) .dapr_scheduler.backup.schedule }}true{{ end -}}
@@ -47,7 +67,7 @@ set only if its value is not the default.
 {{- define "dapr.schedulerTuningArgs" -}}
 {{- $values := .Values -}}
 {{- $image := include "dapr.schedulerImage" (dict "scope" . "name" $values.image.name "default" "scheduler") -}}
-{{- $version := regexFind ":v?[0-9]+[.][0-9]+[.][0-9]+" $image | trimPrefix ":" -}}
+{{- $version := include "dapr.imageVersion" $image -}}
 {{- range $flag := list
   (list "space-quota" "etcdSpaceQuota")
   (list "compaction-mode" "etcdCompactionMode")

@@ -32,7 +32,7 @@ spec:
           automountServiceAccountToken: false
           {{- end }}
           enableServiceLinks: false
-          {{- if ne (toString .Values.securityContext.fsGroup) "" }}
+          {{- if int .Values.securityContext.fsGroup }}
           securityContext:
             fsGroup: {{ include "dapr.text" .Values.securityContext.fsGroup }}
           {{- end }}

@@ -31,10 +31,13 @@ spec:
     port: 443
     targetPort: 50006
     {{- end }}
+    appProtocol: tls
   - name: etcd-client
     port: {{ $scope.Values.ports.etcdGRPCClientPort }}
+    appProtocol: tcp
   - name: etcd-peer
     port: {{ $scope.Values.ports.etcdGRPCPeerPort }}
+    appProtocol: tls
   {{- include "dapr.metricsServicePort" $scope | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -29,12 +29,15 @@ spec:
     metadata:
       labels:
         {{- include "dapr.podLabels" (dict "scope" . "app" "dapr-scheduler-server" "image" $ownImage) | nindent 8 }}
+        {{- if include "dapr.schedulerServesPlacement" $.V }}
+        dapr.io/serves-placement: "true"
+        {{- end }}
       annotations:
         {{- include "dapr.podAnnotations" (dict "scope" . "name" "scheduler" "extra" .Values.statefulsetAnnotations) | nindent 8 }}
     spec:
       serviceAccountName: dapr-scheduler
       enableServiceLinks: false
-      {{- if ne (toString .Values.securityContext.fsGroup) "" }}
+      {{- if int .Values.securityContext.fsGroup }}
       securityContext:
         fsGroup: {{ include "dapr.text" .Values.securityContext.fsGroup }}
       {{- end }}
@@ -65,6 +68,10 @@ spec:
           containerPort: {{ .Values.ports.etcdGRPCClientPort }}
         - name: etcd-peer
           containerPort: {{ .Values.ports.etcdGRPCPeerPort }}
+        {{- if include "dapr.schedulerServesPlacement" $.V }}
+        - name: placement
+          containerPort: 50005
+        {{- end }}
         {{- include "dapr.metricsContainerPort" . | nindent 8 }}
         {{- include "dapr.command" (dict "scope" . "binary" "/scheduler" "apiVersion" false) | nindent 8 }}
         - "--listen-address=0.0.0.0"
@@ -79,6 +86,7 @@ spec:
         - "2379"
         - "--etcd-data-dir={{ $dataDir }}/{{ .Release.Namespace }}/$(SCHEDULER_ID)"
         {{- include "dapr.schedulerTuningArgs" . | nindent 8 }}
+        {{- include "dapr.schedulerPlacementArgs" . | nindent 8 }}
         {{- include "dapr.tlsArgs" . | nindent 8 }}
         {{- with .Values.overrideBroadcastHostPort }}
         - "--override-broadcast-host-port={{ . }}"

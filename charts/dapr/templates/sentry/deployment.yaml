@@ -70,6 +70,9 @@ spec:
         {{- end }}
         {{- include "dapr.jwtArgs" . | nindent 8 }}
         {{- include "dapr.oidcArgs" . | nindent 8 }}
+        {{- range .Values.extraArgs }}
+        - {{ include "dapr.text" . | toJson }}
+        {{- end }}
       {{- with .Values.global.extraContainers.sentry }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
@@ -77,6 +80,10 @@ spec:
       - name: credentials
         secret:
           secretName: dapr-trust-bundle
+          {{- /* The files belong to root, so with this mode sentry cannot read them. */}}
+          {{- if ne .Values.mode "standalone" }}
+          defaultMode: 288 # 0440
+          {{- end }}
       {{- with .Values.global.extraVolumes.sentry }}
       {{- toYaml . | nindent 6 }}
       {{- end }}

@@ -17,11 +17,13 @@ spec:
     protocol: TCP
     port: {{ .Values.ports.port }}
     targetPort: {{ .Values.ports.targetPort }}
+    appProtocol: tls
   {{- include "dapr.metricsServicePort" . | nindent 2 }}
   {{- if .Values.oidc.enabled }}
   - name: oidc
     port: {{ .Values.oidc.server.port }}
     targetPort: 9080
     protocol: TCP
+    appProtocol: {{ ternary "https" "http" (eq .Values.oidc.tls.enabled true) }}
   {{- end }}
 {{- end }}

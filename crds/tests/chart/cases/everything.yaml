@@ -1,6 +1,6 @@
 global:
   registry: registry.example/mirror
-  tag: "1.18.3"
+  tag: "1.19.0"
   dnsSuffix: ".cluster.example"
   logAsJson: true
   imagePullPolicy: Always

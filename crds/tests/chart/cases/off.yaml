@@ -1,5 +1,5 @@
 global:
-  tag: "1.18.3"
+  tag: "1.19.0"
   prometheus:
     enabled: false
   actors:

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   scopeSelector:
     matchExpressions:
@@ -30,7 +30,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   maxUnavailable: 25%
   selector:
@@ -40,7 +40,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
       team: mesh
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
@@ -56,7 +56,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/operator.yaml
 apiVersion: v1
@@ -71,7 +71,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/placement.yaml
 apiVersion: v1
@@ -86,7 +86,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
 apiVersion: v1
@@ -101,7 +101,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/sentry.yaml
 apiVersion: v1
@@ -116,7 +116,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -130,7 +130,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 
 data:
   issuer.crt: Y2VydAo=
@@ -149,7 +149,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 
 data:
   ca.crt: |
@@ -166,7 +166,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["serviceaccounts"]
@@ -189,7 +189,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["apiextensions.k8s.io"]
     resources: ["customresourcedefinitions"]
@@ -238,7 +238,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules: []
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
@@ -251,7 +251,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["namespaces"]
@@ -267,7 +267,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["authentication.k8s.io"]
     resources: ["tokenreviews"]
@@ -289,7 +289,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -309,7 +309,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -329,7 +329,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-placement
@@ -349,7 +349,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-scheduler
@@ -369,7 +369,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -390,7 +390,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -414,7 +414,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["coordination.k8s.io"]
     resources: ["leases"]
@@ -439,6 +439,23 @@ rules:
     resources: ["rollouts/finalizers"]
     verbs: ["update"]
 ---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: Role
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+rules:
+  - apiGroups: [""]
+    resources: ["pods"]
+    verbs: ["get", "list", "watch"]
+---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -450,7 +467,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
 - apiGroups: [""]
   resources: ["secrets"]
@@ -467,7 +484,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -492,7 +509,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -513,7 +530,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -522,6 +539,27 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: dapr-operator
+---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: RoleBinding
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+subjects:
+- kind: ServiceAccount
+  name: dapr-scheduler
+  namespace: dapr-system
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: dapr-scheduler-pods
 ---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
 kind: RoleBinding
@@ -534,7 +572,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: default
@@ -554,7 +592,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -575,7 +613,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9999"
@@ -590,6 +628,9 @@ spec:
     port: 8443
     targetPort: 6500
     name: grpc
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
 # Added for backwards compatibility where previous clients will attempt to
 # connect on port 80.
 # TOOD: @joshvanl: remove in v1.14
@@ -598,11 +639,13 @@ spec:
     port: 80
     targetPort: 6500
     name: legacy
+    appProtocol: tls
 
   - name: metrics
     port: 9999
     targetPort: 9999
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_service.yaml
 apiVersion: v1
@@ -615,7 +658,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     note: "yes"
 spec:
@@ -624,6 +667,7 @@ spec:
   - port: 443
     targetPort: 19443
     protocol: TCP
+    appProtocol: https
   selector:
     app: dapr-operator
 ---
@@ -639,7 +683,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9999"
@@ -654,12 +698,18 @@ spec:
   ports:
   - name: api
     port: 50055
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: raft-node
     port: 8222
+    # raft RPC wrapped in Dapr control plane mTLS.
+    appProtocol: tls
   - name: metrics
     port: 9999
     targetPort: 9999
     protocol: TCP
+    appProtocol: http
   clusterIP: None
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -674,7 +724,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9999"
@@ -690,14 +740,21 @@ spec:
   - name: api
     port: 443
     targetPort: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9999
     targetPort: 9999
     protocol: TCP
+    appProtocol: http
   type: ClusterIP
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -712,7 +769,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9999"
@@ -727,14 +784,21 @@ spec:
   ports:
   - name: api
     port: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9999
     targetPort: 9999
     protocol: TCP
+    appProtocol: http
   clusterIP: None # make the service headless
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_service.yaml
@@ -748,7 +812,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9999"
@@ -763,14 +827,19 @@ spec:
     port: 443
     targetPort: 50001
     name: grpc
+    # gRPC over TLS: declare tls, not grpc, so service meshes do not parse
+    # the traffic as plaintext h2c.
+    appProtocol: tls
   - name: metrics
     port: 9999
     targetPort: 9999
     protocol: TCP
+    appProtocol: http
   - name: oidc
     port: 9443
     targetPort: 9080
     protocol: TCP
+    appProtocol: https
 ---
 # Source: dapr/charts/dapr_sidecar_injector/templates/dapr_sidecar_injector_service.yaml
 apiVersion: v1
@@ -783,7 +852,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9999"
@@ -798,10 +867,12 @@ spec:
     targetPort: https
     protocol: TCP
     name: https
+    appProtocol: https
   - name: metrics
     port: 9999
     targetPort: 9999
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_deployment.yaml
 apiVersion: apps/v1
@@ -815,7 +886,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 2
   selector:
@@ -829,7 +900,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
         team: mesh
       annotations:
         dapr.io/control-plane: operator
@@ -865,7 +936,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 2
           failureThreshold: 3
-        image: "registry.example/mirror/operator:1.18.3"
+        image: "registry.example/mirror/operator:1.19.0"
         imagePullPolicy: Always
         securityContext:
           runAsNonRoot: false
@@ -979,7 +1050,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 2
   selector:
@@ -993,7 +1064,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
         team: mesh
       annotations:
         dapr.io/control-plane: sentry
@@ -1029,7 +1100,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 2
           failureThreshold: 3
-        image: "registry.example/mirror/sentry:1.18.3"
+        image: "registry.example/mirror/sentry:1.19.0"
         imagePullPolicy: Always
         securityContext:
           runAsNonRoot: true
@@ -1098,12 +1169,12 @@ spec:
         - "--oidc-server-tls-cert-file=/c"
         - "--oidc-server-tls-key-file=/k"
         - "--oidc-server-tls-enabled=true"
-
       serviceAccountName: dapr-sentry
       volumes:
         - name: credentials
           secret:
             secretName: dapr-trust-bundle
+            defaultMode: 0440
         - emptyDir: {}
           name: extra
       affinity:
@@ -1144,7 +1215,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 2
   selector:
@@ -1158,7 +1229,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
         team: mesh
       annotations:
         dapr.io/control-plane: injector
@@ -1196,7 +1267,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 2
           failureThreshold: 3
-        image: "registry.example/mirror/injector:1.18.3"
+        image: "registry.example/mirror/injector:1.19.0"
         imagePullPolicy: Always
         securityContext:
           allowPrivilegeEscalation: false
@@ -1339,7 +1410,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   serviceName: dapr-placement-server
@@ -1355,7 +1426,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
         team: mesh
       annotations:
         dapr.io/control-plane: placement
@@ -1393,7 +1464,7 @@ spec:
           initialDelaySeconds: 10
           periodSeconds: 1
           failureThreshold: 3
-        image: "registry.example/mirror/placement:1.18.3"
+        image: "registry.example/mirror/placement:1.19.0"
         imagePullPolicy: Always
         resources:
           requests:
@@ -1546,7 +1617,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   serviceName: dapr-scheduler-server
@@ -1573,7 +1644,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
         team: mesh
       annotations:
         dapr.io/control-plane: scheduler
@@ -1611,7 +1682,7 @@ spec:
           initialDelaySeconds: 10
           periodSeconds: 1
           failureThreshold: 3
-        image: "registry.example/mirror/scheduler:1.18.3"
+        image: "registry.example/mirror/scheduler:1.19.0"
         imagePullPolicy: Always
         resources:
           requests:
@@ -1671,7 +1742,7 @@ spec:
         - "--etcd-data-dir=/var/run/data/dapr-scheduler/dapr-system/$(SCHEDULER_ID)"
         - "--etcd-space-quota=9.2E"
         - "--etcd-compaction-mode=revision"
-        - "--etcd-compaction-retention=1000000"
+        - "--etcd-compaction-retention=10000"
         - "--etcd-snapshot-count=999999"
         - "--etcd-max-snapshots=10"
         - "--etcd-max-wals=10"
@@ -1776,7 +1847,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   mtls:
     enabled: true
@@ -1796,7 +1867,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 webhooks:
 - name: sidecar-injector.dapr.io
   reinvocationPolicy: IfNeeded

@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   minAvailable: 1
   maxUnavailable: 25%
@@ -22,7 +22,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_placement/templates/dapr_placement_poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -36,7 +36,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   minAvailable: 1
   maxUnavailable: 25%
@@ -47,7 +47,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -61,7 +61,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   minAvailable: 1
   maxUnavailable: 25%
@@ -72,7 +72,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -86,7 +86,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   minAvailable: 1
   maxUnavailable: 25%
@@ -97,7 +97,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sidecar_injector/templates/dapr_sidecar_injector_poddisruptionbudget.yaml
 apiVersion: policy/v1
@@ -111,7 +111,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   minAvailable: 1
   maxUnavailable: 25%
@@ -122,7 +122,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
 apiVersion: v1
@@ -135,7 +135,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/operator.yaml
 apiVersion: v1
@@ -148,7 +148,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/placement.yaml
 apiVersion: v1
@@ -161,7 +161,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
 apiVersion: v1
@@ -174,7 +174,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/sentry.yaml
 apiVersion: v1
@@ -187,7 +187,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -201,7 +201,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -215,7 +215,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
 kind: ClusterRole
@@ -227,7 +227,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["serviceaccounts"]
@@ -250,7 +250,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["apiextensions.k8s.io"]
     resources: ["customresourcedefinitions"]
@@ -293,7 +293,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules: []
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
@@ -306,7 +306,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["namespaces"]
@@ -322,7 +322,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["authentication.k8s.io"]
     resources: ["tokenreviews"]
@@ -344,7 +344,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -364,7 +364,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -384,7 +384,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-placement
@@ -404,7 +404,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-scheduler
@@ -424,7 +424,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -445,7 +445,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -469,7 +469,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["coordination.k8s.io"]
     resources: ["leases"]
@@ -488,6 +488,23 @@ rules:
     resources: ["configmaps", "events"]
     verbs: ["create"]
 ---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: Role
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+rules:
+  - apiGroups: [""]
+    resources: ["pods"]
+    verbs: ["get", "list", "watch"]
+---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -499,7 +516,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
 - apiGroups: [""]
   resources: ["secrets"]
@@ -516,7 +533,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -541,7 +558,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -562,7 +579,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -571,6 +588,27 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: dapr-operator
+---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: RoleBinding
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+subjects:
+- kind: ServiceAccount
+  name: dapr-scheduler
+  namespace: dapr-system
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: dapr-scheduler-pods
 ---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
 kind: RoleBinding
@@ -583,7 +621,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: default
@@ -603,7 +641,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -624,7 +662,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -638,6 +676,9 @@ spec:
     port: 443
     targetPort: 6500
     name: grpc
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
 # Added for backwards compatibility where previous clients will attempt to
 # connect on port 80.
 # TOOD: @joshvanl: remove in v1.14
@@ -646,11 +687,13 @@ spec:
     port: 80
     targetPort: 6500
     name: legacy
+    appProtocol: tls
 
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_service.yaml
 apiVersion: v1
@@ -663,13 +706,14 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   type: ClusterIP
   ports:
   - port: 443
     targetPort: 19443
     protocol: TCP
+    appProtocol: https
   selector:
     app: dapr-operator
 ---
@@ -685,7 +729,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -699,12 +743,18 @@ spec:
   ports:
   - name: api
     port: 50005
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: raft-node
     port: 8201
+    # raft RPC wrapped in Dapr control plane mTLS.
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   clusterIP: None
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -719,7 +769,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -734,14 +784,21 @@ spec:
   - name: api
     port: 443
     targetPort: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   type: ClusterIP
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -756,7 +813,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -770,14 +827,21 @@ spec:
   ports:
   - name: api
     port: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   clusterIP: None # make the service headless
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_service.yaml
@@ -791,7 +855,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -805,14 +869,19 @@ spec:
     port: 443
     targetPort: 50001
     name: grpc
+    # gRPC over TLS: declare tls, not grpc, so service meshes do not parse
+    # the traffic as plaintext h2c.
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   - name: oidc
     port: 9080
     targetPort: 9080
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_sidecar_injector/templates/dapr_sidecar_injector_service.yaml
 apiVersion: v1
@@ -825,7 +894,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -839,10 +908,12 @@ spec:
     targetPort: https
     protocol: TCP
     name: https
+    appProtocol: https
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_deployment.yaml
 apiVersion: apps/v1
@@ -856,7 +927,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   selector:
@@ -870,7 +941,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: operator
         prometheus.io/scrape: "true"
@@ -893,7 +964,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/operator:1.18.3"
+        image: "ghcr.io/dapr/operator:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           runAsNonRoot: true
@@ -986,7 +1057,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   selector:
@@ -1000,7 +1071,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: sentry
         prometheus.io/scrape: "true"
@@ -1023,7 +1094,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/sentry:1.18.3"
+        image: "ghcr.io/dapr/sentry:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           runAsNonRoot: true
@@ -1070,12 +1141,12 @@ spec:
         - ""
         - "--oidc-enabled=true"
         - "--oidc-server-listen-address=0.0.0.0"
-
       serviceAccountName: dapr-sentry
       volumes:
         - name: credentials
           secret:
             secretName: dapr-trust-bundle
+            defaultMode: 0440
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -1109,7 +1180,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   selector:
@@ -1123,7 +1194,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: injector
         prometheus.io/scrape: "true"
@@ -1147,7 +1218,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/injector:1.18.3"
+        image: "ghcr.io/dapr/injector:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           allowPrivilegeEscalation: false
@@ -1176,7 +1247,7 @@ spec:
         - name: KUBE_CLUSTER_DOMAIN
           value: cluster.local
         - name: SIDECAR_IMAGE
-          value: "ghcr.io/dapr/daprd:1.18.3"
+          value: "ghcr.io/dapr/daprd:1.19.0"
         - name: SIDECAR_IMAGE_PULL_POLICY
           value: IfNotPresent
         # Configuration for injected sidecars
@@ -1265,7 +1336,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   serviceName: dapr-placement-server
@@ -1281,7 +1352,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: placement
         prometheus.io/scrape: "true"
@@ -1306,7 +1377,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/placement:1.18.3"
+        image: "ghcr.io/dapr/placement:1.19.0"
         imagePullPolicy: IfNotPresent
         resources:
           {}
@@ -1422,7 +1493,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   serviceName: dapr-scheduler-server
@@ -1448,7 +1519,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: scheduler
         prometheus.io/scrape: "true"
@@ -1473,7 +1544,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/scheduler:1.18.3"
+        image: "ghcr.io/dapr/scheduler:1.19.0"
         imagePullPolicy: IfNotPresent
         resources:
           {}
@@ -1516,7 +1587,7 @@ spec:
         - "--etcd-data-dir=/var/run/data/dapr-scheduler/dapr-system/$(SCHEDULER_ID)"
         - "--etcd-space-quota=9.2E"
         - "--etcd-compaction-mode=revision"
-        - "--etcd-compaction-retention=1000000"
+        - "--etcd-compaction-retention=10000"
         - "--etcd-snapshot-count=100000"
         - "--etcd-max-snapshots=10"
         - "--etcd-max-wals=10"
@@ -1595,7 +1666,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   mtls:
     enabled: true
@@ -1615,7 +1686,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 webhooks:
 - name: sidecar-injector.dapr.io
   reinvocationPolicy: IfNeeded

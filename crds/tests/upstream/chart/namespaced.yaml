@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   maxUnavailable: 25%
   selector:
@@ -21,7 +21,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
 apiVersion: v1
@@ -34,7 +34,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/operator.yaml
 apiVersion: v1
@@ -47,7 +47,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/placement.yaml
 apiVersion: v1
@@ -60,7 +60,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
 apiVersion: v1
@@ -73,7 +73,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/sentry.yaml
 apiVersion: v1
@@ -86,7 +86,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -100,7 +100,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -114,7 +114,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
 kind: ClusterRole
@@ -126,7 +126,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["serviceaccounts"]
@@ -146,7 +146,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["authentication.k8s.io"]
     resources: ["tokenreviews"]
@@ -162,7 +162,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -182,7 +182,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -203,7 +203,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -230,7 +230,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["coordination.k8s.io"]
     resources: ["leases"]
@@ -289,7 +289,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules: []
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
@@ -302,10 +302,27 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["namespaces"]
+    verbs: ["get", "list", "watch"]
+---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: Role
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+rules:
+  - apiGroups: [""]
+    resources: ["pods"]
     verbs: ["get", "list", "watch"]
 ---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
@@ -319,7 +336,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
 - apiGroups: [""]
   resources: ["secrets"]
@@ -336,7 +353,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -361,7 +378,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -382,7 +399,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -402,7 +419,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-placement
@@ -422,7 +439,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-scheduler
@@ -431,6 +448,27 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: dapr-scheduler
+---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: RoleBinding
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+subjects:
+- kind: ServiceAccount
+  name: dapr-scheduler
+  namespace: dapr-system
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: dapr-scheduler-pods
 ---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
 kind: RoleBinding
@@ -443,7 +481,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: default
@@ -463,7 +501,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -484,7 +522,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -498,6 +536,9 @@ spec:
     port: 443
     targetPort: 6500
     name: grpc
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
 # Added for backwards compatibility where previous clients will attempt to
 # connect on port 80.
 # TOOD: @joshvanl: remove in v1.14
@@ -506,11 +547,13 @@ spec:
     port: 80
     targetPort: 6500
     name: legacy
+    appProtocol: tls
 
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_service.yaml
 apiVersion: v1
@@ -523,13 +566,14 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   type: ClusterIP
   ports:
   - port: 443
     targetPort: 19443
     protocol: TCP
+    appProtocol: https
   selector:
     app: dapr-operator
 ---
@@ -545,7 +589,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -559,12 +603,18 @@ spec:
   ports:
   - name: api
     port: 50005
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: raft-node
     port: 8201
+    # raft RPC wrapped in Dapr control plane mTLS.
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   clusterIP: None
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -579,7 +629,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -594,14 +644,21 @@ spec:
   - name: api
     port: 443
     targetPort: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   type: ClusterIP
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -616,7 +673,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -630,14 +687,21 @@ spec:
   ports:
   - name: api
     port: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   clusterIP: None # make the service headless
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_service.yaml
@@ -651,7 +715,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -665,10 +729,14 @@ spec:
     port: 443
     targetPort: 50001
     name: grpc
+    # gRPC over TLS: declare tls, not grpc, so service meshes do not parse
+    # the traffic as plaintext h2c.
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_sidecar_injector/templates/dapr_sidecar_injector_service.yaml
 apiVersion: v1
@@ -681,7 +749,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -695,10 +763,12 @@ spec:
     targetPort: https
     protocol: TCP
     name: https
+    appProtocol: https
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_deployment.yaml
 apiVersion: apps/v1
@@ -712,7 +782,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -726,7 +796,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: operator
         prometheus.io/scrape: "true"
@@ -749,7 +819,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/operator:1.18.3"
+        image: "ghcr.io/dapr/operator:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           runAsNonRoot: true
@@ -831,7 +901,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -845,7 +915,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: sentry
         prometheus.io/scrape: "true"
@@ -868,7 +938,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/sentry:1.18.3"
+        image: "ghcr.io/dapr/sentry:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           runAsNonRoot: true
@@ -904,12 +974,12 @@ spec:
         - "9090"
         - "--trust-domain"
         - cluster.local
-
       serviceAccountName: dapr-sentry
       volumes:
         - name: credentials
           secret:
             secretName: dapr-trust-bundle
+            defaultMode: 0440
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -932,7 +1002,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -946,7 +1016,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: injector
         prometheus.io/scrape: "true"
@@ -970,7 +1040,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/injector:1.18.3"
+        image: "ghcr.io/dapr/injector:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           allowPrivilegeEscalation: false
@@ -999,7 +1069,7 @@ spec:
         - name: KUBE_CLUSTER_DOMAIN
           value: cluster.local
         - name: SIDECAR_IMAGE
-          value: "ghcr.io/dapr/daprd:1.18.3"
+          value: "ghcr.io/dapr/daprd:1.19.0"
         - name: SIDECAR_IMAGE_PULL_POLICY
           value: IfNotPresent
         # Configuration for injected sidecars
@@ -1081,7 +1151,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   serviceName: dapr-placement-server
@@ -1097,7 +1167,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: placement
         prometheus.io/scrape: "true"
@@ -1122,7 +1192,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/placement:1.18.3"
+        image: "ghcr.io/dapr/placement:1.19.0"
         imagePullPolicy: IfNotPresent
         resources:
           {}
@@ -1209,7 +1279,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   serviceName: dapr-scheduler-server
@@ -1225,7 +1295,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: scheduler
         prometheus.io/scrape: "true"
@@ -1250,7 +1320,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/scheduler:1.18.3"
+        image: "ghcr.io/dapr/scheduler:1.19.0"
         imagePullPolicy: IfNotPresent
         resources:
           {}
@@ -1293,7 +1363,7 @@ spec:
         - "--etcd-data-dir=/var/run/data/dapr-scheduler/dapr-system/$(SCHEDULER_ID)"
         - "--etcd-space-quota=9.2E"
         - "--etcd-compaction-mode=revision"
-        - "--etcd-compaction-retention=1000000"
+        - "--etcd-compaction-retention=10000"
         - "--etcd-snapshot-count=100000"
         - "--etcd-max-snapshots=10"
         - "--etcd-max-wals=10"
@@ -1380,7 +1450,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 webhooks:
 - name: sidecar-injector.dapr.io
   reinvocationPolicy: IfNeeded

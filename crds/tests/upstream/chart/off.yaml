@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/operator.yaml
 apiVersion: v1
@@ -23,7 +23,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/sentry.yaml
 apiVersion: v1
@@ -36,7 +36,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -50,7 +50,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -64,7 +64,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
 kind: ClusterRole
@@ -76,7 +76,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["serviceaccounts"]
@@ -99,7 +99,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["apiextensions.k8s.io"]
     resources: ["customresourcedefinitions"]
@@ -142,7 +142,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["authentication.k8s.io"]
     resources: ["tokenreviews"]
@@ -164,7 +164,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -184,7 +184,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -204,7 +204,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -225,7 +225,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -249,7 +249,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["coordination.k8s.io"]
     resources: ["leases"]
@@ -279,7 +279,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -304,7 +304,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -325,7 +325,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -346,7 +346,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -367,7 +367,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   selector:
     app: dapr-operator
@@ -377,6 +377,9 @@ spec:
     port: 443
     targetPort: 6500
     name: grpc
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
 # Added for backwards compatibility where previous clients will attempt to
 # connect on port 80.
 # TOOD: @joshvanl: remove in v1.14
@@ -385,6 +388,7 @@ spec:
     port: 80
     targetPort: 6500
     name: legacy
+    appProtocol: tls
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_service.yaml
 apiVersion: v1
@@ -397,13 +401,14 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   type: ClusterIP
   ports:
   - port: 443
     targetPort: 19443
     protocol: TCP
+    appProtocol: https
   selector:
     app: dapr-operator
 ---
@@ -418,7 +423,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   selector:
     app: dapr-sentry
@@ -428,6 +433,9 @@ spec:
     port: 443
     targetPort: 50001
     name: grpc
+    # gRPC over TLS: declare tls, not grpc, so service meshes do not parse
+    # the traffic as plaintext h2c.
+    appProtocol: tls
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_deployment.yaml
 apiVersion: apps/v1
@@ -441,7 +449,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -455,7 +463,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: operator
     spec:
@@ -475,7 +483,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/operator:1.18.3"
+        image: "ghcr.io/dapr/operator:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           runAsNonRoot: true
@@ -543,7 +551,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -557,7 +565,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: sentry
     spec:
@@ -577,7 +585,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/sentry:1.18.3"
+        image: "ghcr.io/dapr/sentry:1.19.0"
         imagePullPolicy: IfNotPresent
         securityContext:
           runAsNonRoot: true
@@ -608,12 +616,12 @@ spec:
         - "--enable-metrics=false"
         - "--trust-domain"
         - cluster.local
-
       serviceAccountName: dapr-sentry
       volumes:
         - name: credentials
           secret:
             secretName: dapr-trust-bundle
+            defaultMode: 0440
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -638,7 +646,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   mtls:
     enabled: false

@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   maxUnavailable: 25%
   selector:
@@ -21,7 +21,7 @@ spec:
       app.kubernetes.io/managed-by: Helm
       app.kubernetes.io/name: dapr
       app.kubernetes.io/part-of: dapr
-      app.kubernetes.io/version: 1.18.3
+      app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
 apiVersion: v1
@@ -34,7 +34,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/operator.yaml
 apiVersion: v1
@@ -47,7 +47,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/placement.yaml
 apiVersion: v1
@@ -60,7 +60,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
 apiVersion: v1
@@ -73,7 +73,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/sentry.yaml
 apiVersion: v1
@@ -86,7 +86,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -100,7 +100,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_deployment.yaml
 apiVersion: v1
@@ -114,7 +114,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 ---
 # Source: dapr/charts/dapr_rbac/templates/injector.yaml
 kind: ClusterRole
@@ -126,7 +126,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["serviceaccounts"]
@@ -149,7 +149,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["apiextensions.k8s.io"]
     resources: ["customresourcedefinitions"]
@@ -192,7 +192,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules: []
 ---
 # Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
@@ -205,7 +205,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["namespaces"]
@@ -221,7 +221,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["authentication.k8s.io"]
     resources: ["tokenreviews"]
@@ -243,7 +243,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -263,7 +263,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -283,7 +283,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-placement
@@ -303,7 +303,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-scheduler
@@ -323,7 +323,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -344,7 +344,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -368,7 +368,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: ["coordination.k8s.io"]
     resources: ["leases"]
@@ -387,6 +387,23 @@ rules:
     resources: ["configmaps", "events"]
     verbs: ["create"]
 ---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: Role
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+rules:
+  - apiGroups: [""]
+    resources: ["pods"]
+    verbs: ["get", "list", "watch"]
+---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -398,7 +415,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
 - apiGroups: [""]
   resources: ["secrets"]
@@ -415,7 +432,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 rules:
   - apiGroups: [""]
     resources: ["secrets"]
@@ -440,7 +457,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-injector
@@ -461,7 +478,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-operator
@@ -470,6 +487,27 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: dapr-operator
+---
+# Source: dapr/charts/dapr_rbac/templates/scheduler.yaml
+kind: RoleBinding
+apiVersion: rbac.authorization.k8s.io/v1
+metadata:
+  name: dapr-scheduler-pods
+  namespace: dapr-system
+  labels:
+    app.kubernetes.io/component: rbac
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dapr
+    app.kubernetes.io/part-of: dapr
+    app.kubernetes.io/version: 1.19.0
+subjects:
+- kind: ServiceAccount
+  name: dapr-scheduler
+  namespace: dapr-system
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: dapr-scheduler-pods
 ---
 # Source: dapr/charts/dapr_rbac/templates/secret-reader.yaml
 kind: RoleBinding
@@ -482,7 +520,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: default
@@ -502,7 +540,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 subjects:
 - kind: ServiceAccount
   name: dapr-sentry
@@ -523,7 +561,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -537,6 +575,9 @@ spec:
     port: 443
     targetPort: 6500
     name: grpc
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
 # Added for backwards compatibility where previous clients will attempt to
 # connect on port 80.
 # TOOD: @joshvanl: remove in v1.14
@@ -545,11 +586,13 @@ spec:
     port: 80
     targetPort: 6500
     name: legacy
+    appProtocol: tls
 
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_service.yaml
 apiVersion: v1
@@ -562,13 +605,14 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   type: ClusterIP
   ports:
   - port: 443
     targetPort: 19443
     protocol: TCP
+    appProtocol: https
   selector:
     app: dapr-operator
 ---
@@ -584,7 +628,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -598,12 +642,18 @@ spec:
   ports:
   - name: api
     port: 50005
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: raft-node
     port: 8201
+    # raft RPC wrapped in Dapr control plane mTLS.
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   clusterIP: None
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -618,7 +668,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -633,14 +683,21 @@ spec:
   - name: api
     port: 443
     targetPort: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   type: ClusterIP
 ---
 # Source: dapr/charts/dapr_scheduler/templates/dapr_scheduler_service.yaml
@@ -655,7 +712,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -669,14 +726,21 @@ spec:
   ports:
   - name: api
     port: 50006
+    # gRPC wrapped in Dapr control plane mTLS: declare tls, not grpc, so
+    # service meshes do not parse the traffic as plaintext h2c.
+    appProtocol: tls
   - name: etcd-client
     port: 2379
+    # etcd only listens for client connections on localhost, without TLS.
+    appProtocol: tcp
   - name: etcd-peer
     port: 2380
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
   clusterIP: None # make the service headless
 ---
 # Source: dapr/charts/dapr_sentry/templates/dapr_sentry_service.yaml
@@ -690,7 +754,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -704,10 +768,14 @@ spec:
     port: 443
     targetPort: 50001
     name: grpc
+    # gRPC over TLS: declare tls, not grpc, so service meshes do not parse
+    # the traffic as plaintext h2c.
+    appProtocol: tls
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_sidecar_injector/templates/dapr_sidecar_injector_service.yaml
 apiVersion: v1
@@ -720,7 +788,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
   annotations:
     prometheus.io/scrape: "true"
     prometheus.io/port: "9090"
@@ -734,10 +802,12 @@ spec:
     targetPort: https
     protocol: TCP
     name: https
+    appProtocol: https
   - name: metrics
     port: 9090
     targetPort: 9090
     protocol: TCP
+    appProtocol: http
 ---
 # Source: dapr/charts/dapr_operator/templates/dapr_operator_deployment.yaml
 apiVersion: apps/v1
@@ -751,7 +821,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -765,7 +835,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: operator
         prometheus.io/scrape: "true"
@@ -788,7 +858,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/operator:1.18.3"
+        image: "ghcr.io/dapr/operator:1.19.0"
         imagePullPolicy: IfNotPresent
         env:
         - name: NAMESPACE
@@ -864,7 +934,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -878,7 +948,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: sentry
         prometheus.io/scrape: "true"
@@ -901,7 +971,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/sentry:1.18.3"
+        image: "ghcr.io/dapr/sentry:1.19.0"
         imagePullPolicy: IfNotPresent
         env:
         - name: NAMESPACE
@@ -931,12 +1001,12 @@ spec:
         - "9090"
         - "--trust-domain"
         - cluster.local
-
       serviceAccountName: dapr-sentry
       volumes:
         - name: credentials
           secret:
             secretName: dapr-trust-bundle
+            defaultMode: 0440
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -959,7 +1029,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 1
   selector:
@@ -973,7 +1043,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: injector
         prometheus.io/scrape: "true"
@@ -997,7 +1067,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/injector:1.18.3"
+        image: "ghcr.io/dapr/injector:1.19.0"
         imagePullPolicy: IfNotPresent
         command:
         - "/injector"
@@ -1020,7 +1090,7 @@ spec:
         - name: KUBE_CLUSTER_DOMAIN
           value: cluster.local
         - name: SIDECAR_IMAGE
-          value: "ghcr.io/dapr/daprd:1.18.3"
+          value: "ghcr.io/dapr/daprd:1.19.0"
         - name: SIDECAR_IMAGE_PULL_POLICY
           value: IfNotPresent
         # Configuration for injected sidecars
@@ -1098,7 +1168,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 0
   serviceName: dapr-placement-server
@@ -1114,7 +1184,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: placement
         prometheus.io/scrape: "true"
@@ -1139,7 +1209,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/placement:1.18.3"
+        image: "ghcr.io/dapr/placement:1.19.0"
         imagePullPolicy: IfNotPresent
         resources:
           {}
@@ -1250,7 +1320,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   replicas: 3
   serviceName: dapr-scheduler-server
@@ -1276,7 +1346,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dapr
         app.kubernetes.io/part-of: dapr
-        app.kubernetes.io/version: 1.18.3
+        app.kubernetes.io/version: 1.19.0
       annotations:
         dapr.io/control-plane: scheduler
         prometheus.io/scrape: "true"
@@ -1301,7 +1371,7 @@ spec:
           initialDelaySeconds: 1
           periodSeconds: 1
           failureThreshold: 3
-        image: "ghcr.io/dapr/scheduler:1.18.3"
+        image: "ghcr.io/dapr/scheduler:1.19.0"
         imagePullPolicy: IfNotPresent
         resources:
           {}
@@ -1344,7 +1414,7 @@ spec:
         - "--etcd-data-dir=C:\\dapr-scheduler/dapr-system/$(SCHEDULER_ID)"
         - "--etcd-space-quota=9.2E"
         - "--etcd-compaction-mode=revision"
-        - "--etcd-compaction-retention=1000000"
+        - "--etcd-compaction-retention=10000"
         - "--etcd-snapshot-count=100000"
         - "--etcd-max-snapshots=10"
         - "--etcd-max-wals=10"
@@ -1419,7 +1489,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 spec:
   mtls:
     enabled: true
@@ -1439,7 +1509,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dapr
     app.kubernetes.io/part-of: dapr
-    app.kubernetes.io/version: 1.18.3
+    app.kubernetes.io/version: 1.19.0
 webhooks:
 - name: sidecar-injector.dapr.io
   reinvocationPolicy: IfNeeded

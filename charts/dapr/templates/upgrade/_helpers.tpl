@@ -1,0 +1,148 @@
+{{/*
+What the hooks of this upgrade have to do, as JSON. It is empty for an installation, and if the cluster cannot be read.
+  crds       true if an installed CRD is missing, or not that of this chart
+  placement  `replace` or `remove`, as for `operator upgrade --placement`
+  scheduler  true if upstream's scheduler places actors, and is replaced
+*/}}
+{{- define "dapr.upgradeSteps" -}}
+{{- $steps := dict -}}
+{{- if and .Release.IsUpgrade .V.global.upgradeHooks .Installed.image -}}
+{{- range $path, $_ := .Files.Glob "crds/*.yaml" -}}
+{{- $wanted := $.Files.Get $path | fromYaml -}}
+{{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $wanted.metadata.name -}}
+{{- if ne (toJson $wanted.spec.versions) (dig "spec" "versions" list $installed | toJson) }}{{ $_ := set $steps "crds" true }}{{ end -}}
+{{- end -}}
+{{- $scheduler := default dict (get .Installed.sets "dapr-scheduler-server") -}}
+{{- $placesActors := contains "--placement-enabled=true" (dig "spec" "template" dict $scheduler | toJson) -}}
+{{- $placement := get .Installed.sets "dapr-placement-server" -}}
+{{- if include "dapr.schedulerServesPlacement" .V -}}
+{{- if $placement }}{{ $_ := set $steps "placement" "remove" }}{{ end -}}
+{{- if or (include "dapr.isHeld" $scheduler) (and $placesActors (not (contains "--placement-port" (toJson $scheduler.spec)))) -}}
+{{- $_ := set $steps "scheduler" true -}}
+{{- end -}}
+{{- else if include "dapr.placementEnabled" .V.global -}}
+{{- if or (and $placement (include "dapr.cannotRoll" (dict "set" $placement "scope" .Scope.dapr_placement))) (and (not $placement) $placesActors) -}}
+{{- $_ := set $steps "placement" "replace" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{ toJson $steps }}
+{{- end -}}
+
+{{/* Takes a StatefulSet. Returns "true" if an earlier upgrade has ended between its hooks, otherwise nothing. */}}
+{{- define "dapr.isHeld" -}}
+{{- if dig "metadata" "annotations" "dapr.io/update-strategy" "" . }}true{{ end -}}
+{{- end -}}
+
+{{/*
+dict "set" the installed StatefulSet of placement "scope" .: returns "true" if actors would wait long in a rolling
+update, otherwise nothing. That is so for a single replica, for upstream's replicas, and for those that find each other
+only by DNS.
+*/}}
+{{- define "dapr.cannotRoll" -}}
+{{- $pod := .set.spec.template -}}
+{{- $image := include "dapr.controlPlaneImage" (dict "scope" .scope "name" .scope.Values.image.name "default" "placement") -}}
+{{- $isOurs := dig "metadata" "labels" "dapr.io/implementation" "" $pod -}}
+{{- $changes := ne $image (first $pod.spec.containers).image -}}
+{{- $usesDnsOnly := not (contains "DAPRCP_PLACEMENT_PEER_IP" (toJson $pod)) -}}
+{{- if or (include "dapr.isHeld" .set) $usesDnsOnly (and $changes (or (not $isOurs) (eq (int .set.spec.replicas) 1))) }}true{{ end -}}
+{{- end -}}
+
+{{/* Returns "true" if the operator's image has the command `upgrade`, otherwise nothing. */}}
+{{- define "dapr.canRunHooks" -}}
+{{- $name := .V.dapr_operator.image.name -}}
+{{- $version := include "dapr.imageVersion" (include "dapr.controlPlaneImage" (dict "scope" .Scope.dapr_operator "name" $name "default" "operator")) -}}
+{{- if and (not (include "dapr.mayBeUpstreams" (dict "global" .V.global "name" $name))) (semverCompare ">=1.19.0" (default "1.19.0" $version)) }}true{{ end -}}
+{{- end -}}
+
+{{/* dict "object" YAML "events" list "weight" number: the object as a hook, which Helm deletes after its success. */}}
+{{- define "dapr.hook" -}}
+{{- $object := fromYaml .object -}}
+{{- $_ := set $object.metadata "annotations" (dict
+  "helm.sh/hook" (join "," .events)
+  "helm.sh/hook-weight" (toString .weight)
+  "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") -}}
+{{ toYaml $object }}
+{{- end -}}
+
+{{/* dict "scope" . "steps" the result of dapr.upgradeSteps "command" "prepare"|"finish" */}}
+{{- define "dapr.upgradeJob" -}}
+{{- $steps := .steps -}}
+{{- $command := .command -}}
+{{- $hasCRDs := and $steps.crds (eq $command "prepare") -}}
+{{- with .scope -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: dapr-upgrade-{{ $command }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    app: dapr-upgrade
+    {{- include "dapr.labels" . | nindent 4 }}
+spec:
+  backoffLimit: 2
+  # A pod that starts only after Helm has given up would disturb a later change.
+  activeDeadlineSeconds: 900
+  template:
+    metadata:
+      labels:
+        {{- include "dapr.podLabels" (dict "scope" . "app" "dapr-upgrade") | nindent 8 }}
+        # The proxy of a service mesh would keep the Job from ending.
+        sidecar.istio.io/inject: "false"
+      annotations:
+        linkerd.io/inject: disabled
+    spec:
+      restartPolicy: Never
+      serviceAccountName: dapr-upgrade
+      enableServiceLinks: false
+      containers:
+      - name: dapr-upgrade
+        image: {{ include "dapr.controlPlaneImage" (dict "scope" . "name" .Values.image.name "default" "operator") | quote }}
+        imagePullPolicy: {{ .Values.global.imagePullPolicy }}
+        {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
+        {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "25m" "memory" "32Mi") | nindent 8 }}
+        command: ["/operator"]
+        args:
+        - "upgrade"
+        - {{ $command | quote }}
+        - "--namespace={{ .Release.Namespace }}"
+        - "--placement={{ default "keep" $steps.placement }}"
+        {{- if $steps.scheduler }}
+        - "--scheduler"
+        {{- end }}
+        {{- if $hasCRDs }}
+        - "--crds=/crds"
+        volumeMounts:
+        - {name: crds, mountPath: /crds, readOnly: true}
+      volumes:
+      - name: crds
+        configMap: {name: dapr-upgrade}
+      {{- end }}
+      {{- include "dapr.affinity" (dict "scope" .) | nindent 6 }}
+      {{- include "dapr.scheduling" . | nindent 6 }}
+{{- end -}}
+{{- end -}}
+
+{{/* Rights of the hooks to replace the pods of the StatefulSets. */}}
+{{- define "dapr.upgradeRules" -}}
+rules:
+- apiGroups: ["apps"]
+  resources: ["statefulsets"]
+  verbs: ["get", "patch", "delete"]
+  resourceNames: ["dapr-placement-server", "dapr-scheduler-server"]
+- apiGroups: ["apps"]
+  resources: ["deployments"]
+  verbs: ["get"]
+  resourceNames: ["dapr-sentry"]
+- apiGroups: [""]
+  resources: ["pods"]
+  verbs: ["list", "delete"]
+- apiGroups: [""]
+  resources: ["services"]
+  verbs: ["get", "patch"]
+  resourceNames: ["dapr-placement-server", "dapr-placement-server-api"]
+- apiGroups: ["discovery.k8s.io"]
+  resources: ["endpointslices"]
+  verbs: ["create", "patch", "delete"]
+  resourceNames: ["dapr-placement-server-upgrade"]
+{{- end -}}

@@ -1,0 +1,57 @@
+{{- /* docs/upgrade.md describes these hooks. Their rights exist only while they run. */}}
+{{- include "dapr.prepare" . }}
+{{- $steps := include "dapr.upgradeSteps" . | fromJson }}
+{{- if and $steps (include "dapr.canRunHooks" .) }}
+{{- $scope := .Scope.dapr_operator }}
+{{- $replaces := or $steps.placement $steps.scheduler }}
+{{- $before := list "pre-upgrade" }}
+{{- $all := ternary $before (append $before "post-upgrade") (not $replaces) }}
+{{- $labels := include "dapr.labels" $scope | fromYaml }}
+{{- $metadata := dict "name" "dapr-upgrade" "namespace" .Release.Namespace "labels" $labels }}
+{{- $needed := list (dict "events" $all "object" (dict "apiVersion" "v1" "kind" "ServiceAccount" "metadata" $metadata | toYaml)) }}
+
+{{- if $steps.crds }}
+{{- $files := dict }}
+{{- $names := list }}
+{{- range $path, $_ := .Files.Glob "crds/*.yaml" }}
+{{- $definition := $.Files.Get $path | fromYaml }}
+{{- $_ := set $files (print $definition.metadata.name ".json") (toJson $definition) }}
+{{- $names = append $names $definition.metadata.name }}
+{{- end }}
+{{- $role := dict "scope" $scope "kind" "ClusterRole" "name" "dapr-upgrade" "account" "dapr-upgrade" }}
+{{- $rule := dict "apiGroups" (list "apiextensions.k8s.io") "resources" (list "customresourcedefinitions") "verbs" (list "get" "create" "patch") "resourceNames" $names }}
+{{- range list
+  (dict "apiVersion" "v1" "kind" "ConfigMap" "metadata" $metadata "data" $files | toYaml)
+  (print (include "dapr.roleHead" $role) "\n" (dict "rules" (list $rule) | toYaml))
+  (include "dapr.binding" $role) }}
+{{- $needed = append $needed (dict "events" $before "object" .) }}
+{{- end }}
+{{- end }}
+
+{{- if $replaces }}
+{{- $role := dict "scope" $scope "kind" "Role" "name" "dapr-upgrade" "account" "dapr-upgrade" }}
+{{- range list (print (include "dapr.roleHead" $role) "\n" (include "dapr.upgradeRules" .)) (include "dapr.binding" $role) }}
+{{- $needed = append $needed (dict "events" $all "object" .) }}
+{{- end }}
+{{- end }}
+
+{{- $policy := .V.global.networkPolicy }}
+{{- if $policy.enabled }}
+{{- $flows := dict "scope" $scope "app" "dapr-upgrade" "ingress" list "egress" (include "dapr.toAPIServer" $policy | fromJsonArray) }}
+{{- $needed = append $needed (dict "events" $all "object" (include "dapr.networkPolicy" $flows)) }}
+{{- if $policy.cilium }}
+{{- $cilium := dict "scope" $scope "name" "dapr-upgrade" "apps" (list "dapr-upgrade") }}
+{{- $needed = append $needed (dict "events" $all "object" (include "dapr.ciliumPolicy" $cilium)) }}
+{{- end }}
+{{- end }}
+
+{{- range $needed }}
+---
+{{ include "dapr.hook" (set . "weight" 0) }}
+{{- end }}
+{{- range $event := $all }}
+{{- $job := dict "scope" $scope "steps" $steps "command" (ternary "prepare" "finish" (eq $event "pre-upgrade")) }}
+---
+{{ include "dapr.hook" (dict "object" (include "dapr.upgradeJob" $job) "events" (list $event) "weight" 1) }}
+{{- end }}
+{{- end }}

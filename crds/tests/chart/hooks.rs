@@ -1,0 +1,98 @@
+//! Which hooks an upgrade gets. `e2e/tests/compat_upgrade.rs` runs them.
+
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::objects::assert_fields_exist;
+use crate::render::{Objects, arguments, object, recorded, render};
+use crate::scheduler_placement::ON;
+
+const HA: &str = "global.ha.enabled=true";
+const REGISTRY: &str = "global.controlPlane.registry=mine.example/dapr";
+
+fn definitions() -> Vec<Value> {
+    crds::definitions().into_iter().map(|definition| definition.object).collect()
+}
+
+fn hooks(installed: &Objects, definitions: &[Value], values: &[&str]) -> Objects {
+    let cluster = Cluster::with(installed.values().chain(definitions));
+    let mut objects = cluster.render(&["--is-upgrade", "--set", &[&[REGISTRY], values].concat().join(",")]);
+    objects.retain(|_, object| object["metadata"]["annotations"]["helm.sh/hook"].is_string());
+    objects
+}
+
+/// The arguments of each Job, without those that all have.
+fn commands(hooks: &Objects) -> Vec<String> {
+    let jobs = hooks.values().rev().filter(|object| object["kind"] == "Job");
+    let lines = jobs.map(|job| arguments(&job["spec"]["template"]["spec"]["containers"][0]).join(" "));
+    lines.map(|line| line.replace("upgrade ", "").replace(" --namespace=dapr-system", "")).collect()
+}
+
+#[test]
+fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it() {
+    let ours = |values: &str| render(&["--set", REGISTRY, "--set", values]);
+    let mut interrupted = ours(HA);
+    for set in interrupted.values_mut().filter(|object| object["kind"] == "StatefulSet") {
+        set["metadata"]["annotations"] = json!({ "dapr.io/update-strategy": "{}" });
+    }
+    let newer = "global.controlPlane.tag=1.19.1";
+    let cases: [(Objects, &[&str], Option<&str>); 9] = [
+        (recorded("default.yaml"), &[], Some("--placement=replace")),
+        (recorded("default.yaml"), &[ON], Some("--placement=remove")),
+        (recorded("scheduler-placement.yaml"), &[ON], Some("--placement=keep --scheduler")),
+        (ours(ON), &[], Some("--placement=replace")),
+        (ours(ON), &[ON, newer], None),
+        (ours("global.ha.enabled=false"), &[newer], Some("--placement=replace")),
+        (ours("global.ha.enabled=false"), &["global.logAsJson=true"], None),
+        (ours(HA), &[HA, newer], None),
+        (interrupted, &[HA], Some("--placement=replace")),
+    ];
+    for (number, (installed, values, flags)) in cases.into_iter().enumerate() {
+        let expected: Vec<_> = flags.iter().flat_map(|it| [format!("prepare {it}"), format!("finish {it}")]).collect();
+        assert_eq!(commands(&hooks(&installed, &definitions(), values)), expected, "case {number}");
+    }
+}
+
+#[test]
+fn a_missing_or_other_definition_brings_all_of_them() {
+    let (installed, mut other) = (render(&["--set", REGISTRY]), definitions());
+    other[0]["spec"]["versions"][0]["schema"] = json!({});
+    for found in [&other, &definitions()[1..]] {
+        let hooks = hooks(&installed, found, &[]);
+        assert_eq!(commands(&hooks), ["prepare --placement=keep --crds=/crds"]);
+        let files = object(&hooks, "ConfigMap", "dapr-upgrade")["data"].as_object().unwrap();
+        let applied: Vec<Value> =
+            files.values().map(|it| serde_json::from_str(it.as_str().unwrap()).unwrap()).collect();
+        assert!(definitions().iter().all(|definition| applied.contains(definition)));
+        assert!(hooks.keys().all(|(kind, ..)| kind != "Role"), "it may delete pods");
+    }
+}
+
+#[test]
+fn there_are_none_without_a_cluster_or_an_image_that_has_the_command() {
+    let upstreams = recorded("default.yaml");
+    for value in [
+        "global.upgradeHooks=false",
+        "global.controlPlane.tag=1.18.3",
+        "dapr_operator.image.name=a.example/operator:1.19.0",
+    ] {
+        assert_eq!(hooks(&upstreams, &[], &[value]), Objects::new(), "{value}");
+    }
+    assert_eq!(
+        commands(&hooks(&upstreams, &[], &["dapr_operator.image.name=mine.example/dapr/operator@sha256:00"])).len(),
+        2
+    );
+    assert_eq!(render(&["--is-upgrade"]), render(&[]));
+}
+
+#[test]
+fn every_field_exists_and_helm_deletes_every_object() {
+    let hooks =
+        hooks(&recorded("default.yaml"), &[], &["global.networkPolicy.enabled=true,global.nodeSelector.pool=a"]);
+    assert_fields_exist(&hooks);
+    object(&hooks, "NetworkPolicy", "dapr-upgrade");
+    for (key, hook) in &hooks {
+        let policy = &hook["metadata"]["annotations"]["helm.sh/hook-delete-policy"];
+        assert_eq!(policy, "before-hook-creation,hook-succeeded", "{key:?}");
+    }
+}

@@ -1,0 +1,232 @@
+//! The commands `operator upgrade prepare` and `operator upgrade finish`, which the chart runs before and after it
+//! changes a release. `docs/upgrade.md` is for users.
+//!
+//! Sidecars find placement by the addresses of its pods. DNS names a deleted pod for up to 30 s, and a sidecar waits 20 s
+//! there. So `prepare` keeps Kubernetes from replacing the pods, and `finish` replaces them when DNS no longer names
+//! them. Either can be repeated after an interruption.
+
+mod addresses;
+mod definitions;
+mod stateful_set;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use clap::{Parser, ValueEnum};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::{Api, Client};
+use runtime::args::KubeArgs;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use self::addresses::Addresses;
+use self::stateful_set::Set;
+
+/// For the help of the service.
+pub const HELP: &str =
+    "`operator upgrade` runs the steps before and after an upgrade of the chart. It has its own --help.";
+
+const PLACEMENT: &str = "dapr-placement-server";
+const SCHEDULER: &str = "dapr-scheduler-server";
+/// Manager of the fields that the commands write.
+const MANAGER: &str = "dapr-upgrade";
+/// The 30 s for which clusters cache a name, and the time in which a change reaches their DNS.
+const DNS_EXPIRY: Duration = Duration::from_secs(33);
+/// Time in which a change of a Service reaches kube-proxy.
+const PROXY_DELAY: Duration = Duration::from_secs(3);
+const LIMIT: Duration = Duration::from_mins(10);
+const POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// Runs the steps before and after an upgrade or a rollback of the chart, so that actors wait only seconds.
+#[derive(Debug, Parser)]
+#[command(name = "operator upgrade")]
+pub struct Command {
+    step: Step,
+    /// Namespace of the release.
+    #[arg(long, value_name = "NAME", default_value = "dapr-system")]
+    namespace: String,
+    /// What the change does to placement's StatefulSet.
+    #[arg(long, value_name = "CHANGE", default_value = "replace")]
+    placement: Change,
+    /// The change replaces a scheduler that places actors by one that cannot form a cluster with it.
+    #[arg(long)]
+    scheduler: bool,
+    /// Folder with CRDs in JSON, which `prepare` applies.
+    #[arg(long, value_name = "FOLDER")]
+    crds: Option<PathBuf>,
+    #[command(flatten)]
+    kube: KubeArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Step {
+    /// Before the change: keep the running pods.
+    Prepare,
+    /// After the change, also after one that failed: replace them.
+    Finish,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Change {
+    /// Nothing that needs these steps.
+    Keep,
+    /// Its pods are replaced, or it is created.
+    Replace,
+    /// The scheduler takes its place.
+    Remove,
+}
+
+impl Command {
+    /// The command, if the first argument of the process names it. Exits after `--help` and an invalid flag.
+    pub fn of_process() -> Option<Self> {
+        let mut line = std::env::args_os().skip(1).peekable();
+        line.next_if(|first| first == "upgrade")?;
+        Some(Self::parse_from(std::iter::once("operator upgrade".into()).chain(line)))
+    }
+
+    pub fn run(self) -> ExitCode {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let outcome = runtime.context("start the runtime").and_then(|runtime| runtime.block_on(self.run_step()));
+        if let Err(error) = &outcome {
+            eprintln!("error: {}", runtime::error_chain(error.as_ref()));
+        }
+        ExitCode::from(u8::from(outcome.is_err()))
+    }
+
+    async fn run_step(&self) -> Result<()> {
+        let client = runtime::kube_client(&self.kube, "upgrade").await?;
+        let release = Release::new(&client, &self.namespace);
+        if self.step == Step::Prepare {
+            return until_stopped(self.prepare(&client, &release)).await;
+        }
+        let finished = until_stopped(self.finish(&release)).await;
+        // Also after a failure, because the diverted Services would not select the pods of a later change.
+        let restored = if self.placement == Change::Keep { Ok(()) } else { release.addresses.restore().await };
+        finished.and(restored)
+    }
+
+    async fn prepare(&self, client: &Client, release: &Release) -> Result<()> {
+        if let Some(folder) = &self.crds {
+            definitions::apply(client, folder).await?;
+        }
+        if self.scheduler {
+            release.scheduler.hold().await?;
+        }
+        match self.placement {
+            Change::Keep => Ok(()),
+            Change::Remove => release.placement.keep().await,
+            Change::Replace if release.placement.exists().await? => release.placement.hold().await,
+            // Until the first pod has an address, DNS would deny the name, and that answer is cached too.
+            Change::Replace => release.addresses.add_stable().await.map(drop),
+        }
+    }
+
+    async fn finish(&self, release: &Release) -> Result<()> {
+        let started = Instant::now();
+        release.wait_for_sentry().await?;
+        if self.scheduler {
+            release.replace_scheduler().await?;
+        }
+        match self.placement {
+            Change::Keep => Ok(()),
+            Change::Replace => release.replace_placement().await,
+            Change::Remove => {
+                release.scheduler.wait_for_rollout().await?;
+                // Helm has changed the Services before this command started.
+                sleep_until(started + DNS_EXPIRY).await;
+                release.placement.delete().await
+            }
+        }
+    }
+}
+
+struct Release {
+    placement: Set,
+    scheduler: Set,
+    addresses: Addresses,
+    deployments: Api<Deployment>,
+}
+
+impl Release {
+    fn new(client: &Client, namespace: &str) -> Self {
+        Self {
+            placement: Set::new(client, namespace, PLACEMENT),
+            scheduler: Set::new(client, namespace, SCHEDULER),
+            addresses: Addresses::new(client, namespace),
+            deployments: Api::namespaced(client.clone(), namespace),
+        }
+    }
+
+    /// New pods need a certificate, and Helm waits for sentry only with `--wait`.
+    async fn wait_for_sentry(&self) -> Result<()> {
+        wait_until("sentry is rolled out", async || {
+            let sentry = self.deployments.get("dapr-sentry").await.context("read Deployment dapr-sentry")?;
+            let status = sentry.status.unwrap_or_default();
+            Ok(status.observed_generation >= sentry.metadata.generation
+                && status.updated_replicas == status.replicas
+                && status.available_replicas == status.replicas)
+        })
+        .await
+    }
+
+    async fn replace_placement(&self) -> Result<()> {
+        let rollout = self.placement.rollout().await?;
+        if self.placement.is_held().await? && !rollout.outdated.is_empty() {
+            if self.addresses.add_stable().await? {
+                self.addresses.take_out_of_dns(&rollout.revision).await?;
+                println!("waiting {DNS_EXPIRY:?} until DNS no longer names the pods of placement");
+                sleep(DNS_EXPIRY.saturating_sub(PROXY_DELAY)).await;
+                self.addresses.take_out_of_proxy(&rollout.revision).await?;
+                sleep(PROXY_DELAY).await;
+            }
+            // Together, because old and new replicas may be unable to form one cluster.
+            self.placement.delete_pods(&rollout.outdated).await?;
+        }
+        self.placement.release().await
+    }
+
+    /// One pod goes first: it does not start if it cannot take the jobs over, and the other two continue then.
+    async fn replace_scheduler(&self) -> Result<()> {
+        if !self.scheduler.is_held().await? {
+            return Ok(());
+        }
+        let mut rollout = self.scheduler.rollout().await?;
+        if rollout.current == 0 {
+            self.scheduler.delete_pods(rollout.outdated.pop().as_slice()).await?;
+        }
+        wait_until("a new scheduler is ready", async || Ok(self.scheduler.rollout().await?.ready > 0)).await?;
+        self.scheduler.delete_pods(&rollout.outdated).await?;
+        self.scheduler.release().await
+    }
+}
+
+async fn until_stopped(work: impl Future<Output = Result<()>>) -> Result<()> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::select! {
+        biased;
+        _ = interrupt.recv() => Err(anyhow!("interrupted; run the command again")),
+        _ = terminate.recv() => Err(anyhow!("terminated; run the command again")),
+        () = sleep(LIMIT) => Err(anyhow!("not done after {LIMIT:?}; look at the pods, and run the command again")),
+        outcome = work => outcome,
+    }
+}
+
+async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result<()> {
+    if !holds().await? {
+        println!("waiting until {what}");
+        while !holds().await? {
+            sleep(POLL_EVERY).await;
+        }
+    }
+    Ok(())
+}
+
+/// The object is gone, whoever deleted it.
+fn deleted<T>(answer: kube::Result<T>) -> kube::Result<()> {
+    match answer {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        other => other.map(drop),
+    }
+}

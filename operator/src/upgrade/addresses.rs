@@ -1,0 +1,97 @@
+//! Takes the old pods of placement out of its two Services while they still run.
+//!
+//! Their streams continue. Meanwhile the name of the headless Service resolves to the address of the other Service, which
+//! never changes, and which refuses connections at once while it has no pod.
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::{DeleteParams, Patch, PatchParams};
+use kube::{Api, Client};
+use serde_json::{Value, json};
+
+use super::stateful_set::REVISION;
+use super::{MANAGER, PLACEMENT as HEADLESS, deleted};
+
+const STABLE: &str = "dapr-placement-server-api";
+/// The EndpointSlice with the address of [`STABLE`].
+const SLICE: &str = "dapr-placement-server-upgrade";
+
+pub struct Addresses {
+    services: Api<Service>,
+    slices: Api<EndpointSlice>,
+}
+
+impl Addresses {
+    pub fn new(client: &Client, namespace: &str) -> Self {
+        Self {
+            services: Api::namespaced(client.clone(), namespace),
+            slices: Api::namespaced(client.clone(), namespace),
+        }
+    }
+
+    /// Adds the stable address to the name of the headless Service. Returns false if one of the Services is missing.
+    pub async fn add_stable(&self) -> Result<bool> {
+        let (Some(headless), Some(stable)) = (self.find(HEADLESS).await?, self.find(STABLE).await?) else {
+            println!("Service {HEADLESS} or {STABLE} does not exist, so sidecars may wait for DNS");
+            return Ok(false);
+        };
+        let spec = stable.spec.unwrap_or_default();
+        let address = spec.cluster_ip.with_context(|| format!("Service {STABLE} has no address"))?;
+        let ports: Vec<_> = spec.ports.iter().flatten().map(|it| json!({ "name": it.name, "port": it.port })).collect();
+        let owner = json!({ "apiVersion": "v1", "kind": "Service", "name": HEADLESS, "uid": headless.metadata.uid });
+        let labels =
+            json!({ "kubernetes.io/service-name": HEADLESS, "endpointslice.kubernetes.io/managed-by": MANAGER });
+        let slice = json!({
+            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+            "metadata": { "name": SLICE, "labels": labels, "ownerReferences": [owner] },
+            "addressType": if address.contains(':') { "IPv6" } else { "IPv4" },
+            "endpoints": [{ "addresses": [address], "conditions": { "ready": true } }],
+            "ports": ports,
+        });
+        let answer = self.slices.patch(SLICE, &PatchParams::apply(MANAGER).force(), &Patch::Apply(slice)).await;
+        answer.with_context(|| format!("write EndpointSlice {SLICE}"))?;
+        Ok(true)
+    }
+
+    /// Leaves only the pods of this revision in DNS.
+    pub async fn take_out_of_dns(&self, revision: &str) -> Result<()> {
+        self.patch(HEADLESS, json!({ "spec": { "selector": { REVISION: revision } } })).await.map(drop)
+    }
+
+    /// Leaves only the pods of this revision behind the stable address. kube-proxy would use an old pod until after its
+    /// network is gone. New pods serve a second or two before their probes tell it.
+    pub async fn take_out_of_proxy(&self, revision: &str) -> Result<()> {
+        let spec = json!({ "selector": { REVISION: revision }, "publishNotReadyAddresses": true });
+        self.patch(STABLE, json!({ "spec": spec })).await.map(drop)
+    }
+
+    /// Undoes all changes, also those of an earlier run.
+    pub async fn restore(&self) -> Result<()> {
+        self.undo(STABLE, json!({ "selector": { REVISION: null }, "publishNotReadyAddresses": null })).await?;
+        self.undo(HEADLESS, json!({ "selector": { REVISION: null } })).await?;
+        let answer = self.slices.delete(SLICE, &DeleteParams::default()).await;
+        deleted(answer).with_context(|| format!("delete EndpointSlice {SLICE}"))
+    }
+
+    async fn undo(&self, name: &str, spec: Value) -> Result<()> {
+        let selector = self.find(name).await?.and_then(|service| service.spec?.selector);
+        if !selector.is_some_and(|selector| selector.contains_key(REVISION)) {
+            return Ok(());
+        }
+        // A selector has one manager as a whole. If that stayed ours, server-side apply could never change it again.
+        let mut managers = self.patch(name, json!({ "spec": spec })).await?.metadata.managed_fields.unwrap_or_default();
+        managers.retain(|entry| entry.manager.as_deref() != Some(MANAGER));
+        self.patch(name, json!({ "metadata": { "managedFields": managers } })).await.map(drop)
+    }
+
+    async fn find(&self, name: &str) -> Result<Option<Service>> {
+        self.services.get_opt(name).await.with_context(|| format!("read Service {name}"))
+    }
+
+    async fn patch(&self, name: &str, patch: Value) -> Result<Service> {
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        let answer = self.services.patch(name, &parameters, &Patch::Merge(patch)).await;
+        answer.with_context(|| format!("change Service {name}"))
+    }
+}
