@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use tokio::net::{TcpListener, TcpSocket, ToSocketAddrs, lookup_host};
@@ -117,12 +117,15 @@ async fn healthz(State(health): State<Health>, RawQuery(query): RawQuery) -> Sta
     StatusCode::SERVICE_UNAVAILABLE
 }
 
-/// Serves `registry` on every path: OpenMetrics if the client accepts it, otherwise the classic text format.
+/// Serves `registry` to GET and HEAD on every path: OpenMetrics if the client accepts it, otherwise the classic text
+/// format.
 pub async fn serve_metrics(
     listener: TcpListener,
     registry: Arc<Registry>,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
+    // Upstream's tests wait for this text.
+    tracing::info!("metrics server started on {}/", listener.local_addr()?);
     serve_http(listener, metrics_router(registry), stop).await
 }
 
@@ -131,7 +134,10 @@ pub fn metrics_router(registry: Arc<Registry>) -> Router {
     Router::new().fallback(scrape).with_state(registry)
 }
 
-async fn scrape(State(registry): State<Arc<Registry>>, headers: HeaderMap) -> Response {
+async fn scrape(State(registry): State<Arc<Registry>>, method: Method, headers: HeaderMap) -> Response {
+    if !matches!(method, Method::GET | Method::HEAD) {
+        return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, HEAD")]).into_response();
+    }
     let open_metrics = headers
         .get(header::ACCEPT)
         .and_then(|accept| accept.to_str().ok())
@@ -174,8 +180,12 @@ mod tests {
     use tower::ServiceExt as _;
 
     async fn get(address: SocketAddr, path: &str) -> String {
+        ask(address, "GET", path).await
+    }
+
+    async fn ask(address: SocketAddr, method: &str, path: &str) -> String {
         let mut stream = tokio::net::TcpStream::connect(address).await.expect("the server listens");
-        let request = format!("GET {path} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
+        let request = format!("{method} {path} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.expect("the server reads");
         let mut reply = String::new();
         stream.read_to_string(&mut reply).await.expect("the server answers");
@@ -262,7 +272,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn metrics_are_served_on_every_path() {
+    async fn metrics_are_served_on_every_path_to_get_and_head_only() {
         let health = Health::new();
         health.certificate(|| Some(1));
         let stop = CancellationToken::new();
@@ -274,6 +284,14 @@ mod tests {
                 let reply = get(address, path).await;
                 assert!(reply.contains("# TYPE process_cpu_seconds_total counter"), "{reply}");
                 assert!(reply.contains("\ndapr_certificate_expiry_seconds -"), "{reply}");
+                let build = format!("\ndapr_build_info{{version=\"{}\",commit=\"unknown\"}} 1\n", crate::VERSION);
+                assert!(reply.contains(&build), "{reply}");
+                let reply = ask(address, "HEAD", path).await;
+                assert!(reply.starts_with("HTTP/1.1 200") && reply.ends_with("\r\n\r\n"), "{reply}");
+                for method in ["POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE"] {
+                    let reply = ask(address, method, path).await;
+                    assert!(reply.starts_with("HTTP/1.1 405") && reply.contains("allow: GET, HEAD\r\n"), "{reply}");
+                }
             }
             stop.cancel();
         };

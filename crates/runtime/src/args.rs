@@ -17,7 +17,7 @@ const TRUE: [&str; 5] = ["1", "t", "T", "TRUE", "True"];
 const FALSE: [&str; 5] = ["0", "f", "F", "FALSE", "False"];
 
 /// Flags of logging.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Logs")]
 pub struct LogArgs {
     /// Lowest level to log: debug, info, warn, error or fatal.
@@ -26,9 +26,27 @@ pub struct LogArgs {
     /// Log JSON objects, one per line.
     #[arg(long)]
     pub log_as_json: bool,
-    /// File to append the log to instead of standard output.
+    /// Go time layout of the times in the log, which are in UTC; empty means RFC 3339 with nanoseconds.
+    #[arg(long, value_name = "LAYOUT", default_value = "")]
+    pub log_timestamp_format: String,
+    /// Outputs of the log, separated by commas: stdout, stderr or files. Without this and --log-file: stdout.
+    #[arg(long, value_name = "OUTPUTS", default_value = "")]
+    pub log_outputs: String,
+    /// File to append the log to, besides --log-outputs.
     #[arg(long, value_name = "FILE", default_value = "")]
     pub log_file: String,
+    /// MiB after which a log file is rotated. Empty or 0: 100 if one of the next three flags is set, otherwise never.
+    #[arg(long, value_name = "MIB", default_value = "")]
+    pub log_file_max_size: String,
+    /// Number of rotated log files to keep; empty or 0 means all.
+    #[arg(long, value_name = "NUMBER", default_value = "")]
+    pub log_file_max_backups: String,
+    /// Days to keep a rotated log file; empty or 0 means no limit.
+    #[arg(long, value_name = "DAYS", default_value = "")]
+    pub log_file_max_age: String,
+    /// Compression of rotated log files: none or gzip; empty means none.
+    #[arg(long, value_name = "METHOD", default_value = "")]
+    pub log_file_compression: String,
 }
 
 /// Flags of the metrics endpoint.
@@ -89,8 +107,9 @@ fn parse_line<A: Parser>(component: &str, line: impl IntoIterator<Item = OsStrin
 /// The clap command of [`parse`], with Go's booleans and the environment variables.
 pub fn command<A: CommandFactory>(component: &str) -> Command {
     let prefix = format!("DAPRCP_{}_", component.to_uppercase());
+    let version = format!("{} (commit {})", crate::VERSION, crate::commit());
     // As in Go, the last of several equal flags wins.
-    A::command().version(crate::VERSION).args_override_self(true).mut_args(|arg| match arg.get_long() {
+    A::command().version(version).args_override_self(true).mut_args(|arg| match arg.get_long() {
         None | Some("help" | "version") => arg,
         Some(long) => {
             let name = format!("{prefix}{}", long.to_uppercase().replace('-', "_"));

@@ -7,7 +7,7 @@
 pub mod admin;
 pub mod args;
 mod backoff;
-pub mod duration;
+mod commit;
 pub mod events;
 pub mod health;
 mod kube_client;
@@ -15,14 +15,14 @@ pub mod lease;
 pub mod log_limiter;
 pub mod logging;
 pub mod metrics;
-pub mod names;
-pub mod quantity;
 pub mod resolv_conf;
 pub mod resources;
 mod tasks;
 
 pub use backoff::Backoff;
+pub use commit::{commit, set_commit};
 pub use kube_client::{KubeConfigError, kube_client, kube_client_with_observer, kube_client_without_retries};
+pub use literals::{duration, is_truthy, names, quantity};
 pub use tasks::{BoxError, TaskError, TaskSet, block_on, block_on_with};
 pub use tokio_util::sync::CancellationToken;
 
@@ -42,11 +42,6 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
         source = cause.source();
     }
     text
-}
-
-/// How Dapr reads a boolean in an annotation or environment variable: every other text is false.
-pub fn is_truthy(text: &str) -> bool {
-    matches!(text.trim().to_ascii_lowercase().as_str(), "y" | "yes" | "true" | "t" | "on" | "1")
 }
 
 /// Name of this machine, which in a pod is that of the pod. Empty if the kernel does not tell it.
@@ -95,16 +90,6 @@ mod tests {
             .into_iter()
             .fold(None, |cause, text| Some(Box::new(Failed { text, cause })));
         assert_eq!(super::error_chain(&error.expect("the last one")), "no answer: cannot connect: refused");
-    }
-
-    #[test]
-    fn only_the_six_yes_words_are_truthy() {
-        for yes in ["y", "YES", " true ", "T", "On", "1"] {
-            assert!(super::is_truthy(yes), "{yes:?}");
-        }
-        for no in ["", " ", "0", "no", "truee", "enabled", "2", "t rue"] {
-            assert!(!super::is_truthy(no), "{no:?}");
-        }
     }
 
     #[test]

@@ -1,20 +1,22 @@
 //! Log lines in upstream's two formats: logrus' `key="value"` text, and one JSON object per line.
 //!
-//! Every line has the fields `time` (RFC 3339 with nanoseconds), `level`, `msg`, `scope`, `type` (always `log`),
+//! Every line has the fields `time`, `level`, `msg`, `scope`, `type` (always `log`),
 //! `instance` (host name) and `ver`, then the fields of the event and its spans. The scope is the event's target if
 //! that begins with `dapr.`, otherwise that of the process. Lines of openraft also have `module` and `left_out`.
 
+mod log_file;
+mod outputs;
+mod rotation;
+mod time_layout;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use time::UtcDateTime;
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -25,6 +27,9 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::args::LogArgs;
 use crate::log_limiter::LogLimiter;
+use outputs::Outputs;
+use rotation::Rotation;
+use time_layout::TimeLayout;
 
 /// Logging could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +40,28 @@ pub enum LogError {
         /// The value of the flag.
         found: String,
     },
-    /// The log file cannot be opened.
-    #[error("--log-file: cannot append to {path}")]
-    File {
+    /// A limit of the rotation is no number.
+    #[error("{flag}: {found:?} is not a whole number from 0 to {}", u32::MAX)]
+    Number {
+        /// The flag of the limit.
+        flag: &'static str,
         /// The value of the flag.
+        found: String,
+    },
+    /// `--log-file-compression` has an unknown value.
+    #[error("--log-file-compression: {found:?} is not a compression; allowed are none and gzip")]
+    Compression {
+        /// The value of the flag.
+        found: String,
+    },
+    /// A log file cannot be opened.
+    #[error("{flag}: cannot append to {path}: {source}")]
+    File {
+        /// The flag that names the file.
+        flag: &'static str,
+        /// The file as the flag names it.
         path: String,
         /// Error of the file system.
-        #[source]
         source: io::Error,
     },
     /// Logging is already started.
@@ -57,10 +77,25 @@ static SINK: OnceLock<Sink> = OnceLock::new();
 /// `scope`: name of the process in the log, as in `dapr.sentry`.
 pub fn init(scope: &'static str, args: &LogArgs) -> Result<(), LogError> {
     let level = level(&args.log_level)?;
-    let sink = Sink::open(scope, args)?;
-    SINK.set(sink).map_err(|_| LogError::Twice)?;
+    let rotation = Rotation::from_flags(args)?;
+    let time_layout = TimeLayout::new(&args.log_timestamp_format);
+    let format = Arc::new(Format { scope, instance: crate::hostname(), json: args.log_as_json, time_layout });
+    let outputs = Outputs::open(args, rotation, &format)?;
+    let rotates_nothing = rotation.is_some() && !outputs.has_file();
+    SINK.set(Sink { format, outputs }).map_err(|_| LogError::Twice)?;
     let subscriber = tracing_subscriber::registry().with(LineLayer::default().with_filter(filter(level)));
-    tracing::subscriber::set_global_default(subscriber).map_err(|_| LogError::Twice)
+    tracing::subscriber::set_global_default(subscriber).map_err(|_| LogError::Twice)?;
+    if rotates_nothing {
+        tracing::warn!("the flags for rotation have no effect: neither --log-file nor --log-outputs names a file");
+    }
+    Ok(())
+}
+
+/// Gives log files a moment to get the lines that wait for them. [`fatal`] and [`crate::block_on`] end with it.
+pub fn flush() {
+    if let Some(sink) = SINK.get() {
+        sink.outputs.flush();
+    }
 }
 
 /// Libraries below `warn` are too verbose.
@@ -77,9 +112,10 @@ fn filter(level: LevelFilter) -> Targets {
 /// Writes a line of level `fatal` regardless of the configured level; to standard error if logging was not started.
 pub fn fatal(message: &str) {
     match SINK.get() {
-        Some(sink) => sink.write("fatal", sink.scope, message, BTreeMap::new()),
+        Some(sink) => sink.outputs.write(&sink.format.line("fatal", sink.format.scope, message, BTreeMap::new())),
         None => drop(writeln!(io::stderr(), "{message}")),
     }
+    flush();
 }
 
 fn level(text: &str) -> Result<LevelFilter, LogError> {
@@ -93,39 +129,33 @@ fn level(text: &str) -> Result<LevelFilter, LogError> {
     }
 }
 
-/// The output, and the fields that are the same in all lines.
 struct Sink {
+    format: Arc<Format>,
+    outputs: Outputs,
+}
+
+/// The form of lines, and the fields that are the same in all.
+struct Format {
     scope: &'static str,
     instance: String,
     json: bool,
-    file: Option<Mutex<File>>,
+    time_layout: TimeLayout,
 }
 
-impl Sink {
-    fn open(scope: &'static str, args: &LogArgs) -> Result<Self, LogError> {
-        let path = &args.log_file;
-        let file = if path.is_empty() {
-            None
-        } else {
-            let opened = OpenOptions::new().create(true).append(true).open(path);
-            Some(Mutex::new(opened.map_err(|source| LogError::File { path: path.clone(), source })?))
-        };
-        Ok(Self { scope, instance: crate::hostname(), json: args.log_as_json, file })
-    }
-
-    fn write(&self, level: &str, scope: &str, message: &str, mut fields: BTreeMap<String, Value>) {
+impl Format {
+    fn line(&self, level: &str, scope: &str, message: &str, mut fields: BTreeMap<String, Value>) -> String {
         for (name, value) in
             [("instance", self.instance.as_str()), ("scope", scope), ("type", "log"), ("ver", crate::VERSION)]
         {
             fields.insert(name.to_owned(), Value::from(value));
         }
-        let time = OffsetDateTime::now_utc().format(&Rfc3339).unwrap_or_default();
-        let line = if self.json { json(&time, level, message, fields) } else { text(&time, level, message, &fields) };
-        // There is nowhere to report that a log cannot be written.
-        let _ = match &self.file {
-            Some(file) => file.lock().write_all(line.as_bytes()),
-            None => io::stdout().lock().write_all(line.as_bytes()),
-        };
+        let time = self.time_layout.format(UtcDateTime::now());
+        if self.json { json(&time, level, message, fields) } else { text(&time, level, message, &fields) }
+    }
+
+    /// A line about the log itself.
+    fn warning<const N: usize>(&self, message: &str, fields: [(&str, Value); N]) -> String {
+        self.line("warning", self.scope, message, fields.map(|(name, value)| (name.to_owned(), value)).into())
     }
 }
 
@@ -140,9 +170,10 @@ fn json(time: &str, level: &str, message: &str, mut fields: BTreeMap<String, Val
 
 /// logrus' text format: time, level, message, then the fields sorted by name.
 fn text(time: &str, level: &str, message: &str, fields: &BTreeMap<String, Value>) -> String {
-    let mut line = format!("time=\"{time}\" level={level} msg={message:?}");
+    let mut line = if is_bare(time) { format!("time={time}") } else { format!("time={time:?}") };
+    // Writing to a string cannot fail.
+    let _ = write!(line, " level={level} msg={message:?}");
     for (name, value) in fields {
-        // Writing to a string cannot fail.
         let _ = match value {
             Value::String(value) if is_bare(value) => write!(line, " {name}={value}"),
             Value::String(value) => write!(line, " {name}={value:?}"),
@@ -251,8 +282,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LineLayer {
             other => other.map(|value| value.to_string()).unwrap_or_default(),
         };
         let target = metadata.target();
-        let scope = if target.starts_with("dapr.") { target } else { sink.scope };
-        sink.write(level_name(*metadata.level()), scope, &message, fields.0);
+        let scope = if target.starts_with("dapr.") { target } else { sink.format.scope };
+        sink.outputs.write(&sink.format.line(level_name(*metadata.level()), scope, &message, fields.0));
     }
 }
 

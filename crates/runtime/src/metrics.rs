@@ -11,16 +11,21 @@ use std::fmt::Write as _;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 pub use prometheus_client::registry::Registry;
 
 use crate::health::Health;
 pub use app_ids::{AppIds, MAX_APP_IDS, Origin};
 
-/// A registry with the metrics of the process (`process_*`) and of its certificate.
+/// A registry with the metrics of the process (`process_*`), of its build and of its certificate.
 pub fn registry(health: &Health) -> Registry {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Process));
+    let labels = [("version", crate::VERSION), ("commit", crate::commit())];
+    let build = Family::<_, Gauge>::default();
+    build.get_or_create(&labels).set(1);
+    registry.register("dapr_build_info", "Version and commit of this program", build);
     registry.register_collector(Box::new(Certificate(health.clone())));
     registry
 }
@@ -153,7 +158,6 @@ fn write_comment(text: &mut String, comment: &str, counters: &std::collections::
 mod tests {
     use super::*;
     use prometheus_client::metrics::counter::Counter;
-    use prometheus_client::metrics::gauge::Gauge;
 
     #[test]
     fn a_counter_has_one_name_in_type_line_and_sample() {

@@ -234,7 +234,10 @@ pub fn block_on_with<E: Into<BoxError>>(workers: usize, service: impl Future<Out
     });
     runtime.shutdown_background();
     match outcome {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => {
+            crate::logging::flush();
+            ExitCode::SUCCESS
+        }
         Err(error) => fatal(error.as_ref()),
     }
 }

@@ -2,6 +2,7 @@
 //! binary again as that process.
 
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
@@ -214,7 +215,7 @@ fn a_restarted_process_appends_to_its_log() {
         start_logging();
         let call = tracing::info_span!("call", peer = "a", number = 1);
         call.in_scope(|| tracing::info!(target: "dapr.sample.part", number = 2, "a line"));
-        return;
+        return logging::flush();
     }
     let lines = logged("a_restarted_process_appends_to_its_log", 2);
     assert_eq!(lines.len(), 2, "{lines:?}");
@@ -238,7 +239,7 @@ fn warnings_of_openraft_are_written_but_not_each_repetition() {
         for _ in 0..2 {
             tracing::info!("ours");
         }
-        return;
+        return logging::flush();
     }
     let lines = logged("warnings_of_openraft_are_written_but_not_each_repetition", 1);
     let told: Vec<_> = lines.iter().map(|line| json!([line["msg"], line["module"]])).collect();
@@ -250,4 +251,149 @@ fn warnings_of_openraft_are_written_but_not_each_repetition() {
     ];
     assert_eq!(told, expected);
     assert_eq!(lines[0]["target"], 2, "fields stay");
+}
+
+/// In the child process: logs `lines` lines of more than 1 KiB, and ends as a service does.
+fn log_and_end(lines: usize) -> ! {
+    play(async {
+        logging::init("dapr.sample", &try_parse::<Flags>("sample", &[])?.log)?;
+        for number in 0..lines {
+            tracing::info!(number, filling = "x".repeat(1024), "a line");
+        }
+        Ok(())
+    })
+}
+
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).expect("the log")
+}
+
+/// The field `number` of all lines that have it.
+fn numbers(log: &str) -> Vec<usize> {
+    log.lines().filter_map(|line| line.split_once(" number=")?.1.split(' ').next()?.parse().ok()).collect()
+}
+
+#[test]
+fn each_output_gets_each_line_once() {
+    const NAME: &str = "each_output_gets_each_line_once";
+    if is_child() {
+        log_and_end(2);
+    }
+    for (outputs, file, expected) in [
+        ("", "", [2, 0, 0]),
+        ("stderr", "", [0, 2, 0]),
+        ("", "a.log", [0, 0, 2]),
+        ("stdout, ./a.log,,stderr,stdout", "a.log", [2, 2, 2]),
+    ] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut child = child(NAME, &[("LOG_OUTPUTS", outputs), ("LOG_FILE", file)]);
+        let ended = child.current_dir(&directory).output().expect("the test can run itself");
+        let in_file = std::fs::read(directory.path().join("a.log")).unwrap_or_default();
+        let lines = [ended.stdout, ended.stderr, in_file].map(|log| numbers(&String::from_utf8_lossy(&log)).len());
+        assert_eq!(lines, expected, "{outputs:?} and {file:?}");
+    }
+}
+
+#[test]
+fn log_flags_are_checked_and_the_time_has_the_given_layout() {
+    const NAME: &str = "log_flags_are_checked_and_the_time_has_the_given_layout";
+    if is_child() {
+        log_and_end(1);
+    }
+    for (flag, value, code, text) in [
+        ("LOG_FILE_MAX_SIZE", "10MB", 1, "--log-file-max-size: \"10MB\" is not a whole number"),
+        ("LOG_FILE_MAX_BACKUPS", "-1", 1, "--log-file-max-backups: \"-1\" is not a whole number"),
+        ("LOG_FILE_MAX_AGE", "1.5", 1, "--log-file-max-age: \"1.5\" is not a whole number"),
+        ("LOG_FILE_COMPRESSION", "zip", 1, "\"zip\" is not a compression; allowed are none and gzip"),
+        ("LOG_OUTPUTS", "stdout,/dev/null/a", 1, "--log-outputs: cannot append to /dev/null/a: Not a directory"),
+        ("LOG_FILE_MAX_AGE", "7", 0, "the flags for rotation have no effect"),
+        ("LOG_TIMESTAMP_FORMAT", "in \"MST\"", 0, "time=\"in \\\"UTC\\\"\" level=info"),
+    ] {
+        let ended = child(NAME, &[(flag, value)]).output().expect("the test can run itself");
+        let said = String::from_utf8([ended.stdout, ended.stderr].concat()).expect("UTF-8");
+        assert!(ended.status.code() == Some(code) && said.contains(text), "{flag}={value}: {said}");
+    }
+}
+
+#[test]
+fn rotation_keeps_whole_lines_in_order_and_deletes_only_its_own_files_beyond_the_limits() {
+    const NAME: &str = "rotation_keeps_whole_lines_in_order_and_deletes_only_its_own_files_beyond_the_limits";
+    const LINES: usize = 3000;
+    if is_child() {
+        log_and_end(LINES);
+    }
+    for (limit, value, compression, rotated_files) in
+        [("LOG_FILE_MAX_BACKUPS", "2", "gzip", 2), ("LOG_FILE_MAX_AGE", "30", "none", 3)]
+    {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = |name: &str| directory.path().join(name);
+        for name in ["a-2020-01-02T03-04-05.678.log.gz", "a-notes.log", "b-2020-01-02T03-04-05.678.log"] {
+            std::fs::write(path(name), "").expect("a file");
+        }
+        let flags =
+            [("LOG_FILE", "a.log"), ("LOG_FILE_MAX_SIZE", "1"), ("LOG_FILE_COMPRESSION", compression), (limit, value)];
+        assert!(child(NAME, &flags).current_dir(&directory).output().expect("it runs").status.success());
+
+        let entries = std::fs::read_dir(&directory).expect("the directory");
+        let mut names: Vec<_> =
+            entries.map(|entry| entry.expect("an entry").file_name().display().to_string()).collect();
+        names.sort();
+        assert_eq!(names.split_off(rotated_files), ["a-notes.log", "a.log", "b-2020-01-02T03-04-05.678.log"]);
+        let mut log = String::new();
+        for name in names {
+            assert!(name.ends_with(if compression == "gzip" { ".log.gz" } else { ".log" }), "{name}");
+            let plain = Command::new("gzip").arg("-dcf").arg(path(&name)).output().expect("gzip exists").stdout;
+            assert!((1 << 20..(1 << 20) + 2048).contains(&plain.len()), "{name} has {} bytes", plain.len());
+            log.push_str(&String::from_utf8(plain).expect("UTF-8"));
+        }
+        let numbers = numbers(&(log + &read(&path("a.log"))));
+        assert_eq!(numbers, (LINES - numbers.len()..LINES).collect::<Vec<_>>());
+        assert_eq!(numbers.len() == LINES, rotated_files == 3);
+    }
+}
+
+#[test]
+fn a_file_that_is_full_or_hangs_stalls_nothing() {
+    const NAME: &str = "a_file_that_is_full_or_hangs_stalls_nothing";
+    const LINES: usize = 9000;
+    if is_child() {
+        log_and_end(LINES);
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let pipe = directory.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo exists").success());
+    let _never_read = std::fs::File::options().read(true).write(true).open(&pipe).expect("the pipe");
+    let outputs = format!("/dev/full,{},stdout", pipe.display());
+    let ended = child(NAME, &[("LOG_OUTPUTS", &outputs)]).output().expect("the test can run itself");
+    assert!(ended.status.success());
+    assert_eq!(numbers(&String::from_utf8_lossy(&ended.stdout)).len(), LINES);
+    let errors = String::from_utf8_lossy(&ended.stderr);
+    assert_eq!(errors.lines().count(), 1, "{errors}");
+    assert!(errors.contains("log file cannot be written") && errors.contains("path=/dev/full"), "{errors}");
+}
+
+#[test]
+fn a_log_continues_when_its_directory_returns_and_counts_what_was_lost() {
+    if is_child() {
+        start_logging();
+        let log = |number: usize| {
+            tracing::info!(number, "a line");
+            logging::flush();
+        };
+        log(0);
+        std::fs::remove_dir_all("logs").expect("the directory exists");
+        (1..3).for_each(log);
+        std::fs::create_dir("logs").expect("the directory is gone");
+        return (3..5).for_each(log);
+    }
+    for size in ["0", "1"] {
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(directory.path().join("logs")).expect("a directory");
+        let flags = [("LOG_FILE", "logs/a.log"), ("LOG_FILE_MAX_SIZE", size)];
+        let mut child = child("a_log_continues_when_its_directory_returns_and_counts_what_was_lost", &flags);
+        assert!(child.current_dir(&directory).output().expect("it runs").status.success());
+        let log = read(&directory.path().join("logs/a.log"));
+        assert_eq!(numbers(&log), [3, 4]);
+        assert!(log.matches("log lines were lost").count() == 1 && log.contains(" lines=2 "), "{log}");
+    }
 }

@@ -1,0 +1,23 @@
+//! Values as Go, Kubernetes and Dapr write them in flags, annotations and resources.
+
+pub mod duration;
+pub mod names;
+pub mod quantity;
+
+/// How Dapr reads a boolean in an annotation or environment variable: every other text is false.
+pub fn is_truthy(text: &str) -> bool {
+    matches!(text.trim().to_ascii_lowercase().as_str(), "y" | "yes" | "true" | "t" | "on" | "1")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_six_yes_words_are_truthy() {
+        for yes in ["y", "YES", " true ", "T", "On", "1"] {
+            assert!(super::is_truthy(yes), "{yes:?}");
+        }
+        for no in ["", " ", "0", "no", "truee", "enabled", "2", "t rue"] {
+            assert!(!super::is_truthy(no), "{no:?}");
+        }
+    }
+}
