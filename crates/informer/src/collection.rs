@@ -21,6 +21,7 @@ pub struct Collection {
     plural: String,
     namespace: Option<String>,
     field_selector: Option<String>,
+    label_selector: Option<String>,
     form: Form,
     page_size: u32,
 }
@@ -37,7 +38,15 @@ impl Collection {
         let ApiResource { group, version, plural, .. } = resource;
         let root = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
         let plural = plural.clone();
-        Self { root, plural, namespace: None, field_selector: None, form: Form::Whole, page_size: PAGE_SIZE }
+        Self {
+            root,
+            plural,
+            namespace: None,
+            field_selector: None,
+            label_selector: None,
+            form: Form::Whole,
+            page_size: PAGE_SIZE,
+        }
     }
 
     /// Only the objects of this namespace; `None` for all.
@@ -51,6 +60,13 @@ impl Collection {
     #[must_use]
     pub fn with_fields(mut self, selector: &str) -> Self {
         self.field_selector = Some(selector.to_owned());
+        self
+    }
+
+    /// Only the objects that this label selector selects, such as `app=shop`.
+    #[must_use]
+    pub fn with_labels(mut self, selector: &str) -> Self {
+        self.label_selector = Some(selector.to_owned());
         self
     }
 
@@ -91,8 +107,8 @@ impl Collection {
     }
 
     pub(crate) fn list(&self, next: Option<&str>) -> kube::Result<Request<Vec<u8>>> {
-        let field_selector = self.field_selector.clone();
-        let mut params = ListParams { field_selector, ..ListParams::default() }.limit(self.page_size);
+        let (field_selector, label_selector) = (self.field_selector.clone(), self.label_selector.clone());
+        let mut params = ListParams { field_selector, label_selector, ..ListParams::default() }.limit(self.page_size);
         if let Some(next) = next {
             params = params.continue_token(next);
         }
@@ -104,8 +120,8 @@ impl Collection {
     }
 
     pub(crate) fn watch(&self, version: &str) -> kube::Result<Request<Vec<u8>>> {
-        let field_selector = self.field_selector.clone();
-        let params = WatchParams { field_selector, ..WatchParams::default() }.timeout(WATCH_SECONDS);
+        let (field_selector, label_selector) = (self.field_selector.clone(), self.label_selector.clone());
+        let params = WatchParams { field_selector, label_selector, ..WatchParams::default() }.timeout(WATCH_SECONDS);
         let request = match self.form {
             Form::Whole => self.requests().watch(&params, version),
             Form::Metadata => self.requests().watch_metadata(&params, version),
