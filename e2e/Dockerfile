@@ -7,6 +7,8 @@ RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends cmake &
 WORKDIR /source
 COPY . .
 ARG REGISTRY=localhost/dapr
+# The commit that the services report.
+ARG DAPRCP_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     cargo run --release --locked --package programs --bin images -- --registry "$REGISTRY" --folder /images
 

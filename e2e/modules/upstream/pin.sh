@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Writes the module files in this folder: go.mod and go.sum for 1.18.3, and <version>.mod and <version>.sum for the
-# others. Each has the dependency versions of upstream's go.mod, for the modules that the programs import.
+# others; and those in ../upstream-1.19. Each has the dependency versions of upstream's go.mod, for the modules that
+# the programs import.
 #
 # `go mod tidy` cannot do this: it also loads the dependencies of unused components, and the module proxy lacks some.
 set -euo pipefail
@@ -43,10 +44,10 @@ add_sums() {
 
 edit() { go mod edit "$@" "$work/next.mod"; }
 
-# Replaces durabletask-go by the version $1, because the module proxy lacks the one that the release requires.
-replace_durabletask() {
-  edit "-replace=$durabletask=$durabletask@$1"
-  add_sums "$durabletask@$1"
+# Replaces the module $1 by its version $2, mostly because the module proxy lacks the one that the release requires.
+replace() {
+  edit "-replace=$1=$1@$2"
+  add_sums "$1@$2"
 }
 
 # Writes $1.mod and $1.sum with only the modules that provide packages. The other arguments are for `go list`.
@@ -63,11 +64,11 @@ finish() {
 }
 
 start 1.18.3
-replace_durabletask v0.12.1
+replace "$durabletask" v0.12.1
 finish go ./daprd "${control_plane[@]}" "$dapr/cmd/scheduler"
 
 start 1.17.5
-replace_durabletask v0.11.3
+replace "$durabletask" v0.11.3
 # The replacement needs a newer Go. The programs keep the defaults of the version that the release names.
 edit -go=1.26.0 -godebug=default=go1.25
 finish 1.17.5 -tags=before_1_18 ./daprd "${control_plane[@]}"
@@ -79,3 +80,20 @@ finish 1.16.5 -tags=before_1_18 ./daprd
 cp 1.16.5.mod "$work/next.mod"
 edit -require=google.golang.org/grpc@v1.79.3
 finish 1.16.19 -mod=mod -tags=before_1_18 ./daprd
+
+# Go lets only packages below this path import the internal ones of the sidecar.
+cd ../upstream-1.19
+start 1.18.3
+edit "-module=$dapr/pkg"
+replace "$durabletask" v0.12.1
+finish 1.18.3 -tags=before_1_19 ./policy
+
+export GOTOOLCHAIN=go1.26.10
+start 1.19.0
+edit "-module=$dapr/pkg"
+replace "$durabletask" v0.12.1
+replace github.com/dapr/components-contrib v1.18.0
+replace github.com/diagridio/go-etcd-cron v0.12.7
+# Upstream's own replacement: etcd needs functions that later versions lack.
+replace go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.60.0
+finish go "${control_plane[@]}" "$dapr/cmd/scheduler" ./policy ./actors/placement-host ./suites

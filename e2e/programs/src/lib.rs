@@ -3,8 +3,8 @@
 //! | purpose | module | contents |
 //! |---|---|---|
 //! | built | `ours` | the services of this repository |
-//! | | `former` | the scheduler of a former release |
-//! | | `upstream` | Dapr's sidecar, scheduler and control plane |
+//! | | `former` | the services of a former release |
+//! | | `upstream` | Dapr's sidecar, scheduler and control plane; programs around packages of 1.19 |
 //! | | `samples`, `modules` | the sample applications; kind |
 //! | prebuilt | `conda`, `debian` | Kubernetes, Helm, etcd, CoreDNS, MinIO, Valkey; root file systems |
 //! | | `artifacts` | what an API server needs as a plain process |

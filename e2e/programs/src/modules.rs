@@ -19,14 +19,20 @@ pub fn e2e_folder() -> &'static Path {
 
 /// Returns `go build` with the common settings. The caller adds the package.
 pub fn go_build(link_flags: &str, to: &Path) -> Command {
+    let mut go = go_compiling("build");
+    go.args(["-ldflags", link_flags, "-o"]).arg(to);
+    go
+}
+
+/// Returns a command of Go that shares its compiled packages with all others from here.
+pub fn go_compiling(verb: &str) -> Command {
     let mut go = Command::new("go");
     go.env("CGO_ENABLED", "0")
         // The user's own settings must not affect the result.
         .env("GOFLAGS", "-buildvcs=false")
         // Together these save an eighth of the processor time. The linker would remove the debug information anyway.
         .env("GOGC", "400")
-        .args(["build", "-trimpath", "-gcflags=all=-dwarf=false", "-ldflags", link_flags, "-o"])
-        .arg(to);
+        .args([verb, "-trimpath", "-gcflags=all=-dwarf=false"]);
     go
 }
 

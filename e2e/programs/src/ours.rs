@@ -13,6 +13,9 @@ use crate::progress::step;
 
 pub const CONTROL_PLANE: [&str; 5] = ["operator", "sentry", "placement", "injector", "scheduler"];
 
+/// The commit that the services report. They read it when they are compiled.
+const COMMIT_VARIABLE: &str = "DAPRCP_COMMIT";
+
 /// The cargo profile of the programs that users install.
 pub const RELEASE: &str = "release";
 
@@ -35,6 +38,13 @@ pub fn build_ours(names: &[&str], profile: &str) -> Result<PathBuf> {
     if profile == DEBUG {
         // With the harness, libraries have the same features as in the tests, which have already compiled them.
         build.args(["-p", "e2e"]);
+    } else if std::env::var_os(COMMIT_VARIABLE).is_none() {
+        // Debug builds name no commit, because each new one would link all services again.
+        let mut describe = Command::new("git");
+        describe.args(["describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"]).current_dir(workspace());
+        if let Ok(commit) = output(&mut describe) {
+            build.env(COMMIT_VARIABLE, commit.trim_end());
+        }
     }
     // Cargo's progress goes to the terminal.
     let doing = format!("building {} (profile {profile})", names.join(", "));

@@ -3,6 +3,9 @@
 //! `e2e/modules/upstream` has the module files of each release, which `pin.sh` there writes. The services of the
 //! control plane are upstream's `main` packages. `daprd` is upstream's runtime with the `main` package in that folder,
 //! because upstream's own needs a fork of Pulsar that the module proxy lacks.
+//!
+//! The proxy also lacks modules that daprd 1.19 needs. `e2e/modules/upstream-1.19` has programs around those of its
+//! packages that can be built.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -14,40 +17,60 @@ use anyhow::{Context, Result, ensure};
 use crate::cache::{Cache, Entry};
 use crate::command;
 use crate::images::Image;
-use crate::modules::{e2e_folder, go_build};
+use crate::modules::{e2e_folder, go_build, go_compiling};
 
 /// A release of upstream's Dapr.
 #[derive(Debug)]
 pub struct Release {
     /// The version without the `v`, as in `1.18.3`. The programs report it, and it is the tag of the sidecar's image.
     pub version: &'static str,
+    /// The folder in `e2e/modules`.
+    folder: &'static str,
+    /// The version of Go to download, if the release needs a newer one than `README.md` names.
+    toolchain: Option<&'static str>,
     /// Name of the files `.mod` and `.sum`.
     module_files: &'static str,
-    /// Build tags that select the files of the sidecar's `main` package.
+    /// Build tags that select the files of our `main` packages.
     tags: &'static str,
     /// The parts whose dependencies are in the module files.
     parts: &'static [Part],
 }
 
-/// The release whose control plane this project replaces.
+/// The release whose control plane this project replaces. Its scheduler has the job library of 1.18.3 here.
+pub const V1_19: Release = Release {
+    version: "1.19.0",
+    folder: "upstream-1.19",
+    toolchain: Some("go1.26.10"),
+    module_files: "go",
+    tags: "",
+    parts: &[Part::ControlPlane, Part::Scheduler, Part::Policy, Part::PlacementHost, Part::Suites],
+};
+
+/// The newest release whose sidecar can be built.
 pub const V1_18: Release = Release {
     version: "1.18.3",
+    folder: "upstream",
+    toolchain: None,
     module_files: "go",
     tags: "",
     parts: &[Part::Daprd, Part::ControlPlane, Part::Scheduler],
 };
 
-/// The previous release. Its sidecars must work with this control plane.
+/// The evaluator of policies in 1.18.
+pub const V1_18_POLICY: Release =
+    Release { folder: V1_19.folder, module_files: "1.18.3", tags: "before_1_19", parts: &[Part::Policy], ..V1_18 };
+
+/// Its sidecars must work with this control plane.
 pub const V1_17: Release = Release {
     version: "1.17.5",
     module_files: "1.17.5",
     tags: "before_1_18",
     parts: &[Part::Daprd, Part::ControlPlane],
+    ..V1_18
 };
 
 /// The oldest release whose sidecars must work with this control plane.
-pub const V1_16: Release =
-    Release { version: "1.16.5", module_files: "1.16.5", tags: "before_1_18", parts: &[Part::Daprd] };
+pub const V1_16: Release = Release { version: "1.16.5", module_files: "1.16.5", parts: &[Part::Daprd], ..V1_17 };
 
 /// 1.16.5 with a newer grpc-go. Represents 1.16.12 and later, which the module proxy lacks. By their gRPC library, the
 /// operator cannot distinguish them from 1.17 and later.
@@ -61,6 +84,20 @@ pub enum Part {
     Scheduler,
     /// Operator, sentry, placement, injector, and the read-only folder `chart`.
     ControlPlane,
+    /// `policy`, which decides calls with the sidecar's evaluator of workflow access policies.
+    Policy,
+    /// `placement-host`, which hosts actors with the sidecar's placement client.
+    PlacementHost,
+    /// `suites`, which runs upstream's integration cases.
+    Suites,
+}
+
+/// The name of the image with [`Part::PlacementHost`], which a pod can name as its sidecar.
+pub const PLACEMENT_HOST_IMAGE: &str = "localhost/fuse/placement-host:1.19.0";
+
+pub fn placement_host_image(cache: &Cache) -> Result<Image> {
+    let program = V1_19.build(cache, Part::PlacementHost)?.join("placement-host");
+    Image::of_program(PLACEMENT_HOST_IMAGE, "daprd", &program)
 }
 
 impl Part {
@@ -69,13 +106,27 @@ impl Part {
             Self::Daprd => "daprd",
             Self::Scheduler => "scheduler",
             Self::ControlPlane => "upstream-control-plane",
+            Self::Policy => "policy",
+            Self::PlacementHost => "placement-host",
+            Self::Suites => "suites",
+        }
+    }
+
+    /// The folders with code of this repository. The first has the `main` package.
+    const fn sources(self) -> &'static [&'static str] {
+        match self {
+            Self::Daprd => &["./daprd"],
+            Self::Scheduler | Self::ControlPlane => &[],
+            Self::Policy => &["./policy"],
+            Self::PlacementHost => &["./actors/placement-host", "./runtime/scheduler/jobstreams"],
+            Self::Suites => &["./suites"],
         }
     }
 
     /// Go names each program after the last element of its package.
-    const fn packages(self) -> &'static [&'static str] {
+    fn packages(self) -> &'static [&'static str] {
         match self {
-            Self::Daprd => &["./daprd"],
+            Self::Daprd | Self::Policy | Self::PlacementHost | Self::Suites => &self.sources()[..1],
             Self::Scheduler => &["github.com/dapr/dapr/cmd/scheduler"],
             Self::ControlPlane => &[
                 "github.com/dapr/dapr/cmd/operator",
@@ -96,13 +147,20 @@ impl Release {
         ensure!(self.parts.contains(&part), "upstream {} has no {part:?} here, only {:?}", self.version, self.parts);
         // The entry only links to the chart. This call restores it if Go's module cache was emptied.
         let chart = (part == Part::ControlPlane).then(|| self.chart()).transpose()?;
-        let mut recipe = self.recipe(&module_folder(), part)?;
+        let mut recipe = self.recipe(&self.module_folder(), part)?;
         recipe.extend(format!("{chart:?}").into_bytes());
         let entry = Entry { name: part.name(), version: self.version, recipe: &recipe };
         cache.get(&entry, |to, log| {
-            command::logged(self.build_command(part, to).current_dir(module_folder()), log)?;
+            command::logged(self.build_command(part, to).current_dir(self.module_folder()), log)?;
             chart.map_or(Ok(()), |chart| symlink(chart, to.join("chart"))).context("link to upstream's chart")
         })
+    }
+
+    /// Runs `go vet` on the code of this repository in the parts of this release.
+    pub fn vet(&self) -> Result<()> {
+        let mut go = go_compiling("vet");
+        self.select_module(&mut go).args(["-tags", self.tags]).args(self.parts.iter().flat_map(|part| part.sources()));
+        command::output(go.current_dir(self.module_folder())).map(drop)
     }
 
     /// The folder with the CRDs in upstream's chart.
@@ -127,19 +185,24 @@ impl Release {
         let flags =
             format!("-s -w -X {BUILD_INFO}.version={version} -X github.com/dapr/kit/logger.DaprVersion={version}");
         let mut go = go_build(&flags, to);
-        go.args([&self.module_flag(), "-tags", self.tags]).args(part.packages());
+        self.select_module(&mut go).args(["-tags", self.tags]).args(part.packages());
         go
     }
 
-    fn module_flag(&self) -> String {
-        format!("-modfile={}.mod", self.module_files)
+    fn select_module<'a>(&self, go: &'a mut Command) -> &'a mut Command {
+        go.envs(self.toolchain.map(|version| ("GOTOOLCHAIN", version)));
+        go.arg(format!("-modfile={}.mod", self.module_files))
+    }
+
+    fn module_folder(&self) -> PathBuf {
+        e2e_folder().join("modules").join(self.folder)
     }
 
     /// Returns the command and the files in `folder` that determine the programs of `part`.
     fn recipe(&self, folder: &Path, part: Part) -> Result<Vec<u8>> {
         let mut files = ["mod", "sum"].map(|ending| folder.join(format!("{}.{ending}", self.module_files))).to_vec();
-        if part == Part::Daprd {
-            for source in fs::read_dir(folder.join("daprd")).context("list the sources of daprd")? {
+        for sources in part.sources() {
+            for source in fs::read_dir(folder.join(sources)).with_context(|| format!("list {sources}"))? {
                 files.push(source?.path());
             }
         }
@@ -151,17 +214,18 @@ impl Release {
         Ok(recipe)
     }
 
-    /// Returns the chart in Go's module cache. If the module is not there, Go downloads it and verifies its checksum.
-    fn chart(&self) -> Result<PathBuf> {
+    /// Returns upstream's sources in Go's module cache. If they are not there, Go downloads them and verifies their
+    /// checksum.
+    pub fn sources(&self) -> Result<PathBuf> {
         let mut go = Command::new("go");
-        go.args(["list", &self.module_flag(), "-find", "-f", "{{.Module.Dir}}", BUILD_INFO]);
-        let module = command::output(go.env("GOFLAGS", "-buildvcs=false").current_dir(module_folder()))?;
-        Ok(Path::new(module.trim_end()).join("charts/dapr"))
+        self.select_module(go.arg("list")).args(["-find", "-f", "{{.Module.Dir}}", BUILD_INFO]);
+        let module = command::output(go.env("GOFLAGS", "-buildvcs=false").current_dir(self.module_folder()))?;
+        Ok(module.trim_end().into())
     }
-}
 
-fn module_folder() -> PathBuf {
-    e2e_folder().join("modules/upstream")
+    fn chart(&self) -> Result<PathBuf> {
+        Ok(self.sources()?.join("charts/dapr"))
+    }
 }
 
 #[cfg(test)]
@@ -170,9 +234,11 @@ mod tests {
 
     #[test]
     fn the_module_files_require_their_release() {
-        for (release, required) in [(V1_18, V1_18), (V1_17, V1_17), (V1_16, V1_16), (V1_16_PATCHED, V1_16)] {
-            let text = fs::read_to_string(module_folder().join(format!("{}.mod", release.module_files))).unwrap();
-            assert!(text.contains(&format!("\tgithub.com/dapr/dapr v{}\n", required.version)), "{release:?}");
+        let unchanged = [V1_19, V1_18, V1_18_POLICY, V1_17, V1_16].map(|release| (release.version, release));
+        for (required, release) in unchanged.into_iter().chain([(V1_16.version, V1_16_PATCHED)]) {
+            let file = release.module_folder().join(format!("{}.mod", release.module_files));
+            let text = fs::read_to_string(file).unwrap();
+            assert!(text.contains(&format!("\tgithub.com/dapr/dapr v{required}\n")), "{release:?}");
         }
     }
 
