@@ -12,7 +12,6 @@ use crate::configuration::Configuration;
 use crate::http_endpoint::HttpEndpoint;
 use crate::mcp_server::McpServer;
 use crate::resiliency::Resiliency;
-use crate::resource::GROUP;
 use crate::schema;
 use crate::subscription::{v1alpha1, v2alpha1};
 use crate::workflow_access_policy::WorkflowAccessPolicy;
@@ -96,10 +95,9 @@ fn conversion() -> Value {
 }
 
 fn object<T: Resource<DynamicType = ()>>(versions: &[Value], conversion: Option<Value>) -> Value {
-    let kind = T::kind(&());
-    let plural = T::plural(&());
+    let (group, kind, plural) = (T::group(&()), T::kind(&()), T::plural(&()));
     let mut spec = json!({
-        "group": GROUP,
+        "group": group,
         "names": {
             "kind": kind,
             "listKind": format!("{kind}List"),
@@ -116,7 +114,7 @@ fn object<T: Resource<DynamicType = ()>>(versions: &[Value], conversion: Option<
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
         "metadata": {
-            "name": format!("{plural}.{GROUP}"),
+            "name": format!("{plural}.{group}"),
             "labels": { "app.kubernetes.io/part-of": "dapr" },
         },
         "spec": spec,

@@ -2,27 +2,28 @@
 //!
 //! The chart's definitions are generated from these types: `definition` builds them and the binary `crdgen` writes
 //! the files. `tests/differences.yaml` lists all differences from upstream's definitions
-//! (docs/compatibility/crds.md).
+//! (docs/compatibility/crds.md). The same declarations tell the operator which JSON sidecars expect: see [`go`].
 
 pub mod component;
 pub mod configuration;
+mod declare;
 pub mod definition;
-pub mod dynamic_value;
+pub mod go;
 pub mod http_endpoint;
 pub mod mcp_server;
 pub mod name_value_pair;
 pub mod resiliency;
-mod resource;
 mod schema;
 pub mod subscription;
+pub mod values;
 pub mod workflow_access_policy;
 
 pub use component::Component;
 pub use configuration::Configuration;
 pub use definition::{Definition, definitions};
-pub use dynamic_value::DynamicValue;
 pub use http_endpoint::HttpEndpoint;
 pub use mcp_server::McpServer;
 pub use name_value_pair::{Auth, NameValuePair, SecretKeyRef};
 pub use resiliency::Resiliency;
+pub use values::DynamicValue;
 pub use workflow_access_policy::WorkflowAccessPolicy;

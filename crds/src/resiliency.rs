@@ -4,193 +4,128 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use crate::declare::{declare, resource};
 
-use crate::resource::{or_default, resource};
+resource! {
+    kind = "Resiliency", version = "v1alpha1", plural = "resiliencies";
 
-/// Policies for calls that fail, and the targets that use them.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Resiliency {
-    /// `dapr.io/v1alpha1`.
-    #[schemars(skip)]
-    pub api_version: String,
-    /// `Resiliency`.
-    #[schemars(skip)]
-    pub kind: String,
-    /// Name, namespace, annotations.
-    #[schemars(skip)]
-    pub metadata: ObjectMeta,
+    /// Policies for calls that fail, and the targets that use them.
+    pub struct Resiliency {
+        /// Policies and targets.
+        pub spec: Option<ResiliencySpec> = ("spec", Zero),
+        /// App IDs that load it; empty means every app of the namespace.
+        pub scopes: Option<Vec<String>> = ("scopes", OmitZero),
+    }
+}
+
+declare! {
     /// Policies and targets.
-    #[serde(deserialize_with = "or_default")]
-    pub spec: ResiliencySpec,
-    /// App IDs that load it; empty means every app of the namespace.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub scopes: Vec<String>,
-}
+    pub struct ResiliencySpec {
+        /// Policies by kind and name.
+        pub policies: Policies = ("policies", Zero),
+        /// What the policies apply to.
+        pub targets: Targets = ("targets", Zero),
+    }
 
-resource!(Resiliency, "Resiliency", "v1alpha1", "resiliencies");
-
-/// Policies and targets.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct ResiliencySpec {
     /// Policies by kind and name.
-    #[serde(deserialize_with = "or_default")]
-    pub policies: Policies,
-    /// What the policies apply to.
-    #[serde(deserialize_with = "or_default")]
-    pub targets: Targets,
-}
+    pub struct Policies {
+        /// How long one attempt may take.
+        pub timeouts: Option<BTreeMap<String, String>> = ("timeouts", OmitZero),
+        /// When and how often to try again.
+        pub retries: Option<BTreeMap<String, Retry>> = ("retries", OmitZero),
+        /// When to stop calling for a while.
+        pub circuit_breakers: Option<BTreeMap<String, CircuitBreaker>> = ("circuitBreakers", OmitZero),
+    }
 
-/// Policies by kind and name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Policies {
-    /// How long one attempt may take.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub timeouts: BTreeMap<String, String>,
     /// When and how often to try again.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub retries: BTreeMap<String, Retry>,
+    pub struct Retry {
+        /// `constant` or `exponential`.
+        pub policy: Option<String> = ("policy", OmitZero),
+        /// Delay of the constant policy.
+        pub duration: Option<String> = ("duration", OmitZero),
+        /// Longest delay of the exponential policy.
+        pub max_interval: Option<String> = ("maxInterval", OmitZero),
+        /// Attempts after the first; negative means no limit.
+        pub max_retries: Option<i64> = ("maxRetries", Omit),
+        /// Status codes that are tried again; all when unset.
+        pub matching: Option<RetryMatching> = ("matching", Omit),
+    }
+
+    /// Status codes that are tried again.
+    pub struct RetryMatching {
+        /// HTTP codes and ranges, separated by commas.
+        pub http_status_codes: Option<String> = ("httpStatusCodes", OmitZero),
+        /// gRPC codes and ranges, separated by commas.
+        pub grpc_status_codes: Option<String> = ("gRPCStatusCodes", OmitZero),
+    }
+
     /// When to stop calling for a while.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub circuit_breakers: BTreeMap<String, CircuitBreaker>,
-}
+    pub struct CircuitBreaker {
+        /// Calls that a half-open breaker allows.
+        pub max_requests: Option<i64> = ("maxRequests", OmitZero),
+        /// Period after which a closed breaker resets its counts.
+        pub interval: Option<String> = ("interval", OmitZero),
+        /// How long the breaker stays open.
+        pub timeout: Option<String> = ("timeout", OmitZero),
+        /// CEL expression over the counts that opens the breaker.
+        pub trip: Option<String> = ("trip", OmitZero),
+    }
 
-/// When and how often to try again.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Retry {
-    /// `constant` or `exponential`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub policy: Option<String>,
-    /// Delay of the constant policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub duration: Option<String>,
-    /// Longest delay of the exponential policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_interval: Option<String>,
-    /// Attempts after the first; negative means no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_retries: Option<i64>,
-    /// Status codes that are tried again; all when unset.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub matching: Option<RetryMatching>,
-}
+    /// What the policies apply to.
+    pub struct Targets {
+        /// Policies of calls to apps, by app ID.
+        pub apps: Option<BTreeMap<String, AppTarget>> = ("apps", OmitZero),
+        /// Policies of calls to actors, by actor type.
+        pub actors: Option<BTreeMap<String, ActorTarget>> = ("actors", OmitZero),
+        /// Policies of components, by name.
+        pub components: Option<BTreeMap<String, ComponentTarget>> = ("components", OmitZero),
+    }
 
-/// Status codes that are tried again.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct RetryMatching {
-    /// HTTP codes and ranges, separated by commas.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub http_status_codes: Option<String>,
-    /// gRPC codes and ranges, separated by commas.
-    #[serde(rename = "gRPCStatusCodes", skip_serializing_if = "Option::is_none")]
-    pub grpc_status_codes: Option<String>,
-}
+    /// Policies of calls to an app.
+    pub struct AppTarget {
+        /// Name of a timeout.
+        pub timeout: Option<String> = ("timeout", OmitZero),
+        /// Name of a retry policy.
+        pub retry: Option<String> = ("retry", OmitZero),
+        /// Name of a circuit breaker.
+        pub circuit_breaker: Option<String> = ("circuitBreaker", OmitZero),
+        /// Largest number of endpoints whose breakers are kept.
+        pub circuit_breaker_cache_size: Option<i64> = ("circuitBreakerCacheSize", OmitZero),
+    }
 
-/// When to stop calling for a while.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct CircuitBreaker {
-    /// Calls that a half-open breaker allows.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_requests: Option<i64>,
-    /// Period after which a closed breaker resets its counts.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub interval: Option<String>,
-    /// How long the breaker stays open.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout: Option<String>,
-    /// CEL expression over the counts that opens the breaker.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub trip: Option<String>,
-}
+    /// Policies of calls to actors of a type.
+    pub struct ActorTarget {
+        /// Name of a timeout.
+        pub timeout: Option<String> = ("timeout", OmitZero),
+        /// Name of a retry policy.
+        pub retry: Option<String> = ("retry", OmitZero),
+        /// Name of a circuit breaker.
+        pub circuit_breaker: Option<String> = ("circuitBreaker", OmitZero),
+        /// What shares a breaker: `type`, `id` or `both`.
+        pub circuit_breaker_scope: Option<String> = ("circuitBreakerScope", OmitZero),
+        /// Largest number of breakers that are kept.
+        pub circuit_breaker_cache_size: Option<i64> = ("circuitBreakerCacheSize", OmitZero),
+    }
 
-/// What the policies apply to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct Targets {
-    /// Policies of calls to apps, by app ID.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub apps: BTreeMap<String, AppTarget>,
-    /// Policies of calls to actors, by actor type.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub actors: BTreeMap<String, ActorTarget>,
-    /// Policies of components, by name.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub components: BTreeMap<String, ComponentTarget>,
-}
+    /// Policies of a component, by direction.
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "has(self.inbound) || has(self.outbound)",
+        "message": "inbound or outbound is required: timeout, retry and circuitBreaker stand below one of them",
+    }]))]
+    pub struct ComponentTarget {
+        /// Policies of calls from the component to the app.
+        pub inbound: Option<PolicyNames> = ("inbound", Zero),
+        /// Policies of calls from the sidecar to the component.
+        pub outbound: Option<PolicyNames> = ("outbound", Zero),
+    }
 
-/// Policies of calls to an app.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct AppTarget {
-    /// Name of a timeout.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout: Option<String>,
-    /// Name of a retry policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry: Option<String>,
-    /// Name of a circuit breaker.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub circuit_breaker: Option<String>,
-    /// Largest number of endpoints whose breakers are kept.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub circuit_breaker_cache_size: Option<i64>,
-}
-
-/// Policies of calls to actors of a type.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct ActorTarget {
-    /// Name of a timeout.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout: Option<String>,
-    /// Name of a retry policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry: Option<String>,
-    /// Name of a circuit breaker.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub circuit_breaker: Option<String>,
-    /// What shares a breaker: `type`, `id` or `both`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub circuit_breaker_scope: Option<String>,
-    /// Largest number of breakers that are kept.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub circuit_breaker_cache_size: Option<i64>,
-}
-
-/// Policies of a component, by direction.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-#[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "has(self.inbound) || has(self.outbound)",
-    "message": "inbound or outbound is required: timeout, retry and circuitBreaker stand below one of them",
-}]))]
-pub struct ComponentTarget {
-    /// Policies of calls from the component to the app.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub inbound: Option<PolicyNames>,
-    /// Policies of calls from the sidecar to the component.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub outbound: Option<PolicyNames>,
-}
-
-/// Names of one policy of each kind.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct PolicyNames {
-    /// Name of a timeout.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout: Option<String>,
-    /// Name of a retry policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry: Option<String>,
-    /// Name of a circuit breaker.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub circuit_breaker: Option<String>,
+    /// Names of one policy of each kind.
+    pub struct PolicyNames {
+        /// Name of a timeout.
+        pub timeout: Option<String> = ("timeout", OmitZero),
+        /// Name of a retry policy.
+        pub retry: Option<String> = ("retry", OmitZero),
+        /// Name of a circuit breaker.
+        pub circuit_breaker: Option<String> = ("circuitBreaker", OmitZero),
+    }
 }

@@ -15,18 +15,6 @@ pub(crate) fn root<T: JsonSchema>() -> Value {
     });
     let mut schema = structural(settings.into_generator().into_root_schema_for::<T>().to_value());
     if let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) {
-        properties.insert(
-            "apiVersion".into(),
-            json!({
-                "description": "Group and version of the object.", "type": "string",
-            }),
-        );
-        properties.insert(
-            "kind".into(),
-            json!({
-                "description": "Kind of the object.", "type": "string",
-            }),
-        );
         properties.insert("metadata".into(), json!({ "type": "object" }));
     }
     sorted(schema)

@@ -1,87 +1,115 @@
 //! WorkflowAccessPolicy: which apps may do what with the workflows and activities of others.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use crate::declare::{declare, resource, texts};
 
-use crate::resource::{or_default, resource, texts};
+/// Most entries of `rules`, `callers`, `workflows` and `activities`.
+pub const MAX_ENTRIES: usize = 100;
+/// Most entries of `requires`.
+pub const MAX_REQUIRED_EVENTS: usize = 20;
+/// Most characters of a name or an app ID.
+pub const MAX_NAME: usize = 256;
 
-/// Grants apps the use of workflows and activities of the apps in `scopes`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct WorkflowAccessPolicy {
-    /// `dapr.io/v1alpha1`.
-    #[schemars(skip)]
-    pub api_version: String,
-    /// `WorkflowAccessPolicy`.
-    #[schemars(skip)]
-    pub kind: String,
-    /// Name, namespace, annotations.
-    #[schemars(skip)]
-    pub metadata: ObjectMeta,
-    /// The grants; without any, every other app is denied.
-    #[serde(deserialize_with = "or_default")]
-    pub spec: WorkflowAccessPolicySpec,
-    /// App IDs that enforce it; empty means every app of the namespace.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub scopes: Vec<String>,
+resource! {
+    kind = "WorkflowAccessPolicy", version = "v1alpha1", plural = "workflowaccesspolicies";
+
+    /// Grants apps the use of workflows and activities of the apps in `scopes`.
+    pub struct WorkflowAccessPolicy {
+        /// The grants; without any, every other app is denied.
+        pub spec: Option<WorkflowAccessPolicySpec> = ("spec", Zero),
+        /// App IDs that enforce it; empty means every app of the namespace.
+        pub scopes: Option<Vec<String>> = ("scopes", OmitZero),
+    }
 }
 
-resource!(WorkflowAccessPolicy, "WorkflowAccessPolicy", "v1alpha1", "workflowaccesspolicies");
+declare! {
+    /// The grants.
+    pub struct WorkflowAccessPolicySpec {
+        /// Each rule grants; a call that no rule grants is denied.
+        #[schemars(length(max = MAX_ENTRIES))]
+        pub rules: Option<Vec<Rule>> = ("rules", OmitZero),
+    }
 
-/// The grants.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct WorkflowAccessPolicySpec {
-    /// Each rule grants; a call that no rule grants is denied.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub rules: Vec<Rule>,
+    /// Grants callers the use of workflows and activities.
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "(has(self.workflows) && size(self.workflows) > 0) || (has(self.activities) && size(self.activities) > 0)",
+        "message": "at least one of workflows or activities must contain a rule",
+    }]))]
+    pub struct Rule {
+        /// Apps that the rule applies to.
+        #[schemars(length(min = 1, max = MAX_ENTRIES))]
+        pub callers: Vec<Caller> = ("callers", Null),
+        /// Workflows, and the operations that the callers may use.
+        #[schemars(length(max = MAX_ENTRIES))]
+        pub workflows: Option<Vec<WorkflowRule>> = ("workflows", OmitZero),
+        /// Activities that the callers may schedule.
+        #[schemars(length(max = MAX_ENTRIES))]
+        pub activities: Option<Vec<ActivityRule>> = ("activities", OmitZero),
+    }
+
+    /// A calling app.
+    pub struct Caller {
+        /// App ID of the caller.
+        #[schemars(length(min = 1, max = MAX_NAME))]
+        pub app_id: String = ("appID", Zero),
+    }
+
+    /// Operations on workflows with a matching name.
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "!has(self.requires) || size(self.requires) == 0 || \
+                 (size(self.operations) == 1 && self.operations[0] == 'schedule')",
+        "message": "requires is only valid when the rule's only operation is 'schedule'",
+    }]))]
+    pub struct WorkflowRule {
+        /// Name or glob.
+        #[schemars(length(min = 1, max = MAX_NAME))]
+        pub name: String = ("name", Zero),
+        /// Operations that the callers may use.
+        #[schemars(length(min = 1, max = Operation::TEXTS.len()), extend("x-kubernetes-list-type" = "set"))]
+        pub operations: Vec<Operation> = ("operations", Null),
+        /// Events that the caller's signed history must contain, in this order. Only with the one operation `schedule`.
+        /// Sidecars before 1.19 cannot check them, so the operator does not send them this entry.
+        #[schemars(length(max = MAX_REQUIRED_EVENTS))]
+        pub requires: Option<Vec<RequiredEvent>> = ("requires", OmitZero),
+    }
+
+    /// Activities with a matching name.
+    pub struct ActivityRule {
+        /// Name or glob.
+        #[schemars(length(min = 1, max = MAX_NAME))]
+        pub name: String = ("name", Zero),
+        /// Events that the caller's signed history must contain, in this order.
+        /// Sidecars before 1.19 cannot check them, so the operator does not send them this entry.
+        #[schemars(length(max = MAX_REQUIRED_EVENTS))]
+        pub requires: Option<Vec<RequiredEvent>> = ("requires", OmitZero),
+    }
+
+    /// An event in the history that a caller passes on.
+    pub struct RequiredEvent {
+        /// What happened.
+        pub event_type: EventType = ("eventType", Zero),
+        /// Name of the activity, the child workflow or the external event.
+        #[schemars(length(min = 1, max = MAX_NAME))]
+        pub name: String = ("name", Zero),
+        /// App ID of the app in whose history it happened.
+        #[schemars(length(min = 1, max = MAX_NAME))]
+        pub app_id: String = ("appID", Zero),
+    }
 }
 
-/// Grants callers the use of workflows and activities.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "(has(self.workflows) && size(self.workflows) > 0) || (has(self.activities) && size(self.activities) > 0)",
-    "message": "at least one of workflows or activities must contain a rule",
-}]))]
-pub struct Rule {
-    /// Apps that the rule applies to.
-    #[schemars(length(min = 1))]
-    pub callers: Vec<Caller>,
-    /// Workflows, and the operations that the callers may use.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub workflows: Vec<WorkflowRule>,
-    /// Activities that the callers may schedule.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub activities: Vec<ActivityRule>,
-}
-
-/// A calling app.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Caller {
-    /// App ID of the caller.
-    #[serde(rename = "appID")]
-    #[schemars(length(min = 1))]
-    pub app_id: String,
-}
-
-/// Operations on workflows with a matching name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct WorkflowRule {
-    /// Name or glob.
-    #[schemars(length(min = 1))]
-    pub name: String,
-    /// Operations that the callers may use.
-    #[schemars(length(min = 1), extend("x-kubernetes-list-type" = "set"))]
-    pub operations: Vec<Operation>,
-}
-
-/// Activities with a matching name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ActivityRule {
-    /// Name or glob.
-    #[schemars(length(min = 1))]
-    pub name: String,
+texts! {
+    /// What can happen in the history of a workflow.
+    EventType {
+        /// An activity was scheduled.
+        ActivityStarted = "activity.started",
+        /// An activity completed.
+        ActivityCompleted = "activity.completed",
+        /// A child workflow was created.
+        WorkflowStarted = "workflow.started",
+        /// A child workflow completed.
+        WorkflowCompleted = "workflow.completed",
+        /// An external event was raised.
+        EventRaised = "event.raised",
+    }
 }
 
 texts! {

@@ -8,7 +8,7 @@ use e2e::compat::applying_again_changes_nothing;
 use programs::cache::Cache;
 use programs::command::output;
 use programs::conda::HELM_4;
-use programs::ours::{chart_folder, workspace};
+use programs::ours::chart_folder;
 use serde_json::json;
 
 /// Applies a Resiliency with a target that has neither `inbound` nor `outbound`. The API server drops policies beside
@@ -32,7 +32,7 @@ fn only_new_aimless_targets_are_refused(cluster: &Cluster) -> Result<()> {
 
 /// The documented command updates the CRDs regardless of who applied upstream's, and interrupts no reads.
 fn take_over_crds(cluster: &Cluster) -> Result<()> {
-    let folders = [workspace().join("crds/tests/upstream/crds"), chart_folder().join("crds")];
+    let folders = [programs::upstream::V1_19.crds()?, chart_folder().join("crds")];
     let [upstreams, ours] = folders.map(|folder| folder.display().to_string());
     let by_kubectl = ["apply"].as_slice();
     let by_controller = ["apply", "--server-side", "--force-conflicts", "--field-manager=argocd-controller"].as_slice();

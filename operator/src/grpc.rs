@@ -7,13 +7,14 @@
 //! All sixteen methods have requests of at most three strings and replies of JSON bytes. So one table of methods
 //! over shared bytes ([`frame`]) replaces a generated service, which would copy each message for each stream.
 
+mod policies;
 mod reply;
 mod request;
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use grpc_server::{Admission, End, RequestBody};
@@ -27,28 +28,30 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Status;
 
+use self::policies::Policies;
 use self::reply::{Reply, Stream};
 use self::request::{Method, RequestMessage};
 use crate::core::api_kind::ApiKind;
-use crate::core::app_configuration::Assignment;
+use crate::core::app_configuration::{AppConfigurations, Assignment};
 use crate::core::frame;
 use crate::core::index::{Caller, Found, Phase};
 use crate::core::object::{AppIdentity, ObjectKey};
 use crate::core::sidecar_version::SidecarVersion;
+use crate::core::template::MESSAGE_LIMIT;
+use crate::pod_reader::{PodReader, PodsUnreadable};
 use crate::resource_store::{ResourceStore, Unavailable};
 use crate::status::Refusal;
-use crate::version_detector::VersionDetector;
 
 pub struct Api {
     store: Arc<ResourceStore>,
-    versions: VersionDetector,
+    pods: PodReader,
     watched: Arc<BTreeSet<Namespace>>,
     connections: AtomicU64,
 }
 
 pub struct Connection {
     store: Arc<ResourceStore>,
-    versions: VersionDetector,
+    pods: PodReader,
     watched: Arc<BTreeSet<Namespace>>,
     number: u64,
     peer: Peer,
@@ -58,12 +61,14 @@ pub struct Connection {
     opening: TaskTracker,
     /// Cancelled by the store if the sidecar does not read.
     unread: CancellationToken,
+    /// Set at the first request for WorkflowAccessPolicies.
+    policies: OnceLock<Arc<Policies>>,
 }
 
 impl Api {
     /// `watched`: the only namespaces that are served; empty for all.
-    pub fn new(store: Arc<ResourceStore>, versions: VersionDetector, watched: BTreeSet<Namespace>) -> Self {
-        Self { store, versions, watched: Arc::new(watched), connections: AtomicU64::new(0) }
+    pub fn new(store: Arc<ResourceStore>, pods: PodReader, watched: BTreeSet<Namespace>) -> Self {
+        Self { store, pods, watched: Arc::new(watched), connections: AtomicU64::new(0) }
     }
 
     pub async fn serve(
@@ -85,7 +90,7 @@ impl grpc_server::Service for Api {
         opening.close();
         Connection {
             store: Arc::clone(&self.store),
-            versions: self.versions.clone(),
+            pods: self.pods.clone(),
             watched: Arc::clone(&self.watched),
             number: self.connections.fetch_add(1, Ordering::Relaxed),
             identity: peer.id(),
@@ -93,6 +98,7 @@ impl grpc_server::Service for Api {
             stop,
             opening,
             unread: CancellationToken::new(),
+            policies: OnceLock::new(),
         }
     }
 }
@@ -167,18 +173,9 @@ impl Connection {
         match method {
             Method::List(kind, action) => {
                 self.check_watched(&caller, action)?;
-                // The stream must be open before the list is made: the sidecar would miss a change in between.
-                self.opening.wait().await;
-                let versions = match self.store.list(kind, &caller, phase).await {
-                    // With an error, the sidecar would apply no events either.
-                    Err(reason @ Unavailable::Unresolved { .. }) => {
-                        return Ok(self.reply(&caller, [frame::undecodable(&reason.to_string())].into_iter()));
-                    }
-                    listed => listed?,
-                };
-                Ok(self.reply(&caller, versions.iter().map(|version| version.json.clone())))
+                self.list(kind, &caller, phase, &agent).await
             }
-            Method::Update(kind) => Ok(self.stream(kind, caller)),
+            Method::Update(kind) => Ok(self.stream(kind, caller, &agent).await),
             Method::GetConfiguration => self.configuration(caller, message, &agent).await,
             Method::GetResiliency => {
                 self.check_watched(&caller, "error getting resiliency")?;
@@ -230,12 +227,12 @@ impl Connection {
         self.check_assigned(&caller, &key).await?;
         let stored = self.store.stored(ApiKind::Configuration, &key).await?;
         // Sidecars of 1.18 and later do not send the name of their pod.
-        if let Some(v1_16) = stored.as_ref().and_then(|object| object.v1_16.as_ref())
+        if let Some(v1_16) = stored.as_ref().and_then(|object| object.form(SidecarVersion::V1_16))
             && !pod.is_empty()
         {
             let pod = ObjectKey { namespace: caller.namespace.clone(), name: pod };
-            if self.versions.detect(&pod, agent).await == SidecarVersion::V1_16 {
-                return Ok(self.reply(&caller, [v1_16.clone()].into_iter()));
+            if self.pods.may_be_1_16(&pod, agent).await {
+                return Ok(self.reply(&caller, [v1_16.json.clone()].into_iter()));
             }
         }
         let json = self.current_configuration(&caller, key).await?;
@@ -245,10 +242,17 @@ impl Connection {
     /// A Configuration has no scopes, but contains the values of Secrets.
     async fn check_assigned(&self, caller: &Caller, key: &ObjectKey) -> Result<(), Refusal> {
         let app_id = &caller.sidecar.app_id;
-        let refusal = match self.store.assignment(caller, &key.name).await? {
-            Assignment::Named => return Ok(()),
-            Assignment::NotNamed => Refusal::NotAssigned { key: key.clone(), app_id: app_id.clone() },
-            Assignment::NoPod => Refusal::NoPod { key: key.clone(), app_id: app_id.clone() },
+        let is_named = match self.store.assignment(caller, &key.name).await? {
+            Assignment::Named => Ok(true),
+            Assignment::NotNamed => Ok(false),
+            Assignment::NoPod => self.listed_pods(caller).await.map(|listed| listed.is_named(app_id, &key.name)),
+        };
+        if is_named == Ok(true) || self.store.wait_for_assignment(caller, &key.name).await {
+            return Ok(());
+        }
+        let refusal = match is_named {
+            Ok(_) => Refusal::NotAssigned { key: key.clone(), app_id: app_id.clone() },
+            Err(PodsUnreadable) => Refusal::NoPod { key: key.clone(), app_id: app_id.clone() },
         };
         if let Some(left_out) = self.store.request_log.next(key.namespace.to_string()) {
             tracing::warn!(
@@ -257,6 +261,15 @@ impl Connection {
             );
         }
         Err(refusal)
+    }
+
+    /// What the pods of an app name, from the API server. Only for an app that the watch does not know.
+    async fn listed_pods(&self, caller: &Caller) -> Result<AppConfigurations, PodsUnreadable> {
+        // Boxed, because every call would need the memory of this rare one.
+        let pods = Box::pin(self.pods.of_app(&caller.app())).await?;
+        let mut listed = AppConfigurations::default();
+        listed.reset(pods.iter().map(|pod| (pod.name.clone(), pod.dapr_pod.clone())).collect());
+        Ok(listed)
     }
 
     async fn current_configuration(&self, caller: &Caller, key: ObjectKey) -> Result<Bytes, Refusal> {
@@ -284,23 +297,56 @@ impl Connection {
     fn reply(&self, caller: &Caller, objects: impl Iterator<Item = Bytes>) -> Reply {
         let sending = self.store.send_tracker(&caller.namespace, &self.unread);
         let (chunks, size) = frame::reply(objects, sending.memory().clone());
-        if size > frame::MESSAGE_LIMIT
+        if size > MESSAGE_LIMIT
             && let Some(left_out) = self.store.request_log.next(caller.namespace.to_string())
         {
             tracing::warn!(
                 namespace = %caller.namespace, app_id = %caller.sidecar.app_id,
-                bytes = size, limit = frame::MESSAGE_LIMIT, left_out,
+                bytes = size, limit = MESSAGE_LIMIT, left_out,
                 "list is larger than sidecars accept: reduce size or number of the resources in the scope of this app"
             );
         }
         Reply::Objects(chunks, sending)
     }
 
-    fn stream(&self, kind: ApiKind, caller: Caller) -> Reply {
+    /// `None` for other kinds than WorkflowAccessPolicy.
+    fn policies(&self, kind: ApiKind, caller: &Caller, agent: &str) -> Option<Arc<Policies>> {
+        let new = || Arc::new(Policies::new(Arc::clone(&self.store), self.pods.clone(), caller.clone(), agent));
+        (kind == ApiKind::WorkflowAccessPolicy).then(|| Arc::clone(self.policies.get_or_init(new)))
+    }
+
+    async fn list(&self, kind: ApiKind, caller: &Caller, phase: Phase, agent: &str) -> Result<Reply, Refusal> {
+        // The stream must be open before the list is made: the sidecar would miss a change in between.
+        self.opening.wait().await;
+        // With an error, the sidecar would apply no events either.
+        let ignored = |reason: String| self.reply(caller, [frame::undecodable(&reason)].into_iter());
+        let versions = match self.store.list(kind, caller, phase).await {
+            Err(reason @ Unavailable::Unresolved { .. }) => return Ok(ignored(reason.to_string())),
+            listed => listed?,
+        };
+        let Some(policies) = self.policies(kind, caller, agent) else {
+            return Ok(self.reply(caller, versions.iter().map(|version| version.json.clone())));
+        };
+        Ok(match Box::pin(policies.list(&versions, phase)).await {
+            Ok(forms) => self.reply(caller, forms.into_iter()),
+            Err(reason) => ignored(reason.to_string()),
+        })
+    }
+
+    async fn stream(&self, kind: ApiKind, caller: Caller, agent: &str) -> Reply {
+        if kind == ApiKind::Configuration
+            && self.check_watched(&caller, "").is_ok()
+            && self.store.lacks_pod(&caller)
+            && let Ok(listed) = self.listed_pods(&caller).await
+            && let Some(name) = listed.of(&caller.sidecar.app_id)
+        {
+            self.store.configured(&caller, name, None);
+        }
+        let policies = self.policies(kind, &caller, agent);
         let (namespace, app_id) = (&caller.namespace, &caller.sidecar.app_id);
         tracing::debug!(%namespace, %app_id, kind = kind.name(), "sidecar opened a stream");
         let sending = self.store.send_tracker(&caller.namespace, &self.unread);
         let events = self.store.subscribe(kind, caller, self.number);
-        Reply::Stream(Stream::new(events, sending, self.stop.clone()))
+        Reply::Stream(Stream::new(events, policies, sending, self.stop.clone()))
     }
 }

@@ -28,7 +28,9 @@ pub mod args;
 pub mod core;
 mod dynamic_resource;
 pub mod grpc;
+mod log_limit;
 pub mod metrics;
+pub mod pod_reader;
 pub mod raw_object;
 pub mod reconcile;
 pub mod report;
@@ -37,7 +39,8 @@ pub mod secrets;
 pub mod sidecar_page;
 pub mod status;
 pub mod system_configuration;
-pub mod version_detector;
+pub mod uninjected_pods;
+pub mod upgrade;
 pub mod watches;
 pub mod webhook;
 
@@ -60,9 +63,10 @@ use tokio::sync::watch;
 use crate::args::{Config, WatchdogPeriod};
 use crate::core::api_kind::ApiKind;
 use crate::core::old_versions::Limits;
-use crate::core::service::WorkloadKind;
+use crate::core::service::{Mtls, WorkloadKind};
 use crate::grpc::Api;
 use crate::metrics::Metrics;
+use crate::pod_reader::PodReader;
 use crate::reconcile::services::Reconciler;
 use crate::reconcile::watchdog::Watchdog;
 use crate::reconcile::while_leading;
@@ -70,7 +74,6 @@ use crate::resource_store::{ResourceStore, Sizes};
 use crate::secrets::Secrets;
 use crate::sidecar_page::ImageTags;
 use crate::system_configuration::SystemConfiguration;
-use crate::version_detector::VersionDetector;
 use crate::watches::Watches;
 use crate::webhook::crd::Patcher;
 
@@ -98,7 +101,7 @@ struct Operator {
 
 /// Returns after a signal to stop, once all tasks have ended.
 pub async fn run(config: Config) -> anyhow::Result<()> {
-    tracing::info!("Starting Dapr Operator");
+    tracing::info!(version = runtime::VERSION, commit = runtime::commit(), "Starting Dapr Operator");
     runtime::refuse_root(config.root_allowed)?;
     let (health, tasks) = (Health::new(), TaskSet::new());
     let mut registry = runtime::metrics::registry(&health);
@@ -168,6 +171,7 @@ impl Operator {
     }
 
     async fn start(&mut self, system: SystemConfiguration, targets: Targets) -> anyhow::Result<()> {
+        let mtls = system.mtls;
         let workload = self.start_identity(system)?;
         let api = admin::listen(&self.config.args.listen_address, self.config.args.port).await?;
         self.start_watches();
@@ -178,7 +182,7 @@ impl Operator {
             targets.webhook.ready();
             self.tasks.spawn("operator.webhook", |stop| hold(targets.webhook, stop));
         }
-        self.start_leader_work();
+        self.start_leader_work(mtls);
         let store = Arc::clone(&self.store);
         self.tasks.spawn("operator.ready", |stop| async move {
             let become_ready = async {
@@ -249,8 +253,8 @@ impl Operator {
         if let Ok(address) = incoming.local_addr() {
             tracing::info!(%address, "gRPC API is listening");
         }
-        let versions = VersionDetector::new(Some(self.client.clone()));
-        let api = Api::new(Arc::clone(&self.store), versions, self.config.watch_namespaces.clone());
+        let pods = PodReader::new(Some(self.client.clone()));
+        let api = Api::new(Arc::clone(&self.store), pods, self.config.watch_namespaces.clone());
         let admission = self.admission.clone();
         self.tasks.spawn("operator.api", |stop| api.serve(incoming, admission, stop));
         let store = Arc::clone(&self.store);
@@ -280,7 +284,7 @@ impl Operator {
         Ok(())
     }
 
-    fn start_leader_work(&mut self) {
+    fn start_leader_work(&mut self, mtls: Mtls) {
         let leading = self.start_lease();
         let scopes = self.config.scopes().into_iter().map(|scope| scope.map(|namespace| namespace.to_string()));
         let scopes: Vec<Option<String>> = scopes.collect();
@@ -294,6 +298,7 @@ impl Operator {
                     client: self.client.clone(),
                     kinds: kinds.clone(),
                     namespace: namespace.clone(),
+                    mtls,
                     metrics: self.metrics.clone(),
                     events: self.events.clone(),
                 };

@@ -3,9 +3,21 @@
 use std::process::ExitCode;
 
 use operator::args::Args;
+use operator::upgrade;
+
+#[derive(clap::Parser)]
+#[command(name = "operator", after_help = upgrade::HELP)]
+struct Line {
+    #[command(flatten)]
+    args: Args,
+}
 
 fn main() -> ExitCode {
-    let args: Args = runtime::args::parse("operator");
+    runtime::set_commit(option_env!("DAPRCP_COMMIT"));
+    if let Some(command) = upgrade::Command::of_process() {
+        return command.run();
+    }
+    let Line { args } = runtime::args::parse("operator");
     runtime::block_on(async move {
         runtime::logging::init("dapr.operator", args.log())?;
         let config = args.into_config(|name| std::env::var(name).ok())?;

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use self::informers::Informers;
 use crate::core::api_kind::ApiKind;
 use crate::core::secret_fetches::FetchOutcome;
-use crate::reconcile::uninjected_pods::UninjectedPods;
+use crate::uninjected_pods::UninjectedPods;
 use crate::webhook::metrics::WebhookMetrics;
 
 /// Label of upstream's counters of Services.

@@ -1,8 +1,7 @@
-//! The work of the leader: Services, reports about pods without their sidecar, and the watchdog. Losing the Lease stops
-//! only this; the API keeps running.
+//! The work of the leader: Services and the watchdog. Losing the Lease stops only this and the reports about pods
+//! without their sidecar; the API keeps running.
 
 pub mod services;
-pub mod uninjected_pods;
 pub mod watchdog;
 mod workload;
 

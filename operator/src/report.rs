@@ -1,22 +1,15 @@
 //! Reports problems with an object to its owner: log, metric and an Event on the object.
 
-use std::hash::Hash;
-use std::time::Duration;
-
 use k8s_openapi::api::core::v1::ObjectReference;
 use runtime::events::{self, Events, Severity};
-use runtime::log_limiter::LogLimiter;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
 
 use crate::core::object_problem::{ObjectProblem, ProblemReport};
+use crate::core::sidecar_version::SidecarVersion;
 use crate::core::template::Absence;
+use crate::log_limit::limited_log;
 use crate::metrics::Metrics;
-
-/// At most 10 log lines in a minute for each `K`, which is a namespace: tenants cause these lines.
-pub fn limited_log<K: Eq + Hash>() -> LogLimiter<K> {
-    LogLimiter::new(10, Duration::from_mins(1))
-}
 
 pub async fn run(
     mut reports: mpsc::Receiver<ProblemReport>,
@@ -43,7 +36,7 @@ fn count(report: &ProblemReport, metrics: &Metrics) {
     match report.problem {
         Some(ObjectProblem::Unreadable(_)) => metrics.object_refused(report.kind),
         Some(ObjectProblem::Unresolved(_)) => metrics.secret_unresolved(report.kind),
-        None => {}
+        Some(ObjectProblem::InvalidPolicy(_) | ObjectProblem::Withheld { .. }) | None => {}
     }
 }
 
@@ -61,6 +54,18 @@ fn write(report: &ProblemReport, left_out: u64) {
             tracing::warn!(
                 %namespace, name, kind = kind_name, reason = %missing_value, left_out,
                 "Secret reference cannot be resolved: the last known value is served, if there is one"
+            );
+        }
+        Some(ObjectProblem::InvalidPolicy(reason)) => {
+            tracing::warn!(
+                %namespace, name, %reason, left_out,
+                "WorkflowAccessPolicy is invalid for daprd 1.19: those sidecars get only its valid grants"
+            );
+        }
+        Some(ObjectProblem::Withheld { app_id, version, reason }) => {
+            tracing::warn!(
+                %namespace, name, %app_id, ?version, %reason, left_out,
+                "grant of a WorkflowAccessPolicy withheld: the sidecar cannot enforce it"
             );
         }
         None => tracing::info!(%namespace, name, kind = kind_name, left_out, "resource has no more problems"),
@@ -84,6 +89,24 @@ fn event(report: &ProblemReport) -> events::Report {
                 Absence::TooLarge => "SecretTooLarge",
             };
             (Severity::Warning, reason, format!("{missing_value}. The last known value, if any, is served"))
+        }
+        Some(ObjectProblem::InvalidPolicy(reason)) => (
+            Severity::Warning,
+            "InvalidPolicy",
+            format!(
+                "{reason}. daprd 1.19 would skip the whole policy, so it gets only the valid grants within the limits \
+                 and denies other calls. Correct or split the policy"
+            ),
+        ),
+        Some(ObjectProblem::Withheld { app_id, version, reason }) => {
+            let cause = if *version == SidecarVersion::Unknown {
+                "The version of the sidecar is unknown: give the daprd image its version as tag"
+            } else {
+                "The sidecar is too old for this policy"
+            };
+            let note =
+                format!("{reason}. A sidecar of {app_id} does not get such grants and denies their calls. {cause}");
+            (Severity::Warning, "GrantWithheld", note)
         }
         None => (Severity::Normal, "Resolved", "What was reported before is in order again".to_owned()),
     };

@@ -33,8 +33,8 @@ use crate::core::object_version::ObjectVersion;
 use crate::core::old_versions::{Limits, Memory, Unsent};
 use crate::core::secret_index::SecretState;
 use crate::core::sidecars::StreamId;
+use crate::log_limit::limited_log;
 use crate::metrics::Metrics;
-use crate::report::limited_log;
 
 pub use event_stream::EventStream;
 pub use send_tracker::SendTracker;
@@ -169,9 +169,13 @@ impl ResourceStore {
             shard.answers[kind.index()].notify_waiters();
         }
         for report in effects.reports {
-            if self.reports.try_send(report).is_err() {
-                self.metrics.report_dropped();
-            }
+            self.report(report);
+        }
+    }
+
+    pub fn report(&self, report: ProblemReport) {
+        if self.reports.try_send(report).is_err() {
+            self.metrics.report_dropped();
         }
     }
 
@@ -312,15 +316,29 @@ impl ResourceStore {
         self.hold(kind, &caller.namespace, ask).await
     }
 
-    /// Whether the caller may read this Configuration. Waits for the first list of pods, and briefly for a new pod.
+    /// Whether the caller may read this Configuration. Waits for the first list of pods.
     pub async fn assignment(&self, caller: &Caller, name: &str) -> Result<Assignment, Unavailable> {
-        let (kind, namespace) = (ApiKind::Configuration, &caller.namespace);
         let ask = |index: &mut Index, _now| index.assignment(&caller.sidecar.app_id, name);
-        let named = |index: &mut Index, now| ask(index, now).filter(|found| *found == Assignment::Named);
-        match tokio::time::timeout(POD_LIMIT, self.hold(kind, namespace, named)).await {
-            Ok(named) => named,
-            Err(_elapsed) => self.hold(kind, namespace, ask).await,
-        }
+        self.hold(ApiKind::Configuration, &caller.namespace, ask).await
+    }
+
+    /// Waits briefly for a new pod of the caller's app that names this Configuration. Returns whether one came.
+    pub async fn wait_for_assignment(&self, caller: &Caller, name: &str) -> bool {
+        let named = |index: &mut Index, _now| {
+            index.assignment(&caller.sidecar.app_id, name).filter(|found| *found == Assignment::Named)
+        };
+        let held = self.hold(ApiKind::Configuration, &caller.namespace, named);
+        matches!(tokio::time::timeout(POD_LIMIT, held).await, Ok(Ok(_)))
+    }
+
+    /// Number of the pods of the caller's app; `None` until the pods are listed.
+    pub fn pods_of(&self, caller: &Caller) -> Option<usize> {
+        self.shard(&caller.namespace).state.lock().index.pods_of(&caller.sidecar.app_id)
+    }
+
+    /// Whether neither a request of the caller nor a pod tells which Configuration it has.
+    pub fn lacks_pod(&self, caller: &Caller) -> bool {
+        self.shard(&caller.namespace).state.lock().index.lacks_pod(&caller.sidecar)
     }
 
     /// Also if its Secrets are missing. Waits for the first list.

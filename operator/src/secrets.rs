@@ -26,8 +26,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use crate::core::object::ObjectKey;
 use crate::core::secret_fetches::{Action, Answer, Event, Line, SecretFetches, SecretStatus, is_reserved};
 use crate::core::secret_index::SecretState;
+use crate::log_limit::limited_log;
 use crate::metrics::Metrics;
-use crate::report::limited_log;
 use crate::resource_store::ResourceStore;
 use crate::watches::object_key;
 

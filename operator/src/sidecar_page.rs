@@ -1,36 +1,29 @@
 //! The page `/sidecars`: connected sidecars and what they wait for.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fmt::Write as _;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
 use identity::{AppId, Namespace};
-use informer::{Collection, Object, list};
-use k8s_openapi::api::core::v1::Pod;
+use informer::{Object, list};
 use kube::Client;
-use kube::api::ApiResource;
-use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::core::api_kind::ApiKind;
-use crate::core::app_configuration::dapr_pod;
+use crate::core::app_pod::AppPod;
 use crate::core::index::Caller;
 use crate::core::object::AppIdentity;
-use crate::core::sidecar_version;
+use crate::pod_reader::all_pods;
 use crate::resource_store::ResourceStore;
-use crate::watches::NOT_ENDED;
 
 /// Sidecars on the page. Further ones are left out.
 const LINES: usize = 20_000;
 /// Shortest time between two lists of all pods. Anybody who reaches the health port can request the page.
 const LISTED_EVERY: Duration = Duration::from_mins(1);
-/// Page size of these lists: whole pods pass through memory.
-const PAGE: u32 = 100;
 
 /// The versions of all sidecars, as the tags of their images tell them.
 pub struct ImageTags {
@@ -46,46 +39,6 @@ struct Known {
     tags: Arc<HashMap<Caller, String>>,
 }
 
-/// The fields of a pod that tell the version of its sidecar.
-#[derive(Deserialize)]
-struct PodObject {
-    metadata: PodMetadata,
-    spec: PodSpec,
-    status: PodStatus,
-}
-
-#[derive(Deserialize)]
-struct PodMetadata {
-    #[serde(default)]
-    annotations: BTreeMap<String, String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PodSpec {
-    containers: Vec<Container>,
-    #[serde(default)]
-    init_containers: Vec<Container>,
-}
-
-#[derive(Deserialize)]
-struct Container {
-    name: String,
-    #[serde(default)]
-    image: String,
-}
-
-#[derive(Deserialize)]
-struct PodStatus {
-    #[serde(default, rename = "podIPs")]
-    addresses: Vec<PodAddress>,
-}
-
-#[derive(Deserialize)]
-struct PodAddress {
-    ip: IpAddr,
-}
-
 impl ImageTags {
     pub fn new(client: Client, scopes: Vec<Option<Namespace>>) -> Self {
         Self { client, scopes, known: Mutex::default() }
@@ -98,9 +51,7 @@ impl ImageTags {
             known.listed_at = Some(Instant::now());
             let mut tags = HashMap::new();
             for scope in &self.scopes {
-                let pods = Collection::new(&ApiResource::erase::<Pod>(&())).with_fields(NOT_ENDED).page_of(PAGE);
-                let pods = pods.in_namespace(scope.as_ref().map(Namespace::as_str));
-                match list(&self.client, &pods, tags_of).await {
+                match list(&self.client, &all_pods(scope.as_ref()), tags_of).await {
                     Ok(found) => tags.extend(found.into_iter().flatten()),
                     Err(error) => tracing::warn!(%error, "versions of sidecars cannot be read"),
                 }
@@ -113,15 +64,10 @@ impl ImageTags {
 
 /// The tag of the sidecar's image for each address of the pod.
 fn tags_of(pod: &Object<'_>) -> Option<Vec<(Caller, String)>> {
-    let PodObject { metadata, spec, status } = serde_json::from_str(pod.json().get()).ok()?;
-    let containers = spec.containers.iter().chain(&spec.init_containers);
-    let tag = sidecar_version::tag(containers.map(|container| (container.name.as_str(), container.image.as_str())))?;
-    let app = AppIdentity {
-        namespace: Namespace::parse(&pod.key.namespace).ok()?,
-        app_id: AppId::parse(dapr_pod(&pod.key.name, &metadata.annotations)?.app_id()).ok()?,
-    };
-    let callers = status.addresses.iter().map(|address| Caller::new(app.clone(), Some(address.ip)));
-    Some(callers.map(|caller| (caller, tag.to_owned())).collect())
+    let AppPod { dapr_pod, addresses, tag, .. } = AppPod::read(pod.json().get())?;
+    let (namespace, tag) = (Namespace::parse(&pod.key.namespace).ok()?, tag?);
+    let app = AppIdentity { namespace, app_id: AppId::parse(dapr_pod.app_id()).ok()? };
+    Some(addresses.into_iter().map(|address| (Caller::new(app.clone(), Some(address)), tag.clone())).collect())
 }
 
 /// `GET /sidecars`: one line per sidecar, tab-separated.

@@ -31,8 +31,8 @@ pub enum Refusal {
     /// No pod of the app names the Configuration, which may or may not exist.
     #[error("configuration {key} is not assigned to app {app_id}")]
     NotAssigned { key: ObjectKey, app_id: AppId },
-    /// The watch of pods may be late, so the same call may succeed later.
-    #[error("configuration {key} is not assigned to app {app_id}: no pod of this app has dapr.io/enabled")]
+    /// The watch knows no pod of the app and may be late, so the same call may succeed later.
+    #[error("configuration {key} is not assigned to app {app_id}: the pods of this app cannot be read")]
     NoPod { key: ObjectKey, app_id: AppId },
     #[error("error processing configuration secrets: {0}")]
     ConfigurationSecrets(String),

@@ -1,4 +1,4 @@
-//! The system Configuration: trust domain and address of sentry. Read once at the start.
+//! The system Configuration: trust domain, address of sentry, and whether mutual TLS is on. Read once at the start.
 //!
 //! During an installation it may not exist yet, so the operator waits for it. After a time limit the process exits
 //! with upstream's error.
@@ -12,6 +12,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::core::api_kind::ApiKind;
+use crate::core::service::Mtls;
 use crate::dynamic_resource::{dynamic_api, resource_of};
 use crate::raw_object::RawObject;
 
@@ -27,6 +28,8 @@ pub struct SystemConfiguration {
     pub trust_domain: TrustDomain,
     /// `spec.mtls.sentryAddress`: host and port; empty if it is not set.
     pub sentry_address: String,
+    /// `spec.mtls.enabled`; on if it is not set.
+    pub mtls: Mtls,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -48,12 +51,13 @@ struct Stored {
 #[derive(Default, Deserialize)]
 struct Spec {
     #[serde(default)]
-    mtls: Mtls,
+    mtls: MtlsSpec,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Mtls {
+struct MtlsSpec {
+    enabled: Option<bool>,
     control_plane_trust_domain: String,
     sentry_address: String,
 }
@@ -95,8 +99,9 @@ fn read(name: &str, json: &str) -> Result<SystemConfiguration, SystemError> {
     if found.is_empty() {
         return Err(SystemError::NoTrustDomain { name });
     }
+    let mtls = if spec.mtls.enabled == Some(false) { Mtls::Off } else { Mtls::On };
     match TrustDomain::parse(&found) {
-        Ok(trust_domain) => Ok(SystemConfiguration { trust_domain, sentry_address: spec.mtls.sentry_address }),
+        Ok(trust_domain) => Ok(SystemConfiguration { trust_domain, sentry_address: spec.mtls.sentry_address, mtls }),
         Err(_) => Err(SystemError::TrustDomain { name, found }),
     }
 }
@@ -110,6 +115,9 @@ mod tests {
         let json = r#"{"spec":{"mtls":{"enabled":true,"controlPlaneTrustDomain":"td","sentryAddress":"s:443"}}}"#;
         let system = read("daprsystem", json).unwrap();
         assert_eq!((system.trust_domain.as_str(), system.sentry_address.as_str()), ("td", "s:443"));
+        for (enabled, expected) in [("true", Mtls::On), ("null", Mtls::On), ("false", Mtls::Off)] {
+            assert_eq!(read("daprsystem", &json.replace("true", enabled)).unwrap().mtls, expected);
+        }
     }
 
     #[test]

@@ -20,8 +20,8 @@ use crate::core::object::ObjectKey;
 use crate::dynamic_resource::resource_of;
 use crate::metrics::Metrics;
 use crate::raw_object::RawObject;
-use crate::reconcile::uninjected_pods::UninjectedPod;
 use crate::resource_store::ResourceStore;
+use crate::uninjected_pods::UninjectedPod;
 
 /// Pods that have ended run no sidecar. They may stay for weeks, and name another Configuration than those that run.
 pub const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";

@@ -20,7 +20,7 @@ use webhook_server::{Call, Handler, Limits, Received, Server, text};
 
 use self::metrics::WebhookMetrics;
 use crate::core::conversion::{self, Answer, NoReview, PartialConversion};
-use crate::report::limited_log;
+use crate::log_limit::limited_log;
 
 /// The API server sends one object at a time, of at most 3 MiB. This also allows reviews with several.
 const BODY_LIMIT: usize = 16 << 20;

@@ -317,6 +317,18 @@ spec:
                       - name
                       type: object
                     type: array
+                  workflow:
+                    description: Metrics of workflows and activities. Sidecars before 1.19 ignore it.
+                    properties:
+                      latencyDistributionBuckets:
+                        description: Bounds of the histograms of their latency. If there are none, those of all other histograms apply.
+                        items:
+                          type: integer
+                        type: array
+                      latencyDistributionUnits:
+                        description: Unit of these bounds (a Go duration; 1ms when unset).
+                        type: string
+                    type: object
                 required:
                 - enabled
                 type: object
@@ -382,6 +394,18 @@ spec:
                       - name
                       type: object
                     type: array
+                  workflow:
+                    description: Metrics of workflows and activities. Sidecars before 1.19 ignore it.
+                    properties:
+                      latencyDistributionBuckets:
+                        description: Bounds of the histograms of their latency. If there are none, those of all other histograms apply.
+                        items:
+                          type: integer
+                        type: array
+                      latencyDistributionUnits:
+                        description: Unit of these bounds (a Go duration; 1ms when unset).
+                        type: string
+                    type: object
                 required:
                 - enabled
                 type: object

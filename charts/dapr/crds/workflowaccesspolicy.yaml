@@ -48,11 +48,44 @@ spec:
                         properties:
                           name:
                             description: Name or glob.
+                            maxLength: 256
                             minLength: 1
                             type: string
+                          requires:
+                            description: Events that the caller's signed history must contain, in this order. Sidecars before 1.19 cannot check them, so the operator does not send them this entry.
+                            items:
+                              description: An event in the history that a caller passes on.
+                              properties:
+                                appID:
+                                  description: App ID of the app in whose history it happened.
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                                eventType:
+                                  description: What happened.
+                                  enum:
+                                  - activity.started
+                                  - activity.completed
+                                  - workflow.started
+                                  - workflow.completed
+                                  - event.raised
+                                  type: string
+                                name:
+                                  description: Name of the activity, the child workflow or the external event.
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - appID
+                              - eventType
+                              - name
+                              type: object
+                            maxItems: 20
+                            type: array
                         required:
                         - name
                         type: object
+                      maxItems: 100
                       type: array
                     callers:
                       description: Apps that the rule applies to.
@@ -61,11 +94,13 @@ spec:
                         properties:
                           appID:
                             description: App ID of the caller.
+                            maxLength: 256
                             minLength: 1
                             type: string
                         required:
                         - appID
                         type: object
+                      maxItems: 100
                       minItems: 1
                       type: array
                     workflows:
@@ -75,6 +110,7 @@ spec:
                         properties:
                           name:
                             description: Name or glob.
+                            maxLength: 256
                             minLength: 1
                             type: string
                           operations:
@@ -90,13 +126,49 @@ spec:
                               - get
                               - rerun
                               type: string
+                            maxItems: 8
                             minItems: 1
                             type: array
                             x-kubernetes-list-type: set
+                          requires:
+                            description: Events that the caller's signed history must contain, in this order. Only with the one operation `schedule`. Sidecars before 1.19 cannot check them, so the operator does not send them this entry.
+                            items:
+                              description: An event in the history that a caller passes on.
+                              properties:
+                                appID:
+                                  description: App ID of the app in whose history it happened.
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                                eventType:
+                                  description: What happened.
+                                  enum:
+                                  - activity.started
+                                  - activity.completed
+                                  - workflow.started
+                                  - workflow.completed
+                                  - event.raised
+                                  type: string
+                                name:
+                                  description: Name of the activity, the child workflow or the external event.
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - appID
+                              - eventType
+                              - name
+                              type: object
+                            maxItems: 20
+                            type: array
                         required:
                         - name
                         - operations
                         type: object
+                        x-kubernetes-validations:
+                        - message: requires is only valid when the rule's only operation is 'schedule'
+                          rule: '!has(self.requires) || size(self.requires) == 0 || (size(self.operations) == 1 && self.operations[0] == ''schedule'')'
+                      maxItems: 100
                       type: array
                   required:
                   - callers
@@ -104,6 +176,7 @@ spec:
                   x-kubernetes-validations:
                   - message: at least one of workflows or activities must contain a rule
                     rule: (has(self.workflows) && size(self.workflows) > 0) || (has(self.activities) && size(self.activities) > 0)
+                maxItems: 100
                 type: array
             type: object
         type: object

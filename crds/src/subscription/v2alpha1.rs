@@ -6,96 +6,69 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use super::BulkSubscribe;
-use crate::resource::{or_default, resource};
+use crate::declare::{declare, resource};
 
-/// A topic and the paths that receive its events.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-#[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "!has(self.spec) || !has(self.spec.scopes) || !has(self.scopes) || self.spec.scopes == self.scopes",
-    "message": "spec.scopes and scopes differ: they mean the same, so set one of them",
-}]))]
-pub struct Subscription {
-    /// `dapr.io/v2alpha1`.
-    #[schemars(skip)]
-    pub api_version: String,
-    /// `Subscription`.
-    #[schemars(skip)]
-    pub kind: String,
-    /// Name, namespace, annotations.
-    #[schemars(skip)]
-    pub metadata: ObjectMeta,
+resource! {
+    kind = "Subscription", version = "v2alpha1", plural = "subscriptions";
+
+    /// A topic and the paths that receive its events.
+    #[schemars(extend("x-kubernetes-validations" = [{
+        "rule": "!has(self.spec) || !has(self.spec.scopes) || !has(self.scopes) || self.spec.scopes == self.scopes",
+        "message": "spec.scopes and scopes differ: they mean the same, so set one of them",
+    }]))]
+    pub struct Subscription {
+        /// Topic and paths.
+        pub spec: Option<SubscriptionSpec> = ("spec", Zero),
+        /// App IDs that subscribe; empty means every app of the namespace.
+        pub scopes: Option<Vec<String>> = ("scopes", OmitZero),
+    }
+}
+
+declare! {
     /// Topic and paths.
-    #[serde(deserialize_with = "or_default")]
-    pub spec: SubscriptionSpec,
-    /// App IDs that subscribe; empty means every app of the namespace.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub scopes: Vec<String>,
-}
+    #[schemars(extend("x-kubernetes-validations" = [
+        {
+            "rule": "has(self.routes) || has(self.route)",
+            "message": "routes is required (or its short form route)",
+        },
+        {
+            "rule": "!has(self.route) || !has(self.routes) || !has(self.routes.default) || self.route == self.routes.default",
+            "message": "route and routes.default differ: they mean the same, so set one of them",
+        },
+    ]))]
+    pub struct SubscriptionSpec {
+        /// Name of the pub/sub component.
+        pub pubsubname: String = ("pubsubname", Zero),
+        /// Name of the topic.
+        pub topic: String = ("topic", Zero),
+        /// Settings of the subscription.
+        pub metadata: Option<BTreeMap<String, String>> = ("metadata", OmitZero),
+        /// Paths of the app.
+        pub routes: Option<Routes> = ("routes", Zero),
+        /// Topic for events that cannot be delivered.
+        pub dead_letter_topic: Option<String> = ("deadLetterTopic", OmitZero),
+        /// Delivery of several messages at once.
+        pub bulk_subscribe: Option<BulkSubscribe> = ("bulkSubscribe", Zero),
+        /// Short form of `routes.default`.
+        pub route: Option<String> = ("route", OmitZero),
+        /// Short form of the top-level `scopes`.
+        pub scopes: Option<Vec<String>> = ("scopes", OmitZero),
+    }
 
-resource!(Subscription, "Subscription", "v2alpha1", "subscriptions");
+    /// Paths chosen by rules.
+    pub struct Routes {
+        /// Rules, tried in this order.
+        pub rules: Option<Vec<Rule>> = ("rules", OmitZero),
+        /// Path for events that match no rule.
+        pub default_path: Option<String> = ("default", OmitZero),
+    }
 
-/// Topic and paths.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-validations" = [
-    {
-        "rule": "has(self.routes) || has(self.route)",
-        "message": "routes is required (or its short form route)",
-    },
-    {
-        "rule": "!has(self.route) || !has(self.routes) || !has(self.routes.default) || self.route == self.routes.default",
-        "message": "route and routes.default differ: they mean the same, so set one of them",
-    },
-]))]
-pub struct SubscriptionSpec {
-    /// Name of the pub/sub component.
-    pub pubsubname: String,
-    /// Name of the topic.
-    pub topic: String,
-    /// Paths of the app.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub routes: Option<Routes>,
-    /// Short form of `routes.default`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub route: Option<String>,
-    /// Short form of the top-level `scopes`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub scopes: Vec<String>,
-    /// Settings of the subscription.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub metadata: BTreeMap<String, String>,
-    /// Topic for events that cannot be delivered.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub dead_letter_topic: Option<String>,
-    /// Delivery of several messages at once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub bulk_subscribe: Option<BulkSubscribe>,
-}
-
-/// Paths chosen by rules.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct Routes {
-    /// Rules, tried in this order.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
-    pub rules: Vec<Rule>,
-    /// Path for events that match no rule.
-    #[serde(rename = "default", skip_serializing_if = "Option::is_none")]
-    pub default_path: Option<String>,
-}
-
-/// A condition, and the path for events that meet it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Rule {
-    /// CEL expression over `event`; empty always matches.
-    #[serde(rename = "match")]
-    pub condition: String,
-    /// Path of the app.
-    pub path: String,
+    /// A condition, and the path for events that meet it.
+    pub struct Rule {
+        /// CEL expression over `event`; empty always matches.
+        pub condition: String = ("match", Zero),
+        /// Path of the app.
+        pub path: String = ("path", Zero),
+    }
 }

@@ -1,8 +1,9 @@
-//! Compares our definitions with upstream's, which `tests/upstream/record.sh` recorded. `tests/differences.yaml` lists
+//! Compares our definitions with upstream's in the Go module of 1.19.0. `tests/differences.yaml` lists
 //! all deliberate differences. Descriptions are not compared, because ours are written anew.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -17,13 +18,15 @@ struct Reviewed {
     why: String,
 }
 
+static UPSTREAM: LazyLock<PathBuf> = LazyLock::new(|| programs::upstream::V1_19.crds().unwrap());
+
 type Found = BTreeMap<(String, String), (Option<Value>, Option<Value>)>;
 
 #[test]
 fn definitions_differ_from_upstreams_only_as_reviewed() {
     let mut found = Found::new();
     for definition in crds::definitions() {
-        let upstream = flatten(&recorded(definition.file));
+        let upstream = flatten(&of_upstream(definition.file));
         let ours = flatten(&definition.object);
         let paths: BTreeSet<_> = upstream.keys().chain(ours.keys()).collect();
         for path in paths {
@@ -45,22 +48,22 @@ fn definitions_differ_from_upstreams_only_as_reviewed() {
 }
 
 #[test]
-fn every_recorded_definition_has_one_of_ours() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/upstream/crds");
-    let recorded: BTreeSet<String> =
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+fn every_definition_of_upstream_has_one_of_ours() {
+    let upstreams: BTreeSet<String> =
+        std::fs::read_dir(&*UPSTREAM).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     let ours: BTreeSet<String> = crds::definitions().iter().map(|definition| definition.file.to_owned()).collect();
-    assert_eq!(recorded, ours);
+    assert_eq!(upstreams, ours);
 }
 
 #[test]
 fn nothing_that_upstream_accepts_is_required_or_restricted_beyond_the_reviewed_rules() {
     for definition in crds::definitions() {
-        let upstream = flatten(&recorded(definition.file));
+        let upstream = flatten(&of_upstream(definition.file));
         for (path, value) in flatten(&definition.object) {
-            let restricts = ["required", "minLength", "minItems", "enum", "x-kubernetes-list-type"]
-                .iter()
-                .any(|keyword| path.split('/').any(|part| part == *keyword));
+            let restricts =
+                ["required", "minLength", "maxLength", "minItems", "maxItems", "enum", "x-kubernetes-list-type"]
+                    .iter()
+                    .any(|keyword| path.split('/').any(|part| part == *keyword));
             if restricts && !path.contains("/properties/enum") {
                 assert_eq!(upstream.get(&path), Some(&value), "{} {path}", definition.file);
             }
@@ -68,9 +71,8 @@ fn nothing_that_upstream_accepts_is_required_or_restricted_beyond_the_reviewed_r
     }
 }
 
-fn recorded(file: &str) -> Value {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/upstream/crds").join(file);
-    let text = std::fs::read_to_string(&path).unwrap();
+fn of_upstream(file: &str) -> Value {
+    let text = std::fs::read_to_string(UPSTREAM.join(file)).unwrap();
     serde_yaml::from_str(&text).unwrap()
 }
 

@@ -1,5 +1,7 @@
 //! The seven kinds that sidecars list and watch.
 
+use crds::go::Root;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ApiKind {
     Component,
@@ -27,42 +29,38 @@ impl ApiKind {
         self as usize
     }
 
-    pub const fn name(self) -> &'static str {
+    /// The declaration of the kind.
+    pub const fn root(self) -> &'static Root {
         match self {
-            Self::Component => "Component",
-            Self::Configuration => "Configuration",
-            Self::HttpEndpoint => "HTTPEndpoint",
-            Self::McpServer => "MCPServer",
-            Self::Resiliency => "Resiliency",
-            Self::Subscription => "Subscription",
-            Self::WorkflowAccessPolicy => "WorkflowAccessPolicy",
+            Self::Component => &crds::Component::ROOT,
+            Self::Configuration => &crds::Configuration::ROOT,
+            Self::HttpEndpoint => &crds::HttpEndpoint::ROOT,
+            Self::McpServer => &crds::McpServer::ROOT,
+            Self::Resiliency => &crds::Resiliency::ROOT,
+            Self::Subscription => &crds::subscription::v2alpha1::Subscription::ROOT,
+            Self::WorkflowAccessPolicy => &crds::WorkflowAccessPolicy::ROOT,
         }
+    }
+
+    pub const fn name(self) -> &'static str {
+        self.root().kind
     }
 
     pub const fn plural(self) -> &'static str {
-        match self {
-            Self::Component => "components",
-            Self::Configuration => "configurations",
-            Self::HttpEndpoint => "httpendpoints",
-            Self::McpServer => "mcpservers",
-            Self::Resiliency => "resiliencies",
-            Self::Subscription => "subscriptions",
-            Self::WorkflowAccessPolicy => "workflowaccesspolicies",
-        }
+        self.root().plural
     }
 
     pub const fn version(self) -> &'static str {
-        match self {
-            Self::Subscription => "v2alpha1",
-            _ => "v1alpha1",
-        }
+        self.root().version
     }
 
     pub const fn api_version(self) -> &'static str {
-        match self {
-            Self::Subscription => "dapr.io/v2alpha1",
-            _ => "dapr.io/v1alpha1",
-        }
+        self.root().api_version
+    }
+
+    /// The beginning of an object in lists. Stream events leave it out.
+    pub fn type_prefix(self) -> String {
+        format!(r#"{{"kind":"{}","apiVersion":"{}","#, self.name(), self.api_version())
     }
 
     /// Whether the operator must remember what each sidecar has of this kind. Sidecars neither poll these kinds nor

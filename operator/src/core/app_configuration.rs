@@ -104,6 +104,11 @@ impl AppConfigurations {
         named.any(|name| name == configuration)
     }
 
+    /// Number of the app's pods.
+    pub fn count(&self, app: &AppId) -> usize {
+        self.apps.get(app.as_str()).into_iter().flat_map(BTreeMap::values).sum()
+    }
+
     pub fn assignment(&self, app: &AppId, configuration: &str) -> Assignment {
         if self.is_named(app, configuration) {
             Assignment::Named

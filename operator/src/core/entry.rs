@@ -10,6 +10,7 @@ use super::object::{Object, Unreadable};
 use super::object_problem::{ObjectProblem, ProblemReport};
 use super::object_version::ObjectVersion;
 use super::old_versions::{self, Memory};
+use super::sidecar_version::SidecarVersion;
 use super::template::{MissingValue, Rendered};
 
 /// Whether the references to Secrets are resolved.
@@ -238,7 +239,7 @@ impl Entry {
     /// Memory of these versions.
     pub fn size(&self) -> usize {
         let versions = self.versions().map(|version| &version.json);
-        versions.chain(&self.object.v1_16).map(old_versions::size).sum()
+        versions.chain(self.object.forms.iter().map(|form| &form.json)).map(old_versions::size).sum()
     }
 
     pub fn is_for(&self, app: &AppId) -> bool {
@@ -247,7 +248,8 @@ impl Entry {
 
     fn problem(&self) -> Option<ObjectProblem> {
         let unreadable = self.unreadable.as_ref().map(|reason| ObjectProblem::Unreadable(Arc::clone(reason)));
-        unreadable.or_else(|| self.missing_value.clone().map(ObjectProblem::Unresolved))
+        let invalid = || self.object.form(SidecarVersion::V1_19)?.withheld.clone().map(ObjectProblem::InvalidPolicy);
+        unreadable.or_else(|| self.missing_value.clone().map(ObjectProblem::Unresolved)).or_else(invalid)
     }
 
     /// The current problem if it differs from the last reported one. Reports nothing while a Secret is being looked
@@ -263,6 +265,8 @@ impl Entry {
 }
 
 fn counted(mut object: Object, memory: &Memory) -> Arc<Object> {
-    object.v1_16 = object.v1_16.map(|json| memory.count(json));
+    for form in &mut object.forms {
+        form.json = memory.count(std::mem::take(&mut form.json));
+    }
     Arc::new(object)
 }

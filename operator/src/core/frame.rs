@@ -11,13 +11,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
 use super::api_kind::ApiKind;
-use super::object::type_prefix;
 use super::object_version::{Change, Event};
 use super::old_versions::Memory;
 use super::raw_json::raw_text;
 
-/// Largest message that sidecars accept: the default of gRPC clients.
-pub const MESSAGE_LIMIT: usize = 4 << 20;
 /// Tag of field 1, length-delimited.
 const OBJECT: u8 = 0x0a;
 /// Tag of field 2, varint.
@@ -28,7 +25,7 @@ const HEAD: usize = 5;
 const CHUNK: usize = 16 << 10;
 /// Bytes at the start of an object's JSON that events leave out, in the order of [`ApiKind::ALL`].
 static TYPE_LENGTHS: LazyLock<[usize; ApiKind::ALL.len()]> =
-    LazyLock::new(|| ApiKind::ALL.map(|kind| type_prefix(kind).len()));
+    LazyLock::new(|| ApiKind::ALL.map(|kind| kind.type_prefix().len()));
 
 /// The body of a reply, in chunks.
 #[derive(Default)]

@@ -3,8 +3,9 @@
 //! A [`GoType`] says which fields exist, their order, and what Go writes for an unset one. Sidecars distinguish a
 //! missing list from an empty one, so the result must be that of upstream exactly
 //! (docs/compatibility/operator.md#byte-for-byte). Dynamic values keep their bytes. A value of the wrong type only
-//! fails its own object.
+//! fails its own object. Fields that the type lacks follow its own, unchanged: they come from a newer CRD.
 
+use crds::go::{Field, GoType, Unset};
 use runtime::duration::GoDuration;
 use serde_json::value::RawValue;
 
@@ -12,83 +13,14 @@ use super::go_json;
 use super::raw_json::{self, FieldError, RawMap, present, read_map, read_text};
 use super::template::{AbsentKey, Draft, SecretEncoding, Slot, Template};
 
-#[derive(Debug)]
-pub enum GoType {
-    Text,
-    Bool,
-    Int,
-    /// Any JSON, unchanged.
-    Raw,
-    /// Printed in Go's canonical form, as in `1h0m0s`.
-    Duration,
-    List(&'static GoType),
-    /// Keys are strings and get sorted.
-    Map(&'static GoType),
-    /// A map without the annotations that only `kubectl` reads.
-    Annotations,
-    Struct(&'static [Field]),
-    /// Refers to a type that several fields share.
-    Shared(&'static GoType),
-    /// A name/value pair that may refer to a Secret.
-    Pair(Site),
-    /// A TLS document that may refer to a Secret.
-    Document(Site),
-}
-
-impl GoType {
-    /// `None` for types without fields.
-    pub fn fields(&self) -> Option<&'static [Field]> {
-        match self {
-            Self::Struct(fields) => Some(fields),
-            Self::Pair(_) => Some(&PAIR),
-            Self::Document(_) => Some(&DOCUMENT),
-            Self::Shared(go_type) => go_type.fields(),
-            _ => None,
-        }
-    }
-}
-
-#[derive(Debug)]
-pub struct Field {
-    pub key: &'static str,
-    pub go_type: GoType,
-    pub unset: Unset,
-}
-
-/// What Go writes for a field that is absent or `null`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unset {
-    /// The zero value of its type.
-    Zero,
-    /// `null`: a pointer, slice or map without `omitempty`.
-    Null,
-    /// Nothing: a pointer with `omitempty`. An explicit zero value is kept.
-    Omit,
-    /// Nothing, also for an explicit zero value: a value, slice or map with `omitempty`.
-    OmitZero,
-}
-
-/// Field of an object that may refer to a Secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Site {
-    /// `Component.spec.metadata`.
-    Component,
-    /// Headers and client TLS of an HTTPEndpoint.
-    Endpoint,
-    /// `MCPServer.spec.endpoint.streamableHTTP.headers`.
-    McpStreamableHttp,
-    /// `MCPServer.spec.endpoint.sse.headers`.
-    McpSse,
-    /// `MCPServer.spec.endpoint.stdio.env`.
-    McpStdio,
-    /// `Configuration.spec.tracing.otel.headers`.
-    Otel,
-}
+/// A member that is not written: the path of its object, as in `.spec.tracing`, and its key.
+pub type LeftOut = (&'static str, &'static str);
 
 /// Which references of an object are resolved, and how.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResolveRule {
-    pub site: Site,
+    /// The beginning of their paths, as in `.spec.endpoint.sse`.
+    pub within: &'static str,
     pub encoding: SecretEncoding,
     pub absent_key: AbsentKey,
 }
@@ -116,6 +48,7 @@ pub struct Encoder {
     path: String,
     resolve: Option<ResolveRule>,
     bad_duration: BadDuration,
+    left_out: Vec<LeftOut>,
     has_references: bool,
 }
 
@@ -127,6 +60,12 @@ impl Encoder {
     #[must_use]
     pub fn bad_duration(self, bad_duration: BadDuration) -> Self {
         Self { bad_duration, ..self }
+    }
+
+    #[must_use]
+    pub fn leave_out(mut self, members: &[LeftOut]) -> Self {
+        self.left_out.extend(members);
+        self
     }
 
     /// Whether any pair or document refers to a Secret or to a variable of the sidecar, whatever the secret store.
@@ -165,32 +104,62 @@ impl Encoder {
                 let value: i64 = self.read(raw, "an integer")?;
                 self.literal(&value.to_string());
             }
-            GoType::Raw => go_json::push_compact(raw.get(), self.draft.text()),
+            GoType::Raw | GoType::Secret => go_json::push_compact(raw.get(), self.draft.text()),
             GoType::Duration => self.duration(raw)?,
             GoType::List(item) => self.list(raw, item)?,
             GoType::Map(item) => self.map(raw, item)?,
-            GoType::Annotations => self.annotations(raw)?,
-            GoType::Struct(fields) => {
-                let members = read_map(raw, &self.path)?;
-                self.members(&members, fields)?;
-            }
-            GoType::Shared(go_type) => self.value(Some(raw), go_type)?,
-            GoType::Pair(site) => self.pair(raw, *site)?,
-            GoType::Document(site) => self.document(raw, *site)?,
+            GoType::Struct(fields) => self.object(&self.members_of(raw)?, fields)?,
         }
         Ok(())
     }
 
-    pub fn members(&mut self, members: &RawMap<'_>, fields: &[Field]) -> Result<(), FieldError> {
+    fn members_of<'a>(&self, raw: &'a RawValue) -> Result<RawMap<'a>, FieldError> {
+        let mut members = read_map(raw, &self.path)?;
+        for (_, key) in self.left_out.iter().filter(|(path, _)| *path == self.path) {
+            members.remove(*key);
+        }
+        Ok(members)
+    }
+
+    fn object(&mut self, members: &RawMap<'_>, fields: &[Field]) -> Result<(), FieldError> {
         self.literal("{");
-        let mut separator = "";
+        self.members("", members, fields)?;
+        self.literal("}");
+        Ok(())
+    }
+
+    /// Writes the fields, then all other members. `separator` comes before the first.
+    pub fn members(
+        &mut self,
+        mut separator: &'static str,
+        members: &RawMap<'_>,
+        fields: &[Field],
+    ) -> Result<(), FieldError> {
         for field in fields {
-            if self.field(separator, members.get(field.key).copied(), field)? {
+            if matches!(field.go_type, GoType::Secret)
+                && let Some(reference) = self.reference(members)?
+            {
+                separator = self.slot(separator, members, field, reference)?;
+            } else if self.field(separator, members.get(field.key).copied(), field)? {
                 separator = ",";
             }
         }
-        self.literal("}");
+        // Go ignores the case of keys, so another spelling of a field would replace it.
+        let is_unknown = |key: &str| !fields.iter().any(|field| field.key.eq_ignore_ascii_case(key));
+        for (key, raw) in members.iter().filter(|(key, _)| is_unknown(key)) {
+            let mentions = |word: &str| key == word || raw.get().contains(&format!("\"{word}\""));
+            self.has_references |= mentions("secretKeyRef") || mentions("envRef");
+            self.key(separator, key);
+            go_json::push_compact(raw.get(), self.draft.text());
+            separator = ",";
+        }
         Ok(())
+    }
+
+    fn key(&mut self, separator: &str, key: &str) {
+        self.literal(separator);
+        go_json::push_json_string(key, self.draft.text());
+        self.literal(":");
     }
 
     /// Returns whether the field was written.
@@ -200,9 +169,7 @@ impl Encoder {
             return Ok(false);
         }
         let start = self.draft.mark();
-        self.literal(separator);
-        go_json::push_json_string(field.key, self.draft.text());
-        self.literal(":");
+        self.key(separator, field.key);
         let value = self.draft.mark();
         if raw.is_none() && field.unset == Unset::Null {
             self.literal("null");
@@ -254,11 +221,8 @@ impl Encoder {
             GoType::Bool => self.literal("false"),
             GoType::Int => self.literal("0"),
             GoType::Duration => self.literal("\"0s\""),
-            GoType::Raw | GoType::List(_) | GoType::Map(_) | GoType::Annotations => self.literal("null"),
-            GoType::Struct(fields) => self.members(&RawMap::new(), fields)?,
-            GoType::Shared(go_type) => self.zero(go_type)?,
-            GoType::Pair(_) => self.members(&RawMap::new(), &PAIR)?,
-            GoType::Document(_) => self.members(&RawMap::new(), &DOCUMENT)?,
+            GoType::Raw | GoType::Secret | GoType::List(_) | GoType::Map(_) => self.literal("null"),
+            GoType::Struct(fields) => self.object(&RawMap::new(), fields)?,
         }
         Ok(())
     }
@@ -284,90 +248,47 @@ impl Encoder {
     }
 
     fn map(&mut self, raw: &RawValue, item: &GoType) -> Result<(), FieldError> {
-        let members = read_map(raw, &self.path)?;
-        self.entries(&members, item)
-    }
-
-    fn entries(&mut self, members: &RawMap<'_>, item: &GoType) -> Result<(), FieldError> {
         self.literal("{");
-        for (place, (key, raw)) in members.iter().enumerate() {
-            if place > 0 {
-                self.literal(",");
-            }
-            go_json::push_json_string(key, self.draft.text());
-            self.literal(":");
+        for (place, (key, raw)) in self.members_of(raw)?.iter().enumerate() {
+            self.key(if place > 0 { "," } else { "" }, key);
             self.within(format_args!(".{key}"), |encoder| encoder.value(Some(raw), item))?;
         }
         self.literal("}");
         Ok(())
     }
 
-    fn annotations(&mut self, raw: &RawValue) -> Result<(), FieldError> {
-        let mut members = read_map(raw, &self.path)?;
-        members.remove("kubectl.kubernetes.io/last-applied-configuration");
-        self.entries(&members, &GoType::Text)
+    /// Writes a place for the value of a Secret. Returns the separator before `secretKeyRef`, which follows.
+    fn slot(
+        &mut self,
+        separator: &str,
+        members: &RawMap<'_>,
+        field: &Field,
+        Reference { rule, secret, key }: Reference,
+    ) -> Result<&'static str, FieldError> {
+        let stored = present(members.get(field.key).copied()).map(RawValue::get);
+        // A field that Go omits if it is unset has its key and its comma within the slot.
+        let (before, after, stored, next) = if field.unset == Unset::Omit {
+            self.literal(separator);
+            ("\"value\":", ",", stored, "")
+        } else {
+            self.key(separator, field.key);
+            ("", "", stored.or(Some("null")), ",")
+        };
+        let mut unresolved = Vec::new();
+        if let Some(stored) = stored {
+            unresolved.extend_from_slice(before.as_bytes());
+            go_json::push_compact(stored, &mut unresolved);
+            unresolved.extend_from_slice(after.as_bytes());
+        }
+        let pair = read_text(members.get("name").copied(), &format!("{}.name", self.path))?;
+        let ResolveRule { encoding, absent_key, .. } = rule;
+        self.draft.slot(Slot { secret, key, pair, encoding, absent_key, before, after, unresolved });
+        Ok(next)
     }
 
-    fn pair(&mut self, raw: &RawValue, site: Site) -> Result<(), FieldError> {
-        let members = read_map(raw, &self.path)?;
+    /// `None` if there is no reference to a Secret, or if the operator does not resolve it.
+    fn reference(&mut self, members: &RawMap<'_>) -> Result<Option<Reference>, FieldError> {
         self.has_references |= present(members.get("envRef").copied()).is_some_and(|name| name.get() != "\"\"");
-        let Some(Reference { rule, secret, key }) = self.reference(&members, site)? else {
-            return self.members(&members, &PAIR);
-        };
-        let [name, value, rest @ ..] = &PAIR;
-        self.literal("{");
-        self.field("", members.get(name.key).copied(), name)?;
-        self.literal(",\"value\":");
-        let mut unresolved = Vec::new();
-        let stored = present(members.get(value.key).copied());
-        go_json::push_compact(stored.map_or("null", RawValue::get), &mut unresolved);
-        self.draft.slot(Slot {
-            secret,
-            key,
-            pair: read_text(members.get(name.key).copied(), &self.path)?,
-            encoding: rule.encoding,
-            absent_key: rule.absent_key,
-            before: "",
-            after: "",
-            unresolved,
-        });
-        for field in rest {
-            self.field(",", members.get(field.key).copied(), field)?;
-        }
-        self.literal("}");
-        Ok(())
-    }
-
-    fn document(&mut self, raw: &RawValue, site: Site) -> Result<(), FieldError> {
-        let members = read_map(raw, &self.path)?;
-        let Some(Reference { rule, secret, key }) = self.reference(&members, site)? else {
-            return self.members(&members, &DOCUMENT);
-        };
-        let [value, reference] = &DOCUMENT;
-        self.literal("{");
-        let mut unresolved = Vec::new();
-        if let Some(stored) = present(members.get(value.key).copied()) {
-            unresolved.extend_from_slice(b"\"value\":");
-            go_json::push_compact(stored.get(), &mut unresolved);
-            unresolved.push(b',');
-        }
-        self.draft.slot(Slot {
-            secret,
-            key,
-            pair: String::new(),
-            encoding: rule.encoding,
-            absent_key: rule.absent_key,
-            before: "\"value\":",
-            after: ",",
-            unresolved,
-        });
-        self.field("", members.get(reference.key).copied(), reference)?;
-        self.literal("}");
-        Ok(())
-    }
-
-    /// `None` if there is no reference, or if the operator does not resolve it.
-    fn reference(&mut self, members: &RawMap<'_>, site: Site) -> Result<Option<Reference>, FieldError> {
         let path = format!("{}.secretKeyRef", self.path);
         let Some(reference) = present(members.get("secretKeyRef").copied()) else {
             return Ok(None);
@@ -379,29 +300,10 @@ impl Encoder {
             return Ok(None);
         }
         self.has_references = true;
-        let rule = self.resolve.filter(|rule| rule.site == site);
+        let rule = self.resolve.filter(|rule| self.path.starts_with(rule.within));
         Ok(rule.map(|rule| Reference { rule, secret: name, key }))
     }
 }
-
-const SECRET_KEY_REF: &[Field] = &[
-    Field { key: "name", go_type: GoType::Text, unset: Unset::Zero },
-    Field { key: "key", go_type: GoType::Text, unset: Unset::Zero },
-];
-
-pub const SECRET_REFERENCE: GoType = GoType::Struct(SECRET_KEY_REF);
-
-const PAIR: [Field; 4] = [
-    Field { key: "name", go_type: GoType::Text, unset: Unset::Zero },
-    Field { key: "value", go_type: GoType::Raw, unset: Unset::Null },
-    Field { key: "secretKeyRef", go_type: SECRET_REFERENCE, unset: Unset::Zero },
-    Field { key: "envRef", go_type: GoType::Text, unset: Unset::OmitZero },
-];
-
-const DOCUMENT: [Field; 2] = [
-    Field { key: "value", go_type: GoType::Raw, unset: Unset::Omit },
-    Field { key: "secretKeyRef", go_type: SECRET_REFERENCE, unset: Unset::Omit },
-];
 
 #[cfg(test)]
 mod tests;

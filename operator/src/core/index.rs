@@ -43,6 +43,10 @@ impl Caller {
     pub fn new(app: AppIdentity, address: Option<IpAddr>) -> Self {
         Self { namespace: app.namespace, sidecar: SidecarId { app_id: app.app_id, address } }
     }
+
+    pub fn app(&self) -> AppIdentity {
+        AppIdentity { namespace: self.namespace.clone(), app_id: self.sidecar.app_id.clone() }
+    }
 }
 
 /// Sidecars treat the same reply differently in these phases.

@@ -5,6 +5,7 @@
 
 pub mod api_kind;
 pub mod app_configuration;
+pub mod app_pod;
 pub mod conversion;
 pub mod crd_claim;
 pub mod entry;
@@ -12,7 +13,6 @@ pub mod event_queue;
 pub mod frame;
 pub mod go_encoder;
 pub mod go_json;
-pub mod go_types;
 pub mod index;
 pub mod label_selector;
 pub mod object;
@@ -20,6 +20,7 @@ pub mod object_problem;
 pub mod object_version;
 pub mod old_versions;
 pub mod owners;
+pub mod policy;
 pub mod raw_json;
 pub mod secret_fetches;
 pub mod secret_index;

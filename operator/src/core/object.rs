@@ -6,18 +6,33 @@ mod long_forms;
 mod references;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use crds::go::{Field, GoType, METADATA, Unset};
 use identity::{AppId, Namespace, SpiffeId};
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 
 use self::long_forms::LongForms;
 use self::references::resolve_rule;
 use super::api_kind::ApiKind;
-use super::go_encoder::{BadDuration, Encoder, Field};
-use super::go_types;
-use super::raw_json::{FieldError, RawMap, read_map, read_text, read_texts};
+use super::go_encoder::{BadDuration, Encoder, LeftOut};
+use super::policy;
+use super::raw_json::{self, FieldError, RawMap, read_map, read_text, read_texts};
+use super::sidecar_version::SidecarVersion;
 use super::template::Template;
+
+/// No sidecar reads them, and they are most of an object.
+const UNREAD: [LeftOut; 2] =
+    [(".metadata", "managedFields"), (".metadata.annotations", "kubectl.kubernetes.io/last-applied-configuration")];
+/// Sidecars of 1.19 ignore an object with a lower generation than their copy, also one that was created again
+/// (docs/compatibility/operator.md#generation).
+const GENERATION: LeftOut = (".metadata", "generation");
+/// Sidecars of 1.16 exit on a list of headers and on a textual timeout
+/// (docs/compatibility/operator.md#configurations-for-116).
+const UNREADABLE_FOR_1_16: [LeftOut; 2] = [(".spec.tracing.otel", "headers"), (".spec.tracing.otel", "timeout")];
+/// No kind has a status yet. Like metadata it is passed on, and its change is no event.
+const STATUS: Field = Field { key: "status", go_type: GoType::Raw, unset: Unset::Omit };
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectKey {
@@ -85,15 +100,30 @@ pub struct Object {
     pub uid: String,
     pub scopes: Scopes,
     pub template: Template,
-    /// The JSON for sidecars of 1.16 if it differs (docs/compatibility/operator.md#configurations-for-116).
-    pub v1_16: Option<Bytes>,
+    /// For sidecars that cannot use `template`. Usually there are none.
+    pub forms: Vec<Form>,
     /// Whether the same version may be sent to a sidecar twice. If the sidecar itself resolved references in the
     /// object, it takes every repetition for a change and restarts
     /// (docs/compatibility/operator.md#repeating-an-object).
     pub is_repeatable: bool,
 }
 
+/// An object as the sidecars of one version get it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Form {
+    pub version: SidecarVersion,
+    /// Refers to no Secret.
+    pub json: Bytes,
+    /// Why this form of a WorkflowAccessPolicy lacks a grant.
+    pub withheld: Option<Arc<str>>,
+}
+
 impl Object {
+    /// `None` if sidecars of this version get `template`.
+    pub fn form(&self, version: SidecarVersion) -> Option<&Form> {
+        self.forms.iter().find(|form| form.version == version)
+    }
+
     /// Ignores metadata and the values of Secrets.
     pub fn has_same_spec(&self, other: &Self) -> bool {
         self.scopes == other.scopes && self.template.has_same_body(&other.template)
@@ -108,7 +138,8 @@ pub struct Unreadable {
     pub object: String,
     /// The field, what was found and what is allowed.
     pub reason: String,
-    /// The object without unreadable optional durations, if everything else can be read.
+    /// The object without unreadable optional durations, if everything else can be read. A WorkflowAccessPolicy
+    /// without its rules, because a sidecar without a policy allows everything.
     pub rest: Option<Box<Object>>,
 }
 
@@ -146,17 +177,22 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
         long_forms = LongForms::of(&members)?;
         long_forms.put_into(&mut members);
     }
+    if kind == ApiKind::WorkflowAccessPolicy && bad_duration == BadDuration::LeftOut {
+        members.remove("spec");
+    }
     let scopes =
         if kind == ApiKind::Configuration { Vec::new() } else { read_texts(members.get("scopes").copied(), "scopes")? };
     let encoder = Encoder::new(resolve_rule(kind, &members)?).bad_duration(bad_duration);
-    let (template, has_references) = encode(kind, &members, fields(kind), encoder)?;
-    let v1_16 = match kind {
+    let (template, has_references) = encode(kind, members.clone(), encoder)?;
+    let forms = match kind {
         ApiKind::Configuration => {
-            let encoder = Encoder::new(None).bad_duration(bad_duration);
-            let (v1_16, _) = encode(kind, &members, CONFIGURATION_V1_16, encoder)?;
-            Some(v1_16.unresolved()).filter(|v1_16| *v1_16 != template.unresolved())
+            let encoder = Encoder::new(None).bad_duration(bad_duration).leave_out(&UNREADABLE_FOR_1_16);
+            let json = encode(kind, members, encoder)?.0.unresolved();
+            let differs = json != template.unresolved();
+            differs.then_some(Form { version: SidecarVersion::V1_16, json, withheld: None }).into_iter().collect()
         }
-        _ => None,
+        ApiKind::WorkflowAccessPolicy => policy_forms(&members)?,
+        _ => Vec::new(),
     };
     let is_repeatable = match kind {
         ApiKind::Resiliency => true,
@@ -166,7 +202,26 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
         ApiKind::Component | ApiKind::McpServer | ApiKind::Subscription | ApiKind::WorkflowAccessPolicy => false,
     };
     let (key, scopes) = (ObjectKey { namespace, name }, Scopes::new(scopes));
-    Ok(Object { key, resource_version, uid, scopes, template, v1_16, is_repeatable })
+    Ok(Object { key, resource_version, uid, scopes, template, forms, is_repeatable })
+}
+
+fn policy_forms(members: &RawMap<'_>) -> Result<Vec<Form>, FieldError> {
+    let mut forms = Vec::new();
+    let Some(stored) = members.get("spec") else {
+        return Ok(forms);
+    };
+    for version in policy::RESTRICTED {
+        let mut spec = raw_json::read(stored, "spec", "an object with at most 128 levels")?;
+        let Some(reason) = policy::restrict(&mut spec, version) else {
+            continue;
+        };
+        let spec = to_raw_value(&spec).expect("a value of JSON can be written");
+        let mut members = members.clone();
+        members.insert("spec".to_owned(), &spec);
+        let (template, _) = encode(ApiKind::WorkflowAccessPolicy, members, Encoder::new(None))?;
+        forms.push(Form { version, json: template.unresolved(), withheld: Some(reason.into()) });
+    }
+    Ok(forms)
 }
 
 struct Head {
@@ -190,50 +245,25 @@ fn read_head(members: &RawMap<'_>) -> Result<Head, FieldError> {
     })
 }
 
-/// The fields of an object in the order of the wire format.
-pub type Fields = &'static [&'static Field];
-
-const COMPONENT: Fields = &[&go_types::METADATA, &go_types::COMPONENT, &go_types::AUTH, &go_types::SCOPES];
-const CONFIGURATION: Fields = &[&go_types::METADATA, &go_types::CONFIGURATION];
-const CONFIGURATION_V1_16: Fields = &[&go_types::METADATA, &go_types::CONFIGURATION_V1_16];
-const HTTP_ENDPOINT: Fields = &[&go_types::METADATA, &go_types::HTTP_ENDPOINT, &go_types::AUTH, &go_types::SCOPES];
-const MCP_SERVER: Fields = &[&go_types::METADATA, &go_types::MCP_SERVER, &go_types::SCOPES];
-const RESILIENCY: Fields = &[&go_types::METADATA, &go_types::RESILIENCY, &go_types::SCOPES];
-const SUBSCRIPTION: Fields = &[&go_types::METADATA, &go_types::SUBSCRIPTION, &go_types::SCOPES];
-const WORKFLOW_ACCESS_POLICY: Fields = &[&go_types::METADATA, &go_types::WORKFLOW_ACCESS_POLICY, &go_types::SCOPES];
-
-/// The fields after `kind` and `apiVersion`.
-pub fn fields(kind: ApiKind) -> Fields {
+/// What sidecars do not get of this kind, besides [`UNREAD`].
+const fn left_out(kind: ApiKind) -> &'static [LeftOut] {
     match kind {
-        ApiKind::Component => COMPONENT,
-        ApiKind::Configuration => CONFIGURATION,
-        ApiKind::HttpEndpoint => HTTP_ENDPOINT,
-        ApiKind::McpServer => MCP_SERVER,
-        ApiKind::Resiliency => RESILIENCY,
-        ApiKind::Subscription => SUBSCRIPTION,
-        ApiKind::WorkflowAccessPolicy => WORKFLOW_ACCESS_POLICY,
+        ApiKind::Component | ApiKind::McpServer => &[GENERATION],
+        // The short forms arrive as long ones.
+        ApiKind::Subscription => &[GENERATION, (".spec", "route"), (".spec", "scopes")],
+        ApiKind::Configuration | ApiKind::HttpEndpoint | ApiKind::Resiliency | ApiKind::WorkflowAccessPolicy => &[],
     }
-}
-
-/// The beginning of an object in lists. Stream events leave it out.
-pub fn type_prefix(kind: ApiKind) -> String {
-    format!(r#"{{"kind":"{}","apiVersion":"{}","#, kind.name(), kind.api_version())
 }
 
 /// Also returns whether the object refers to Secrets or to variables of the sidecar.
-fn encode(
-    kind: ApiKind,
-    members: &RawMap<'_>,
-    fields: Fields,
-    mut encoder: Encoder,
-) -> Result<(Template, bool), FieldError> {
-    encoder.literal(&type_prefix(kind));
-    for (place, field) in fields.iter().enumerate() {
-        if place == 1 {
-            encoder.begin_body();
-        }
-        encoder.field(if place == 0 { "" } else { "," }, members.get(field.key).copied(), field)?;
-    }
+fn encode(kind: ApiKind, mut members: RawMap<'_>, encoder: Encoder) -> Result<(Template, bool), FieldError> {
+    let mut encoder = encoder.leave_out(&UNREAD).leave_out(left_out(kind));
+    members.retain(|key, _| key != "kind" && key != "apiVersion");
+    encoder.literal(&kind.type_prefix());
+    encoder.field("", members.remove(METADATA.key), &METADATA)?;
+    encoder.field(",", members.remove(STATUS.key), &STATUS)?;
+    encoder.begin_body();
+    encoder.members(",", &members, kind.root().fields)?;
     encoder.literal("}");
     let has_references = encoder.has_references();
     Ok((encoder.finish(), has_references))

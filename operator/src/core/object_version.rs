@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::Uptime;
 use super::object::{Object, Scopes};
+use super::sidecar_version::SidecarVersion;
 
 /// One version of an object with its Secrets resolved.
 #[derive(Clone, PartialEq, Eq)]
@@ -22,6 +23,11 @@ pub struct ObjectVersion {
 impl ObjectVersion {
     pub fn new(object: &Arc<Object>, json: Bytes) -> Arc<Self> {
         Arc::new(Self { object: Arc::clone(object), scopes: object.scopes.clone(), json })
+    }
+
+    /// What a sidecar of this version gets.
+    pub fn json_for(&self, version: SidecarVersion) -> Bytes {
+        self.object.form(version).map_or(&self.json, |form| &form.json).clone()
     }
 
     pub fn name(&self) -> &str {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::service::{self, Claim, Workload, WorkloadKey, WorkloadKind};
+use super::service::{self, Claim, Mtls, Workload, WorkloadKey, WorkloadKind};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceKey {
@@ -218,7 +218,7 @@ pub struct Owner {
 
 impl Candidates {
     /// `present`: the Service as it exists now.
-    pub fn decide(&self, present: Option<&Value>) -> Decision {
+    pub fn decide(&self, present: Option<&Value>, mtls: Mtls) -> Decision {
         let keep = Decision { action: Action::Keep, owner: None, losers: Vec::new() };
         let owner = present.and_then(|present| self.owner_of(present));
         let is_known = |owner: &Owner| self.kinds.get(&owner.key.kind) == Some(&true);
@@ -237,7 +237,7 @@ impl Candidates {
         };
         let losers = self.claims.iter().map(|(workload, _)| workload).filter(|workload| workload.key != winner.key);
         Decision {
-            action: action_for(present, winner, claim),
+            action: action_for(present, winner, claim, mtls),
             owner: Some(winner.clone()),
             losers: losers.cloned().collect(),
         }
@@ -263,12 +263,12 @@ impl Candidates {
     }
 }
 
-fn action_for(present: Option<&Value>, winner: &Workload, claim: &Claim) -> Action {
+fn action_for(present: Option<&Value>, winner: &Workload, claim: &Claim, mtls: Mtls) -> Action {
     let Some(present) = present else {
-        return Action::Create(service::new_service(winner, claim));
+        return Action::Create(service::new_service(winner, claim, mtls));
     };
     let mut wanted = present.clone();
-    service::set_owned_fields(&mut wanted, winner, claim);
+    service::set_owned_fields(&mut wanted, winner, claim, mtls);
     if wanted == *present { Action::Keep } else { Action::Replace(wanted) }
 }
 

@@ -101,6 +101,13 @@ pub struct Workload {
     pub annotations: BTreeMap<String, String>,
 }
 
+/// Whether sidecars use mutual TLS among each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mtls {
+    On,
+    Off,
+}
+
 /// Why a Dapr-enabled workload gets no Service.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
@@ -184,19 +191,19 @@ fn selector(
     if label_selector::matches(template, selector) && !chosen.is_empty() { Ok(chosen) } else { Err(Refusal::Selector) }
 }
 
-pub fn new_service(workload: &Workload, claim: &Claim) -> Value {
+pub fn new_service(workload: &Workload, claim: &Claim, mtls: Mtls) -> Value {
     let mut service = json!({
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": { "name": service_name(&claim.app_id), "namespace": workload.key.namespace },
         "spec": {},
     });
-    set_owned_fields(&mut service, workload, claim);
+    set_owned_fields(&mut service, workload, claim, mtls);
     service
 }
 
 /// Sets the fields that the operator owns. A Service that is as it should be stays the same.
-pub fn set_owned_fields(service: &mut Value, workload: &Workload, claim: &Claim) {
+pub fn set_owned_fields(service: &mut Value, workload: &Workload, claim: &Claim, mtls: Mtls) {
     let port = |key: &str, default: i32| annotation(workload, key).parse().unwrap_or(default);
     let metrics_port = port("dapr.io/metrics-port", METRICS_PORT);
     let service = object(service);
@@ -215,16 +222,17 @@ pub fn set_owned_fields(service: &mut Value, workload: &Workload, claim: &Claim)
     let grpc = port("dapr.io/grpc-port", GRPC_PORT);
     let internal = port("dapr.io/internal-grpc-port", INTERNAL_GRPC_PORT);
     let wanted = [
-        ("dapr-http", 80, HTTP_PORT),
-        ("dapr-grpc", grpc, grpc),
-        ("dapr-internal", internal, internal),
-        ("dapr-metrics", metrics_port, metrics_port),
+        ("dapr-http", "http", 80, HTTP_PORT),
+        ("dapr-grpc", "grpc", grpc, grpc),
+        ("dapr-internal", if mtls == Mtls::On { "tls" } else { "grpc" }, internal, internal),
+        ("dapr-metrics", "http", metrics_port, metrics_port),
     ];
     let present = spec.get("ports").and_then(Value::as_array).cloned().unwrap_or_default();
-    let ports = wanted.map(|(name, port, target)| {
-        // Other fields of the port, such as `appProtocol`, stay.
+    let ports = wanted.map(|(name, protocol, port, target)| {
+        // Other fields of the port stay.
         let mut entry = present.iter().find(|entry| entry["name"] == name).cloned().unwrap_or_default();
-        let ours = json!({ "name": name, "protocol": "TCP", "port": port, "targetPort": target });
+        let ours =
+            json!({ "name": name, "protocol": "TCP", "appProtocol": protocol, "port": port, "targetPort": target });
         object(&mut entry).extend(ours.as_object().cloned().unwrap_or_default());
         entry
     });

@@ -1,30 +1,66 @@
-//! Detects sidecars that need another wire format (docs/compatibility/operator.md#configurations-for-116).
+//! Tells the release of a sidecar, which sends none, from the tag of its image and from its user agent
+//! (docs/compatibility/operator.md#versions-of-sidecars).
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+/// The releases that need different forms of an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SidecarVersion {
-    /// Exits on OTel headers as a list and on a textual OTel timeout. The default, because later sidecars can read its
-    /// wire format too.
-    #[default]
+    /// Exits on OTel headers as a list and on a textual OTel timeout.
     V1_16,
+    /// Also 1.17. Ignores `requires` of a WorkflowAccessPolicy.
+    V1_18,
+    /// Skips a WorkflowAccessPolicy that exceeds the limits of its CRD.
+    V1_19,
     Later,
+    Unknown,
 }
 
 /// Name of the sidecar's container.
 const CONTAINER: &str = "daprd";
 /// grpc-go of 1.17.0. Later patch releases of 1.16 have newer versions too.
-const FIRST_LATER: (u32, u32) = (1, 78);
+const GRPC_OF_1_17: (u32, u32) = (1, 78);
+/// grpc-go of 1.19.0. Later patch releases of 1.18 may have it too.
+const GRPC_OF_1_19: (u32, u32) = (1, 83);
 
-/// `images`: name and image of each container in the sidecar's pod. `None` if neither the image's tag nor the user agent
-/// tells the version.
-pub fn detect<'a>(images: impl Iterator<Item = (&'a str, &'a str)>, user_agent: &str) -> Option<SidecarVersion> {
-    if let Some((1, minor)) = tag(images).and_then(numbers) {
-        return Some(if minor <= 16 { SidecarVersion::V1_16 } else { SidecarVersion::Later });
+impl SidecarVersion {
+    /// For a sidecar that requests policies, as none before 1.18 does.
+    pub fn of_tag(tag: Option<&str>) -> Self {
+        match tag.and_then(numbers) {
+            Some((1, ..=18)) => Self::V1_18,
+            Some((1, 19)) => Self::V1_19,
+            Some((1, _)) => Self::Later,
+            _ => Self::Unknown,
+        }
     }
-    let grpc = user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/"));
-    grpc.and_then(numbers).filter(|version| *version < FIRST_LATER).map(|_| SidecarVersion::V1_16)
+
+    /// A version whose forms are safe for sidecars of both.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        match (self, other) {
+            _ if self == other => self,
+            (Self::V1_19 | Self::Later, Self::V1_19 | Self::Later) => Self::V1_19,
+            _ => Self::Unknown,
+        }
+    }
 }
 
-/// Tag of the sidecar's image. `images` as for [`detect`].
+/// `None` if neither the tag of its image nor its user agent tells.
+pub fn is_1_16(tag: Option<&str>, user_agent: &str) -> Option<bool> {
+    match tag.and_then(numbers) {
+        Some((1, minor)) => Some(minor <= 16),
+        _ => grpc(user_agent).is_some_and(|version| version < GRPC_OF_1_17).then_some(true),
+    }
+}
+
+/// Whether the user agent proves it, whatever the tag says.
+pub fn is_before_1_19(user_agent: &str) -> bool {
+    grpc(user_agent).is_some_and(|version| version < GRPC_OF_1_19)
+}
+
+fn grpc(user_agent: &str) -> Option<(u32, u32)> {
+    user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/")).and_then(numbers)
+}
+
+/// Tag of the sidecar's image. `images`: name and image of each container in its pod.
 pub fn tag<'a>(mut images: impl Iterator<Item = (&'a str, &'a str)>) -> Option<&'a str> {
     let (_, image) = images.find(|(name, _)| *name == CONTAINER)?;
     let name = image.split_once('@').map_or(image, |(name, _)| name);
@@ -48,17 +84,22 @@ mod tests {
     #[test]
     fn the_tag_of_the_sidecars_image_tells_before_its_grpc_library() {
         for (image, agent, expected) in [
-            ("ghcr.io/dapr/daprd:1.16.19", "grpc-go/1.82.1", Some(SidecarVersion::V1_16)),
-            ("localhost:5000/daprd:1.17.5-mariner", "grpc-go/1.73.0", Some(SidecarVersion::Later)),
-            ("daprd:v1.16@sha256:abc", "grpc-go/1.79.3", Some(SidecarVersion::V1_16)),
-            ("daprd:edge", "dapr grpc-go/1.73.0", Some(SidecarVersion::V1_16)),
-            ("localhost:5000/daprd", "grpc-go/1.73.0", Some(SidecarVersion::V1_16)),
+            ("ghcr.io/dapr/daprd:1.16.19", "grpc-go/1.82.1", Some(true)),
+            ("localhost:5000/daprd:1.17.5-mariner", "grpc-go/1.73.0", Some(false)),
+            ("daprd:v1.16@sha256:abc", "grpc-go/1.79.3", Some(true)),
+            ("daprd:edge", "dapr grpc-go/1.73.0", Some(true)),
+            ("localhost:5000/daprd", "grpc-go/1.73.0", Some(true)),
             ("daprd@sha256:abc", "grpc-go/1.79.3", None),
             ("daprd:latest", "", None),
         ] {
             let images = [("app", "app:1.99"), ("daprd", image)];
-            assert_eq!(detect(images.into_iter(), agent), expected, "{image} {agent}");
+            assert_eq!(is_1_16(tag(images.into_iter()), agent), expected, "{image} {agent}");
         }
-        assert_eq!(detect([("app", "app:1.17")].into_iter(), "grpc-go/1.78.0"), None);
+        assert_eq!(is_1_16(tag([("app", "app:1.17")].into_iter()), "grpc-go/1.78.0"), None);
+    }
+
+    #[test]
+    fn an_old_grpc_library_proves_a_release_before_1_19_and_a_new_one_nothing() {
+        assert_eq!(["grpc-go/1.82.1", "grpc-go/1.83.2", ""].map(is_before_1_19), [true, false, false]);
     }
 }

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use base64::Engine as _;
 use bytes::Bytes;
 
-use super::frame::MESSAGE_LIMIT;
 use super::go_json;
+
+/// Largest message that sidecars accept: the default of gRPC clients.
+pub const MESSAGE_LIMIT: usize = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretEncoding {

@@ -2,17 +2,21 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use http::{HeaderMap, header};
 use http_body::{Body, Frame};
 use runtime::CancellationToken;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
+use super::policies::Policies;
 use crate::core::frame::{self, Chunks};
+use crate::core::object_version::Event;
 use crate::resource_store::{EventStream, SendTracker};
 use crate::status::Refusal;
 
@@ -29,6 +33,10 @@ pub enum Reply {
 
 pub struct Stream {
     events: EventStream,
+    /// Set for WorkflowAccessPolicies.
+    policies: Option<Arc<Policies>>,
+    /// An event that waits for the version of the sidecar. Later ones stay in their queue.
+    next: Option<BoxFuture<'static, Event>>,
     sending: SendTracker,
     /// The second chunk of a large event.
     rest: Option<Bytes>,
@@ -37,8 +45,28 @@ pub struct Stream {
 
 impl Stream {
     /// Ends with `Unavailable` after `stop`.
-    pub fn new(events: EventStream, sending: SendTracker, stop: CancellationToken) -> Self {
-        Self { events, sending, rest: None, stop: Box::pin(stop.cancelled_owned()) }
+    pub fn new(
+        events: EventStream,
+        policies: Option<Arc<Policies>>,
+        sending: SendTracker,
+        stop: CancellationToken,
+    ) -> Self {
+        Self { events, policies, next: None, sending, rest: None, stop: Box::pin(stop.cancelled_owned()) }
+    }
+
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
+        loop {
+            if let Some(next) = &mut self.next {
+                let event = ready!(next.poll_unpin(cx));
+                self.next = None;
+                return Poll::Ready(event);
+            }
+            let event = ready!(self.events.poll_next(cx));
+            match self.policies.as_ref().filter(|_| !event.version.object.forms.is_empty()) {
+                Some(policies) => self.next = Some(Arc::clone(policies).event(event).boxed()),
+                None => return Poll::Ready(event),
+            }
+        }
     }
 }
 
@@ -59,7 +87,7 @@ impl Body for Reply {
                 } else if stream.stop.poll_unpin(cx).is_ready() {
                     Frame::trailers(trailers(Refusal::ShuttingDown.into()))
                 } else {
-                    let event = std::task::ready!(stream.events.poll_next(cx));
+                    let event = ready!(stream.poll_event(cx));
                     let (message, rest) = frame::event(stream.events.kind(), &event, stream.sending.memory());
                     stream.rest = rest;
                     Frame::data(stream.sending.track(message))

@@ -26,7 +26,7 @@ use tokio::time::{sleep_until, timeout};
 use self::reporter::Reporter;
 use super::workload::WorkloadObject;
 use crate::core::owners::{Action, Decision, Effects, Owner, Owners, Reading, ServiceKey, has_given_up};
-use crate::core::service::{self, Workload, WorkloadKey, WorkloadKind};
+use crate::core::service::{self, Mtls, Workload, WorkloadKey, WorkloadKind};
 use crate::core::work_queue::{Outcome, WorkQueue};
 use crate::dynamic_resource::dynamic_api;
 use crate::metrics::Metrics;
@@ -65,6 +65,7 @@ pub struct Reconciler {
     pub kinds: Vec<WorkloadKind>,
     /// `None`: all namespaces.
     pub namespace: Option<String>,
+    pub mtls: Mtls,
     pub metrics: Metrics,
     pub events: Events,
 }
@@ -248,7 +249,7 @@ impl Controller {
         let candidates = self.state.lock().owners.candidates(key);
         let (decision, outcome) = match self.read(key).await {
             Ok(present) => {
-                let decision = candidates.decide(present.as_ref());
+                let decision = candidates.decide(present.as_ref(), self.reconciler.mtls);
                 let outcome = self.apply_action(key, &decision.action, present.as_ref()).await;
                 (Some(decision), outcome)
             }

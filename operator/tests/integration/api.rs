@@ -32,6 +32,8 @@ macro_rules! stream {
 
 mod configurations;
 mod connections;
+mod evaluators;
+mod policies;
 
 impl Rig {
     fn component(&self, name: &str, version: u32, scopes: &[&str], secret: &str) {
@@ -43,6 +45,17 @@ impl Rig {
                 { "name": "p", "secretKeyRef": { "name": secret, "key": "k" } }] },
         });
         self.apply(ApiKind::Component, &json.to_string());
+    }
+
+    /// A pod of the app `app` that the watch has not delivered. It names the Configuration `own`.
+    fn unwatched_pod(&self, name: &str, tag: &str, address: &str) {
+        let annotations = json!({ "dapr.io/enabled": "true", "dapr.io/app-id": "app", "dapr.io/config": "own,theirs" });
+        let pod = json!({
+            "metadata": { "annotations": annotations, "labels": { "dapr.io/app-id": "app" } },
+            "spec": { "containers": [{ "name": "daprd", "image": format!("daprd:{tag}") }] },
+            "status": { "podIPs": [{ "ip": address }] },
+        });
+        self.api_server.put("pods", "fuse", name, &pod);
     }
 
     fn secret(&self, name: &str, value: Option<&str>) {

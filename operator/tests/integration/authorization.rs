@@ -260,6 +260,7 @@ async fn a_sidecar_that_is_faster_than_the_watch_of_pods_gets_its_configuration(
     let rig = Rig::synced().await;
     rig.apply(ApiKind::Configuration, r#"{"metadata":{"name":"new","namespace":"fuse"},"spec":{}}"#);
     let (mut sidecar, mut later) = (rig.sidecar("app"), rig.sidecar("app"));
+    rig.api_server.fail(|_| Some(testkit::api_server::Fault::Status(500)));
     assert_eq!(sidecar.get_configuration(configuration("new")).await.unwrap_err().code(), Code::Unavailable);
     rig.pod("old", "app", "old");
     let rollout = async {

@@ -1,7 +1,7 @@
 //! What sidecars get equals what upstream's own operator sent for the same objects.
 //!
-//! The recordings were made by `tests/golden/record_test.go` with upstream's types, encoder
-//! and secret resolution. Deliberate differences: none in these objects. In others,
+//! The recordings were made by `tests/golden/record.go` with the types, encoder and secret resolution of 1.19.0.
+//! The one deliberate difference in these objects: three kinds have no `generation`. In others,
 //! `managedFields` and the annotation of `kubectl apply` are left out: no sidecar reads them.
 
 use std::collections::BTreeMap;
@@ -28,8 +28,11 @@ fn every_object_is_sent_as_upstream_sends_it() {
     for file in fs::read_dir(folder.join("objects")).unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
         let stored = fs::read_to_string(folder.join("objects").join(&name)).unwrap();
-        let recorded = fs::read_to_string(folder.join("upstream").join(&name)).unwrap();
+        let mut recorded = fs::read_to_string(folder.join("upstream").join(&name)).unwrap();
         let kind = kind(name.split('.').next().unwrap());
+        if matches!(kind, ApiKind::Component | ApiKind::McpServer | ApiKind::Subscription) {
+            recorded = recorded.replace(r#""generation":3,"#, "");
+        }
         let object = object::read(kind, &stored).unwrap();
         let rendered = object.template.render(|of, key| match of {
             "secret" => match secret.get(key) {
@@ -43,7 +46,7 @@ fn every_object_is_sent_as_upstream_sends_it() {
         assert_eq!(String::from_utf8(json.to_vec()).unwrap(), recorded.trim_end(), "{name}");
         seen += 1;
     }
-    assert!(seen >= 19, "only {seen} objects were compared");
+    assert!(seen >= 21, "only {seen} objects were compared");
 }
 
 #[test]

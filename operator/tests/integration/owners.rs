@@ -2,7 +2,7 @@
 //! then nothing is written any more.
 
 use operator::core::owners::{Action, Decision, Owners, Reading, ServiceKey, has_given_up};
-use operator::core::service::{Workload, WorkloadKey, WorkloadKind};
+use operator::core::service::{Mtls, Workload, WorkloadKey, WorkloadKind};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ fn apply(owners: &mut Owners, workload: Workload) {
 }
 
 fn decide(owners: &Owners, present: Option<&Value>) -> Decision {
-    owners.candidates(&cart()).decide(present)
+    owners.candidates(&cart()).decide(present, Mtls::On)
 }
 
 /// Decides once and carries the decision out. Returns whether the Service was written.

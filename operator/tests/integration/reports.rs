@@ -96,3 +96,18 @@ async fn an_unreadable_edit_is_reported_with_field_and_value_until_it_is_correct
     assert!(rig.exposes("dapr_operator_objects_unreadable{kind=\"Configuration\"} 0"));
     rig.running.end().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_sidecars_of_1_19_would_skip_is_reported_until_it_is_corrected() {
+    let rig = Rig::new();
+    let edit = |version: u32, rules: usize| {
+        let rule = json!({ "callers": [{ "appID": "cart" }], "activities": [{ "name": "Pay" }] });
+        rig.apply(ApiKind::WorkflowAccessPolicy, "pay", version, &json!({ "rules": vec![rule; rules] }));
+    };
+    edit(1, 101);
+    let message = rig.event("InvalidPolicy", "pay").await;
+    assert!(message.starts_with("spec.rules has 101 entries where 100 are allowed. "), "{message}");
+    edit(2, 100);
+    rig.event("Resolved", "pay").await;
+    rig.running.end().await;
+}

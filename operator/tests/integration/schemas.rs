@@ -1,16 +1,15 @@
-//! Compares the [`GoType`]s of the kinds with their CRDs: every property of a CRD is sent to sidecars, every field that
-//! is sent is declared, and every object that the API server accepts can be read.
+//! Every object that the API server accepts can be read, and arrives whole.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use crds::go::{Field, GoType};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta, OwnerReference, Time};
 use operator::core::api_kind::ApiKind;
-use operator::core::go_encoder::{Encoder, Field, GoType};
-use operator::core::{go_types, object};
+use operator::core::object;
+use operator::core::sidecar_version::SidecarVersion;
 use proptest::prelude::*;
 use proptest::{collection, option, sample};
 use runtime::duration::GoDuration;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 /// Properties of a CRD that are not sent to sidecars, with the reasons.
@@ -19,12 +18,10 @@ const OMISSIONS: [(&str, &str); 2] = [
     ("Subscription.spec.scopes", "arrives as the scopes beside spec, the normal form"),
 ];
 
-/// Further properties that are not sent to sidecars of 1.16, because they cannot read them.
-const OMISSIONS_V1_16: [&str; 2] =
-    ["Configuration.spec.tracing.otel.headers", "Configuration.spec.tracing.otel.timeout"];
-
 /// Properties that must be durations, although the CRD allows any text.
-const DURATIONS: [&str; 7] = [
+const DURATIONS: [&str; 9] = [
+    "Configuration.spec.metric.workflow.latencyDistributionUnits",
+    "Configuration.spec.metrics.workflow.latencyDistributionUnits",
     "Configuration.spec.tracing.otel.timeout",
     "Configuration.spec.workflow.stateRetentionPolicy.anyTerminal",
     "Configuration.spec.workflow.stateRetentionPolicy.completed",
@@ -34,17 +31,13 @@ const DURATIONS: [&str; 7] = [
     "MCPServer.spec.endpoint.streamableHTTP.timeout",
 ];
 
-/// The schema of a kind and version in the chart's CRD.
-fn schema(kind: &str, version: &str) -> Value {
-    let definitions = crds::definitions();
-    let definition = definitions.iter().find(|definition| definition.object["spec"]["names"]["kind"] == kind);
-    let versions = definition.expect("every kind has a definition").object["spec"]["versions"].as_array().unwrap();
-    let version = versions.iter().find(|candidate| candidate["name"] == version);
-    version.expect("the version is declared")["schema"]["openAPIV3Schema"].clone()
-}
-
+/// The schema of a kind in the chart's CRD.
 fn schema_of(kind: ApiKind) -> Value {
-    schema(kind.name(), kind.api_version().strip_prefix("dapr.io/").unwrap())
+    let definitions = crds::definitions();
+    let definition = definitions.iter().find(|definition| definition.object["spec"]["names"]["kind"] == kind.name());
+    let versions = definition.expect("every kind has a definition").object["spec"]["versions"].as_array().unwrap();
+    let version = versions.iter().find(|candidate| candidate["name"] == kind.version());
+    version.expect("the version is declared")["schema"]["openAPIV3Schema"].clone()
 }
 
 fn schema_type(schema: &Value) -> &str {
@@ -55,104 +48,11 @@ fn schema_type(schema: &Value) -> &str {
     }
 }
 
-fn json_type(go_type: &GoType) -> &'static str {
-    match go_type {
-        GoType::Text | GoType::Duration => "string",
-        GoType::Bool => "boolean",
-        GoType::Int => "integer",
-        GoType::Raw => "any value",
-        GoType::List(_) => "array",
-        GoType::Map(_) | GoType::Annotations => "map",
-        GoType::Struct(_) | GoType::Pair(_) | GoType::Document(_) => "object",
-        GoType::Shared(go_type) => json_type(go_type),
-    }
-}
-
-/// Differences between a schema and a table of fields.
-#[derive(Default)]
-struct Differences {
-    without_go_type: BTreeSet<String>,
-    without_schema: BTreeSet<String>,
-    of_another_type: Vec<String>,
-}
-
-impl Differences {
-    /// Compares a whole object, without the three members that all kinds have.
-    fn of(kind: &str, schema: &Value, fields: &[&Field]) -> Self {
-        let mut found = Self::default();
-        let mut properties = schema["properties"].as_object().unwrap().clone();
-        for common in ["apiVersion", "kind", "metadata"] {
-            properties.remove(common).expect("every object has it");
-        }
-        let fields = fields.iter().copied().filter(|field| field.key != "metadata");
-        found.members(kind, &properties, fields);
-        found
-    }
-
-    fn members<'a>(&mut self, path: &str, properties: &Map<String, Value>, fields: impl Iterator<Item = &'a Field>) {
-        let mut fields: BTreeMap<_, _> = fields.map(|field| (field.key, &field.go_type)).collect();
-        for (key, schema) in properties {
-            let path = format!("{path}.{key}");
-            match fields.remove(key.as_str()) {
-                Some(go_type) => self.value(&path, schema, go_type),
-                None => drop(self.without_go_type.insert(path)),
-            }
-        }
-        self.without_schema.extend(fields.into_keys().map(|key| format!("{path}.{key}")));
-    }
-
-    fn value(&mut self, path: &str, schema: &Value, go_type: &GoType) {
-        let types = (schema_type(schema), json_type(go_type));
-        if types.0 != types.1 {
-            return self.of_another_type.push(format!("{path}: {} and {}", types.0, types.1));
-        }
-        match go_type {
-            GoType::Shared(go_type) => self.value(path, schema, go_type),
-            GoType::List(item) => self.value(&format!("{path}[]"), &schema["items"], item),
-            GoType::Map(item) => self.value(&format!("{path}.*"), &schema["additionalProperties"], item),
-            _ => {
-                if let Some(fields) = go_type.fields() {
-                    self.members(path, schema["properties"].as_object().unwrap(), fields.iter());
-                }
-            }
-        }
-    }
-
-    fn assert_only(&self, omitted: impl IntoIterator<Item = &'static str>) {
-        let omitted: BTreeSet<String> = omitted.into_iter().map(ToOwned::to_owned).collect();
-        assert_eq!(self.of_another_type, [""; 0], "declared as one type and written as another");
-        assert_eq!(self.without_schema, BTreeSet::new(), "written and not declared");
-        assert_eq!(self.without_go_type, omitted, "declared and not written, beside the reviewed omissions");
-    }
-}
-
-/// The operator declares the names itself, because the crate `crds` would bring the generator of schemas into it.
 #[test]
-fn names_of_kinds_are_those_of_the_definitions() {
+fn every_definition_is_a_kind_that_sidecars_get() {
     let definitions = crds::definitions();
-    let names = definitions.iter().map(|definition| &definition.object["spec"]["names"]);
-    let defined: BTreeSet<_> = names.map(|names| (names["kind"].as_str(), names["plural"].as_str())).collect();
-    assert_eq!(defined, BTreeSet::from(ApiKind::ALL.map(|kind| (Some(kind.name()), Some(kind.plural())))));
-}
-
-#[test]
-fn every_property_of_a_definition_has_its_place_on_the_wire_and_the_reverse() {
-    for kind in ApiKind::ALL {
-        let omitted = OMISSIONS.into_iter().map(|(path, _)| path).filter(|path| path.starts_with(kind.name()));
-        Differences::of(kind.name(), &schema_of(kind), object::fields(kind)).assert_only(omitted);
-    }
-}
-
-#[test]
-fn v1_16_sidecars_miss_two_properties_of_a_configuration_and_no_more() {
-    let fields = [&go_types::CONFIGURATION_V1_16];
-    Differences::of("Configuration", &schema_of(ApiKind::Configuration), &fields).assert_only(OMISSIONS_V1_16);
-}
-
-#[test]
-fn the_old_version_of_a_subscription_is_converted_with_all_its_properties() {
-    let fields = [&go_types::SUBSCRIPTION_V1, &go_types::SCOPES];
-    Differences::of("Subscription", &schema("Subscription", "v1alpha1"), &fields).assert_only([]);
+    let defined: BTreeSet<_> = definitions.iter().map(|found| found.object["spec"]["names"]["kind"].as_str()).collect();
+    assert_eq!(defined, BTreeSet::from(ApiKind::ALL.map(|kind| Some(kind.name()))));
 }
 
 /// Names every field, so that this does not compile if Kubernetes adds one.
@@ -188,25 +88,15 @@ fn full_metadata() -> ObjectMeta {
 #[test]
 fn metadata_arrives_without_its_managed_fields_and_otherwise_whole() {
     let mut metadata = serde_json::to_value(full_metadata()).unwrap();
-    let sent = encoded(&json!({ "metadata": metadata }), &[&go_types::METADATA]).unwrap();
+    let sent = encoded(ApiKind::Resiliency, &json!({ "metadata": metadata })).unwrap();
     metadata.as_object_mut().unwrap().remove("managedFields").expect("it was there");
     assert_eq!(sent["metadata"], metadata);
 }
 
-/// Encodes these fields of an object for sidecars.
-fn encoded(object: &Value, fields: &[&Field]) -> Result<Value, String> {
-    let text = object.to_string();
-    let members: BTreeMap<String, &RawValue> = serde_json::from_str(&text).unwrap();
-    let mut encoder = Encoder::new(None);
-    let mut separator = "{";
-    for field in fields {
-        let is_written = encoder.field(separator, members.get(field.key).copied(), field);
-        if is_written.map_err(|error| error.to_string())? {
-            separator = ",";
-        }
-    }
-    encoder.literal(if separator == "{" { "{}" } else { "}" });
-    Ok(serde_json::from_slice(&encoder.finish().unresolved()).unwrap())
+/// The object as sidecars get it.
+fn encoded(kind: ApiKind, object: &Value) -> Result<Value, String> {
+    let object = object::read(kind, &object.to_string()).map_err(|error| error.to_string())?;
+    Ok(serde_json::from_slice(&object.template.unresolved()).unwrap())
 }
 
 /// Generates values that a schema allows, and `null` for optional ones. Ignores rules between fields, so the API server
@@ -344,17 +234,23 @@ fn assert_whole(kind: &'static str, schema: &Value, write: impl Fn(&Value) -> Re
 #[test]
 fn whatever_a_definition_allows_is_read_and_arrives_whole() {
     for kind in ApiKind::ALL {
-        assert_whole(kind.name(), &schema_of(kind), |object| {
-            let object = object::read(kind, &object.to_string()).map_err(|error| error.to_string())?;
-            Ok(serde_json::from_slice(&object.template.unresolved()).unwrap())
-        });
+        assert_whole(kind.name(), &schema_of(kind), |object| encoded(kind, object));
     }
 }
 
-#[test]
-fn whatever_the_old_version_of_a_subscription_allows_can_be_written() {
-    let fields = [&go_types::METADATA, &go_types::SUBSCRIPTION_V1, &go_types::SCOPES];
-    assert_whole("Subscription", &schema("Subscription", "v1alpha1"), |object| encoded(object, &fields));
+proptest! {
+    #[test]
+    fn v1_16_sidecars_miss_two_properties_of_a_configuration_and_no_more(
+        stored in stored("Configuration", &schema_of(ApiKind::Configuration)),
+    ) {
+        let mut expected = encoded(ApiKind::Configuration, &stored).unwrap();
+        if let Some(Value::Object(otel)) = expected.pointer_mut("/spec/tracing/otel") {
+            otel.retain(|key, _| key != "headers" && key != "timeout");
+        }
+        let object = object::read(ApiKind::Configuration, &stored.to_string()).unwrap();
+        let sent = object.form(SidecarVersion::V1_16).map_or_else(|| object.template.unresolved(), |form| form.json.clone());
+        prop_assert_eq!(serde_json::from_slice::<Value>(&sent).unwrap(), expected);
+    }
 }
 
 #[test]
@@ -386,12 +282,13 @@ fn a_dynamic_value_may_be_nested_as_deeply_as_the_api_server_reads() {
 fn durations(path: &str, go_type: &GoType, found: &mut BTreeSet<String>) {
     match go_type {
         GoType::Duration => drop(found.insert(path.to_owned())),
-        GoType::Shared(go_type) | GoType::List(go_type) | GoType::Map(go_type) => durations(path, go_type, found),
-        _ => {
-            for field in go_type.fields().unwrap_or_default() {
-                durations(&format!("{path}.{}", field.key), &field.go_type, found);
+        GoType::List(go_type) | GoType::Map(go_type) => durations(path, go_type, found),
+        GoType::Struct(fields) => {
+            for Field { key, go_type, .. } in *fields {
+                durations(&format!("{path}.{key}"), go_type, found);
             }
         }
+        _ => {}
     }
 }
 
@@ -399,9 +296,7 @@ fn durations(path: &str, go_type: &GoType, found: &mut BTreeSet<String>) {
 fn only_durations_are_read_more_strictly_than_their_definition() {
     let mut found = BTreeSet::new();
     for kind in ApiKind::ALL {
-        for field in object::fields(kind) {
-            durations(&format!("{}.{}", kind.name(), field.key), &field.go_type, &mut found);
-        }
+        durations(kind.name(), &GoType::Struct(kind.root().fields), &mut found);
     }
     assert_eq!(found, BTreeSet::from(DURATIONS.map(ToOwned::to_owned)));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use operator::core::service::WorkloadKind;
+use operator::core::service::{Mtls, WorkloadKind};
 use operator::reconcile::services::Reconciler;
 use serde_json::{Value, json};
 use testkit::log::LogLines;
@@ -15,7 +15,7 @@ const KINDS: [WorkloadKind; 3] = [WorkloadKind::Deployment, WorkloadKind::Statef
 fn reconcile_kinds(cluster: &Cluster, kinds: &[WorkloadKind]) -> Running {
     let kinds = kinds.to_vec();
     cluster.run(move |client, metrics, events, stop| {
-        Reconciler { client, kinds, namespace: None, metrics, events }.run(stop)
+        Reconciler { client, kinds, namespace: None, mtls: Mtls::On, metrics, events }.run(stop)
     })
 }
 

@@ -109,7 +109,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         }),
         1 => (kind.clone(), 0..2_usize, 0..2_usize).prop_map(|(kind, namespace, name)| Step::Delete { kind, namespace, name }),
         2 => (0..2_usize, 0..2_usize, 0..4_usize, 0..4_u32).prop_map(|(namespace, name, keys, value)| Step::Secret { namespace, name, keys, value }),
-        1 => (0..4_usize, 0..2_usize, 0..2_usize, 0..3_usize).prop_map(|(release, namespace, app, configuration)| Step::Start { release, namespace, app, configuration }),
+        1 => (0..Release::ALL.len(), 0..2_usize, 0..2_usize, 0..3_usize).prop_map(|(release, namespace, app, configuration)| Step::Start { release, namespace, app, configuration }),
         1 => (0..9_usize).prop_map(|at| Step::Stop { at }),
         1 => operator.clone().prop_map(|operator| Step::Restart { operator }),
         1 => (operator.clone(), kind.clone()).prop_map(|(operator, kind)| Step::List { operator, kind }),
@@ -154,6 +154,7 @@ fn play(world: &mut World, step: &Step) {
                 label,
                 is_unreadable: bad && matches!(kind, ApiKind::Configuration | ApiKind::McpServer),
                 version: 0,
+                generation: 0,
             });
         }
         Step::Delete { kind, namespace, name } => {
@@ -306,6 +307,35 @@ fn a_change_that_a_sidecar_received_is_not_repeated_after_its_connection_broke()
         Step::Settle { at: 4 },
     ];
     assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
+}
+
+/// The sidecar gets no `DELETED`, and the new object has a lower generation than the one that it runs.
+#[test]
+fn an_object_that_was_created_again_while_a_sidecar_of_1_19_was_away_arrives() {
+    for kind in [ApiKind::Component, ApiKind::McpServer, ApiKind::Subscription] {
+        let (first, kind) = (object(kind, 0, 4), kind.index());
+        let steps = [
+            first.clone(),
+            first,
+            Step::ListAll { operator: 0 },
+            Step::Start { release: 4, namespace: 0, app: 0, configuration: 2 },
+            Step::Settle { at: 4 },
+            Step::Break { at: 4 },
+            Step::Delete { kind, namespace: 0, name: 0 },
+            Step::Store {
+                kind,
+                namespace: 0,
+                name: 0,
+                spec: 1,
+                secret: 4,
+                elsewhere: false,
+                scopes: 0,
+                label: 0,
+                bad: false,
+            },
+        ];
+        assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
+    }
 }
 
 /// Number of runs by default. They are enough to notice each [`Fault`].

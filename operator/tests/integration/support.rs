@@ -9,18 +9,21 @@ use identity::{PeerRule, client, tls};
 use operator::core::api_kind::ApiKind;
 use operator::core::app_configuration::dapr_pod;
 use operator::core::object::ObjectKey;
+use operator::core::object_problem::ProblemReport;
 use operator::grpc::Api;
 use operator::metrics::Metrics;
+use operator::pod_reader::PodReader;
 use operator::raw_object::RawObject;
 use operator::resource_store::ResourceStore;
-use operator::version_detector::VersionDetector;
 use proto::operator::v1::operator_client::OperatorClient;
 use runtime::CancellationToken;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use testkit::api_server::ApiServer;
 use testkit::ca::TestCa;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
@@ -31,6 +34,9 @@ pub fn key(name: &str) -> ObjectKey {
 
 pub struct Rig {
     pub store: Arc<ResourceStore>,
+    /// Has the pods that the operator reads beside its watch.
+    pub api_server: ApiServer,
+    pub reports: mpsc::Receiver<ProblemReport>,
     pub address: String,
     pub stop: CancellationToken,
     ca: TestCa,
@@ -64,13 +70,15 @@ impl Rig {
     async fn serve(ca: TestCa, tls: Option<Arc<ServerConfig>>) -> Self {
         let incoming = Incoming::bind("127.0.0.1:0".parse().unwrap(), tls).await.unwrap();
         let address = incoming.local_addr().unwrap().to_string();
-        let (store, _reports) = ResourceStore::new(Metrics::default());
+        let (store, reports) = ResourceStore::new(Metrics::default());
         let stop = CancellationToken::new();
         let mut server = JoinSet::new();
-        let api = Api::new(Arc::clone(&store), VersionDetector::new(None), BTreeSet::new());
+        let api_server = ApiServer::new();
+        api_server.serve("/api/v1", "pods");
+        let api = Api::new(Arc::clone(&store), PodReader::new(Some(api_server.client())), BTreeSet::new());
         let serving = api.serve(incoming, Admission::default(), stop.clone());
         server.spawn(async move { serving.await.unwrap() });
-        Self { store, address, stop, ca, _server: server }
+        Self { store, api_server, reports, address, stop, ca, _server: server }
     }
 
     /// A client with a certificate for `id`, which need not be a Dapr identity.

@@ -1,3 +1,7 @@
+use crds::NameValuePair;
+use crds::go::GoValue as _;
+use crds::http_endpoint::TlsDocument;
+
 use super::*;
 use crate::core::template::{Lookup, Rendered};
 
@@ -41,10 +45,10 @@ fn explicit_zeros_stay_only_behind_pointers() {
 }
 
 #[test]
-fn unknown_keys_go_and_map_keys_are_sorted() {
+fn unknown_keys_follow_unchanged_and_map_keys_are_sorted() {
     assert_eq!(
-        encode(r#"{"x":1, "m":{"b":["<"],"a":null}, "z":"y"}"#, &PROBE).unwrap(),
-        r#"{"z":"y","n":null,"m":{"a":null,"b":["\u003c"]}}"#
+        encode(r#"{"c":{"k": 1.50}, "m":{"b":["<"],"a":null}, "z":"y", "Z":"other"}"#, &PROBE).unwrap(),
+        r#"{"z":"y","n":null,"m":{"a":null,"b":["\u003c"]},"c":{"k":1.50}}"#
     );
 }
 
@@ -76,17 +80,20 @@ fn references_of_any_store_and_to_the_environment_are_noted() {
         (r#"{"name":"n","envRef":"HOME"}"#, true),
         (r#"{"name":"n","secretKeyRef":{"name":"","key":"k"}}"#, false),
         (r#"{"name":"n","secretKeyRef":{"name":"s"}}"#, true),
+        (r#"{"name":"n","later":{"value":"v"}}"#, false),
+        (r#"{"name":"n","later":[{"envRef":"HOME"}]}"#, true),
+        (r#"{"name":"n","later":{"secretKeyRef":{"name":"s"}}}"#, true),
     ] {
         let raw: &RawValue = serde_json::from_str(pair).unwrap();
         let mut encoder = Encoder::new(None);
-        encoder.value(Some(raw), &GoType::Pair(Site::Endpoint)).unwrap();
+        encoder.value(Some(raw), &NameValuePair::GO_TYPE).unwrap();
         assert_eq!(encoder.has_references(), expected, "{pair}");
     }
 }
 
 #[test]
 fn a_pair_keeps_the_bytes_of_its_value() {
-    let pair = GoType::Pair(Site::Component);
+    let pair = NameValuePair::GO_TYPE;
     assert_eq!(
         encode(r#"{"value": 1.50,"name":"n"}"#, &pair).unwrap(),
         r#"{"name":"n","value":1.50,"secretKeyRef":{"name":"","key":""}}"#
@@ -100,10 +107,9 @@ fn a_pair_keeps_the_bytes_of_its_value() {
 #[test]
 fn a_resolved_document_gains_a_value_before_its_reference() {
     let raw: &RawValue = serde_json::from_str(r#"{"secretKeyRef":{"name":"s","key":"k"}}"#).unwrap();
-    let resolve =
-        ResolveRule { site: Site::Endpoint, encoding: SecretEncoding::Base64, absent_key: AbsentKey::MakesNull };
+    let resolve = ResolveRule { within: "", encoding: SecretEncoding::Base64, absent_key: AbsentKey::MakesNull };
     let mut encoder = Encoder::new(Some(resolve));
-    encoder.value(Some(raw), &GoType::Document(Site::Endpoint)).unwrap();
+    encoder.value(Some(raw), &TlsDocument::GO_TYPE).unwrap();
     let template = encoder.finish();
     assert_eq!(
         template.render(|_, _| Lookup::Value { value: b"v", vanished: None }),

@@ -61,6 +61,16 @@ impl Index {
         self.pods_synced.then(|| self.pods.assignment(app, configuration))
     }
 
+    /// Number of the app's pods; `None` until the pods are listed.
+    pub fn pods_of(&self, app: &AppId) -> Option<usize> {
+        self.pods_synced.then(|| self.pods.count(app))
+    }
+
+    /// Whether neither a request of the sidecar nor a pod tells which Configuration it has.
+    pub fn lacks_pod(&self, id: &SidecarId) -> bool {
+        self.pods_of(&id.app_id) == Some(0) && self.configuration_of(id).is_none()
+    }
+
     /// An object whose scopes lack the app is not found.
     pub fn get(&self, kind: ApiKind, name: &str, app: &AppId) -> Found {
         if !self.objects.is_synced(kind) {

@@ -2,25 +2,25 @@
 //! other secret stores.
 
 use crate::core::api_kind::ApiKind;
-use crate::core::go_encoder::{ResolveRule, Site};
+use crate::core::go_encoder::ResolveRule;
 use crate::core::raw_json::{FieldError, RawMap, present, read_map, read_text};
 use crate::core::template::{AbsentKey, SecretEncoding};
 
 /// `None` if the operator resolves no references of this object.
 pub fn resolve_rule(kind: ApiKind, members: &RawMap<'_>) -> Result<Option<ResolveRule>, FieldError> {
-    let base64 = |site, absent_key| ResolveRule { site, encoding: SecretEncoding::Base64, absent_key };
+    let base64 = |within, absent_key| ResolveRule { within, encoding: SecretEncoding::Base64, absent_key };
     let (rule, store) = match kind {
-        ApiKind::Component => (base64(Site::Component, AbsentKey::KeepsValue), auth_store(members)?),
-        ApiKind::HttpEndpoint => (base64(Site::Endpoint, AbsentKey::MakesNull), auth_store(members)?),
+        ApiKind::Component => (base64(".spec", AbsentKey::KeepsValue), auth_store(members)?),
+        ApiKind::HttpEndpoint => (base64(".spec", AbsentKey::MakesNull), auth_store(members)?),
         ApiKind::McpServer => {
-            let Some((site, store)) = mcp_transport(members)? else {
+            let Some((path, store)) = mcp_transport(members)? else {
                 return Ok(None);
             };
-            (base64(site, AbsentKey::MakesNull), store)
+            (base64(path, AbsentKey::MakesNull), store)
         }
         ApiKind::Configuration => {
             let plain =
-                ResolveRule { site: Site::Otel, encoding: SecretEncoding::Plain, absent_key: AbsentKey::Refuses };
+                ResolveRule { within: ".spec", encoding: SecretEncoding::Plain, absent_key: AbsentKey::Refuses };
             (plain, String::new())
         }
         ApiKind::Resiliency | ApiKind::Subscription | ApiKind::WorkflowAccessPolicy => return Ok(None),
@@ -39,10 +39,9 @@ fn auth_store(members: &RawMap<'_>) -> Result<String, FieldError> {
     }
 }
 
-/// The first configured transport and its secret store.
-fn mcp_transport(members: &RawMap<'_>) -> Result<Option<(Site, String)>, FieldError> {
-    const TRANSPORTS: [(&str, Site); 3] =
-        [("streamableHTTP", Site::McpStreamableHttp), ("sse", Site::McpSse), ("stdio", Site::McpStdio)];
+/// The path of the first configured transport, and its secret store.
+fn mcp_transport(members: &RawMap<'_>) -> Result<Option<(&'static str, String)>, FieldError> {
+    const TRANSPORTS: [&str; 3] = [".spec.endpoint.streamableHTTP", ".spec.endpoint.sse", ".spec.endpoint.stdio"];
     let Some(spec) = present(members.get("spec").copied()) else {
         return Ok(None);
     };
@@ -51,12 +50,10 @@ fn mcp_transport(members: &RawMap<'_>) -> Result<Option<(Site, String)>, FieldEr
         return Ok(None);
     };
     let endpoint = read_map(endpoint, "spec.endpoint")?;
-    for (key, site) in TRANSPORTS {
+    for path in TRANSPORTS {
+        let key = path.trim_start_matches(".spec.endpoint.");
         if let Some(transport) = present(endpoint.get(key).copied()) {
-            let path = format!("spec.endpoint.{key}");
-            let transport = read_map(transport, &path)?;
-            let store = if site == Site::McpStdio { String::new() } else { auth_store(&transport)? };
-            return Ok(Some((site, store)));
+            return Ok(Some((path, auth_store(&read_map(transport, path)?)?)));
         }
     }
     Ok(None)

@@ -71,6 +71,31 @@ fn metadata_that_no_sidecar_reads_is_left_out() {
 }
 
 #[test]
+fn fields_of_a_newer_definition_arrive_at_every_level_and_in_every_form() {
+    let stored = |status: u32, later: u32| {
+        let json = format!(
+            r#"{{"metadata":{{"name":"a","namespace":"n","shard":1}},"status":{{"seen":{status}}},"tier":"<",
+                "spec":{{"later":{later}.0,"tracing":{{"otel":{{"timeout":"1s","retry":[null]}}}}}}}}"#
+        );
+        read(ApiKind::Configuration, &json).unwrap()
+    };
+    let object = stored(1, 1);
+    for sent in [text(&object).into(), object.form(SidecarVersion::V1_16).unwrap().json.clone()] {
+        let sent = std::str::from_utf8(&sent).unwrap();
+        assert!(sent.contains(r#""shard":1},"status":{"seen":1},"spec":"#), "{sent}");
+        assert!(sent.ends_with(r#","retry":[null]}},"later":1.0},"tier":"\u003c"}"#), "{sent}");
+    }
+    assert!(object.has_same_spec(&stored(2, 1)) && !object.has_same_spec(&stored(1, 2)));
+}
+
+#[test]
+fn a_policy_that_cannot_be_read_is_sent_without_rules() {
+    let json = format!(r#"{{{META},"scopes":["a"],"spec":{{"rules":[{{"activities":[{{"requires":"x"}}]}}]}}}}"#);
+    let rest = read(ApiKind::WorkflowAccessPolicy, &json).unwrap_err().rest.unwrap();
+    assert!(text(&rest).ends_with(r#""spec":{},"scopes":["a"]}"#), "{}", text(&rest));
+}
+
+#[test]
 fn subscription_shorthand_arrives_in_the_normal_form() {
     let json = format!(
         r#"{{{META},"spec":{{"pubsubname":"pubsub","topic":"orders","route":"/api/orders/handle","scopes":["order-processor"]}}}}"#
@@ -108,14 +133,14 @@ fn a_v1_16_sidecar_gets_a_configuration_without_otel_headers_and_timeout() {
     assert!(resolved(&object, "k", "<v>").contains(
         r#""headers":[{"name":"h","value":"\u003cv\u003e","secretKeyRef":{"name":"s","key":"k"}}],"timeout":"10s""#
     ));
-    let old = String::from_utf8(object.v1_16.unwrap().to_vec()).unwrap();
+    let old = String::from_utf8(object.form(SidecarVersion::V1_16).unwrap().json.to_vec()).unwrap();
     assert!(old.contains(r#""otel":{"protocol":"grpc","endpointAddress":"e","isSecure":false}"#), "{old}");
 }
 
 #[test]
 fn a_configuration_without_otel_looks_alike_to_every_sidecar() {
     let json = format!(r#"{{{META},"spec":{{"metric":{{"enabled":true}}}}}}"#);
-    assert_eq!(read(ApiKind::Configuration, &json).unwrap().v1_16, None);
+    assert_eq!(read(ApiKind::Configuration, &json).unwrap().forms, []);
 }
 
 #[test]

@@ -17,12 +17,12 @@ fn workload(annotations: &[(&str, &str)]) -> Workload {
 
 fn service(annotations: &[(&str, &str)]) -> Value {
     let workload = workload(annotations);
-    new_service(&workload, &claim(&workload).unwrap().unwrap())
+    new_service(&workload, &claim(&workload).unwrap().unwrap(), Mtls::On)
 }
 
 fn updated(service: &Value, annotations: &[(&str, &str)]) -> Value {
     let (workload, mut service) = (workload(annotations), service.clone());
-    set_owned_fields(&mut service, &workload, &claim(&workload).unwrap().unwrap());
+    set_owned_fields(&mut service, &workload, &claim(&workload).unwrap().unwrap(), Mtls::On);
     service
 }
 
@@ -59,14 +59,21 @@ fn a_service_is_what_upstream_writes() {
                 "clusterIP": "None",
                 "selector": { "app": "order" },
                 "ports": [
-                    { "name": "dapr-http", "protocol": "TCP", "port": 80, "targetPort": 3500 },
-                    { "name": "dapr-grpc", "protocol": "TCP", "port": 50001, "targetPort": 50001 },
-                    { "name": "dapr-internal", "protocol": "TCP", "port": 50002, "targetPort": 50002 },
-                    { "name": "dapr-metrics", "protocol": "TCP", "port": 9090, "targetPort": 9090 },
+                    { "name": "dapr-http", "protocol": "TCP", "appProtocol": "http", "port": 80, "targetPort": 3500 },
+                    { "name": "dapr-grpc", "protocol": "TCP", "appProtocol": "grpc", "port": 50001, "targetPort": 50001 },
+                    { "name": "dapr-internal", "protocol": "TCP", "appProtocol": "tls", "port": 50002, "targetPort": 50002 },
+                    { "name": "dapr-metrics", "protocol": "TCP", "appProtocol": "http", "port": 9090, "targetPort": 9090 },
                 ],
             },
         })
     );
+}
+
+#[test]
+fn the_protocol_of_the_internal_port_follows_mutual_tls() {
+    let (workload, mut service) = (workload(&[]), service(&[]));
+    set_owned_fields(&mut service, &workload, &claim(&workload).unwrap().unwrap(), Mtls::Off);
+    assert_eq!(service["spec"]["ports"][2]["appProtocol"], "grpc");
 }
 
 #[test]
@@ -158,7 +165,7 @@ fn as_found(mut service: Value) -> Value {
     spec["ipFamilies"] = json!(["IPv6", "IPv4"]);
     spec["type"] = json!("ClusterIP");
     spec["trafficDistribution"] = json!("PreferClose");
-    spec["ports"][0]["appProtocol"] = json!("http");
+    spec["ports"][0]["later"] = json!("x");
     service["status"] = json!({ "loadBalancer": {} });
     service
 }

@@ -8,7 +8,7 @@ use super::CallError;
 use crate::core::owners::{Owner, Refused, ServiceKey};
 use crate::core::service::{Workload, WorkloadKey};
 use crate::core::work_queue::Streak;
-use crate::report::limited_log;
+use crate::log_limit::limited_log;
 
 /// Consecutive failures after which an Event is written. One or two conflicts are normal.
 const REPORTED_FAILURE: u32 = 3;

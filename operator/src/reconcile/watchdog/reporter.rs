@@ -10,8 +10,8 @@ use runtime::log_limiter::LogLimiter;
 
 use super::PassError;
 use crate::core::watchdog::Candidate;
-use crate::reconcile::uninjected_pods::EVENT_REASON;
-use crate::report::limited_log;
+use crate::log_limit::limited_log;
+use crate::uninjected_pods::EVENT_REASON;
 
 pub(super) struct Reporter {
     events: Events,

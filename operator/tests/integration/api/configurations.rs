@@ -78,3 +78,35 @@ async fn a_sidecar_whose_pods_name_no_configuration_gets_none() {
     let end = timeout(DEADLINE, stream.message()).await.expect("it ends");
     assert_eq!(end.unwrap_err().code(), Code::Unavailable);
 }
+
+#[tokio::test]
+async fn only_for_an_app_that_the_watch_does_not_know_pods_are_read_from_the_api_server() {
+    let rig = Rig::synced().await;
+    rig.apply(ApiKind::Configuration, &configuration("own", 1));
+    rig.unwatched_pod("app-0", "1.19.0", "10.0.0.1");
+    rig.pod("watched-0", "watched", "own");
+    let ask = async |app: &str, name: &str| {
+        let request =
+            pb::GetConfigurationRequest { name: name.into(), namespace: "fuse".into(), pod_name: String::new() };
+        rig.sidecar(app).get_configuration(request).await.map(drop).map_err(|status| status.code())
+    };
+    let answers = tokio::join!(ask("app", "own"), ask("app", "theirs"), ask("none", "own"), ask("watched", "theirs"));
+    let denied = Err(Code::PermissionDenied);
+    assert_eq!(answers, (Ok(()), denied, denied, denied));
+    let lists = |app: &str| {
+        let selector = format!("labelSelector=dapr.io%2Fapp-id%3D{app}");
+        rig.api_server.asked().iter().any(|asked| asked.query.split('&').any(|part| part == selector))
+    };
+    assert!(lists("app") && !lists("watched"), "{:?}", rig.api_server.asked());
+}
+
+#[tokio::test]
+async fn the_stream_of_an_app_that_the_watch_does_not_know_follows_its_pods() {
+    let rig = Rig::synced().await;
+    rig.unwatched_pod("app-0", "1.19.0", "10.0.0.1");
+    let mut stream = stream!(rig.sidecar("app"), configuration_update, ConfigurationUpdateRequest);
+    rig.apply(ApiKind::Configuration, &configuration("theirs", 1));
+    rig.apply(ApiKind::Configuration, &configuration("own", 2));
+    let event = timeout(DEADLINE, stream.message()).await.expect("it comes").unwrap().unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&event.configuration).unwrap()["metadata"]["name"], "own");
+}

@@ -33,14 +33,15 @@ pub enum Release {
     V1_18_0,
     /// 1.18.3.
     V1_18,
+    V1_19,
 }
 
 impl Release {
-    pub const ALL: [Self; 4] = [Self::V1_16, Self::V1_17, Self::V1_18_0, Self::V1_18];
+    pub const ALL: [Self; 5] = [Self::V1_16, Self::V1_17, Self::V1_18_0, Self::V1_18, Self::V1_19];
 
     /// The value of `HotReload` if the Configuration does not name that feature.
     const fn hot_reloads_by_default(self) -> bool {
-        matches!(self, Self::V1_18_0 | Self::V1_18)
+        matches!(self, Self::V1_18_0 | Self::V1_18 | Self::V1_19)
     }
 
     fn start_up(self) -> Vec<ApiKind> {
@@ -59,7 +60,7 @@ impl Release {
     const fn opens_streams_after(self) -> ApiKind {
         match self {
             Self::V1_16 | Self::V1_17 => ApiKind::Resiliency,
-            Self::V1_18_0 | Self::V1_18 => ApiKind::WorkflowAccessPolicy,
+            Self::V1_18_0 | Self::V1_18 | Self::V1_19 => ApiKind::WorkflowAccessPolicy,
         }
     }
 }

@@ -21,6 +21,8 @@ pub struct Stored {
     pub label: u32,
     pub is_unreadable: bool,
     pub version: u64,
+    /// Begins at 1 again when the object is created again.
+    pub generation: u32,
 }
 
 impl Stored {
@@ -28,7 +30,7 @@ impl Stored {
     pub fn json(&self) -> String {
         let metadata = json!({
             "name": self.name, "namespace": self.namespace, "uid": "u", "resourceVersion": self.version.to_string(),
-            "labels": { "label": self.label.to_string() },
+            "generation": self.generation, "labels": { "label": self.label.to_string() },
         });
         let mut object = json!({ "metadata": metadata, "spec": self.spec() });
         if self.kind != ApiKind::Configuration && !self.scopes.is_empty() {
@@ -131,6 +133,7 @@ impl Truth {
         self.version += 1;
         object.version = self.version;
         let id = (object.namespace.clone(), object.kind, object.name.clone());
+        object.generation = self.objects.get(&id).map_or(1, |before| before.generation + 1);
         let before = self.readable.get(&id).cloned();
         let json = object.json();
         self.objects.insert(id.clone(), object.clone());
@@ -183,7 +186,7 @@ impl Truth {
     fn count(&mut self, id: &Id, before: Option<&Stored>, after: Option<&Stored>) {
         let visible = |object: Option<&Stored>, app: &str| {
             object.filter(|object| object.is_for(app)).map(|object| {
-                let metadata = Stored { label: 0, version: 0, ..object.clone() };
+                let metadata = Stored { label: 0, version: 0, generation: 0, ..object.clone() };
                 metadata.json()
             })
         };

@@ -22,6 +22,8 @@ use self::types::{CONFIGURATION_1_16, TYPES};
 pub struct Object {
     pub name: String,
     pub namespace: String,
+    /// Not compared. 0 if it is missing.
+    pub generation: i64,
     /// `spec`, `auth` and `scopes` with every field of the Go type: `null` is a nil pointer, list, map or dynamic
     /// value, and a dynamic value is a string of its bytes.
     pub body: Value,
@@ -41,11 +43,13 @@ impl Object {
 
     fn shaped(shape: &Shape, json: &str) -> Result<Self, String> {
         let keys: BTreeMap<String, Box<RawValue>> = parse(json, "object")?;
-        let metadata = fields([("name namespace", Shape::Text), ("creationTimestamp", Shape::Time)]);
+        let metadata =
+            fields([("name namespace", Shape::Text), ("generation", Shape::Int), ("creationTimestamp", Shape::Time)]);
         let metadata = metadata.read(keys.get("metadata").map_or("null", |raw| raw.get()), "metadata")?;
         Ok(Self {
             name: text(&metadata, "/name").to_owned(),
             namespace: text(&metadata, "/namespace").to_owned(),
+            generation: metadata["generation"].as_i64().unwrap_or_default(),
             body: shape.read(json, "")?,
         })
     }

@@ -64,10 +64,13 @@ impl Daprd {
         }
     }
 
-    fn handle(&mut self, kind: ApiKind, change: Change, object: Object) {
+    fn handle(&mut self, kind: ApiKind, change: Change, mut object: Object) {
         if !restarts_runtime(kind) {
             let change = Some(change).filter(|change| *change != Change::Deleted);
             return self.settle(kind, change, object, Because::Deleted);
+        }
+        if self.release >= Release::V1_19 && kind == ApiKind::HttpEndpoint {
+            let _missing = secrets::resolve(kind, &mut object, &self.secret_stores());
         }
         let because = match (change, self.get(kind, &object.name)) {
             (Change::Deleted, None) => return,
@@ -135,7 +138,7 @@ impl Daprd {
         let mut resolved = component.clone();
         // If the secret store is missing, the component differs from the running one and has to wait.
         let _missing = secrets::resolve(ApiKind::Component, &mut resolved, &self.secret_stores());
-        if self.is_known(ApiKind::Component, &component, &resolved) {
+        if self.is_known(ApiKind::Component, &component, &resolved) || self.is_stale(ApiKind::Component, &component) {
             return Ok(());
         }
         let because = self.difference(ApiKind::Component, &component);
@@ -178,6 +181,12 @@ impl Daprd {
         same.map(|known| known.received = received.clone()).is_some()
     }
 
+    /// Since 1.19, daprd ignores an object with a lower generation than the kept one, whatever its uid.
+    fn is_stale(&self, kind: ApiKind, object: &Object) -> bool {
+        let kept = self.get(kind, &object.name).map_or(0, |known| known.kept.generation);
+        self.release >= Release::V1_19 && (1..kept).contains(&object.generation)
+    }
+
     fn update_mcp_server(&mut self, server: Object) -> Result<(), String> {
         if !self.is_authorized(&server) {
             return Ok(());
@@ -186,7 +195,7 @@ impl Daprd {
         if self.release >= Release::V1_18 {
             let _missing = secrets::resolve(ApiKind::McpServer, &mut compared, &self.secret_stores());
         }
-        if self.is_known(ApiKind::McpServer, &server, &compared) {
+        if self.is_known(ApiKind::McpServer, &server, &compared) || self.is_stale(ApiKind::McpServer, &server) {
             return Ok(());
         }
         let because = self.difference(ApiKind::McpServer, &server);
@@ -197,6 +206,9 @@ impl Daprd {
     fn update_subscription(&mut self, subscription: Object) {
         let kind = ApiKind::Subscription;
         if self.release >= Release::V1_18_0 && self.is_known(kind, &subscription, &subscription) {
+            return;
+        }
+        if self.is_stale(kind, &subscription) {
             return;
         }
         let because = self.difference(kind, &subscription);

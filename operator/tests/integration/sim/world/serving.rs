@@ -8,6 +8,7 @@ use operator::core::api_kind::ApiKind;
 use operator::core::frame;
 use operator::core::index::{Caller, Found, Listing, Phase, Sent};
 use operator::core::object_version::Change;
+use operator::core::sidecar_version::SidecarVersion;
 use operator::core::sidecars::{FORGOTTEN_AFTER, StreamId};
 use tonic::Code;
 
@@ -63,8 +64,8 @@ impl World {
             Call::GetConfiguration(configuration) => {
                 let is_1_16 = self.sidecars[at].release == Release::V1_16;
                 let stored = index.stored(ApiKind::Configuration, configuration);
-                if let Some(v1_16) = stored.and_then(|object| object.v1_16.as_ref()).filter(|_| is_1_16) {
-                    return Some(Answer::Object(text(v1_16)));
+                if let Some(v1_16) = stored.and_then(|object| object.form(SidecarVersion::V1_16)).filter(|_| is_1_16) {
+                    return Some(Answer::Object(text(&v1_16.json)));
                 }
                 let found = index.get(ApiKind::Configuration, configuration, &caller.sidecar.app_id);
                 let given = match &found {

@@ -132,3 +132,26 @@ fn an_mcp_server_with_a_secret_is_reloaded_by_every_event_and_poll_before_1_18_2
         assert_eq!(daprd.harms().last(), Some(&Harm::McpServer { name: "x".into(), because: Because::Differs }));
     }
 }
+
+#[test]
+fn since_1_19_a_lower_generation_is_ignored_and_a_missing_one_is_not() {
+    let subscription = with_spec(&json!({"pubsubname": "p", "topic": "t"}));
+    let objects = [component(&json!([])), mcp_server("dg=="), subscription];
+    for (kind, mut object) in [ApiKind::Component, ApiKind::McpServer, ApiKind::Subscription].into_iter().zip(objects) {
+        object["metadata"]["generation"] = json!(3);
+        for (release, generation, harms) in
+            [(Release::V1_18, 2, 1), (Release::V1_19, 2, 0), (Release::V1_19, 3, 1), (Release::V1_19, 0, 1)]
+        {
+            let (mut daprd, _) = started(release, Operator::of(kind, std::slice::from_ref(&object)));
+            let mut changed = object.clone();
+            (changed["metadata"]["generation"], changed["scopes"]) = (json!(generation), json!(["cart"]));
+            daprd.event(kind, Change::Updated, &changed.to_string());
+            assert_eq!(daprd.harms().len(), harms, "{kind:?} {release:?} {generation}");
+        }
+    }
+}
+
+#[test]
+fn since_1_19_an_endpoint_is_resolved_before_it_is_compared() {
+    assert_eq!(replay(Release::V1_19, ApiKind::HttpEndpoint, &endpoint(&secret(&"dg==".into()))), []);
+}

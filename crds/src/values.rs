@@ -1,10 +1,30 @@
-//! A JSON value that keeps its bytes (docs/compatibility/crds.md#dynamic-values).
+//! Values that sidecars get in another way than plain JSON (docs/compatibility/crds.md#values).
 
 use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+
+use crate::go::{GoType, GoValue};
+
+/// A Go duration. The definition allows any text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct Duration(pub String);
+
+impl GoValue for Duration {
+    const GO_TYPE: GoType = GoType::Duration;
+}
+
+/// A value that the field `secretKeyRef` beside it may replace.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct SecretValue(pub DynamicValue);
+
+impl GoValue for SecretValue {
+    const GO_TYPE: GoType = GoType::Secret;
+}
 
 /// Any JSON value, unparsed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -16,6 +36,10 @@ impl DynamicValue {
     pub fn json(&self) -> &str {
         self.0.get()
     }
+}
+
+impl GoValue for DynamicValue {
+    const GO_TYPE: GoType = GoType::Raw;
 }
 
 impl PartialEq for DynamicValue {

@@ -1,0 +1,94 @@
+//! Gives a sidecar the form of each WorkflowAccessPolicy that it can enforce.
+//!
+//! Its version is looked up only if a policy has several forms. A connection belongs to one process, so a version that
+//! was found holds as long as the connection. One lock guards it and is never held across an await.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::core::api_kind::ApiKind;
+use crate::core::app_pod;
+use crate::core::index::{Caller, Phase};
+use crate::core::object_problem::{ObjectProblem, ProblemReport};
+use crate::core::object_version::{Change, Event, ObjectVersion};
+use crate::core::sidecar_version::{self, SidecarVersion};
+use crate::pod_reader::{PodReader, PodsUnreadable};
+use crate::resource_store::ResourceStore;
+
+pub struct Policies {
+    store: Arc<ResourceStore>,
+    pods: PodReader,
+    caller: Caller,
+    state: Mutex<State>,
+}
+
+struct State {
+    version: SidecarVersion,
+    /// The reason that was last reported for each policy, so that polls do not repeat it.
+    reported: HashMap<String, Arc<str>>,
+}
+
+impl Policies {
+    pub fn new(store: Arc<ResourceStore>, pods: PodReader, caller: Caller, user_agent: &str) -> Self {
+        let is_old = sidecar_version::is_before_1_19(user_agent);
+        let version = if is_old { SidecarVersion::V1_18 } else { SidecarVersion::Unknown };
+        Self { store, pods, caller, state: Mutex::new(State { version, reported: HashMap::new() }) }
+    }
+
+    /// Fails only for a running sidecar, which then keeps the grants that it has.
+    pub async fn list(&self, policies: &[Arc<ObjectVersion>], phase: Phase) -> Result<Vec<Bytes>, PodsUnreadable> {
+        if policies.iter().any(|policy| !policy.object.forms.is_empty()) {
+            match self.look_up().await {
+                Err(error) if phase == Phase::Running => return Err(error),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        self.state.lock().reported.retain(|name, _| policies.iter().any(|policy| policy.name() == name));
+        Ok(policies.iter().map(|policy| self.form_of(policy)).collect())
+    }
+
+    /// A change may revoke a grant, so it is sent even if the version is unknown. The next poll restores the rest.
+    pub async fn event(self: Arc<Self>, event: Event) -> Event {
+        let json = if event.change == Change::Deleted {
+            event.version.json_for(SidecarVersion::Unknown)
+        } else {
+            let _stays_unknown = self.look_up().await;
+            self.form_of(&event.version)
+        };
+        Event { version: Arc::new(ObjectVersion { json, ..(*event.version).clone() }), ..event }
+    }
+
+    async fn look_up(&self) -> Result<(), PodsUnreadable> {
+        if self.state.lock().version != SidecarVersion::Unknown {
+            return Ok(());
+        }
+        let pods = self.pods.of_app(&self.caller.app()).await?;
+        let watched = self.store.pods_of(&self.caller).unwrap_or(usize::MAX);
+        self.state.lock().version = app_pod::version_at(self.caller.sidecar.address, &pods, watched);
+        Ok(())
+    }
+
+    /// Reports a grant that the sidecar does not get.
+    fn form_of(&self, policy: &ObjectVersion) -> Bytes {
+        let mut state = self.state.lock();
+        let (version, object) = (state.version, &policy.object);
+        match object.form(version).and_then(|form| form.withheld.as_ref()) {
+            None => drop(state.reported.remove(policy.name())),
+            Some(reason) if state.reported.get(policy.name()) == Some(reason) => {}
+            Some(reason) => {
+                state.reported.insert(policy.name().to_owned(), Arc::clone(reason));
+                let (app_id, reason) = (self.caller.sidecar.app_id.clone(), Arc::clone(reason));
+                self.store.report(ProblemReport {
+                    kind: ApiKind::WorkflowAccessPolicy,
+                    key: object.key.clone(),
+                    uid: object.uid.clone(),
+                    problem: Some(ObjectProblem::Withheld { app_id, version, reason }),
+                });
+            }
+        }
+        policy.json_for(version)
+    }
+}

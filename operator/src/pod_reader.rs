@@ -1,0 +1,205 @@
+//! Reads pods from the API server where the watch of their metadata is not enough: for the version of a sidecar, and
+//! for an app whose pods the watch has not delivered.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use identity::Namespace;
+use informer::{Collection, list};
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
+use kube::api::ApiResource;
+use parking_lot::Mutex;
+use runtime::log_limiter::{LogLimiter, cut};
+use runtime::names::is_subdomain;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::core::app_pod::AppPod;
+use crate::core::object::{AppIdentity, ObjectKey};
+use crate::core::sidecar_version;
+use crate::dynamic_resource::dynamic_api;
+use crate::log_limit::limited_log;
+use crate::raw_object::RawObject;
+use crate::watches::NOT_ENDED;
+
+/// A sidecar waits 5 s for the reply.
+const LIMIT: Duration = Duration::from_millis(1500);
+/// Requests of one namespace at the same time. The API server queues all requests of the operator together.
+const AT_ONCE_OF_NAMESPACE: usize = 8;
+/// Page size of lists: whole pods pass through memory.
+const PAGE: u32 = 100;
+/// Longest value of a label.
+const LABEL_LIMIT: usize = 63;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the pods of this app cannot be read from the API server")]
+pub struct PodsUnreadable;
+
+#[derive(Clone)]
+pub struct PodReader {
+    client: Option<Client>,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    /// Limits the requests of each namespace.
+    slots: InUse<Namespace, Semaphore>,
+    lists: InUse<AppIdentity, AppLists>,
+    log: LogLimiter<Namespace>,
+}
+
+/// One list of an app's pods runs at a time. All that ask meanwhile share the next one.
+#[derive(Default)]
+struct AppLists {
+    /// Number of lists that were begun.
+    begun: Mutex<u64>,
+    /// The last result, with its number.
+    last: tokio::sync::Mutex<Option<(u64, Arc<[AppPod]>)>>,
+}
+
+/// Values that exist while somebody uses them.
+struct InUse<K, V>(Mutex<HashMap<K, Weak<V>>>);
+
+impl<K: Clone + Eq + Hash, V> InUse<K, V> {
+    fn get_or(&self, key: &K, create: impl FnOnce() -> V) -> Arc<V> {
+        let mut values = self.0.lock();
+        values.retain(|_, value| value.strong_count() > 0);
+        values.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let value = Arc::new(create());
+            values.insert(key.clone(), Arc::downgrade(&value));
+            value
+        })
+    }
+}
+
+impl PodReader {
+    /// Without a client no pod can be read.
+    pub fn new(client: Option<Client>) -> Self {
+        let shared = Shared { slots: InUse(Mutex::default()), lists: InUse(Mutex::default()), log: limited_log() };
+        Self { client, shared: Arc::new(shared) }
+    }
+
+    /// Whether the sidecar of a pod may be of 1.16 (docs/compatibility/operator.md#configurations-for-116).
+    pub async fn may_be_1_16(&self, pod: &ObjectKey, user_agent: &str) -> bool {
+        let tag = timeout(LIMIT, self.get(pod)).await.ok().flatten().and_then(|found| found.tag);
+        sidecar_version::is_1_16(tag.as_deref(), user_agent).unwrap_or_else(|| {
+            if let Some(left_out) = self.shared.log.next(pod.namespace.clone()) {
+                tracing::warn!(
+                    namespace = %pod.namespace, pod = cut(&pod.name), user_agent = cut(user_agent), left_out,
+                    "version of daprd is unknown: its Configuration is sent without OTel headers and timeout, as \
+                     1.16 needs it; give the daprd image a version as tag"
+                );
+            }
+            true
+        })
+    }
+
+    async fn get(&self, pod: &ObjectKey) -> Option<AppPod> {
+        let client = self.client.clone().filter(|_| is_subdomain(&pod.name))?;
+        let slots = self.slots_of(&pod.namespace);
+        let _slot = slots.acquire().await;
+        let api = dynamic_api::<RawObject>(client, &ApiResource::erase::<Pod>(&()), Some(pod.namespace.as_str()));
+        let found = api.get_opt(&pod.name).await.unwrap_or_else(|error| {
+            tracing::debug!(%pod, error = &error as &dyn std::error::Error, "pod could not be read");
+            None
+        });
+        AppPod::read(found?.json())
+    }
+
+    /// The pods of an app that have the injector's label and have not ended, as they are now.
+    pub async fn of_app(&self, app: &AppIdentity) -> Result<Arc<[AppPod]>, PodsUnreadable> {
+        let client = self.client.as_ref().ok_or(PodsUnreadable)?;
+        if app.app_id.as_str().len() > LABEL_LIMIT {
+            return Ok(Arc::default());
+        }
+        let listed = timeout(LIMIT, self.next_list(client, app)).await;
+        listed.unwrap_or_else(|elapsed| Err(elapsed.to_string())).map_err(|error| {
+            if let Some(left_out) = self.shared.log.next(app.namespace.clone()) {
+                let AppIdentity { namespace, app_id } = app;
+                tracing::warn!(%namespace, %app_id, error, left_out, "pods of an app cannot be read");
+            }
+            PodsUnreadable
+        })
+    }
+
+    async fn next_list(&self, client: &Client, app: &AppIdentity) -> Result<Arc<[AppPod]>, String> {
+        let lists = self.shared.lists.get_or(app, AppLists::default);
+        let too_old = *lists.begun.lock();
+        let mut last = lists.last.lock().await;
+        if let Some((_, pods)) = last.as_ref().filter(|(number, _)| *number > too_old) {
+            return Ok(Arc::clone(pods));
+        }
+        let slots = self.slots_of(&app.namespace);
+        let _slot = slots.acquire().await;
+        *lists.begun.lock() += 1;
+        let pods = all_pods(Some(&app.namespace)).with_labels(&format!("dapr.io/app-id={}", app.app_id));
+        let is_of_app = |pod: &AppPod| pod.dapr_pod.app_id() == app.app_id.as_str();
+        let listed = list(client, &pods, |pod| AppPod::read(pod.json().get()).filter(is_of_app)).await;
+        let pods: Arc<[AppPod]> = listed.map_err(|error| error.to_string())?.into();
+        *last = Some((*lists.begun.lock(), Arc::clone(&pods)));
+        Ok(pods)
+    }
+
+    fn slots_of(&self, namespace: &Namespace) -> Arc<Semaphore> {
+        self.shared.slots.get_or(namespace, || Semaphore::new(AT_ONCE_OF_NAMESPACE))
+    }
+}
+
+/// Whole pods that have not ended. `namespace`: `None` for all.
+pub fn all_pods(namespace: Option<&Namespace>) -> Collection {
+    let pods = Collection::new(&ApiResource::erase::<Pod>(&())).with_fields(NOT_ENDED).page_of(PAGE);
+    pods.in_namespace(namespace.map(Namespace::as_str))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use testkit::api_server::{ApiServer, Fault};
+
+    use super::*;
+
+    fn pod(namespace: &str, name: &str) -> ObjectKey {
+        ObjectKey { namespace: Namespace::parse(namespace).unwrap(), name: name.to_owned() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn few_pods_of_a_namespace_are_read_at_once_and_those_of_others_beside_them() {
+        let server = ApiServer::new();
+        server.serve("/api/v1", "pods");
+        server.fail(|request| request.path.contains("/greedy/").then_some(Fault::Silence));
+        let reader = PodReader::new(Some(server.client()));
+        let pods: Vec<ObjectKey> = (0..100).map(|number| pod("greedy", &format!("p{number}"))).collect();
+        let greedy = join_all(pods.iter().map(|pod| reader.may_be_1_16(pod, "")));
+        let other = async {
+            reader.may_be_1_16(&pod("other", "p"), "").await;
+            tokio::time::sleep(LIMIT / 2).await;
+            server.asked().len()
+        };
+        let (_, requests) = tokio::join!(greedy, other);
+        assert_eq!(requests, AT_ONCE_OF_NAMESPACE + 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_sidecars_of_an_app_share_lists_of_its_pods_but_get_no_earlier_one() {
+        let server = ApiServer::new();
+        server.serve("/api/v1", "pods");
+        let reader = PodReader::new(Some(server.client()));
+        let app = AppIdentity { namespace: pod("shop", "").namespace, app_id: identity::AppId::parse("cart").unwrap() };
+        let listed = join_all((0..100).map(|_| reader.of_app(&app))).await;
+        assert!(listed.iter().all(Result::is_ok));
+        assert_eq!(server.asked().len(), 2, "99 asked after the first list had begun");
+    }
+
+    #[tokio::test]
+    async fn a_name_that_no_pod_can_have_is_not_requested() {
+        let server = ApiServer::new();
+        let reader = PodReader::new(Some(server.client()));
+        for name in ["../../other/pods/p", "p?x=y", "p/log"] {
+            reader.may_be_1_16(&pod("fuse", name), "").await;
+        }
+        assert!(server.asked().is_empty());
+    }
+}
