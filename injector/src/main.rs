@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use injector::args::{Args, Environment};
 
 fn main() -> ExitCode {
+    runtime::set_commit(option_env!("DAPRCP_COMMIT"));
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "explain") {
         return injector::explain::run(std::env::args_os().skip(1));
     }
@@ -12,7 +13,7 @@ fn main() -> ExitCode {
     let log = args.log.clone();
     runtime::block_on(async move {
         runtime::logging::init("dapr.injector", &log)?;
-        tracing::info!(version = runtime::VERSION, "starting Dapr sidecar injector");
+        tracing::info!(version = runtime::VERSION, commit = runtime::commit(), "starting Dapr sidecar injector");
         let environment = Environment {
             variable: &|name| std::env::var(name).ok(),
             resolv_conf: &|| std::fs::read_to_string("/etc/resolv.conf"),

@@ -142,6 +142,7 @@ fn sizes(flags: &mut Flags, options: &Options<'_>) {
 fn shutdown_and_scheduler(flags: &mut Flags, options: &Options<'_>, context: &PodContext<'_>) {
     flags.maybe("--dapr-block-shutdown-duration", options.lifecycle.block_shutdown_duration);
     flags.maybe("--actors-disseminate-timeout", options.control.disseminate_timeout);
+    flags.maybe("--actors-placement-startup-timeout", options.control.placement_startup_timeout);
     // Without `-a` it is the name of the headless Service.
     let default = || context.installation.service("dapr-scheduler-server-a", 443);
     let scheduler = options.control.scheduler_address.map(str::to_owned);

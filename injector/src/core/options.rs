@@ -88,6 +88,7 @@ pub struct ControlOptions<'a> {
     pub(super) placement_address: Option<&'a str>,
     pub(super) scheduler_address: Option<&'a str>,
     pub(super) disseminate_timeout: Option<&'a str>,
+    pub(super) placement_startup_timeout: Option<&'a str>,
     pub(super) jwt_audiences: Option<&'a str>,
     pub(super) disable_builtin_secret_store: bool,
 }
@@ -236,6 +237,7 @@ impl<'a> ControlOptions<'a> {
             placement_address: reader.opt_address(&key::PLACEMENT_ADDRESS),
             scheduler_address: reader.opt_address(&key::SCHEDULER_ADDRESS),
             disseminate_timeout: reader.opt_text(&key::DISSEMINATE_TIMEOUT),
+            placement_startup_timeout: reader.opt_text(&key::PLACEMENT_STARTUP_TIMEOUT),
             jwt_audiences: reader.non_empty(&key::JWT_AUDIENCES),
             disable_builtin_secret_store: reader.flag(&key::DISABLE_SECRET_STORE),
         }

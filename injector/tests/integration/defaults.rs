@@ -117,6 +117,17 @@ fn a_default_whose_flag_an_older_sidecar_does_not_know_gets_a_warning() {
     }
 }
 
+#[test]
+fn the_startup_timeout_of_placement_gets_a_warning_with_a_sidecar_before_1_19() {
+    let timeout = ("actors-placement-startup-timeout", "10s");
+    let mut levels = Levels { pod: annotations(&[timeout]), ..Levels::default() };
+    assert_eq!(levels.findings(), Vec::<String>::new());
+    levels.pod = annotations(&[timeout, ("sidecar-image", "ghcr.io/dapr/daprd:1.18.9")]);
+    let wanted = "dapr.io/actors-placement-startup-timeout: daprd \"1.18.9\" has no flag \
+                  --actors-placement-startup-timeout: the sidecar exits at its start";
+    assert_eq!(levels.findings(), [wanted]);
+}
+
 /// Annotations that may be defaults, with values.
 fn defaults() -> impl Strategy<Value = Annotations> {
     let values =

@@ -35,7 +35,7 @@ pub fn chart_env() -> BTreeMap<String, String> {
     let pairs = [
         ("NAMESPACE", "dapr-system"),
         ("KUBE_CLUSTER_DOMAIN", "cluster.local"),
-        ("SIDECAR_IMAGE", "ghcr.io/dapr/daprd:1.18.3"),
+        ("SIDECAR_IMAGE", "ghcr.io/dapr/daprd:1.19.0"),
         ("SIDECAR_IMAGE_PULL_POLICY", "IfNotPresent"),
     ];
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
