@@ -8,6 +8,7 @@ use proto::sentry::v1::SignCertificateRequest;
 use runtime::log_limiter::{LogLimiter, cut};
 
 use crate::core::approval::Caller;
+use crate::core::images::Images;
 use crate::crypto;
 use crate::issuer::Issued;
 use crate::status::SignError;
@@ -31,6 +32,7 @@ impl Audit {
             trust_domain = %caller.trust_domain,
             service_account = caller.service_account.as_deref().unwrap_or_default(),
             pod = caller.pod.as_deref().unwrap_or_default(),
+            images = (caller.images == Images::TooLarge).then_some("too_large"),
             serial = hex::encode(certificate.serial),
             sha256 = hex::encode(crypto::sha256(&certificate.leaf)),
             not_after = certificate.validity.not_after,

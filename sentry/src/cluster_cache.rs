@@ -1,10 +1,11 @@
-//! Pods and Configurations of the cluster: a cache of those that belong to Dapr, and requests to the API server for all
-//! others.
+//! Pods and Configurations of the cluster: a cache, and requests to the API server for what it lacks.
 //!
-//! Only the fields that determine an identity are kept, and only pods with a Dapr annotation, so memory does not grow
-//! with other pods. If the cache lacks a pod, is outdated, or would cause a refusal, the API server is asked. Without
-//! the permission to list, it is asked every time.
+//! Only pods with the injector's label are watched, so neither traffic nor memory grows with other pods. If the cache
+//! lacks a pod, is outdated, or would cause a refusal, the API server is asked. Without the permission to list, it is
+//! asked every time.
 
+mod anchor_watch;
+mod anchors;
 mod cache;
 mod configuration;
 mod pod;
@@ -12,7 +13,7 @@ mod pod;
 use std::sync::Arc;
 use std::time::Duration;
 
-use informer::{Collection, Informer, ListError, Object, is_missing, list};
+use informer::{Collection, Informer, Object, is_missing};
 use k8s_openapi::api::core::v1::Pod as Pods;
 use kube::Client;
 use kube::api::ApiResource;
@@ -22,10 +23,13 @@ use runtime::{BoxError, CancellationToken};
 use serde::de::DeserializeOwned;
 
 use crate::core::pod_identity::Pod;
-use crate::core::rotation::NewRoot;
+pub use anchor_watch::AnchorWatch;
 use cache::Cache;
 use configuration::ConfigurationObject;
 use pod::{CachedPod, PodObject};
+
+/// Label that the injector gives to a pod with a sidecar.
+const INJECTED: &str = "dapr.io/sidecar-injected";
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to get {kind} {namespace}/{name}")]
@@ -35,30 +39,6 @@ pub struct LookupError {
     name: String,
     #[source]
     source: Box<kube::Error>,
-}
-
-/// Pods that do not trust the new root.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct OldAnchorPods {
-    pub count: usize,
-    /// Names of some of them.
-    pub names: Vec<String>,
-}
-
-/// Largest number of names in [`OldAnchorPods`].
-const NAMED_PODS: usize = 10;
-
-impl OldAnchorPods {
-    fn of(pods: impl Iterator<Item = String>) -> Self {
-        let mut found = Self::default();
-        for name in pods {
-            found.count += 1;
-            if found.names.len() < NAMED_PODS {
-                found.names.push(name);
-            }
-        }
-        found
-    }
 }
 
 #[derive(Clone)]
@@ -87,7 +67,7 @@ impl ClusterCache {
     pub fn new(client: Client) -> (Self, Informers) {
         let configurations = GroupVersionKind::gvk("dapr.io", "v1alpha1", "Configuration");
         let configurations = Collection::new(&ApiResource::from_gvk_with_plural(&configurations, "configurations"));
-        let (pods, pod_informer) = Cache::new(&client, &all_pods());
+        let (pods, pod_informer) = Cache::new(&client, &all_pods().with_labels(INJECTED));
         let (configurations, configuration_informer) = Cache::new(&client, &configurations);
         let cluster = Self { client, pods, configurations };
         let informers =
@@ -113,31 +93,19 @@ impl ClusterCache {
 
     /// `None` if the cache lacks the pod or is outdated.
     pub fn cached_pod(&self, namespace: &str, name: &str) -> Option<Pod> {
-        self.pods.get(namespace, name).map(|pod| pod.pod(namespace, name))
+        self.pods.get(namespace, name).map(|pod| pod.into_pod(namespace, name))
     }
 
-    /// Cached pods that do not trust `root`. `None` if pods cannot be listed.
-    pub fn pods_without(&self, root: NewRoot) -> Option<OldAnchorPods> {
-        self.pods.all(|pods| {
-            let found = pods.filter(|(_, pod)| pod.lacks(root));
-            OldAnchorPods::of(found.map(|((namespace, name), _)| format!("{namespace}/{name}")))
-        })
-    }
-
-    /// The same from the API server.
-    pub async fn list_pods_without(&self, root: NewRoot) -> Result<OldAnchorPods, ListError> {
-        let name = |object: &Object<'_>| {
-            let holds_old = read::<PodObject>(object).is_none_or(|pod| CachedPod::from(pod).lacks(root));
-            holds_old.then(|| format!("{}/{}", object.key.namespace, object.key.name))
-        };
-        Ok(OldAnchorPods::of(list(&self.client, &all_pods(), name).await?.into_iter()))
+    /// Starts to watch which trust anchors the pods have.
+    pub async fn watch_anchors(&self) -> AnchorWatch {
+        AnchorWatch::start(self.client.clone()).await
     }
 
     /// The pod from the API server.
     pub async fn live_pod(&self, namespace: &str, name: &str) -> Result<Option<Pod>, LookupError> {
         let path = format!("/api/v1/namespaces/{namespace}/pods");
         let object: Option<PodObject> = self.get(&path, ObjectRef { kind: "pod", namespace, name }).await?;
-        Ok(object.map(|object| CachedPod::from(object).pod(namespace, name)))
+        Ok(object.map(|object| CachedPod::from(object).into_pod(namespace, name)))
     }
 
     /// Trust domain of a Configuration: `None` if the Configuration does not exist, empty if it names none.
@@ -192,7 +160,7 @@ impl Informers {
     /// Keeps the caches up to date until `stop`.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let ClusterCache { pods, configurations, .. } = &self.cluster;
-        let keep_pod = |object: &Object<'_>| read::<PodObject>(object).map(CachedPod::from).filter(CachedPod::is_dapr);
+        let keep_pod = |object: &Object<'_>| read::<PodObject>(object).map(CachedPod::from).filter(CachedPod::is_small);
         let keep_domain =
             |object: &Object<'_>| read::<ConfigurationObject>(object).map(ConfigurationObject::trust_domain);
         tokio::join!(

@@ -111,19 +111,19 @@ impl Issuer {
 
     pub fn issue(&self, approved: &Approved) -> Result<Issued, IssueError> {
         self.check_clock()?;
-        self.sign(approved.id(), approved.dns(), approved.key())
+        self.sign(approved.id(), approved.dns(), approved.images().json(), approved.key())
     }
 
     /// Signs sentry's own certificate, also while the clocks differ.
     pub fn issue_own(&self, id: &SpiffeId, key: &PublicKey) -> Result<Issued, IssueError> {
-        self.sign(id, &[], key)
+        self.sign(id, &[], None, key)
     }
 
-    fn sign(&self, id: &SpiffeId, dns: &[String], key: &PublicKey) -> Result<Issued, IssueError> {
+    fn sign(&self, id: &SpiffeId, dns: &[String], images: Option<&str>, key: &PublicKey) -> Result<Issued, IssueError> {
         let bundle = self.bundle.load_full();
         let validity = leaf_validity(self.lifetimes, unix_now(), bundle.x509.chain_not_after(), rand::random())?;
         let serial = crypto::serial()?;
-        let leaf = sign_leaf(&bundle.x509, &Leaf { id, dns, key, validity, serial })?;
+        let leaf = sign_leaf(&bundle.x509, &Leaf { id, dns, images, key, validity, serial })?;
         Ok(Issued { leaf, serial, validity, bundle })
     }
 }
@@ -139,7 +139,7 @@ pub fn sign_leaf(x509: &X509Bundle, leaf: &Leaf<'_>) -> Result<Vec<u8>, CryptoEr
 pub fn sign_and_verify(x509: &X509Bundle, id: &SpiffeId, now: i64) -> Result<(), Problem> {
     let unaccepted = |error: &dyn std::error::Error| Problem::Unaccepted { reason: runtime::error_chain(error) };
     let validity = Validity { not_before: now, not_after: now };
-    let leaf = Leaf { id, dns: &[], key: x509.key().public(), validity, serial: [1; 16] };
+    let leaf = Leaf { id, dns: &[], images: None, key: x509.key().public(), validity, serial: [1; 16] };
     let leaf = sign_leaf(x509, &leaf).map_err(|error| unaccepted(&error))?;
     let chain: Vec<_> = std::iter::once(leaf.as_slice()).chain(x509.chain_der()).map(CertificateDer::from).collect();
     let anchors = TrustAnchors::parse(x509.stored().anchors.clone()).map_err(|error| unaccepted(&error))?;

@@ -11,11 +11,13 @@ fn workers() -> usize {
 }
 
 fn main() -> ExitCode {
+    runtime::set_commit(option_env!("DAPRCP_COMMIT"));
     let args: Args = runtime::args::parse("sentry");
     if let Err(error) = runtime::logging::init("dapr.sentry", &args.log) {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
+    tracing::info!(version = runtime::VERSION, commit = runtime::commit(), "starting Dapr sentry");
     match args.into_config(std::env::var("NAMESPACE").ok()) {
         Ok(config) => runtime::block_on_with(workers(), sentry::run(config)),
         Err(error) => {

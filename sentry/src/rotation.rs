@@ -10,7 +10,7 @@ use runtime::events::Severity;
 use tokio::time::Instant;
 
 use crate::clock::ApiClock;
-use crate::cluster_cache::ClusterCache;
+use crate::cluster_cache::{AnchorWatch, ClusterCache};
 use crate::core::bundle::X509Bundle;
 use crate::core::rotation::{self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View};
 use crate::core::validity::Lifetimes;
@@ -59,6 +59,8 @@ pub struct RotationOptions {
 #[derive(Debug)]
 pub struct Rotation {
     options: RotationOptions,
+    /// `None` without a rotation, and if sidecars are unseen.
+    pods: Option<AnchorWatch>,
     metrics: Metrics,
     warned_at: Option<Instant>,
 }
@@ -74,7 +76,7 @@ pub enum Checked {
 
 impl Rotation {
     pub fn new(options: RotationOptions, metrics: Metrics) -> Self {
-        Self { options, metrics, warned_at: None }
+        Self { options, pods: None, metrics, warned_at: None }
     }
 
     /// Interval of checks during a rotation.
@@ -91,6 +93,11 @@ impl Rotation {
         store: &Store,
         events: &Events,
     ) -> Result<Checked, RotationError> {
+        match &self.options.sidecars {
+            _ if read.snapshot.rotation.state.is_empty() => self.pods = None,
+            Sidecars::Pods(cluster) if self.pods.is_none() => self.pods = Some(cluster.watch_anchors().await),
+            Sidecars::Pods(_) | Sidecars::Unseen => {}
+        }
         let now = self.options.clock.now();
         let view = View { snapshot: &read.snapshot, bundle, settings: self.options.settings, now };
         let mut plan = rotation::plan(view, |root| self.count_cached_pods(root));
@@ -122,18 +129,14 @@ impl Rotation {
     }
 
     fn count_cached_pods(&self, root: NewRoot) -> PodCount {
-        match &self.options.sidecars {
-            Sidecars::Unseen => PodCount::Unknown,
-            Sidecars::Pods(cluster) => {
-                cluster.pods_without(root).map_or(PodCount::Unknown, |pods| PodCount::Known(pods.count))
-            }
-        }
+        let found = self.pods.as_ref().and_then(|pods| pods.pods_without(root));
+        found.map_or(PodCount::Unknown, |pods| PodCount::Known(pods.count))
     }
 
     async fn count_listed_pods(&self, root: NewRoot) -> Result<PodCount, ListError> {
-        match &self.options.sidecars {
-            Sidecars::Unseen => Ok(PodCount::Unknown),
-            Sidecars::Pods(cluster) => Ok(PodCount::Known(cluster.list_pods_without(root).await?.count)),
+        match &self.pods {
+            None => Ok(PodCount::Unknown),
+            Some(pods) => Ok(PodCount::Known(pods.list_pods_without(root).await?.count)),
         }
     }
 
@@ -183,10 +186,7 @@ impl Rotation {
 
     /// Describes the pods that trust only the old root.
     fn describe(&self, old_anchor_pods: PodCount, root: NewRoot) -> String {
-        let names = match &self.options.sidecars {
-            Sidecars::Pods(cluster) => cluster.pods_without(root).map(|pods| pods.names),
-            Sidecars::Unseen => None,
-        };
+        let names = self.pods.as_ref().and_then(|pods| pods.pods_without(root)).map(|pods| pods.names);
         match old_anchor_pods {
             PodCount::Unknown => "any sidecars that were started before the new root".into(),
             PodCount::Known(count) => {

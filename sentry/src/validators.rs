@@ -75,10 +75,7 @@ impl Validators {
                 kubernetes.authenticate(requested, token, context).await
             }
             (TokenValidator::Jwks, _, Some(jwks)) => jwks.authenticate(requested, token, context).await,
-            (TokenValidator::Insecure, _, _) => {
-                let trust_domain = requested.check()?;
-                Ok(Caller { trust_domain, service_account: None, pod: None })
-            }
+            (TokenValidator::Insecure, _, _) => Ok(Caller::in_trust_domain(requested.check()?)),
             _ => Err(AuthError::NotEnabled),
         }
     }

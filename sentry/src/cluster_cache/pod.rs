@@ -1,25 +1,15 @@
-//! The fields of a pod that determine its identity, and the trust anchors that its processes use.
+//! The fields of a pod that its certificates depend on.
 
 use serde::Deserialize;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-use crate::core::certificate_id::CertificateId;
+use crate::core::images::{self, Images};
 use crate::core::pod_identity::Pod;
-use crate::core::rotation::NewRoot;
 
-/// Environment variable from which a sidecar reads its trust anchors at its start.
-const ANCHORS: &str = "DAPR_TRUST_ANCHORS";
-/// The control-plane service that reads its trust anchors only once, unless it is [`RUST`]: the embedded etcd loads
-/// them when it starts. All other services follow the file.
-const SCHEDULER: &str = "scheduler";
-/// Value of the label that the chart gives to services of this repository.
-const RUST: &str = "rust";
-/// Flag of a scheduler without embedded etcd.
-const WITHOUT_ETCD: &str = "--etcd-embed=false";
+/// Longest name in Kubernetes. An annotation may be a thousand times as long.
+const LONGEST_NAME: usize = 253;
 
 /// The parsed fields of a pod.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct PodObject {
     metadata: Metadata,
     #[serde(default)]
@@ -28,104 +18,73 @@ pub(super) struct PodObject {
     status: Status,
 }
 
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 struct Metadata {
-    #[serde(default)]
     uid: Box<str>,
-    #[serde(default)]
-    annotations: Option<DaprAnnotations>,
-    #[serde(default)]
-    labels: Option<Labels>,
+    annotations: Option<Annotations>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
-struct Labels {
-    #[serde(default, rename = "dapr.io/implementation")]
-    implementation: Option<Box<str>>,
-}
-
-/// Annotations that mark a pod as Dapr's.
-#[derive(Debug, Clone, Default, Deserialize)]
-struct DaprAnnotations {
-    #[serde(default, rename = "dapr.io/app-id")]
+struct Annotations {
+    #[serde(rename = "dapr.io/app-id")]
     app_id: Option<Box<str>>,
-    #[serde(default, rename = "dapr.io/control-plane")]
+    #[serde(rename = "dapr.io/control-plane")]
     control_plane: Option<Box<str>>,
-    #[serde(default, rename = "dapr.io/config")]
+    #[serde(rename = "dapr.io/config")]
     config: Option<Box<str>>,
-    #[serde(default, rename = "dapr.io/enabled")]
-    enabled: Option<Box<str>>,
 }
 
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Status {
-    #[serde(default)]
-    phase: Option<Box<str>>,
-    #[serde(default)]
-    container_statuses: Option<Vec<ContainerStatus>>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct ContainerStatus {
-    #[serde(default)]
-    state: ContainerState,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-struct ContainerState {
-    #[serde(default)]
-    running: Option<Running>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Running {
-    #[serde(default)]
-    started_at: Box<str>,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Spec {
-    #[serde(default)]
     service_account_name: Box<str>,
-    #[serde(default)]
     containers: Option<Vec<Container>>,
-    #[serde(default)]
     init_containers: Option<Vec<Container>>,
 }
 
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Container {
-    #[serde(default)]
-    args: Option<Vec<Box<str>>>,
-    #[serde(default)]
-    env: Option<Vec<Variable>>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct Variable {
-    #[serde(default)]
     name: Box<str>,
-    #[serde(default)]
-    value: Option<Box<str>>,
+    image: Box<str>,
+    restart_policy: Option<Box<str>>,
 }
 
-/// The trust anchors that a pod read at its start.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Anchors {
-    /// Known from the pod's environment.
-    Seen(Box<[CertificateId]>),
-    /// The anchors that were published at this time (Unix seconds).
-    ReadAt(i64),
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    container_statuses: Option<Vec<ContainerStatus>>,
+    init_container_statuses: Option<Vec<ContainerStatus>>,
 }
 
-impl Anchors {
-    fn lack(&self, root: NewRoot) -> bool {
-        match self {
-            Self::Seen(anchors) => !anchors.contains(&root.id),
-            Self::ReadAt(time) => root.published.is_none_or(|published| *time < published),
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ContainerStatus {
+    name: Box<str>,
+    #[serde(rename = "imageID")]
+    image_id: Box<str>,
+}
+
+impl PodObject {
+    /// Native sidecars first, then the containers.
+    fn images(&self) -> Images {
+        let Self { spec, status, .. } = self;
+        let sidecars =
+            spec.init_containers.iter().flatten().filter(|init| init.restart_policy.as_deref() == Some("Always"));
+        let sidecars = sidecars.map(|sidecar| sidecar.with_status(status.init_container_statuses.as_deref()));
+        let containers = spec.containers.iter().flatten();
+        Images::of(sidecars.chain(containers.map(|main| main.with_status(status.container_statuses.as_deref()))))
+    }
+}
+
+impl Container {
+    fn with_status<'a>(&'a self, statuses: Option<&'a [ContainerStatus]>) -> images::Container<'a> {
+        let status = statuses.into_iter().flatten().find(|status| status.name == self.name);
+        images::Container {
+            name: &self.name,
+            image: &self.image,
+            image_id: status.map_or("", |status| &status.image_id),
         }
     }
 }
@@ -135,149 +94,39 @@ impl Anchors {
 pub(super) struct CachedPod {
     uid: Box<str>,
     service_account: Box<str>,
-    app_id: Option<Box<str>>,
-    control_plane: Option<Box<str>>,
-    config: Option<Box<str>>,
-    is_enabled: bool,
-    anchors: Option<Anchors>,
+    annotations: Annotations,
+    images: Images,
 }
 
 impl From<PodObject> for CachedPod {
     fn from(object: PodObject) -> Self {
-        let anchors = object.anchors();
-        let DaprAnnotations { app_id, control_plane, config, enabled } =
-            object.metadata.annotations.unwrap_or_default();
         Self {
+            images: object.images(),
             uid: object.metadata.uid,
             service_account: object.spec.service_account_name,
-            app_id,
-            control_plane,
-            config,
-            is_enabled: enabled.is_some(),
-            anchors,
+            annotations: object.metadata.annotations.unwrap_or_default(),
         }
     }
 }
 
 impl CachedPod {
-    /// Whether the pod has a Dapr annotation.
-    pub(super) fn is_dapr(&self) -> bool {
-        self.is_enabled
-            || self.anchors.is_some()
-            || self.app_id.is_some()
-            || self.control_plane.is_some()
-            || self.config.is_some()
+    /// Whether its annotations are short enough to be kept.
+    pub(super) fn is_small(&self) -> bool {
+        let Annotations { app_id, control_plane, config } = &self.annotations;
+        [app_id, control_plane, config].into_iter().flatten().all(|value| value.len() <= LONGEST_NAME)
     }
 
-    /// Whether its processes lack `root` until they restart.
-    pub(super) fn lacks(&self, root: NewRoot) -> bool {
-        self.anchors.as_ref().is_some_and(|anchors| anchors.lack(root))
-    }
-
-    pub(super) fn pod(&self, namespace: &str, name: &str) -> Pod {
-        let text = |value: &Option<Box<str>>| value.as_deref().map(str::to_owned);
+    pub(super) fn into_pod(self, namespace: &str, name: &str) -> Pod {
+        let Annotations { app_id, control_plane, config } = self.annotations;
         Pod {
             name: name.into(),
             namespace: namespace.into(),
-            uid: self.uid.to_string(),
-            service_account: self.service_account.to_string(),
-            app_id: text(&self.app_id),
-            control_plane: text(&self.control_plane),
-            config: text(&self.config),
-        }
-    }
-}
-
-impl PodObject {
-    /// `None` if the processes follow the published anchors, or have ended.
-    fn anchors(&self) -> Option<Anchors> {
-        if matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed")) {
-            return None;
-        }
-        self.sidecar_anchors().or_else(|| self.scheduler_anchors())
-    }
-
-    /// An unreadable value counts as unknown anchors.
-    fn sidecar_anchors(&self) -> Option<Anchors> {
-        let variable =
-            self.containers().flat_map(|container| &container.env).flatten().find(|entry| &*entry.name == ANCHORS)?;
-        Some(Anchors::Seen(CertificateId::all_of(variable.value.as_deref().unwrap_or_default().as_bytes())))
-    }
-
-    /// Uses the earliest start of its running containers.
-    fn scheduler_anchors(&self) -> Option<Anchors> {
-        let annotations = self.metadata.annotations.as_ref()?;
-        let is_rust =
-            self.metadata.labels.as_ref().is_some_and(|labels| labels.implementation.as_deref() == Some(RUST));
-        let has_etcd = || !self.containers().flat_map(|c| &c.args).flatten().any(|arg| &**arg == WITHOUT_ETCD);
-        if annotations.control_plane.as_deref() != Some(SCHEDULER) || is_rust || !has_etcd() {
-            return None;
-        }
-        let running =
-            self.status.container_statuses.iter().flatten().filter_map(|status| status.state.running.as_ref());
-        // An unreadable time counts as long ago.
-        let started = |running: &Running| {
-            OffsetDateTime::parse(&running.started_at, &Rfc3339).map_or(0, OffsetDateTime::unix_timestamp)
-        };
-        running.map(started).min().map(Anchors::ReadAt)
-    }
-
-    fn containers(&self) -> impl Iterator<Item = &Container> {
-        self.spec.containers.iter().chain(&self.spec.init_containers).flatten()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    const STARTED: i64 = 1_767_225_605;
-
-    fn scheduler(change: impl FnOnce(&mut Value)) -> Option<Anchors> {
-        let state = |time: &str| json!({"name": time, "state": {"running": {"startedAt": time}}});
-        let mut pod = json!({
-            "metadata": {"annotations": {"dapr.io/control-plane": "scheduler"}},
-            "spec": {"containers": [{"args": ["--etcd-embed=true"]}, {"name": "another"}]},
-            "status": {
-                "phase": "Running",
-                "containerStatuses": [state("2026-01-01T00:00:09Z"), state("2026-01-01T00:00:05Z")],
-            },
-        });
-        change(&mut pod);
-        serde_json::from_value::<PodObject>(pod).unwrap().anchors()
-    }
-
-    #[test]
-    fn a_scheduler_uses_the_anchors_of_its_last_start() {
-        let anchors = scheduler(|_| {}).unwrap();
-        assert_eq!(anchors, Anchors::ReadAt(STARTED), "the earliest of its containers");
-        let id = CertificateId::of(b"root");
-        for (published, lacks) in [(None, true), (Some(STARTED + 1), true), (Some(STARTED), false)] {
-            assert_eq!(anchors.lack(NewRoot { id, published }), lacks, "{published:?}");
-        }
-        let unreadable = scheduler(|pod| {
-            pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = json!("yesterday");
-        });
-        assert_eq!(unreadable, Some(Anchors::ReadAt(0)));
-    }
-
-    #[test]
-    fn pods_that_follow_the_published_anchors_or_have_ended_are_not_counted() {
-        type Change = fn(&mut Value);
-        let followers: [(&str, Change); 6] = [
-            ("in Rust", |pod| pod["metadata"]["labels"]["dapr.io/implementation"] = json!("rust")),
-            ("no scheduler", |pod| pod["metadata"]["annotations"]["dapr.io/control-plane"] = json!("placement")),
-            ("no control plane", |pod| pod["metadata"]["annotations"] = Value::Null),
-            ("its etcd is elsewhere", |pod| pod["spec"]["containers"][0]["args"][0] = json!("--etcd-embed=false")),
-            ("ended", |pod| pod["status"]["phase"] = json!("Failed")),
-            ("waits", |pod| {
-                pod["status"]["containerStatuses"] = json!([{"state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
-            }),
-        ];
-        for (what, change) in followers {
-            assert_eq!(scheduler(change), None, "{what}");
+            uid: self.uid.into(),
+            service_account: self.service_account.into(),
+            app_id: app_id.map(String::from),
+            control_plane: control_plane.map(String::from),
+            config: config.map(String::from),
+            images: self.images,
         }
     }
 }

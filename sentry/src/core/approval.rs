@@ -5,6 +5,7 @@ use identity::{AppId, Namespace, SpiffeId, TrustDomain};
 use super::csr::{self, CsrError};
 use super::dns_names::{ClusterNames, dns_names};
 use super::identity_request::IdentityRequest;
+use super::images::Images;
 use super::keys::PublicKey;
 
 /// What the validator knows about the caller.
@@ -16,6 +17,14 @@ pub struct Caller {
     pub service_account: Option<String>,
     /// `None` if the validator does not know it.
     pub pod: Option<String>,
+    pub images: Images,
+}
+
+impl Caller {
+    /// A caller that is not known as a pod.
+    pub fn in_trust_domain(trust_domain: TrustDomain) -> Self {
+        Self { trust_domain, service_account: None, pod: None, images: Images::Unknown }
+    }
 }
 
 /// A certificate that may be signed. Only [`approve`] creates it.
@@ -23,6 +32,7 @@ pub struct Caller {
 pub struct Approved {
     id: SpiffeId,
     dns: Vec<String>,
+    images: Images,
     key: PublicKey,
 }
 
@@ -33,6 +43,10 @@ impl Approved {
 
     pub fn dns(&self) -> &[String] {
         &self.dns
+    }
+
+    pub fn images(&self) -> &Images {
+        &self.images
     }
 
     /// Public key of the CSR.
@@ -65,5 +79,5 @@ pub fn approve(
     let namespace = Namespace::parse(requested.namespace).map_err(refused("namespace", requested.namespace))?;
     let app_id = AppId::parse(requested.app_id).map_err(refused("app ID", requested.app_id))?;
     let id = SpiffeId::new(caller.trust_domain.clone(), namespace, app_id);
-    Ok(Approved { dns: dns_names(cluster_names, &id), id, key })
+    Ok(Approved { dns: dns_names(cluster_names, &id), id, images: caller.images.clone(), key })
 }

@@ -11,6 +11,7 @@ pub mod csr;
 pub mod dns_names;
 pub mod go_url;
 pub mod identity_request;
+pub mod images;
 pub mod jwks;
 pub mod jws;
 pub mod jwt;

@@ -1,4 +1,4 @@
-//! Determines the only identity that a pod may have, from its token and its object.
+//! Determines the identity that a pod may have, from its token and its object.
 
 use std::str::FromStr;
 
@@ -7,6 +7,7 @@ use identity::{ControlPlaneService, TrustDomain};
 use serde::Deserialize;
 
 use super::identity_request::IdentityRequest;
+use super::images::Images;
 use super::refusal::Refusal;
 
 /// Result of a TokenReview.
@@ -110,7 +111,7 @@ fn claimed_pod(token: &str) -> Result<BoundPod, Refusal> {
     Ok(pod.map_or_else(BoundPod::default, |PodClaim { name, uid }| BoundPod { name, uid }))
 }
 
-/// The fields of a pod that determine its identity.
+/// The fields of a pod that its certificates depend on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pod {
     pub name: String,
@@ -123,6 +124,7 @@ pub struct Pod {
     pub control_plane: Option<String>,
     /// Annotation `dapr.io/config`: the name of a Configuration.
     pub config: Option<String>,
+    pub images: Images,
 }
 
 /// Where a pod's trust domain comes from.
@@ -160,14 +162,18 @@ pub fn check_identity(
     if pod.service_account != account.name {
         return Err(Refusal::ServiceAccount);
     }
-    let (expected, source) = expected_identity(pod, control_plane_namespace)?;
+    let (expected, source) = expected_identity(pod, requested.app_id, control_plane_namespace)?;
     if expected != requested.app_id {
         return Err(Refusal::AppId { expected, received: requested.app_id.into() });
     }
     Ok(source)
 }
 
-fn expected_identity(pod: &Pod, control_plane_namespace: &str) -> Result<(String, TrustDomainSource), Refusal> {
+fn expected_identity(
+    pod: &Pod,
+    requested: &str,
+    control_plane_namespace: &str,
+) -> Result<(String, TrustDomainSource), Refusal> {
     if let Some(service) = &pod.control_plane {
         if pod.namespace != control_plane_namespace {
             return Err(Refusal::ControlPlaneNamespace(pod.namespace.clone()));
@@ -178,6 +184,11 @@ fn expected_identity(pod: &Pod, control_plane_namespace: &str) -> Result<(String
         if pod.app_id.is_some() {
             return Err(Refusal::ControlPlaneWithAppId(pod.name.clone()));
         }
+        // The scheduler also serves placement's port, where sidecars expect placement's identity.
+        let service = match (service, ControlPlaneService::from_app_id(requested)) {
+            (ControlPlaneService::Scheduler, Some(placement @ ControlPlaneService::Placement)) => placement,
+            _ => service,
+        };
         return Ok((service.app_id_str().into(), TrustDomainSource::ControlPlane));
     }
     // The injector gives the sidecar the same app id.

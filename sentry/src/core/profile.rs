@@ -20,6 +20,8 @@ const SUBJECT_ALT_NAME: &[u64] = &[2, 5, 29, 17];
 const SERVER_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
 const CLIENT_AUTH: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
 const ORGANIZATION: &[u64] = &[2, 5, 4, 10];
+/// Dapr's extension, below the enterprise number of the CNCF.
+const IMAGES: &[u64] = &[1, 3, 6, 1, 4, 1, 57683, 100, 1];
 
 /// Fields of the signer that a certificate repeats.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +41,8 @@ pub struct Leaf<'a> {
     /// The only URI SAN.
     pub id: &'a SpiffeId,
     pub dns: &'a [String],
+    /// The images of the pod, as JSON.
+    pub images: Option<&'a str>,
     pub key: &'a PublicKey,
     pub validity: Validity,
     pub serial: Serial,
@@ -84,6 +88,9 @@ pub fn leaf_tbs(leaf: &Leaf<'_>, signer: &Signer) -> Vec<u8> {
         }
         // The SAN is critical because the subject is empty (RFC 5280 4.2.1.6).
         extension(extensions, SUBJECT_ALT_NAME, true, |writer| write_names(writer, leaf));
+        if let Some(images) = leaf.images {
+            extension(extensions, IMAGES, false, |writer| writer.write_bytes(images.as_bytes()));
+        }
     })
 }
 

@@ -7,6 +7,7 @@
 //! way to authenticate.
 
 mod fetch;
+mod verifier;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -228,7 +229,7 @@ impl JwksValidator {
             verdict = self.verify(token, &subject);
         }
         verdict.map_err(|fault| Refusal::Token(fault.to_string()))?;
-        Ok(Caller { trust_domain, service_account: None, pod: None })
+        Ok(Caller::in_trust_domain(trust_domain))
     }
 
     fn verify(&self, token: &str, subject: &str) -> Result<(), TokenError> {

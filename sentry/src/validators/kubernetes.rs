@@ -17,6 +17,7 @@ use crate::call_context::CallContext;
 use crate::cluster_cache::{ClusterCache, LookupError};
 use crate::core::approval::Caller;
 use crate::core::identity_request::IdentityRequest;
+use crate::core::images::Images;
 use crate::core::pod_identity::{
     BoundPod, Pod, Review, ServiceAccount, TokenIdentity, TrustDomainSource, bound_pod, check_identity,
     configured_trust_domain,
@@ -173,11 +174,12 @@ impl KubernetesValidator {
         let review = self.review(token).await?;
         let account = ServiceAccount::of_review(&review, &self.audiences())?;
         let identity = TokenIdentity { account, pod: bound_pod(&review, token)? };
-        let source = self.check_pod(&identity, requested).await?;
+        let (source, images) = self.check_pod(&identity, requested).await?;
         Ok(Caller {
             trust_domain: self.trust_domain(source, requested.namespace).await?,
             service_account: Some(identity.account.name),
             pod: Some(identity.pod.name),
+            images,
         })
     }
 
@@ -209,16 +211,19 @@ impl KubernetesValidator {
         &self,
         identity: &TokenIdentity,
         requested: &IdentityRequest<'_>,
-    ) -> Result<TrustDomainSource, AttemptError> {
-        let check = |pod: &Pod| check_identity(pod, identity, requested, self.sentry.namespace().as_str());
+    ) -> Result<(TrustDomainSource, Images), AttemptError> {
+        let check = |pod: Pod| {
+            check_identity(&pod, identity, requested, self.sentry.namespace().as_str())
+                .map(|source| (source, pod.images))
+        };
         let (namespace, name) = (&identity.account.namespace, &identity.pod.name);
         if let Some(pod) = self.cluster.cached_pod(namespace, name)
-            && let Ok(source) = check(&pod)
+            && let Ok(checked) = check(pod)
         {
-            return Ok(source);
+            return Ok(checked);
         }
         let pod = self.cluster.live_pod(namespace, name).await?;
-        Ok(check(&pod.ok_or(Refusal::NoSuchPod)?)?)
+        Ok(check(pod.ok_or(Refusal::NoSuchPod)?)?)
     }
 
     async fn trust_domain(&self, source: TrustDomainSource, namespace: &str) -> Result<TrustDomain, AttemptError> {

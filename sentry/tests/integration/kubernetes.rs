@@ -80,6 +80,20 @@ async fn token_reviews_have_exactly_two_audiences_in_order() {
 }
 
 #[tokio::test]
+async fn only_injected_pods_are_watched_and_huge_annotations_are_not_cached() {
+    let api = Api::start().await;
+    api.pod("p", NAMESPACE, "sa", &json!({"dapr.io/control-plane": "operator", "dapr.io/config": "x".repeat(254)}));
+    let sentry = api.sentry().ready().await;
+    sign(&connect(&api, &sentry), asked("dapr-operator", NAMESPACE, token(NAMESPACE, "sa", "p"))).await.unwrap();
+    assert_eq!(api.world.objects.count(Verb::Get, "/pods/p"), 1);
+    let watches = || async { (api.world.objects.count(Verb::Watch, "/api/v1/pods") > 0).then_some(()) };
+    testkit::wait_until("pods are watched", PATIENCE, watches).await;
+    for asked in api.world.objects.asked().iter().filter(|asked| asked.path == "/api/v1/pods") {
+        assert!(asked.query.split('&').any(|part| part == "labelSelector=dapr.io%2Fsidecar-injected"), "{asked:?}");
+    }
+}
+
+#[tokio::test]
 async fn every_caller_gets_its_own_identity() {
     let api = Api::start().await;
     populate(&api);
@@ -541,4 +555,28 @@ async fn each_control_plane_service_gets_the_control_plane_trust_domain_even_wit
         let status = sign(&client, asked("my-app", NAMESPACE, token(NAMESPACE, "sa", service))).await.unwrap_err();
         assert_eq!(status.code(), Code::PermissionDenied, "{service} must have its own app id: {status}");
     }
+}
+
+#[tokio::test]
+async fn only_the_scheduler_gets_a_second_identity_which_is_that_of_placement() {
+    let api = Api::start().await;
+    let services = ["operator", "placement", "injector", "sentry", "scheduler"];
+    for service in services {
+        api.pod(service, NAMESPACE, "sa", &json!({"dapr.io/control-plane": service}));
+    }
+    api.pod("scheduler", "app", "sa", &json!({"dapr.io/control-plane": "scheduler"}));
+    api.pod("dapr-scheduler", NAMESPACE, "sa", &json!({"dapr.io/app-id": "dapr-scheduler"}));
+    let sentry = api.sentry().ready().await;
+    let client = connect(&api, &sentry);
+    let mut granted = Vec::new();
+    let pods = services.map(|service| (NAMESPACE, service));
+    for (namespace, pod) in pods.into_iter().chain([("app", "scheduler"), (NAMESPACE, "dapr-scheduler")]) {
+        for other in services.into_iter().filter(|other| !pod.ends_with(other)) {
+            match sign(&client, asked(&format!("dapr-{other}"), namespace, token(namespace, "sa", pod))).await {
+                Ok(answer) => granted.push(format!("{namespace}/{pod}: {}", names(&answer).join(" "))),
+                Err(status) => assert_eq!(status.code(), Code::PermissionDenied, "{pod} as {other}: {status}"),
+            }
+        }
+    }
+    assert_eq!(granted, ["dapr-system/scheduler: spiffe://cluster.local/ns/dapr-system/dapr-placement"]);
 }

@@ -7,6 +7,7 @@ mod bundle_decision;
 mod forged_tokens;
 mod herd;
 mod hostile;
+mod images;
 mod jwks;
 mod kubernetes;
 mod metric_names;

@@ -64,7 +64,9 @@ fn issue(bundle: &X509Bundle, now: i64) -> Presented {
     let key = PrivateKey::from_pem(rcgen::KeyPair::generate().unwrap().serialize_pem().as_bytes()).unwrap();
     let id = SpiffeId::parse("spiffe://public/ns/ns/app").unwrap();
     let validity = leaf_validity(lifetimes(), now, bundle.chain_not_after(), 0.5).unwrap();
-    let leaf = sign_leaf(bundle, &Leaf { id: &id, dns: &[], key: key.public(), validity, serial: [7; 16] }).unwrap();
+    let leaf =
+        sign_leaf(bundle, &Leaf { id: &id, dns: &[], images: None, key: key.public(), validity, serial: [7; 16] })
+            .unwrap();
     let chain = std::iter::once(leaf).chain(bundle.chain_der().map(<[u8]>::to_vec)).map(CertificateDer::from).collect();
     Presented { chain, renew_at: validity.not_before + (validity.not_after - validity.not_before) / 2 }
 }

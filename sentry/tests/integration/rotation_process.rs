@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use proto::sentry::v1::SignCertificateRequest;
 use proto::sentry::v1::ca_client::CaClient;
 use rustls_pki_types::UnixTime;
 use serde_json::{Value, json};
-use testkit::api_server::Verb;
+use testkit::api_server::{Fault, Verb};
 use tonic::transport::Channel;
 
 use crate::support::api::{Api, CLUSTER_SENTRY, NAMESPACE, pod, token};
@@ -47,12 +48,16 @@ fn anchors(api: &Api) -> Vec<u8> {
 
 /// Creates or updates a pod whose sidecar has these anchors.
 fn put_pod(api: &Api, name: &str, phase: &str, anchors: &[u8]) {
+    api.world.objects.put("pods", "app", name, &pod_with(phase, anchors));
+}
+
+fn pod_with(phase: &str, anchors: &[u8]) -> Value {
     let mut pod = pod("sa", &json!({"dapr.io/app-id": "my-app"}));
     let text = String::from_utf8(anchors.to_vec()).unwrap();
     pod["spec"]["containers"] =
         json!([{"name": "c"}, {"name": "daprd", "env": [{"name": "DAPR_TRUST_ANCHORS", "value": text}]}]);
     pod["status"] = json!({"phase": phase});
-    api.world.objects.put("pods", "app", name, &pod);
+    pod
 }
 
 async fn until(what: &str, done: impl Fn() -> bool) {
@@ -131,11 +136,17 @@ async fn the_old_root_stays_until_the_scheduler_is_restarted() {
     api.configuration("daprsystem", NAMESPACE, &short);
     start_scheduler(&api, time::OffsetDateTime::now_utc());
     let sentry = start(&api).ready().await;
+    let reads_all_pods = || {
+        let asked = api.world.objects.asked();
+        asked.iter().any(|asked| asked.path == "/api/v1/pods" && !asked.query.contains("labelSelector"))
+    };
+    assert!(!reads_all_pods());
     api.edit("secrets", |secret| secret["metadata"]["annotations"] = json!({"dapr.io/ca-rotation": "start"}));
     until("the new issuer signs", || reasons(&api).iter().any(|reason| reason == "RootRotationSigning")).await;
     let told = api.world.events.lock().iter().map(|event| event["message"].to_string()).collect::<Vec<_>>();
     let names_it = |text: &String| text.contains("restart 1 pods") && text.contains("/dapr-scheduler-server-0");
     assert!(told.iter().any(names_it), "{told:?}");
+    assert!(reads_all_pods(), "the scheduler lacks the injector's label");
     let state = api.value("secrets", "root-rotation.json").unwrap();
     let leaves_until = serde_json::from_slice::<Value>(&state).unwrap()["leaves_until"].as_i64().unwrap();
     // All certificates of the old issuer have ended, so only the scheduler needs the old root.
@@ -176,8 +187,14 @@ async fn a_pod_that_the_watch_missed_keeps_the_old_root() {
     api.configuration("daprsystem", NAMESPACE, &short);
     let _sentry = start(&api).ready().await;
     let old = anchors(&api);
-    api.silence_watches();
-    put_pod(&api, "p", "Running", &old);
+    let (objects, missed) = (api.world.objects.clone(), Mutex::new(Some(pod_with("Running", &old))));
+    api.world.objects.fail(move |asked| {
+        let watches_all = asked.verb == Verb::Watch && asked.path == "/api/v1/pods" && !asked.query.contains("label");
+        if let Some(pod) = missed.lock().take_if(|_| watches_all) {
+            objects.put("pods", "app", "p", &pod);
+        }
+        watches_all.then_some(Fault::Silence)
+    });
     api.edit("secrets", |secret| secret["metadata"]["annotations"] = json!({"dapr.io/ca-rotation": "start"}));
     until("the new issuer signs", || reasons(&api).iter().any(|reason| reason == "RootRotationSigning")).await;
     let lists = || api.world.objects.count(Verb::List, "/api/v1/pods");

@@ -18,6 +18,7 @@ use rustls_pki_types::pem::PemObject;
 use tokio::time::timeout;
 
 use super::JwksOptionError;
+use super::verifier::Verifier;
 use crate::core::redirect;
 
 /// Size limit. Key sets normally have a few KiB.
@@ -45,7 +46,8 @@ impl Fetcher {
         let tls = ClientConfig::builder_with_provider(Arc::clone(provider()))
             .with_protocol_versions(rustls::ALL_VERSIONS)
             .map_err(|error| JwksOptionError::Ca(error.to_string()))?
-            .with_root_certificates(roots)
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier::new(roots)))
             .with_no_client_auth();
         let connector =
             hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();

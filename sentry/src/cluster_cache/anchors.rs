@@ -1,0 +1,214 @@
+//! The trust anchors that the processes of a pod use.
+
+use serde::Deserialize;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::core::certificate_id::CertificateId;
+use crate::core::rotation::NewRoot;
+
+/// Environment variable from which a sidecar reads its trust anchors at its start.
+const ANCHORS: &str = "DAPR_TRUST_ANCHORS";
+/// The control-plane service that reads its trust anchors only once, unless it is [`RUST`]: the embedded etcd loads
+/// them when it starts. All other services follow the file.
+const SCHEDULER: &str = "scheduler";
+/// Value of the label that the chart gives to services of this repository.
+const RUST: &str = "rust";
+/// Flag of a scheduler without embedded etcd.
+const WITHOUT_ETCD: &str = "--etcd-embed=false";
+
+/// The parsed fields of a pod.
+#[derive(Debug, Clone, Deserialize)]
+pub(super) struct PodObject {
+    metadata: Metadata,
+    #[serde(default)]
+    spec: Spec,
+    #[serde(default)]
+    status: Status,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+struct Metadata {
+    #[serde(default)]
+    annotations: Option<Annotations>,
+    #[serde(default)]
+    labels: Option<Labels>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+struct Labels {
+    #[serde(default, rename = "dapr.io/implementation")]
+    implementation: Option<Box<str>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+struct Annotations {
+    #[serde(default, rename = "dapr.io/control-plane")]
+    control_plane: Option<Box<str>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    #[serde(default)]
+    phase: Option<Box<str>>,
+    #[serde(default)]
+    container_statuses: Option<Vec<ContainerStatus>>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct ContainerStatus {
+    #[serde(default)]
+    state: ContainerState,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+struct ContainerState {
+    #[serde(default)]
+    running: Option<Running>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Running {
+    #[serde(default)]
+    started_at: Box<str>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Spec {
+    #[serde(default)]
+    containers: Option<Vec<Container>>,
+    #[serde(default)]
+    init_containers: Option<Vec<Container>>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct Container {
+    #[serde(default)]
+    args: Option<Vec<Box<str>>>,
+    #[serde(default)]
+    env: Option<Vec<Variable>>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct Variable {
+    #[serde(default)]
+    name: Box<str>,
+    #[serde(default)]
+    value: Option<Box<str>>,
+}
+
+/// The trust anchors that a pod read at its start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Anchors {
+    /// Known from the pod's environment.
+    Seen(Box<[CertificateId]>),
+    /// The anchors that were published at this time (Unix seconds).
+    ReadAt(i64),
+}
+
+impl Anchors {
+    /// Whether the processes lack `root` until they restart.
+    pub(super) fn lack(&self, root: NewRoot) -> bool {
+        match self {
+            Self::Seen(anchors) => !anchors.contains(&root.id),
+            Self::ReadAt(time) => root.published.is_none_or(|published| *time < published),
+        }
+    }
+}
+
+impl PodObject {
+    /// `None` if the processes follow the published anchors, or have ended.
+    pub(super) fn anchors(&self) -> Option<Anchors> {
+        if matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed")) {
+            return None;
+        }
+        self.sidecar_anchors().or_else(|| self.scheduler_anchors())
+    }
+
+    /// An unreadable value counts as unknown anchors.
+    fn sidecar_anchors(&self) -> Option<Anchors> {
+        let variable =
+            self.containers().flat_map(|container| &container.env).flatten().find(|entry| &*entry.name == ANCHORS)?;
+        Some(Anchors::Seen(CertificateId::all_of(variable.value.as_deref().unwrap_or_default().as_bytes())))
+    }
+
+    /// Uses the earliest start of its running containers.
+    fn scheduler_anchors(&self) -> Option<Anchors> {
+        let annotations = self.metadata.annotations.as_ref()?;
+        let is_rust =
+            self.metadata.labels.as_ref().is_some_and(|labels| labels.implementation.as_deref() == Some(RUST));
+        let has_etcd = || !self.containers().flat_map(|c| &c.args).flatten().any(|arg| &**arg == WITHOUT_ETCD);
+        if annotations.control_plane.as_deref() != Some(SCHEDULER) || is_rust || !has_etcd() {
+            return None;
+        }
+        let running =
+            self.status.container_statuses.iter().flatten().filter_map(|status| status.state.running.as_ref());
+        // An unreadable time counts as long ago.
+        let started = |running: &Running| {
+            OffsetDateTime::parse(&running.started_at, &Rfc3339).map_or(0, OffsetDateTime::unix_timestamp)
+        };
+        running.map(started).min().map(Anchors::ReadAt)
+    }
+
+    fn containers(&self) -> impl Iterator<Item = &Container> {
+        self.spec.containers.iter().chain(&self.spec.init_containers).flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const STARTED: i64 = 1_767_225_605;
+
+    fn scheduler(change: impl FnOnce(&mut Value)) -> Option<Anchors> {
+        let state = |time: &str| json!({"name": time, "state": {"running": {"startedAt": time}}});
+        let mut pod = json!({
+            "metadata": {"annotations": {"dapr.io/control-plane": "scheduler"}},
+            "spec": {"containers": [{"args": ["--etcd-embed=true"]}, {"name": "another"}]},
+            "status": {
+                "phase": "Running",
+                "containerStatuses": [state("2026-01-01T00:00:09Z"), state("2026-01-01T00:00:05Z")],
+            },
+        });
+        change(&mut pod);
+        serde_json::from_value::<PodObject>(pod).unwrap().anchors()
+    }
+
+    #[test]
+    fn a_scheduler_uses_the_anchors_of_its_last_start() {
+        let anchors = scheduler(|_| {}).unwrap();
+        assert_eq!(anchors, Anchors::ReadAt(STARTED), "the earliest of its containers");
+        let id = CertificateId::of(b"root");
+        for (published, lacks) in [(None, true), (Some(STARTED + 1), true), (Some(STARTED), false)] {
+            assert_eq!(anchors.lack(NewRoot { id, published }), lacks, "{published:?}");
+        }
+        let unreadable = scheduler(|pod| {
+            pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = json!("yesterday");
+        });
+        assert_eq!(unreadable, Some(Anchors::ReadAt(0)));
+    }
+
+    #[test]
+    fn pods_that_follow_the_published_anchors_or_have_ended_are_not_counted() {
+        type Change = fn(&mut Value);
+        let followers: [(&str, Change); 6] = [
+            ("in Rust", |pod| pod["metadata"]["labels"]["dapr.io/implementation"] = json!("rust")),
+            ("no scheduler", |pod| pod["metadata"]["annotations"]["dapr.io/control-plane"] = json!("placement")),
+            ("no control plane", |pod| pod["metadata"]["annotations"] = Value::Null),
+            ("its etcd is elsewhere", |pod| pod["spec"]["containers"][0]["args"][0] = json!("--etcd-embed=false")),
+            ("ended", |pod| pod["status"]["phase"] = json!("Failed")),
+            ("waits", |pod| {
+                pod["status"]["containerStatuses"] = json!([{"state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
+            }),
+        ];
+        for (what, change) in followers {
+            assert_eq!(scheduler(change), None, "{what}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The images of a pod, as its certificates list them (docs/compatibility/sentry.md#images).
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+/// Largest size of the list, which is enough for some 35 containers. A tenant chooses the size, and the list is part of
+/// the pod cache and of every handshake.
+pub const MAX_BYTES: usize = 8 * 1024;
+/// Name of the sidecar's container.
+const SIDECAR: &str = "daprd";
+/// Characters that Go's JSON escapes although it need not.
+const GO_ESCAPES: [(char, &str); 5] =
+    [('<', r"\u003c"), ('>', r"\u003e"), ('&', r"\u0026"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Images {
+    /// The caller is no pod, or has no containers.
+    #[default]
+    Unknown,
+    Json(Arc<str>),
+    /// Over [`MAX_BYTES`]. The certificate then lists none, because a part of the list would pass for all of it.
+    TooLarge,
+}
+
+/// A container that runs as long as its pod.
+#[derive(Debug, Clone, Copy)]
+pub struct Container<'a> {
+    pub name: &'a str,
+    pub image: &'a str,
+    /// `imageID` of its status; empty before it has started.
+    pub image_id: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Entry<'a> {
+    role: &'static str,
+    container_name: &'a str,
+    image: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    digest: &'a str,
+}
+
+impl Images {
+    pub fn of<'a>(containers: impl Iterator<Item = Container<'a>>) -> Self {
+        let entries: Vec<_> = containers.map(entry).collect();
+        if entries.is_empty() {
+            return Self::Unknown;
+        }
+        let json = serde_json::to_string(&entries).expect("strings can be serialized");
+        let json = GO_ESCAPES.iter().fold(json, |json, (character, escape)| json.replace(*character, escape));
+        if json.len() > MAX_BYTES { Self::TooLarge } else { Self::Json(json.into()) }
+    }
+
+    /// `None` if the certificate lists no images.
+    pub fn json(&self) -> Option<&str> {
+        match self {
+            Self::Json(json) => Some(json),
+            Self::Unknown | Self::TooLarge => None,
+        }
+    }
+}
+
+fn entry(Container { name, image, image_id }: Container<'_>) -> Entry<'_> {
+    let digest = match image_id.rsplit_once('@') {
+        Some((_, digest)) => digest,
+        None if image_id.starts_with("sha256:") => image_id,
+        None => "",
+    };
+    Entry { role: if name == SIDECAR { "daprd" } else { "app" }, container_name: name, image, digest }
+}
