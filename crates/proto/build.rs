@@ -24,6 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".daprcp.raft.v1")
         // Equal messages get equal encodings. The order of a `HashMap` is random.
         .btree_map(".dapr.proto.placement.v1")
+        .btree_map(".dapr.proto.scheduler.v1")
         .btree_map(".daprcp.raft.v1")
         .btree_map(".daprcp.jobs.v1.Header")
         .compile_fds(descriptors)?;

@@ -11,9 +11,9 @@ use runtime::args::LogArgs;
 use runtime::duration::GoDuration;
 use runtime::{RunsAsRoot, is_truthy};
 
-use crate::core::{Limits, STREAMS_GONE_AFTER, Settings};
-use crate::hub::HubOptions;
 use crate::raft::{Discovery, Members, ReplicaOptions};
+use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
+use actor_placement::hub::HubOptions;
 
 /// Upstream's default for `--metrics-listen-address`, which it ignores too.
 const ANY: &str = "0.0.0.0";
@@ -57,7 +57,7 @@ pub struct Args {
     /// TCP port of the health endpoint.
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     pub healthz_port: u16,
-    /// Accepted for compatibility. The health endpoint listens on all addresses.
+    /// Address of the health endpoint; empty means all addresses.
     #[arg(long, value_name = "ADDRESS", default_value = "")]
     pub healthz_listen_address: String,
     /// Require mTLS on the gRPC port and the Raft port.
@@ -171,6 +171,7 @@ pub enum ConfigError {
 pub struct Config {
     pub listen_address: String,
     pub port: u16,
+    pub healthz_address: String,
     pub healthz_port: u16,
     /// `None` if metrics are disabled.
     pub metrics_port: Option<u16>,
@@ -222,6 +223,7 @@ impl Args {
                 || is_truthy(environment.metadata_enabled.as_deref().unwrap_or_default()),
             listen_address: self.listen_address,
             port: self.port,
+            healthz_address: self.healthz_listen_address,
             healthz_port: self.healthz_port,
             metrics_port: self.enable_metrics.then_some(self.metrics_port),
         })
@@ -285,9 +287,6 @@ impl Args {
     }
 
     fn warn_of_ignored(&self) {
-        if !self.healthz_listen_address.is_empty() {
-            tracing::warn!("--healthz-listen-address has no effect: the health endpoint listens on all addresses");
-        }
         if self.metrics_listen_address != ANY {
             tracing::warn!("--metrics-listen-address has no effect: metrics listen on --listen-address");
         }

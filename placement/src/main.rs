@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use placement::args::{Args, Environment};
 
 fn main() -> ExitCode {
+    runtime::set_commit(option_env!("DAPRCP_COMMIT"));
     let args: Args = runtime::args::parse("placement");
     if let Err(error) = runtime::logging::init("dapr.placement", &args.log) {
         eprintln!("{error}");

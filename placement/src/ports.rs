@@ -7,8 +7,8 @@ use runtime::health::Target;
 use runtime::{BoxError, CancellationToken};
 use tokio::net::TcpListener;
 
-use crate::grpc::PlacementService;
 use crate::raft::PeerServer;
+use actor_placement::grpc::PlacementService;
 
 pub struct RaftPort {
     pub address: String,

@@ -1,14 +1,12 @@
-//! Placement's replicated state and its leader. The crate `raft` has the log itself.
+//! Placement's member of its Raft cluster. The crate `raft` has the log itself.
 //!
 //! | part | does |
 //! |---|---|
-//! | [`Replica`] | starts a member, proposes records, hands leadership over |
-//! | [`Leadership`] | whether this replica leads, and with which replicated state |
-//! | `ledgers` | the records of the log and the state of its state machine |
+//! | [`Replica`] | starts a member, and hands leadership over |
+//! | [`LeadershipTask`] | tells the hub whether this replica leads |
 //! | `port` | the Raft port |
 //! | `upstream` | whether upstream's placement takes over |
 
-mod ledgers;
 mod port;
 mod upstream;
 
@@ -16,20 +14,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_placement::core::Ledger;
+use actor_placement::ledgers::{NamespaceRecord, ReplicatedState};
+use actor_placement::member::{Leadership, Member};
 use futures::future::join_all;
 use identity::{Security, SpiffeId};
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::core::Ledger;
 pub use ::raft::{
-    CandidacyTask, DepartedTask, Discovery, Members, MembershipTask, NodeId, NotReplicated, Status as NodeStatus,
-    Store, Suspension, Transport, Work, seed_thread,
+    CandidacyTask, DepartedTask, Discovery, Members, MembershipTask, NodeId, Status as NodeStatus, Store, Suspension,
+    Transport, Work, seed_thread,
 };
-use ::raft::{Channels, Machine, Member, Node, OpenError, Options, Shrinking, StartError};
-use ledgers::ReplicatedState;
-pub use ledgers::{Ledgers, NamespaceRecord};
+use ::raft::{Channels, Node, OpenError, Options, Shrinking, StartError};
 pub use port::PeerServer;
 use upstream::Upstream;
 
@@ -80,8 +78,7 @@ pub enum ReplicaError {
 #[derive(Clone)]
 pub struct Replica {
     node: Node,
-    machine: Machine<ReplicatedState>,
-    leadership: watch::Receiver<Leadership>,
+    member: Member,
     upstream: Upstream,
 }
 
@@ -125,7 +122,7 @@ impl Replica {
         // No other replica can reach a loopback address, so none can call this one.
         let founding_delay = if is_loopback(&address) { Duration::ZERO } else { FOUNDING_DELAY };
         let options = Options {
-            me: Member { name: options.id, address },
+            me: ::raft::Member { name: options.id, address },
             members: options.members,
             discovery: options.discovery,
             shrinking: Shrinking::WhenMembersStop,
@@ -133,10 +130,10 @@ impl Replica {
             force_new_cluster: options.force_new_cluster,
             snapshot_after: options.snapshot_after,
         };
-        let (node, machine, tasks) = Node::start(options, store, transport).await?;
-        let (changes, leadership) = watch::channel(Leadership::default());
+        let (node, machine, tasks) = Node::start::<ReplicatedState>(options, store, transport).await?;
+        let (member, changes) = Member::new(node.clone(), machine);
         let upstream = Upstream::default();
-        let replica = Self { node, machine, leadership, upstream: upstream.clone() };
+        let replica = Self { node, member, upstream: upstream.clone() };
         let tasks = ReplicaTasks {
             leadership: LeadershipTask { replica: replica.clone(), task: tasks.leadership, changes },
             membership: tasks.membership,
@@ -151,15 +148,8 @@ impl Replica {
         self.node.clone()
     }
 
-    pub fn id(&self) -> &str {
-        &self.node.member().name
-    }
-
-    /// Name of the replica with this [`StreamId::replica`](crate::core::StreamId), or the number itself if it is no
-    /// member.
-    pub fn name_of(&self, replica: u64) -> String {
-        let member = self.node.members().into_values().find(|member| node_id(&member.name) == replica);
-        member.map_or_else(|| replica.to_string(), |member| member.name)
+    pub fn member(&self) -> &Member {
+        &self.member
     }
 
     pub fn address(&self) -> &str {
@@ -171,25 +161,6 @@ impl Replica {
         self.node.number()
     }
 
-    pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.leadership.clone()
-    }
-
-    /// Until when this replica is proven to lead; `None` if it is not.
-    pub fn leads_until(&self) -> Option<Instant> {
-        self.node.leads_until()
-    }
-
-    /// The replicated state, as far as this replica knows it.
-    pub fn ledgers(&self) -> Ledgers {
-        self.machine.read().ledgers
-    }
-
-    /// Returns after a majority has stored the record.
-    pub async fn propose(&self, record: NamespaceRecord) -> Result<(), NotReplicated> {
-        self.node.propose(record.encode()).await
-    }
-
     /// Raft address of the leader, if another replica leads.
     pub fn leader(&self) -> Option<String> {
         self.node.leader()
@@ -197,14 +168,6 @@ impl Replica {
 
     pub fn status(&self) -> NodeStatus {
         self.node.status()
-    }
-
-    fn describe(&self, leadership: ::raft::Leadership) -> Leadership {
-        match leadership {
-            ::raft::Leadership::Unknown => Leadership::Unknown,
-            ::raft::Leadership::Following => Leadership::Following,
-            ::raft::Leadership::Leading { term } => Leadership::Leading { term, ledgers: Arc::new(self.ledgers()) },
-        }
     }
 
     /// Hands leadership to the most up-to-date member, or to upstream's placement. Returns when another member leads,
@@ -219,9 +182,10 @@ impl Replica {
     /// Upstream's placement gives out newer tables from now on. At the next start, the hosts of the old ones would be
     /// held, and new hosts would wait for them.
     async fn clear_tables(&self) {
-        let clear =
-            |(namespace, ledger): (_, Ledger)| self.propose(NamespaceRecord { namespace, record: ledger.clearing() });
-        let cleared = join_all(self.ledgers().into_iter().map(clear));
+        let clear = |(namespace, ledger): (_, Ledger)| {
+            self.member.propose(NamespaceRecord { namespace, record: ledger.clearing() })
+        };
+        let cleared = join_all(self.member.ledgers().into_iter().map(clear));
         match tokio::time::timeout(CLEAR_LIMIT, cleared).await {
             Ok(all) if all.iter().all(Result::is_ok) => tracing::info!("upstream's placement takes over"),
             _ => tracing::warn!(
@@ -242,29 +206,6 @@ impl Replica {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Leadership {
-    /// No leader is known.
-    #[default]
-    Unknown,
-    Following,
-    /// This replica leads, and has applied all entries committed before.
-    Leading {
-        /// Raft term. A new term is a new leadership, even if this replica led before.
-        term: u64,
-        /// Replicated state at the start of the term.
-        ledgers: Arc<Ledgers>,
-    },
-    /// Upstream's placement leads, so this replica must not have streams.
-    Upstream,
-}
-
-impl Leadership {
-    pub fn is_leading(&self) -> bool {
-        matches!(self, Self::Leading { .. })
-    }
-}
-
 /// Follows Raft, and is the only writer of [`Leadership`].
 pub struct LeadershipTask {
     replica: Replica,
@@ -280,7 +221,8 @@ impl LeadershipTask {
             loop {
                 let now = *leadership.borrow_and_update();
                 let upstream_until = upstream.borrow_and_update().leads_until();
-                let now = if upstream_until.is_some() { Leadership::Upstream } else { self.replica.describe(now) };
+                let now =
+                    if upstream_until.is_some() { Leadership::Upstream } else { self.replica.member.describe(now) };
                 let has_changed = self.changes.send_if_modified(|known| {
                     let is_new = *known != now;
                     *known = now;
@@ -304,11 +246,6 @@ impl LeadershipTask {
             ended = follow => ended,
         }
     }
-}
-
-/// Number of a replica in [`StreamId`](crate::core::StreamId): the FNV-1a hash of its id, so that all replicas agree.
-pub fn node_id(id: &str) -> u64 {
-    id.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 fn is_loopback(address: &str) -> bool {

@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::core::{Host, SidecarVersion};
-use crate::hub::{HubHandle, NamespaceSummary};
 use crate::raft::Replica;
+use actor_placement::core::{Host, SidecarVersion};
+use actor_placement::hub::{HubHandle, NamespaceSummary};
 
 /// Number of REPORT in the protocol.
 const REPORT: u64 = 1;
@@ -98,6 +98,8 @@ fn is_zero(value: &Value) -> bool {
 mod tests {
     use std::time::Duration;
 
+    use actor_placement::core::Protocol;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -119,7 +121,8 @@ mod tests {
         };
         let hosts = vec![(host, Some(SidecarVersion::V118))];
         assert_eq!(
-            render(&[NamespaceSummary { namespace: "default".into(), version: 3, hosts }]).to_string(),
+            render(&[NamespaceSummary { namespace: "default".into(), version: 3, protocol: Protocol::Ring, hosts }])
+                .to_string(),
             r#"{"tables":{"default":{"hosts":[{"name":"10.244.0.5:50002","entities":["a","b"],"id":"app","api_level":20,"namespace":"default","operation":1}],"version":3}}}"#
         );
     }
@@ -127,7 +130,7 @@ mod tests {
     #[test]
     fn empty_fields_are_omitted() {
         assert_eq!(render(&[]).to_string(), "{}");
-        let summary = NamespaceSummary { namespace: "ns".into(), version: 0, hosts: vec![] };
+        let summary = NamespaceSummary { namespace: "ns".into(), version: 0, protocol: Protocol::Ring, hosts: vec![] };
         assert_eq!(render(&[summary]).to_string(), r#"{"tables":{"ns":{}}}"#);
     }
 }

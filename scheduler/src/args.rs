@@ -3,12 +3,16 @@
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
+use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
 use clap::Parser;
 use identity::workload::{AnchorSource, Host, SentryAccess, TokenError, TokenSource, WorkloadOptions};
 use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
 use raft::{Discovery, Members};
 use runtime::args::{KubeArgs, LogArgs};
+use runtime::duration::GoDuration;
 
 use crate::address::Broadcast;
 use crate::core::Quotas;
@@ -38,7 +42,7 @@ pub struct Args {
     /// TCP port of the health endpoint.
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     pub healthz_port: u16,
-    /// Accepted for compatibility: the health endpoint listens on all addresses.
+    /// Address of the health endpoint; empty means all.
     #[arg(long, value_name = "ADDRESS", default_value = "")]
     pub healthz_listen_address: String,
     /// Serve and require mTLS; always in Kubernetes.
@@ -79,6 +83,8 @@ pub struct Args {
     /// Flags of the store.
     #[command(flatten)]
     pub store: StoreArgs,
+    #[command(flatten)]
+    pub placement: PlacementArgs,
     /// Serve Prometheus metrics on --metrics-port.
     #[arg(long, default_value_t = true)]
     pub enable_metrics: bool,
@@ -136,7 +142,7 @@ pub struct StoreArgs {
     #[arg(long, value_name = "MODE", default_value = "revision")]
     pub etcd_compaction_mode: String,
     /// No effect: there is no etcd.
-    #[arg(long, value_name = "RETENTION", default_value = "1000000")]
+    #[arg(long, value_name = "RETENTION", default_value = "10000")]
     pub etcd_compaction_retention: String,
     /// No effect: there is no etcd.
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
@@ -162,6 +168,31 @@ pub struct StoreArgs {
     /// No effect: there is no etcd.
     #[arg(long, value_name = "LEVEL", default_value = "basic")]
     pub etcd_metrics: String,
+}
+
+/// Flags of actor placement. The last three are not upstream's.
+#[derive(clap::Args, Clone, Debug)]
+#[command(next_help_heading = "Placement")]
+pub struct PlacementArgs {
+    /// Place actors while no placement service runs.
+    #[arg(long)]
+    pub placement_enabled: bool,
+    /// Time that a sidecar has to install a table. After it, its stream is closed.
+    #[arg(long, value_name = "DURATION", default_value = "8s")]
+    pub placement_disseminate_timeout: GoDuration,
+    /// Time after a round in which changes are collected for the next one; 0s adapts to the load.
+    #[arg(long, value_name = "DURATION", default_value = "0s")]
+    pub placement_disseminate_coalesce_window: GoDuration,
+    /// Time that a host stays in the table after the replica with its stream was lost.
+    #[arg(long, value_name = "DURATION", default_value = "30s")]
+    pub placement_disseminate_hold: GoDuration,
+    /// TCP port on which the protocol of the placement service is served too, for sidecars before 1.19.
+    #[arg(long, value_name = "PORT")]
+    pub placement_port: Option<u16>,
+    /// Address that leads to --port of any replica, such as a Service. Sidecars then spread over the replicas, and keep
+    /// their actors when another replica restarts. By default all use the replica with the smallest address.
+    #[arg(long, value_name = "HOST:PORT", value_parser = raft::peer_address)]
+    pub placement_leader_address: Option<String>,
 }
 
 /// The environment variables that are read.
@@ -204,6 +235,8 @@ pub enum ConfigError {
     Quota { of: &'static str, text: String },
     #[error("invalid value for --max-job-size: {0:?} is not a quantity from 4Mi to 1Gi")]
     JobSize(String),
+    #[error("invalid value for --placement-disseminate-{flag}: {value} is not {allowed}")]
+    Duration { flag: &'static str, value: GoDuration, allowed: &'static str },
     /// The address of a replica has another form.
     #[error("incorrect format for initialPeerList: {0}. Should contain <id>=http://<ip>:<peer-port>")]
     Peer(String),
@@ -233,10 +266,12 @@ pub struct Config {
     /// Address of the endpoint for `dapr scheduler`.
     pub cli_address: String,
     pub cli_port: u16,
+    pub healthz_address: String,
     pub healthz_port: u16,
     /// `None` if metrics are disabled.
     pub metrics_port: Option<u16>,
     pub store: StoreOptions,
+    pub placement: PlacementOptions,
     /// SPIFFE ID of all replicas.
     pub identity: SpiffeId,
     /// `None` without mTLS.
@@ -245,6 +280,35 @@ pub struct Config {
     pub kube: Option<KubeArgs>,
     /// Whether the scheduler may run as root.
     pub root_allowed: bool,
+}
+
+/// Settings of actor placement.
+#[derive(Clone, Debug)]
+pub struct PlacementOptions {
+    pub is_enabled: bool,
+    /// Also without the flag, because this replica may lead others that have it.
+    pub settings: Settings,
+    /// `--placement-port`.
+    pub port: Option<u16>,
+    /// `--placement-leader-address`.
+    pub address: Option<Arc<str>>,
+}
+
+impl PlacementArgs {
+    fn options(&self) -> Result<PlacementOptions, ConfigError> {
+        let at_least = |flag, value: GoDuration, (least, allowed)| {
+            value.to_std().filter(|time| *time >= least).ok_or(ConfigError::Duration { flag, value, allowed })
+        };
+        let (positive, any) = ((Duration::from_nanos(1), "above zero"), (Duration::ZERO, "zero or more"));
+        let settings = Settings {
+            limits: Limits::with_disseminate(at_least("timeout", self.placement_disseminate_timeout, positive)?),
+            coalesce_window: at_least("coalesce-window", self.placement_disseminate_coalesce_window, any)?,
+            hold: at_least("hold", self.placement_disseminate_hold, any)? + STREAMS_GONE_AFTER,
+            ..Settings::default()
+        };
+        let address = self.placement_leader_address.as_deref().map(Into::into);
+        Ok(PlacementOptions { is_enabled: self.placement_enabled, settings, port: self.placement_port, address })
+    }
 }
 
 /// Settings of the store.
@@ -287,6 +351,7 @@ impl Args {
         let workload = self.workload(environment, host, &trust_domain, &namespace)?;
         Ok(Config {
             store: self.store_options(host, &namespace)?,
+            placement: self.placement.options()?,
             identity: SpiffeId::control_plane(trust_domain, namespace, ControlPlaneService::Scheduler),
             workload,
             root_allowed: host == Host::Standalone || environment.root_allowed,
@@ -296,6 +361,7 @@ impl Args {
             cli_port: self.store.etcd_client_port,
             listen_address: self.listen_address,
             port: self.port,
+            healthz_address: self.healthz_listen_address,
             healthz_port: self.healthz_port,
             metrics_port: self.enable_metrics.then_some(self.metrics_port),
         })
@@ -379,9 +445,6 @@ impl Args {
     }
 
     fn warn_of_ignored(&self) {
-        if !self.healthz_listen_address.is_empty() {
-            tracing::warn!("--healthz-listen-address has no effect: the health endpoint listens on all addresses");
-        }
         if self.metrics_listen_address != ANY {
             tracing::warn!("--metrics-listen-address has no effect: metrics listen on --listen-address");
         }

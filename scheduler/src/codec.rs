@@ -34,6 +34,8 @@ pub struct Entry {
     pub omitted: u64,
     /// The format of the cluster from this entry on; 0 if it stays.
     pub format: u32,
+    /// A record of actor placement; empty in all other entries.
+    pub placement: Vec<u8>,
 }
 
 /// The beginning of an entry. Encoded records must follow.
@@ -49,6 +51,11 @@ pub fn takeover_end(omitted: u64) -> Vec<u8> {
 /// An entry that raises the format of the cluster.
 pub fn raise(format: u32) -> Vec<u8> {
     encoded::Batch { format, ..encoded::Batch::default() }.encode_to_vec()
+}
+
+/// An entry with a record of actor placement.
+pub fn placement(placement: Vec<u8>) -> Vec<u8> {
+    encoded::Batch { placement, ..encoded::Batch::default() }.encode_to_vec()
 }
 
 /// Encodes a record as part of an entry.
@@ -78,9 +85,9 @@ pub fn write_record(record: &Record) -> Vec<u8> {
 }
 
 pub fn read_entry(bytes: &[u8]) -> Result<Entry, Unreadable> {
-    let encoded::Batch { term, number, records, complete, format, omitted } = encoded::Batch::decode(bytes)?;
+    let encoded::Batch { term, number, records, complete, format, omitted, placement } = encoded::Batch::decode(bytes)?;
     let records = records.into_iter().map(|record| read_record(record.change)).collect::<Result<_, _>>()?;
-    Ok(Entry { proposal: ProposalId { term, number }, records, is_complete: complete, omitted, format })
+    Ok(Entry { proposal: ProposalId { term, number }, records, is_complete: complete, omitted, format, placement })
 }
 
 fn read_record(change: Option<encoded::record::Change>) -> Result<Record, Unreadable> {
@@ -187,7 +194,14 @@ mod tests {
     fn an_entry_has_the_records_that_were_put_into_it() {
         let own = ProposalId { term: 3, number: 1 << 40 };
         let entry = records().iter().map(write_record).fold(begin_entry(own), |entry, next| [entry, next].concat());
-        let mut expected = Entry { proposal: own, records: records(), is_complete: false, omitted: 0, format: 0 };
+        let mut expected = Entry {
+            proposal: own,
+            records: records(),
+            is_complete: false,
+            omitted: 0,
+            format: 0,
+            placement: Vec::new(),
+        };
         assert_eq!(read_entry(&entry).expect("readable"), expected);
         (expected.is_complete, expected.omitted, expected.format) = (true, 3, 2);
         assert_eq!(read_entry(&[entry, takeover_end(3), raise(2)].concat()).expect("readable"), expected);

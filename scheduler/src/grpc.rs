@@ -9,7 +9,8 @@ mod sidecar_service;
 
 use std::sync::Arc;
 
-use grpc_server::RequestBody;
+use actor_placement::grpc::{PlacementService, RENDEZVOUS_PATH};
+use grpc_server::{LastRead, RequestBody};
 use http::{Request, Response};
 use identity::Peer;
 use proto::scheduler::v1::scheduler_server::SchedulerServer;
@@ -30,6 +31,8 @@ const MAX_STREAM_MESSAGE: usize = 256 << 10;
 #[derive(Clone)]
 pub struct SidecarServer {
     service: SchedulerServer<SidecarService>,
+    /// `None` without `--placement-enabled`.
+    placement: Option<PlacementService>,
     budgets: Budgets,
     /// Size limit of a request.
     longest: usize,
@@ -37,15 +40,16 @@ pub struct SidecarServer {
 
 impl SidecarServer {
     /// `job`: size limit of a job.
-    pub fn new(service: SidecarService, job: usize) -> Self {
+    pub fn new(service: SidecarService, placement: Option<PlacementService>, job: usize) -> Self {
         let service = SchedulerServer::new(service).max_encoding_message_size(usize::MAX);
-        Self { service, budgets: Budgets::new(job), longest: job + BESIDES_CONTENT }
+        Self { service, placement, budgets: Budgets::new(job), longest: job + BESIDES_CONTENT }
     }
 }
 
 /// Handles the requests of one connection.
 pub struct Connection {
     service: SchedulerServer<SidecarService>,
+    placement: Option<(PlacementService, LastRead)>,
     peer: Peer,
     budget: Arc<Budget>,
     longest: usize,
@@ -55,7 +59,14 @@ impl grpc_server::Service for SidecarServer {
     type Connection = Connection;
 
     fn connect(&self, peer: Peer, _stop: CancellationToken) -> Connection {
-        Connection { service: self.service.clone(), budget: self.budgets.of(&peer), peer, longest: self.longest }
+        let placement = self.placement.clone().map(|service| (service, LastRead::default()));
+        Connection {
+            service: self.service.clone(),
+            placement,
+            budget: self.budgets.of(&peer),
+            peer,
+            longest: self.longest,
+        }
     }
 }
 
@@ -63,6 +74,12 @@ impl grpc_server::Connection for Connection {
     type Body = Body;
 
     async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
+        if let Some((placement, last_read)) =
+            self.placement.as_ref().filter(|_| request.uri().path() == RENDEZVOUS_PATH)
+        {
+            // Boxed, because all other calls would have its size.
+            return Box::pin(placement.answer_rendezvous(&self.peer, request.into_body(), last_read.clone())).await;
+        }
         let reservation = Arc::new(Reservation::new(self.budget.clone()));
         let is_stream = request.uri().path().ends_with("/WatchJobs");
         let longest = if is_stream { MAX_STREAM_MESSAGE } else { self.longest };
@@ -74,6 +91,10 @@ impl grpc_server::Connection for Connection {
         response.map(|body| {
             if is_stream { MeteredBody::stream(body, reservation) } else { MeteredBody::answer(body, reservation) }
         })
+    }
+
+    fn last_read(&self) -> Option<LastRead> {
+        self.placement.as_ref().map(|(_, last_read)| last_read.clone())
     }
 
     fn ended(&self, _end: grpc_server::End) {}

@@ -50,7 +50,7 @@ use self::streams::{ReadChange, Streams};
 use self::times::CHECK_INTERVAL;
 use self::writer::{Proposed, Writer};
 use crate::clock;
-use crate::core::{Addresses, Change, DeliveryTracker, DiskError, Event, Job, Outcome, StreamId, Watch};
+use crate::core::{Change, DeliveryTracker, DiskError, Event, HostList, Job, Listed, Offer, Outcome, StreamId, Watch};
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::outbox::Outbox;
@@ -73,6 +73,8 @@ pub struct HubParts {
     pub address: Arc<str>,
     /// Number of replicas in the configuration.
     pub configured_replicas: usize,
+    /// Whether this replica places actors.
+    pub offer: watch::Receiver<Offer>,
     pub limits: Limits,
     pub metrics: Metrics,
 }
@@ -84,9 +86,9 @@ pub struct Hub {
     /// For tasks that read streams.
     handle: HubHandle,
     /// The list of replicas for sidecars.
-    hosts: watch::Sender<Addresses>,
-    /// Number of this replica in [`Addresses`]. Differs at each start.
-    generation: u64,
+    hosts: watch::Sender<HostList>,
+    /// This replica in that list.
+    listed: Listed,
     tracker: DeliveryTracker,
     streams: Streams,
     last_stream: u64,
@@ -107,14 +109,15 @@ pub struct Hub {
 impl Hub {
     pub fn new(parts: HubParts) -> (Self, HubHandle) {
         let (inbox_tx, inbox) = mpsc::channel(INBOX_CAPACITY);
-        let (hosts, hosts_rx) = watch::channel(Addresses::new());
+        let (hosts, hosts_rx) = watch::channel(HostList::default());
         let handle = HubHandle { inbox: inbox_tx, hosts: hosts_rx };
+        let listed = Listed { generation: rand::random(), offer: parts.offer.borrow().clone() };
         let hub = Self {
             leadership: parts.replica.node.leadership(),
             inbox,
             handle: handle.clone(),
             hosts,
-            generation: rand::random(),
+            listed,
             tracker: DeliveryTracker::default(),
             streams: Streams::new(parts.metrics.clone()),
             last_stream: 0,
@@ -140,8 +143,9 @@ impl Hub {
         }
         self.end_streams();
         // A sidecar of 1.16 or 1.17 exits if the stream for this list ends without one.
-        if self.hosts.borrow().is_empty() {
-            self.set_hosts([(self.parts.address.clone(), self.generation)].into());
+        if self.hosts.borrow().replicas.is_empty() {
+            let replicas = [(self.parts.address.clone(), self.listed.clone())].into();
+            self.set_hosts(HostList { replicas, ..HostList::default() });
         }
         Ok(())
     }
@@ -220,6 +224,7 @@ impl Hub {
             }
         }
         self.step(Event::Tick);
+        self.check_offer();
         self.check_hosts();
         self.update_metrics();
         Ok(())
@@ -252,11 +257,14 @@ impl Hub {
         }
     }
 
-    fn set_hosts(&mut self, hosts: Addresses) {
-        if *self.hosts.borrow() != hosts {
-            tracing::info!(hosts = ?hosts.keys(), "list of replicas for sidecars changed");
-            self.hosts.send_replace(hosts);
+    fn set_hosts(&mut self, list: HostList) {
+        if self.hosts.borrow().replicas != list.replicas {
+            tracing::info!(hosts = ?list.replicas.keys(), "list of replicas for sidecars changed");
         }
+        if let Some(leader) = &mut self.leader {
+            leader.dispatcher.set_host_list(list.clone());
+        }
+        self.hosts.send_if_modified(|known| std::mem::replace(known, list) != *known);
     }
 
     fn read_updates(&mut self) {
@@ -316,6 +324,9 @@ impl Hub {
             Input::Write(write) if self.leader.is_some() => self.writer.push(write),
             Input::Write(Write { reply: Some(reply), .. }) => drop(reply.send(Err(Refusal::NotLeading))),
             Input::Write(Write { reply: None, .. }) => {}
+            Input::Unserved { audiences, reply } => {
+                drop(reply.send(self.leader.as_ref().and_then(|leader| leader.dispatcher.unserved(audiences))));
+            }
             Input::Importing => self.step(Event::Importing),
             Input::StreamOpened { watch, outbox, results } => self.open_stream(watch, outbox, results),
             Input::StreamResult { stream, id, outcome } => self.answered(stream, id, outcome),

@@ -103,6 +103,14 @@ impl JobStore {
         Some(jobs.get(key)?.spec.upload?.size)
     }
 
+    /// Ids of the replicas that vote and answer the leader.
+    pub fn live_replicas(&self) -> Result<Vec<String>, Refusal> {
+        let (node, missing) = (&self.replica.node, self.replica.node.status().missing);
+        let live =
+            node.members().into_values().map(|member| member.name).filter(|name| !missing.contains(name)).collect();
+        if self.leads() { Ok(live) } else { Err(Refusal::NotLeading) }
+    }
+
     /// The job with this key, with its whole content.
     pub async fn get(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
         let key = key.to_owned();

@@ -2,12 +2,14 @@
 //! (`docs/compatibility/scheduler.md#the-etcd-api`).
 //!
 //! Clients see upstream's records in two folders, `dapr/jobs/` and `dapr/counters/`. Here a counter is a part of its
-//! job. It appears after the first result of the job, and is deleted with it.
+//! job. It appears after the first result of the job, and is deleted with it. Reads also find a key in
+//! `dapr/leadership/` for each replica that runs.
 
 mod key_range;
 mod proxy;
 mod refusal;
 mod service;
+mod span;
 pub mod stored;
 
 use std::sync::Arc;
@@ -28,6 +30,9 @@ pub trait JobTable: Send + Sync + 'static {
     /// Selected jobs, in the order of their keys.
     fn jobs(&self, selection: &Selection) -> impl Future<Output = Result<Vec<Arc<Job>>, status::Refusal>> + Send;
 
+    /// Ids of the replicas that run.
+    fn replicas(&self) -> Result<Vec<String>, status::Refusal>;
+
     /// Deletes selected jobs, and shows each to `deleted`.
     fn delete(
         &self,
@@ -46,6 +51,10 @@ impl JobTable for JobStore {
 
     async fn jobs(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, status::Refusal> {
         self.list(selection.clone(), |job| job).await
+    }
+
+    fn replicas(&self) -> Result<Vec<String>, status::Refusal> {
+        self.live_replicas()
     }
 
     async fn delete(&self, selection: &Selection, deleted: impl FnMut(Arc<Job>) + Send) -> Result<(), status::Refusal> {

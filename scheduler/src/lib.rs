@@ -17,11 +17,14 @@
 //! | `scheduler.hub` | streams, and all decisions while this replica leads | sidecars, links, Raft, time | streams, links, Raft | stop; ends all streams |
 //! | `scheduler.grpc` | the port for sidecars | sidecars | hub, the leader | stop, then at most 5 s |
 //! | `scheduler.namespaces` | clean-up of deleted namespaces, in Kubernetes | API server | hub | stop |
+//! | `scheduler.undelivered` | the count of due jobs without a stream | hub, time | metrics | stop |
+//! | `scheduler.placement-*`, `placement.*` | actor placement, see [`actors`] | sidecars, Raft, API server | sidecars, Raft, hub | stop |
 //! | `scheduler.cli` | the port for `dapr scheduler` and backups | the CLI | hub, the leader | stop |
 //! | `scheduler.health`, `scheduler.metrics` | their ports | probes, scrapes | | stop |
 
 #![allow(missing_docs, reason = "no other service uses this library")]
 
+pub mod actors;
 pub mod address;
 pub mod args;
 pub mod backup;
@@ -45,6 +48,7 @@ pub mod replicated_state;
 mod scaling;
 pub mod status;
 pub mod takeover;
+mod undelivered;
 pub mod upkeep;
 pub mod volume;
 mod wire;
@@ -53,15 +57,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_placement::Placement;
 use grpc_server::Admission;
 use identity::server::Incoming;
 use identity::{PeerRule, Security};
 use raft::{Channels, Member, Node, Options, PeerService, Shrinking, Store, SuccessionTask};
 use runtime::health::{Health, Target};
-use runtime::{BoxError, TaskSet, admin};
+use runtime::{BoxError, CancellationToken, TaskSet, admin};
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
+use crate::actors::{Actors, Surroundings};
 use crate::args::{Config, StoreOptions};
 use crate::backup::BackupService;
 use crate::grpc::{LeaderClient, LeaderService, SidecarServer, SidecarService};
@@ -124,16 +130,17 @@ pub struct Scheduler {
     pub node: Node,
     pub jobs: JobStore,
     pub hub: HubHandle,
+    pub placement: Placement,
     serving: Arc<Target>,
 }
 
 /// Runs the scheduler until a signal.
 pub async fn run(config: Config) -> Result<(), BoxError> {
-    tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit unknown", runtime::VERSION);
+    tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     runtime::refuse_root(config.root_allowed)?;
     let kube = config.kube.clone();
     let limit = if kube.is_some() { SHUTDOWN_LIMIT + OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
-    let Scheduler { tasks, node, hub, serving, .. } = start(config).await?;
+    let Scheduler { tasks, node, hub, placement, serving, .. } = start(config).await?;
     let leaving = node.clone();
     let leave = async move {
         if let Some(kube) = &kube {
@@ -143,6 +150,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
         if tokio::time::timeout(DRAIN_LIMIT, hub.drain()).await.is_err() {
             tracing::info!("some jobs have no result yet, other replicas will deliver them again");
         }
+        placement.leave().await;
         leaving.hand_over().await;
         if tokio::time::timeout(REPORT_LIMIT, hub.end_streams()).await.is_err() {
             tracing::debug!("no leader knows yet that the streams of this replica have ended");
@@ -160,7 +168,7 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let health = Health::new();
     let mut registry = runtime::metrics::registry(&health);
     let metrics = Metrics::register(&mut registry);
-    let admission = admission(&config);
+    let (actors, admission) = (Actors::new(&config, &mut registry), admission(&config));
     registry.sub_registry_with_prefix("dapr_scheduler").register_collector(Box::new(admission.clone()));
     let (certificate, port) = (health.target("security-provider"), health.target("scheduler-etcd-embed"));
     let serving = Arc::new(health.target("scheduler-server"));
@@ -168,12 +176,12 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
         let listener = admin::listen(&config.listen_address, port).await?;
         tasks.spawn("scheduler.metrics", |stop| admin::serve_metrics(listener, Arc::new(registry), stop));
     }
-    let health_listener = admin::listen("", config.healthz_port).await?;
+    let health_listener = admin::listen(&config.healthz_address, config.healthz_port).await?;
     let health_address = health_listener.local_addr()?;
 
     let listener = admin::listen(&config.listen_address, config.port).await?;
     let address = listener.local_addr()?;
-    let advertised = config.broadcast.clone().address(&config.listen_address, address.port())?;
+    let advertised: Arc<str> = config.broadcast.clone().address(&config.listen_address, address.port())?.into();
     let peers = spawn_identity(&mut tasks, &config, &health)?;
 
     let limits = Limits::new(&config.store.folder.join(STORE_FILE), config.store.quotas, config.store.max_job_size);
@@ -183,23 +191,25 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     spawn_health(&mut tasks, health_listener, &health, replica.clone());
     let (hub, hub_handle) = Hub::new(HubParts {
         replica: replica.clone(),
-        address: advertised.into(),
+        address: advertised.clone(),
         configured_replicas: config.store.members.len(),
+        offer: actors.offer(),
         limits: limits.clone(),
         metrics: metrics.clone(),
     });
     tasks.spawn("scheduler.hub", |stop| hub.run(stop));
     let jobs = JobStore::new(replica.clone(), hub_handle.clone(), limits);
-    tasks.spawn("scheduler.upkeep", |stop| upkeep::run(replica.clone(), jobs.clone(), stop));
+    spawn_upkeep(&mut tasks, &replica, &jobs, &hub_handle, &metrics);
+    let (sidecars, hosts) = (actors.sidecars.clone(), hub_handle.hosts());
+    let around = Surroundings { replica: replica.clone(), peers: peers.clone(), address: advertised, hosts };
+    let placement = actors.start(&mut tasks, &config, around).await?;
 
     let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
     let routes = peer_routes(raft_tasks.service.clone(), &leader, &replica, &hub_handle, &folder);
+    let routes = Routes::from(routes.into_axum_router().merge(placement.links.clone()));
     let peer_server = PeerServer { node: replica.node.clone(), peers: peers.clone(), routes, certificate, port };
     tasks.spawn("scheduler.peers", |stop| peer_server.run(stop));
-    spawn_raft(&mut tasks, replica.node.clone(), raft_tasks, peers.clone());
-    let uplink =
-        UplinkTask::new(replica.node.clone(), peers.security.clone(), peers.identity.clone(), hub_handle.clone());
-    tasks.spawn("scheduler.uplink", |stop| uplink.run(stop));
+    spawn_raft(&mut tasks, replica.node.clone(), raft_tasks, peers.clone(), hub_handle.clone());
     let options = config.store.clone();
     let takeover =
         TakeoverTask { replica: replica.clone(), folder, options, peers: peers.clone(), metrics: metrics.clone() };
@@ -208,16 +218,31 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     spawn_namespaces(&mut tasks, &config, &health, jobs.clone()).await?;
     spawn_cli(&mut tasks, &config, &leader, &replica).await?;
     let service = SidecarService::new(leader, hub_handle.clone(), config.workload.is_some(), metrics);
-    let up = serving.clone();
-    tasks.spawn("scheduler.grpc", |stop| async move {
-        if !peers.wait_for_certificate(&stop).await? {
-            return Ok(());
-        }
-        up.ready();
-        let incoming = Incoming::new(listener, peers.security.server(PeerRule::AnySpiffeId));
-        grpc_server::serve(incoming, SidecarServer::new(service, config.store.max_job_size), admission, stop).await
-    });
-    Ok(Scheduler { tasks, address, health_address, node: replica.node, jobs, hub: hub_handle, serving })
+    let placing = config.placement.is_enabled.then(|| placement.service.clone());
+    let server = SidecarServer::new(service.with_sidecars(sidecars), placing, config.store.max_job_size);
+    tasks.spawn("scheduler.grpc", |stop| serve_sidecars((listener, admission), server, peers, serving.clone(), stop));
+    Ok(Scheduler { tasks, address, health_address, node: replica.node, jobs, hub: hub_handle, placement, serving })
+}
+
+/// Serves the port for sidecars once there is a certificate.
+async fn serve_sidecars(
+    (listener, admission): (TcpListener, Admission),
+    server: SidecarServer,
+    peers: Peers,
+    up: Arc<Target>,
+    stop: CancellationToken,
+) -> Result<(), BoxError> {
+    if !peers.wait_for_certificate(&stop).await? {
+        return Ok(());
+    }
+    up.ready();
+    let incoming = Incoming::new(listener, peers.security.server(PeerRule::AnySpiffeId));
+    grpc_server::serve(incoming, server, admission, stop).await
+}
+
+fn spawn_upkeep(tasks: &mut TaskSet, replica: &Replica, jobs: &JobStore, hub: &HubHandle, metrics: &Metrics) {
+    tasks.spawn("scheduler.upkeep", |stop| upkeep::run(replica.clone(), jobs.clone(), stop));
+    tasks.spawn("scheduler.undelivered", |stop| undelivered::run(replica.clone(), hub.clone(), metrics.clone(), stop));
 }
 
 /// Starts to renew the certificate of this replica.
@@ -337,7 +362,9 @@ fn admission(config: &Config) -> Admission {
         .request_bytes(grpc::budget_for(config.store.max_job_size) / 2 * 3)
 }
 
-fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: Peers) {
+fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: Peers, hub: HubHandle) {
+    let uplink = UplinkTask::new(node.clone(), peers.security.clone(), peers.identity.clone(), hub);
+    tasks.spawn("scheduler.uplink", |stop| uplink.run(stop));
     let raft::Tasks { leadership, membership, candidacy, departed, service: _ } = raft_tasks;
     tasks.spawn("scheduler.raft-leadership", |stop| leadership.run(stop));
     tasks.spawn("scheduler.raft-candidacy", |stop| candidacy.run(stop));

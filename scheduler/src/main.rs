@@ -15,6 +15,7 @@ struct Line {
 }
 
 fn main() -> ExitCode {
+    runtime::set_commit(option_env!("DAPRCP_COMMIT"));
     if let Some(command) = Command::of_process() {
         return command.run();
     }

@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::core::{Outcome, Recipients, Target};
+use crate::core::{Audience, Outcome, Recipients, Target};
 pub use etcd::Etcd;
 pub use limits::Limits;
 
@@ -30,7 +30,11 @@ impl Kind {
     const UNKNOWN: Self = Self { r#type: "unknown" };
 
     pub fn of(target: &Target) -> Self {
-        match target.audience.recipients {
+        Self::of_audience(&target.audience)
+    }
+
+    pub fn of_audience(audience: &Audience) -> Self {
+        match audience.recipients {
             Recipients::App(_) => Self { r#type: "job" },
             Recipients::ActorType(_) => Self { r#type: "actor" },
         }
@@ -102,7 +106,11 @@ impl Metrics {
         r.register("jobs_bulk_deleted", "Deletions of many jobs", metrics.bulk_deleted.clone());
         r.register("jobs_triggered", "Deliveries that succeeded", metrics.triggered.clone());
         r.register("jobs_failed", "Deliveries that failed", metrics.failed.clone());
-        r.register("jobs_undelivered", "Deliveries whose stream ended or did not read", metrics.undelivered.clone());
+        r.register(
+            "jobs_undelivered",
+            "Due jobs without a stream, or whose stream ended or did not read",
+            metrics.undelivered.clone(),
+        );
         r.register("trigger_latency", "Milliseconds from a delivery to its result", metrics.latency.clone());
         r.register("sidecar_errors", "Refused identities and broken streams", metrics.errors.clone());
         r.register_collector(Box::new(metrics.limits.clone()));
@@ -171,7 +179,11 @@ impl Metrics {
 
     /// Counts a delivery that ended without a result.
     pub fn undelivered(&self, kind: Kind) {
-        self.undelivered.get_or_create(&kind).inc();
+        self.undelivered_by(kind, 1);
+    }
+
+    pub fn undelivered_by(&self, kind: Kind, count: usize) {
+        self.undelivered.get_or_create(&kind).inc_by(count as u64);
     }
 
     pub fn identity_refused(&self) {

@@ -1,5 +1,6 @@
-//! The state machine that Raft replicates: all jobs, and the changes that the hub has not read yet.
+//! The state machine that Raft replicates: all jobs, the tables of actor hosts, and the changes that the hub has not read yet.
 
+mod actor_tables;
 mod snapshot;
 
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use proto::jobs::v1::Header;
 use raft::{Durable, Incoming, Parts, Task};
 use runtime::BoxError;
 
+pub use self::actor_tables::ActorTables;
 use crate::codec::{self, Entry, ProposalId, Unreadable};
 use crate::core::{AlreadyExists, Change, JobView, Jobs, Portion, Read, Record, Rows, Table, layout};
 use crate::volume::Volume;
@@ -46,6 +48,7 @@ pub enum Update {
 #[derive(Clone, Debug, Default)]
 pub struct ReplicatedState {
     jobs: Jobs,
+    actor_tables: ActorTables,
     is_complete: bool,
     omitted: u64,
     /// 0 until it is raised.
@@ -66,7 +69,8 @@ impl ReplicatedState {
         check_format(format)?;
         let saved = table.get(layout::META)?.map(Bytes::from_owner);
         let jobs = Jobs::open(Rows::on(table), header);
-        Ok(Self { jobs, is_complete, omitted, format, saved, updates: vec![Update::Reset], unread: 0 })
+        let actor_tables = ActorTables::open(jobs.rows())?;
+        Ok(Self { jobs, actor_tables, is_complete, omitted, format, saved, updates: vec![Update::Reset], unread: 0 })
     }
 
     /// Adds the jobs of a snapshot in format 1 to empty rows.
@@ -88,6 +92,10 @@ impl ReplicatedState {
 
     pub fn jobs(&self) -> &Jobs {
         &self.jobs
+    }
+
+    pub fn actor_tables(&self) -> &ActorTables {
+        &self.actor_tables
     }
 
     /// Whether the jobs of upstream's scheduler are included, if there were any.
@@ -183,7 +191,10 @@ impl Durable for ReplicatedState {
     }
 
     fn apply(&mut self, record: &[u8]) -> Result<(), BoxError> {
-        let Entry { proposal, records, is_complete, omitted, format } = codec::read_entry(record)?;
+        let Entry { proposal, records, is_complete, omitted, format, placement } = codec::read_entry(record)?;
+        if !placement.is_empty() {
+            return self.actor_tables.apply(&placement);
+        }
         check_format(format)?;
         self.format = self.format.max(format);
         let results: Vec<ApplyResult> = if proposal == ProposalId::TAKEOVER {
@@ -221,6 +232,7 @@ impl Durable for ReplicatedState {
         let header = Header { complete: is_complete, omitted, format, ..self.jobs.header() };
         let size = self.jobs.size();
         let rows = self.jobs.rows_mut();
+        self.actor_tables.save(rows);
         rows.set(layout::HEADER.into(), Some(header.encode_to_vec().into()), true);
         rows.set(layout::META.into(), Some(meta[..].into()), true);
         let write = rows.begin_saving(size);

@@ -1,7 +1,7 @@
 //! Errors for sidecars, with upstream's texts, and their gRPC statuses.
 //!
 //! A sidecar tries the next replica only after `Canceled`. Invalid requests get `InvalidArgument` instead of upstream's
-//! `Unknown`, which sidecars of 1.18 repeat for ever.
+//! `Unknown`, which sidecars of 1.18 repeat for ever. Only a wrong time zone keeps it, because upstream's tests ask for that.
 
 use tonic::{Code, Status};
 
@@ -31,6 +31,9 @@ pub enum Refusal {
     Name(#[from] InvalidName),
     #[error("job failed validation: {0}")]
     Job(#[from] InvalidJob),
+    /// The time zone of a job of an app. No sidecar repeats these.
+    #[error("job failed validation: {0}")]
+    TimeZone(InvalidJob),
     #[error(transparent)]
     Exists(#[from] AlreadyExists),
     #[error("job not found: {0}")]
@@ -82,6 +85,7 @@ impl From<Refusal> for Status {
             | Refusal::DuplicateType(_)
             | Refusal::TooLarge { .. }
             | Refusal::TooManyNamed { .. } => Code::InvalidArgument,
+            Refusal::TimeZone(_) => Code::Unknown,
             Refusal::NoIdentity => Code::Unauthenticated,
             Refusal::ForeignIdentity | Refusal::ForeignType(_) => Code::PermissionDenied,
             Refusal::Exists(_) => Code::AlreadyExists,

@@ -11,6 +11,8 @@ use crate::replica::Replica;
 use crate::replicated_state::ReplicatedState;
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The interval until the format is raised. Actors wait for that.
+const SHORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Raises the format of the cluster if this replica leads, and all replicas can read a newer one.
 pub async fn raise_format(replica: &Replica) {
@@ -31,7 +33,8 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
             // It fails on followers, and is repeated.
             drop(jobs.discard_unused_uploads().await);
             // Nothing announces that a replica was upgraded, or that the volume has changed.
-            tokio::time::sleep(INTERVAL).await;
+            let is_raised = replica.format() == ReplicatedState::NEWEST_FORMAT;
+            tokio::time::sleep(if is_raised { INTERVAL } else { SHORT_INTERVAL }).await;
             let limits = jobs.limits().clone();
             replica.compute(move || limits.measure()).await?;
         }

@@ -63,7 +63,13 @@ pub fn spec(request: ScheduleJobRequest, now: Timestamp) -> Result<Spec, Refusal
     let key = target.key(&name)?;
     let WireJob { schedule, repeats, due_time, ttl, data, failure_policy } = job.ok_or(Refusal::NoJob)?;
     let failure_policy = failure_policy.and_then(|policy| policy.policy).map(read_policy);
-    let plan = Request { schedule, due_time, ttl, repeats, failure_policy }.plan(now)?;
+    let plan =
+        Request { schedule, due_time, ttl, repeats, failure_policy }.plan(now).map_err(|error| match &error {
+            InvalidJob::Schedule(wrong) if wrong.is_of_time_zone() && actor_type(&known).is_none() => {
+                Refusal::TimeZone(error)
+            }
+            _ => error.into(),
+        })?;
     Ok(Spec {
         key,
         target,
@@ -162,6 +168,11 @@ pub fn watch(initial: &WatchJobsRequestInitial) -> Result<Watch, Refusal> {
     Ok(Watch {
         audiences: app.into_iter().chain(actors).collect(),
         limits: initial.concurrency_limits.iter().filter_map(limit).collect(),
+        actor_address: initial
+            .actor_address
+            .as_deref()
+            .filter(|a| (1..=MAX_KEY_LENGTH).contains(&a.len()))
+            .map(Into::into),
     })
 }
 

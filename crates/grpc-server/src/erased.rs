@@ -12,6 +12,7 @@ use http::{Request, Response};
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::LastRead;
 use crate::anonymous::RunningCall;
 use crate::service::{Connection, End, RequestBody};
 use crate::unfinished::{ResponseBody, Unfinished};
@@ -30,6 +31,9 @@ pub trait ErasedConnection: Send + Sync {
 
     /// See [`Connection::given_up`].
     fn given_up(&self) -> BoxFuture<'_, ()>;
+
+    /// See [`Connection::last_read`].
+    fn last_read(&self) -> Option<LastRead>;
 
     /// See [`Connection::ended`].
     fn ended(&self, end: End);
@@ -57,6 +61,10 @@ impl<C: Connection> ErasedConnection for C {
 
     fn given_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(Connection::given_up(self))
+    }
+
+    fn last_read(&self) -> Option<LastRead> {
+        Connection::last_read(self)
     }
 
     fn ended(&self, end: End) {

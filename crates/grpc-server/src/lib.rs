@@ -10,6 +10,7 @@ mod anonymous;
 mod arriving;
 mod counters;
 mod erased;
+mod last_read;
 mod metrics;
 mod pool;
 mod service;
@@ -37,6 +38,7 @@ use write_timeout::WriteTimeout;
 
 pub use admission::Admission;
 pub use counters::Counters;
+pub use last_read::LastRead;
 pub use pool::Tenant;
 pub use service::{Connection, End, RequestBody, Service};
 
@@ -148,7 +150,8 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
         }
     });
     let remote = transport.peer().remote_addr();
-    let io = TokioIo::new(WriteTimeout::new(transport, limits.keepalive_interval + limits.keepalive_timeout));
+    let write_limit = limits.keepalive_interval + limits.keepalive_timeout;
+    let io = TokioIo::new(WriteTimeout::new(transport, write_limit, connection.last_read()));
     // The end of this block drops the connection, so that it sends nothing after `ended`.
     let end = {
         let mut serving = pin!(builder(limits).serve_connection(io, service));

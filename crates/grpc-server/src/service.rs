@@ -11,6 +11,8 @@ use runtime::{BoxError, CancellationToken};
 
 pub use tonic::body::Body as RequestBody;
 
+use crate::LastRead;
+
 /// How a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
@@ -35,6 +37,11 @@ pub trait Connection: Send + Sync + 'static {
     /// as [`End::Broken`]. By default it is never given up.
     fn given_up(&self) -> impl Future<Output = ()> + Send {
         std::future::pending()
+    }
+
+    /// A time that the server renews whenever the peer sends something. By default there is none.
+    fn last_read(&self) -> Option<LastRead> {
+        None
     }
 
     /// Called after the connection with all its calls and streams has ended.

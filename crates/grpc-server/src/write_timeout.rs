@@ -12,17 +12,20 @@ use identity::server::Connection as Transport;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
+use crate::LastRead;
+
 /// A connection on which writing fails after `limit` without progress.
 pub struct WriteTimeout {
     transport: Transport,
     limit: Duration,
     /// Set while the peer accepts nothing.
     overdue: Option<Pin<Box<Sleep>>>,
+    last_read: Option<LastRead>,
 }
 
 impl WriteTimeout {
-    pub fn new(transport: Transport, limit: Duration) -> Self {
-        Self { transport, limit, overdue: None }
+    pub fn new(transport: Transport, limit: Duration, last_read: Option<LastRead>) -> Self {
+        Self { transport, limit, overdue: None, last_read }
     }
 
     fn check<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
@@ -38,7 +41,11 @@ impl WriteTimeout {
 
 impl AsyncRead for WriteTimeout {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.transport).poll_read(cx, buf)
+        let read = Pin::new(&mut self.transport).poll_read(cx, buf);
+        if let Some(last_read) = self.last_read.as_ref().filter(|_| read.is_ready()) {
+            last_read.renew();
+        }
+        read
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Tests the state machine alone. The simulation has a model of the sidecar.
 
-use placement::core::{Event, Moment, Operation, SidecarVersion, StreamState};
+use actor_placement::core::{Event, Moment, Operation, SidecarVersion, StreamState};
 
 use crate::support::namespace::{Namespace, host, id};
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use placement::core::{
+use actor_placement::core::{
     Event, Limits, Message, Moment, Operation, OrderId, OrderKind, Settings, SidecarVersion, StreamState,
 };
 

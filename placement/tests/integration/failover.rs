@@ -10,7 +10,7 @@
 mod sidecar;
 mod world;
 
-use placement::core::{OrderKind, Phase};
+use actor_placement::core::{OrderKind, Phase};
 use proptest::prelude::*;
 use world::{ACTORS, Op, World, op};
 

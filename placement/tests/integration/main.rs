@@ -12,7 +12,6 @@ mod metrics_and_health;
 mod mtls;
 mod namespace_bounds;
 mod processes;
-mod purity;
 mod replicas;
 mod streams;
 mod support;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use actor_placement::core::RoundSummary;
+use actor_placement::metrics::{Metrics, OfReason, OfReplica, OfSidecarVersion};
 use grpc_server::Admission;
-use placement::core::RoundSummary;
-use placement::metrics::{LogFile, Metrics, OfReason, OfReplica, OfSidecarVersion};
+use placement::log_metrics::{Log, LogFile};
 use placement::raft::Work;
 use prometheus_client::registry::Registry;
 
@@ -22,7 +23,7 @@ fn metric_names_and_labels_are_as_recorded() {
     metrics.ended.get_or_create(&OfReason { reason: "timeout" }).inc();
     metrics.timeouts.get_or_create(&OfSidecarVersion { sidecar_version: "1.17" }).inc();
     metrics.link_age.get_or_create(&OfReplica { replica: "dapr-placement-1".into() }).set(1.0);
-    metrics.log.done(Work::Snapshot, Duration::from_millis(1));
+    Log::register(&mut registry).done(Work::Snapshot, Duration::from_millis(1));
     metrics.finished(&RoundSummary {
         version: 1,
         streams: 2,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use placement::core::{
+use actor_placement::core::{
     Bounds, Command, EndReason, Event, Host, Message, Moment, Operation, Order, Phase, Settings, SidecarVersion,
 };
 
@@ -244,7 +244,7 @@ fn an_empty_namespace_is_forgotten() {
     assert!(!namespace.machine.is_forgotten() && namespace.ledger.version > 0);
     namespace.wait(120_000);
     assert!(namespace.machine.is_forgotten());
-    assert_eq!(namespace.ledger, placement::core::Ledger::default());
+    assert_eq!(namespace.ledger, actor_placement::core::Ledger::default());
     namespace.open(2, &["a"], V117);
     assert!(!namespace.machine.is_forgotten(), "a stream arrived before it was dropped");
     namespace.settle(&[2]);

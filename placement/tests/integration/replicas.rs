@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use placement::core::LEASE;
+use actor_placement::core::LEASE;
 use testkit::wait_until;
 use tonic::Code;
 
@@ -228,9 +228,9 @@ async fn the_last_replica_leaves_no_hosts_behind_when_upstreams_placement_takes_
     // The beginning of a request for a vote.
     cluster.tell_raft(0, b"\x01\x88\xa4Addr").await;
     let replica = &cluster.server(0).placement.replica;
-    assert_eq!(replica.ledgers()["default"].hosts.len(), 1);
+    assert_eq!(replica.member().ledgers()["default"].hosts.len(), 1);
     replica.hand_over().await;
-    assert!(replica.ledgers()["default"].hosts.is_empty());
+    assert!(replica.member().ledgers()["default"].hosts.is_empty());
 }
 
 /// During a rollback, a majority of upstream's replicas runs before the last replica of this kind is replaced.

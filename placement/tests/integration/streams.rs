@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use placement::metrics::OfReason;
+use actor_placement::metrics::OfReason;
 use proto::placement::v1::Host;
 use tonic::Code;
 

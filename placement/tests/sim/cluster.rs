@@ -1,5 +1,5 @@
 //! Simulates a cluster of whole replicas, mostly three, with openraft, the log store, leases, changes of members, hub
-//! and gRPC service, and sidecars of three versions. All run in one thread and in virtual time.
+//! and gRPC service, and sidecars of four versions. All run in one thread and in virtual time.
 //!
 //! Sockets and TLS are not simulated. These faults happen until [`CHAOS`]:
 //!
@@ -29,6 +29,7 @@ mod one_ledger;
 mod orders;
 mod plan;
 mod quiet;
+mod rendezvous;
 mod replay;
 mod replica;
 mod stream;
@@ -100,6 +101,8 @@ pub enum Chaos {
     Suspensions,
     /// The sidecars of one namespace change all the time, on slow disks. There are no faults.
     Greed,
+    /// An older sidecar joins a namespace of 1.19 sidecars. There are no faults.
+    Switch,
 }
 
 /// Checks a cluster after each event.

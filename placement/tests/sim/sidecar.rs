@@ -4,15 +4,16 @@
 //! next LOCK both waited for that, no turn starts between them.
 //!
 //! 1.18 remembers for the life of its process which hosts each actor type has and which types are blocked, but only for
-//! the life of a stream which of them the next UNLOCK releases.
+//! the life of a stream which of them the next UNLOCK releases. 1.19 has its rules in `cluster/rendezvous.rs`.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use placement::core::{Host, Order, SidecarVersion, StreamId, Table};
+use actor_placement::core::{Host, Operation, Order, Protocol, SidecarVersion, StreamId, Table};
 use testkit::ring::Ring;
+use xxhash_rust::xxh64::xxh64;
 
 use super::world::ms;
 
@@ -70,10 +71,21 @@ pub struct Draining {
     blocked: BTreeSet<Arc<str>>,
 }
 
+/// The state of a 1.19 sidecar after an order.
+#[derive(Clone, Debug)]
+pub struct Merged {
+    pub operation: Operation,
+    pub round: u64,
+    pub table: Option<Arc<Table>>,
+    pub blocked: BTreeSet<Arc<str>>,
+    pub is_locked: bool,
+    pub violation: Option<String>,
+}
+
 /// An acknowledgement that is sent after some time.
 pub struct Reply {
     pub after: Duration,
-    pub operation: placement::core::Operation,
+    pub operation: Operation,
     pub version: u64,
 }
 
@@ -123,7 +135,6 @@ impl Sidecar {
 
     /// Handles an order and returns its acknowledgement.
     pub fn obey(&mut self, now: Duration, order: &Order) -> Option<Reply> {
-        use placement::core::Operation;
         let acks = self.version != SidecarVersion::V116;
         let drain = if self.has_run { self.drain } else { Duration::ZERO };
         let (after, operation) = match order {
@@ -147,6 +158,31 @@ impl Sidecar {
             }
         };
         acks.then(|| Reply { after, operation, version: order.version() })
+    }
+
+    /// A 1.19 sidecar is about to open a stream, perhaps of the other protocol. It keeps nothing of earlier ones.
+    pub fn speak(&mut self, version: SidecarVersion) {
+        self.version = version;
+        self.known.clear();
+        self.blocked.clear();
+    }
+
+    /// The same as [`Self::obey`] for `ReportActorTypes`.
+    pub fn assume(&mut self, now: Duration, merged: &Merged) -> Reply {
+        let Merged { operation, round, table, blocked, is_locked, violation } = merged.clone();
+        let drain = if self.has_run && operation == Operation::Update { self.drain } else { Duration::ZERO };
+        if let Some(table) = table.filter(|_| operation == Operation::Update) {
+            self.given_up.clear();
+            self.installed = Some(Installed::new(&self.name, &table, Protocol::Rendezvous));
+            self.table = Some(table);
+        }
+        if operation == Operation::Unlock {
+            (self.unlocked_at, self.has_run) = (now, true);
+        }
+        self.known = blocked.iter().map(|name| (name.clone(), BTreeSet::new())).collect();
+        (self.blocked, self.locked_since) = (blocked, is_locked.then(|| self.locked_since.unwrap_or(now)));
+        self.violation = self.violation.take().or(violation);
+        Reply { after: ms(1) + drain, operation, version: round }
     }
 
     fn lock(&mut self, now: Duration, version: u64) {
@@ -213,7 +249,7 @@ impl Sidecar {
             self.learn(types);
         }
         self.given_up.clear();
-        self.installed = Some(Installed::new(&self.name, table));
+        self.installed = Some(Installed::new(&self.name, table, Protocol::Ring));
         self.table = Some(table.clone());
     }
 
@@ -257,7 +293,7 @@ impl Sidecar {
 
     /// The replica is gone: running turns may end, and no new ones start.
     pub fn lose_replica(&mut self, now: Duration) {
-        let stopped = self.locked_since.is_some() && self.version != SidecarVersion::V118;
+        let stopped = self.locked_since.is_some() && self.version < SidecarVersion::V118;
         let (since, until, blocked) = (now, now + self.drain, self.blocked.clone());
         let installed = self.installed.clone().filter(|_| self.table.is_some() && !stopped);
         let draining = installed.map(|installed| Draining { since, until, installed, blocked });
@@ -278,7 +314,7 @@ impl Sidecar {
     /// The actors of this type of which the sidecar would start turns now, one bit for each.
     pub fn claims(&self, actor_type: &str) -> u64 {
         let blocked = match self.version {
-            SidecarVersion::V118 => self.blocked.contains(actor_type),
+            SidecarVersion::V118 | SidecarVersion::V119 => self.blocked.contains(actor_type),
             _ => self.locked_since.is_some(),
         };
         let installed = self.installed.as_ref().filter(|_| self.alive && self.table.is_some() && !blocked);
@@ -309,13 +345,14 @@ pub fn have_one_owner<'a>(
 struct Installed {
     host: Arc<str>,
     table: Arc<Table>,
+    protocol: Protocol,
     /// One bit for each actor, by type.
     owned: OnceLock<BTreeMap<Arc<str>, u64>>,
 }
 
 impl Installed {
-    fn new(host: &Arc<str>, table: &Arc<Table>) -> Arc<Self> {
-        Arc::new(Self { host: host.clone(), table: table.clone(), owned: OnceLock::new() })
+    fn new(host: &Arc<str>, table: &Arc<Table>, protocol: Protocol) -> Arc<Self> {
+        Arc::new(Self { host: host.clone(), table: table.clone(), protocol, owned: OnceLock::new() })
     }
 
     fn owned(&self, actor_type: &str) -> u64 {
@@ -328,7 +365,12 @@ impl Installed {
 
     fn owned_of(&self, actor_type: &Arc<str>) -> u64 {
         let hosting = self.table.hosts.iter().filter(|(_, entry)| entry.entities.contains(actor_type));
-        let owners = owners_among(hosting.map(|(name, _)| name.clone()).collect());
+        let hosts: Vec<_> = hosting.map(|(name, _)| name.clone()).collect();
+        let winner = |actor| hosts.iter().max_by_key(|host| xxh64(format!("{host}||{actor}").as_bytes(), 0)).cloned();
+        let owners = match self.protocol {
+            Protocol::Rendezvous => Arc::new((0..ACTORS).filter_map(winner).collect()),
+            _ => owners_among(hosts),
+        };
         let own = owners.iter().enumerate().filter(|(_, owner)| **owner == self.host);
         own.fold(0, |actors, (actor, _)| actors | 1 << actor)
     }

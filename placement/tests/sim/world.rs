@@ -18,7 +18,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::core::{Dissemination, Event, Ledger, Message, Order, Record, Settings, SidecarVersion, StreamId};
+use actor_placement::core::{Dissemination, Event, Ledger, Message, Order, Record, Settings, SidecarVersion, StreamId};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

@@ -105,7 +105,7 @@ fn parse<A: Parser>(name: &str) -> A {
 
 /// Shows why sentry issues no certificate. The log goes to standard output.
 fn log_warnings() -> Result<(), BoxError> {
-    let log = LogArgs { log_level: "warn".into(), log_as_json: false, log_file: String::new() };
+    let log = LogArgs { log_level: "warn".into(), ..LogArgs::default() };
     Ok(runtime::logging::init("dapr.scheduler", &log)?)
 }
 

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::authority::HostList;
 use super::event::{Command, Event};
 use super::job::{Job, Trigger};
 use super::job_queues::{JobQueues, Queue};
@@ -31,10 +32,10 @@ use super::key::Audience;
 use super::limiter::{LimitKey, LimitState, Limiter};
 use super::now::Now;
 use super::plan::{Counter, Outcome, Progress};
-use super::schedule::Schedule;
 use super::streams::{StreamId, Streams, Watch};
 use deliveries::{Deliveries, Delivery};
 pub use invariants::Violation;
+use schedule::Schedule;
 use windows::Windows;
 
 /// Largest number of jobs in one step, so that many due jobs do not delay other events.
@@ -124,6 +125,17 @@ impl Dispatcher {
     #[must_use]
     pub fn with_window(self, window: usize) -> Self {
         Self { window, ..self }
+    }
+
+    /// The list tells by which hash the actors of each namespace are placed.
+    pub fn set_host_list(&mut self, list: HostList) {
+        self.streams.set_list(list);
+    }
+
+    /// Keeps the audiences without any stream. Returns `None` while some streams may not be reported yet.
+    pub fn unserved(&self, mut audiences: Vec<Audience>) -> Option<Vec<Audience>> {
+        audiences.retain(|audience| !self.windows.is_open(audience));
+        (!self.limiter.is_closed()).then_some(audiences)
     }
 
     /// Handles an event, then delivers due jobs.
@@ -332,7 +344,7 @@ impl Dispatcher {
             return None;
         }
         let size = job.spec.inline_size();
-        self.streams.set_last(audience, stream);
+        let stream = self.streams.take_turn(&job.spec.target, stream);
         self.start(Delivery { job: job.clone(), stream, is_stale: false });
         self.commands.push(Command::Deliver { stream, job });
         if limit.concurrency_key.is_some() {

@@ -7,8 +7,8 @@ use super::job::{Job, Trigger};
 use super::job_view::{JobView, Portion, Read};
 use super::jobs::{Change, Record};
 use super::plan::Outcome;
-use super::schedule::ScheduleError;
 use super::streams::{StreamId, Watch};
+use schedule::ScheduleError;
 
 /// An input of the dispatcher.
 #[derive(Clone, Debug)]

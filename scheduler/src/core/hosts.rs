@@ -8,41 +8,77 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::scheduler::v1::Host;
+
+use super::authority::{Authority, HostList, Offer, OfferState};
+
 /// How long a replica stays in the list after its connection was lost.
 const GRACE: Duration = Duration::from_secs(2);
 /// How long the first list waits for all configured replicas.
 const REPLICAS_WAIT_LIMIT: Duration = Duration::from_secs(3);
 
-/// Each replica by its address, with a number that changes whenever it has restarted.
-pub type Addresses = BTreeMap<Arc<str>, u64>;
+/// Each replica by its address.
+pub type Addresses = BTreeMap<Arc<str>, Listed>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// Changes whenever the replica has restarted.
+    pub generation: u64,
+    pub offer: Offer,
+}
+
+/// The minor version of grpc-go in a user agent.
+fn grpc_go(user_agent: &str) -> Option<u32> {
+    let version = user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/1."))?;
+    version.split('.').next()?.parse().ok()
+}
 
 /// Whether a sidecar opens no streams before it gets the next list, once a single one has ended: those of 1.16 up to
 /// 1.16.12 and of 1.17 up to 1.17.3. All of them have grpc-go before 1.80, as do some later ones.
 fn needs_repeats(user_agent: &str) -> bool {
-    let version = user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/1."));
-    let minor = version.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
-    minor.is_some_and(|minor| minor < 80)
+    grpc_go(user_agent).is_some_and(|minor| minor < 80)
 }
 
 /// The list that one sidecar was sent last.
 #[derive(Debug)]
 pub struct SentHosts {
     needs_repeats: bool,
-    last: Vec<Arc<str>>,
+    /// Whether it may be of 1.19 or later, which has grpc-go 1.83. Others would reconnect for news that they ignore.
+    reads_authority: bool,
+    namespace: Option<Arc<str>>,
+    last: Vec<Host>,
+    generations: Vec<u64>,
 }
 
 impl SentHosts {
-    /// `user_agent` of the sidecar.
-    pub fn new(user_agent: &str) -> Self {
-        Self { needs_repeats: needs_repeats(user_agent), last: Vec::new() }
+    /// `user_agent` of the sidecar, and the `namespace` in its certificate.
+    pub fn new(user_agent: &str, namespace: Option<Arc<str>>) -> Self {
+        let (needs_repeats, reads_authority) = (needs_repeats(user_agent), grpc_go(user_agent).is_none_or(|m| m >= 83));
+        Self { needs_repeats, reads_authority, namespace, last: Vec::new(), generations: Vec::new() }
     }
 
-    /// Returns the addresses that the sidecar gets now; `None` if it gets no message.
-    pub fn next(&mut self, hosts: &Addresses) -> Option<&[Arc<str>]> {
-        let addresses: Vec<_> = hosts.keys().cloned().collect();
-        let is_due = !addresses.is_empty() && (self.needs_repeats || addresses != self.last);
-        self.last = addresses;
-        is_due.then_some(&*self.last)
+    /// Returns the hosts that the sidecar gets now; `None` if it gets no message.
+    pub fn next(&mut self, list: &HostList) -> Option<Vec<Host>> {
+        let hosts = self.hosts(list);
+        let generations =
+            list.replicas.values().map(|replica| replica.generation).filter(|_| self.needs_repeats).collect();
+        let is_due = !hosts.is_empty() && (hosts != self.last || generations != self.generations);
+        (self.last, self.generations) = (hosts, generations);
+        is_due.then(|| self.last.clone())
+    }
+
+    fn hosts(&self, list: &HostList) -> Vec<Host> {
+        let authority = if self.reads_authority { list.authority(self.namespace.as_deref()) } else { Authority::Ring };
+        let replicas = list.replicas.iter().map(|(address, replica)| (address, replica.offer.state != OfferState::Off));
+        // Listed whoever places actors, because a change of the addresses cancels the running jobs.
+        let shared =
+            list.shared_address().filter(|address| self.reads_authority && !list.replicas.contains_key(*address));
+        let host = |(address, has_flag): (&Arc<str>, bool)| Host {
+            address: address.to_string(),
+            leader: authority == Authority::Scheduler(Some(address)),
+            scheduler_placement_enabled: has_flag && authority != Authority::Ring,
+        };
+        replicas.chain(shared.map(|address| (address, true))).map(host).collect()
     }
 }
 
@@ -50,8 +86,8 @@ impl SentHosts {
 #[derive(Clone, Debug)]
 pub struct Hosts {
     published: Addresses,
-    /// Replicas that were connected recently: their numbers, and when.
-    last_seen: BTreeMap<Arc<str>, (u64, Duration)>,
+    /// Replicas that were connected recently: how they are listed, and when.
+    last_seen: BTreeMap<Arc<str>, (Listed, Duration)>,
     /// Number of replicas in the configuration.
     configured: usize,
     started: Duration,
@@ -60,13 +96,17 @@ pub struct Hosts {
 impl Hosts {
     /// Starts with the list that sidecars have already. `configured` is the number of replicas in the configuration.
     pub fn new(published: Addresses, configured: usize, now: Duration) -> Self {
-        let last_seen = published.iter().map(|(address, generation)| (address.clone(), (*generation, now))).collect();
+        let last_seen = published.iter().map(|(address, listed)| (address.clone(), (listed.clone(), now))).collect();
         Self { published, last_seen, configured, started: now }
     }
 
     /// Updates the list with the connected replicas. Returns it if it changed.
-    pub fn update(&mut self, present: impl IntoIterator<Item = (Arc<str>, u64)>, now: Duration) -> Option<&Addresses> {
-        self.last_seen.extend(present.into_iter().map(|(address, generation)| (address, (generation, now))));
+    pub fn update(
+        &mut self,
+        present: impl IntoIterator<Item = (Arc<str>, Listed)>,
+        now: Duration,
+    ) -> Option<&Addresses> {
+        self.last_seen.extend(present.into_iter().map(|(address, listed)| (address, (listed, now))));
         self.last_seen.retain(|_, (_, seen)| now.saturating_sub(*seen) < GRACE);
         let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_LIMIT;
         // If several replicas have ended their streams, one change is enough.
@@ -75,7 +115,7 @@ impl Hosts {
             return None;
         }
         let list: Addresses =
-            self.last_seen.iter().map(|(address, (generation, _))| (address.clone(), *generation)).collect();
+            self.last_seen.iter().map(|(address, (listed, _))| (address.clone(), listed.clone())).collect();
         if list == self.published {
             return None;
         }
@@ -92,8 +132,12 @@ mod tests {
         Duration::from_millis(millis)
     }
 
+    fn listed(generation: u64) -> Listed {
+        Listed { generation, offer: Offer::default() }
+    }
+
     fn list(addresses: &[&str]) -> Addresses {
-        addresses.iter().map(|address| ((*address).into(), 1)).collect()
+        addresses.iter().map(|address| ((*address).into(), listed(1))).collect()
     }
 
     #[test]
@@ -133,20 +177,39 @@ mod tests {
     #[test]
     fn only_sidecars_that_need_it_get_the_same_list_again_and_none_gets_an_empty_one() {
         let messages = |user_agent| {
-            let mut sent = SentHosts::new(user_agent);
-            let [first, restarted] = [1, 2].map(|generation| Addresses::from([("a".into(), generation)]));
-            [list(&[]), first, restarted, list(&["a", "b"])].map(|hosts| sent.next(&hosts).map_or(0, <[_]>::len))
+            let mut sent = SentHosts::new(user_agent, None);
+            let [first, restarted] = [1, 2].map(|generation| Addresses::from([("a".into(), listed(generation))]));
+            let lists = [list(&[]), first, restarted, list(&["a", "b"])];
+            lists
+                .map(|replicas| sent.next(&HostList { replicas, ..HostList::default() }).map_or(0, |hosts| hosts.len()))
         };
         assert_eq!(messages("grpc-go/1.73.0"), [0, 1, 1, 2]);
         assert_eq!(messages("grpc-go/1.82.1"), [0, 1, 0, 2]);
     }
 
     #[test]
+    fn only_sidecars_of_1_19_are_told_who_places_actors() {
+        let messages = |user_agent| {
+            let mut sent = SentHosts::new(user_agent, Some("ns".into()));
+            [OfferState::Waiting, OfferState::Serving, OfferState::Yielded].map(|state| {
+                let replica = Listed { generation: 1, offer: Offer { state, address: Some("any".into()) } };
+                let hosts = sent.next(&HostList { replicas: [("a".into(), replica)].into(), ..HostList::default() });
+                let mark = |is_set, mark| if is_set { mark } else { "" };
+                let show =
+                    |h: Host| [&h.address, mark(h.scheduler_placement_enabled, "+"), mark(h.leader, "!")].concat();
+                hosts.unwrap_or_default().into_iter().map(show).collect::<Vec<_>>().join(" ")
+            })
+        };
+        assert_eq!(messages("grpc-go/1.83.2"), ["a+ any+", "a+ any+!", "a any"]);
+        assert_eq!([messages("grpc-go/1.82.1"), messages("grpc-go/1.73.0")], [["a", "", ""]; 2]);
+    }
+
+    #[test]
     fn the_same_list_is_sent_once_more_after_replicas_have_ended_their_streams() {
         let mut hosts = Hosts::new(list(&["a", "b", "c"]), 3, at(0));
-        let mut present = Addresses::from([("a".into(), 2)]);
+        let mut present = Addresses::from([("a".into(), listed(2))]);
         assert_eq!(hosts.update(present.clone(), at(250)), None);
-        present.extend([("b".into(), 1), ("c".into(), 2)]);
+        present.extend([("b".into(), listed(1)), ("c".into(), listed(2))]);
         assert_eq!(hosts.update(present.clone(), at(500)), Some(&present));
         assert_eq!(hosts.update(present, at(750)), None);
     }

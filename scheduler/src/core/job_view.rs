@@ -134,6 +134,19 @@ impl JobView {
         Portion { read, jobs, next, parked }
     }
 
+    /// All audiences that have jobs.
+    pub fn audiences(&self) -> impl Iterator<Item = Audience> {
+        let rows = self.rows.range(layout::SIZES, end_of(layout::SIZES));
+        rows.filter_map(|(key, _)| layout::read_size(&key))
+    }
+
+    /// The deliveries of an audience that are due by `now`, the earliest first.
+    pub fn due(&self, audience: &Audience, now: Timestamp) -> impl Iterator<Item = Trigger> {
+        self.by_time(audience, &Trigger::FIRST)
+            .map(|(trigger, _)| trigger)
+            .take_while(move |trigger| trigger.due <= now)
+    }
+
     /// The keys of the jobs of an audience, the earliest first.
     fn by_time(&self, audience: &Audience, from: &Trigger) -> impl Iterator<Item = (Trigger, Bytes)> + use<'_> {
         let rows = self.rows.range(&layout::due(audience, from), end_of(&layout::all_due(audience)));

@@ -5,6 +5,7 @@
 //! | `d`, audience, due time, version | key of the job |
 //! | `h` | `Header` |
 //! | `j`, key of a job | `Job` |
+//! | `l`, namespace | its table of actor hosts, as JSON |
 //! | `m` | which entries of the log the rows include |
 //! | `p`, upload, number | a part of the content of a large job |
 //! | `s`, audience | size of its jobs |
@@ -13,14 +14,26 @@ use jiff::Timestamp;
 
 use super::job::{Trigger, UploadId, Version};
 use super::key::{Audience, Recipients};
+use super::rows::end_of;
 
 pub const HEADER: &[u8] = b"h";
 pub const META: &[u8] = b"m";
+/// Common prefix of the sizes of all audiences.
+pub(super) const SIZES: &[u8] = b"s";
 /// Comes after all keys.
 pub const END: &[u8] = b"\xff";
 
 pub(super) fn job(key: &str) -> Vec<u8> {
     [b"j", key.as_bytes()].concat()
+}
+
+pub fn ledger(namespace: &str) -> Vec<u8> {
+    [b"l", namespace.as_bytes()].concat()
+}
+
+/// The common prefix of all ledgers, and the first key after them.
+pub fn all_ledgers() -> (Vec<u8>, Vec<u8>) {
+    (ledger(""), end_of(&ledger("")))
 }
 
 pub(super) fn part(upload: UploadId, number: usize) -> Vec<u8> {
@@ -29,6 +42,14 @@ pub(super) fn part(upload: UploadId, number: usize) -> Vec<u8> {
 
 pub(super) fn size(audience: &Audience) -> Vec<u8> {
     of_audience(b's', audience)
+}
+
+/// The audience of a key that [`size`] made.
+pub(super) fn read_size(key: &[u8]) -> Option<Audience> {
+    let mut names = key.strip_prefix(SIZES)?.split(|byte| *byte == u8::MAX).map(str::from_utf8);
+    let (namespace, (of, name)) = (names.next()?.ok()?.into(), names.next()?.ok()?.split_at_checked(1)?);
+    let recipients = if of == "a" { Recipients::App(name.into()) } else { Recipients::ActorType(name.into()) };
+    Some(Audience { namespace, recipients })
 }
 
 /// Common prefix of the rows that order the jobs of an audience by time.
@@ -86,6 +107,7 @@ mod tests {
             b"dns\xfftt\xff\x80\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x07"
         );
         assert_eq!(size(&audience()), b"sns\xfftt\xff");
+        assert_eq!((read_size(&size(&audience())), ledger("ns")), (Some(audience()), b"lns".to_vec()));
         assert_eq!(
             (job("key"), part(UploadId(1), 2)),
             (b"jkey".to_vec(), b"p\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02".to_vec())

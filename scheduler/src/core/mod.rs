@@ -4,6 +4,7 @@
 //! leader and decides which job is delivered when, and on which stream. [`DeliveryTracker`] records the deliveries on
 //! the streams of one replica. Start reading at [`Dispatcher::step`].
 
+mod authority;
 mod delivery_tracker;
 mod dispatcher;
 pub mod encoding;
@@ -20,6 +21,7 @@ pub mod layout;
 mod limiter;
 mod now;
 mod orphans;
+mod owners;
 mod plan;
 mod point_in_time;
 mod request;
@@ -27,18 +29,19 @@ mod reserved_types;
 mod rows;
 #[cfg(test)]
 pub(crate) mod sample;
-mod schedule;
 mod selection;
 mod shared_map;
 mod sizes;
 mod stall_detector;
 mod streams;
+mod undelivered;
 
+pub use authority::{Authority, GONE_AFTER, HostList, Offer, OfferState, Presence, Sighting};
 pub use delivery_tracker::{DeliveryTracker, UnknownId};
 pub use dispatcher::{Dispatcher, IMPORT_PAUSE, MAX_AT_ONCE, SIZE_AT_ONCE, Violation, WINDOW};
 pub use event::{Command, Event};
 pub use fair_queue::FairQueue;
-pub use hosts::{Addresses, Hosts, SentHosts};
+pub use hosts::{Addresses, Hosts, Listed, SentHosts};
 pub use idempotency::{RecentRequests, RequestId};
 pub use job::{Job, MAX_INLINE, PART, Spec, Trigger, Upload, UploadId, Version};
 pub use job_view::{JobView, Portion, Read};
@@ -56,3 +59,4 @@ pub use selection::Selection;
 pub use sizes::{NoRoom, Quotas, Sizes};
 pub use stall_detector::{QueueState, ReadState, StallDetector};
 pub use streams::{Limit, StreamId, Watch};
+pub use undelivered::Undelivered;

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::point_in_time::{self, NotAPoint};
 use super::request::{FailurePolicy, InvalidJob, Request};
-use super::schedule::{Schedule, ScheduleError};
+use schedule::{Schedule, ScheduleError};
 
 /// The time from which ticks are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

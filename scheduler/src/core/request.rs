@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 
-use super::schedule::ScheduleError;
+use schedule::ScheduleError;
 
 /// Size limit of a text in bytes. The schedule is parsed again after each tick; a list of all values of all six fields
 /// has 500 bytes.

@@ -5,8 +5,10 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::authority::{Authority, HostList};
 use super::job::Trigger;
-use super::key::Audience;
+use super::key::{Audience, Recipients, Target};
+use super::owners::{Actor, ActorHost};
 
 /// Identifies a stream in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,6 +34,8 @@ pub struct Limit {
 pub struct Watch {
     pub audiences: Vec<Audience>,
     pub limits: Vec<Limit>,
+    /// Where the sidecar hosts actors. Those before 1.19 do not tell.
+    pub actor_address: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -43,7 +47,7 @@ pub(super) struct Stream {
     lost_until: Option<Duration>,
 }
 
-/// The streams that take the jobs of an audience now, one after another.
+/// Streams that take jobs one after another.
 #[derive(Debug, Default)]
 struct RoundRobin {
     streams: BTreeSet<StreamId>,
@@ -68,10 +72,20 @@ impl RoundRobin {
     }
 }
 
+/// The streams that take the jobs of an audience now.
+#[derive(Debug, Default)]
+struct Takers {
+    all: RoundRobin,
+    /// For an actor type: those with an address, by address.
+    hosts: BTreeMap<Arc<str>, (ActorHost, RoundRobin)>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     open: BTreeMap<StreamId, Stream>,
-    orders: HashMap<Audience, RoundRobin>,
+    orders: HashMap<Audience, Takers>,
+    /// Tells by which hash the actors of a namespace are placed.
+    list: HostList,
     /// Replicas that get no deliveries for now.
     congested: BTreeSet<u64>,
 }
@@ -88,7 +102,7 @@ impl Streams {
     pub fn close(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.open.remove(&id)?;
         for audience in &stream.watch.audiences {
-            leave(&mut self.orders, audience, id);
+            leave(&mut self.orders, audience, id, &stream.watch);
         }
         Some(stream)
     }
@@ -98,9 +112,14 @@ impl Streams {
         let Some(stream) = self.open.get(&id) else { return };
         for audience in &stream.watch.audiences {
             if stream.is_paused || stream.lost_until.is_some() {
-                leave(&mut self.orders, audience, id);
+                leave(&mut self.orders, audience, id, &stream.watch);
             } else {
-                self.orders.entry(audience.clone()).or_default().streams.insert(id);
+                let Takers { all, hosts } = self.orders.entry(audience.clone()).or_default();
+                all.streams.insert(id);
+                if let (Recipients::ActorType(_), Some(address)) = (&audience.recipients, &stream.watch.actor_address) {
+                    let new = || (ActorHost::new(address.clone()), RoundRobin::default());
+                    hosts.entry(address.clone()).or_insert_with(new).1.streams.insert(id);
+                }
             }
         }
     }
@@ -136,14 +155,18 @@ impl Streams {
         }
     }
 
-    /// The stream that gets the next job of an audience.
+    /// The stream whose turn it is for an audience.
     pub fn next(&self, audience: &Audience) -> Option<StreamId> {
-        self.orders.get(audience)?.next(&self.congested)
+        self.orders.get(audience)?.all.next(&self.congested)
     }
 
     /// Whether there are streams for an audience, also at congested replicas.
     pub fn has_any(&self, audience: &Audience) -> bool {
         self.orders.contains_key(audience)
+    }
+
+    pub fn set_list(&mut self, list: HostList) {
+        self.list = list;
     }
 
     pub fn set_congested(&mut self, replica: u64, is_congested: bool) {
@@ -154,11 +177,23 @@ impl Streams {
         }
     }
 
-    /// Records that a stream got a job of an audience, so that the next one goes to another stream.
-    pub fn set_last(&mut self, audience: &Audience, id: StreamId) {
-        if let Some(order) = self.orders.get_mut(audience) {
-            order.last = Some(id);
+    /// Returns the stream that gets a job: one of the host that owns its actor, or else `next`. Any other host would
+    /// forward the reminder. Records the choice, so that the next job goes to another stream.
+    pub fn take_turn(&mut self, target: &Target, next: StreamId) -> StreamId {
+        let Some(Takers { all, hosts }) = self.orders.get_mut(&target.audience) else { return next };
+        let are_all_known = hosts.values().map(|(_, own)| own.streams.len()).sum::<usize>() == all.streams.len();
+        if hosts.len() > 1 && are_all_known {
+            let actor = match self.list.authority(Some(&target.audience.namespace)) {
+                Authority::Ring => Actor::on_ring(&target.actor_id),
+                Authority::Scheduler(_) => Actor::Rendezvous(&target.actor_id),
+            };
+            if let Some((_, own)) = hosts.values_mut().min_by_key(|(host, _)| host.rank(actor))
+                && let Some(stream) = own.next(&self.congested)
+            {
+                return *own.last.insert(stream);
+            }
         }
+        *all.last.insert(next)
     }
 
     /// Stops deliveries to the streams of a replica until it reports them again, and returns them. They may stay open
@@ -188,10 +223,17 @@ impl Streams {
     }
 }
 
-fn leave(orders: &mut HashMap<Audience, RoundRobin>, audience: &Audience, id: StreamId) {
-    let Some(order) = orders.get_mut(audience) else { return };
-    order.streams.remove(&id);
-    if order.streams.is_empty() {
+fn leave(orders: &mut HashMap<Audience, Takers>, audience: &Audience, id: StreamId, watch: &Watch) {
+    let Some(Takers { all, hosts }) = orders.get_mut(audience) else { return };
+    all.streams.remove(&id);
+    if let Some(address) = &watch.actor_address
+        && let Some((_, own)) = hosts.get_mut(address)
+        && own.streams.remove(&id)
+        && own.streams.is_empty()
+    {
+        hosts.remove(address);
+    }
+    if all.streams.is_empty() {
         orders.remove(audience);
     }
 }

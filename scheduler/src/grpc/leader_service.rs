@@ -6,8 +6,8 @@ use proto::scheduler::v1::scheduler_server::{Scheduler, SchedulerServer};
 use proto::scheduler::v1::{
     DeleteByMetadataRequest, DeleteByMetadataResponse, DeleteByNamePrefixRequest, DeleteByNamePrefixResponse,
     DeleteJobRequest, DeleteJobResponse, GetJobRequest, GetJobResponse, ListJobsRequest, ListJobsResponse,
-    ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest, WatchHostsResponse, WatchJobsRequest,
-    WatchJobsResponse,
+    PlacementOrder, ReportActorTypesRequest, ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest,
+    WatchHostsResponse, WatchJobsRequest, WatchJobsResponse,
 };
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -57,6 +57,7 @@ impl LeaderService {
 impl Scheduler for LeaderService {
     type WatchJobsStream = BoxStream<WatchJobsResponse>;
     type WatchHostsStream = BoxStream<WatchHostsResponse>;
+    type ReportActorTypesStream = BoxStream<PlacementOrder>;
 
     async fn schedule_job(
         &self,
@@ -120,5 +121,12 @@ impl Scheduler for LeaderService {
         _request: Request<WatchHostsRequest>,
     ) -> Result<Response<Self::WatchHostsStream>, Status> {
         Err(Status::unimplemented("every replica sends the list of replicas to its own sidecars"))
+    }
+
+    async fn report_actor_types(
+        &self,
+        _request: Request<Streaming<ReportActorTypesRequest>>,
+    ) -> Result<Response<Self::ReportActorTypesStream>, Status> {
+        Err(Status::unimplemented("streams stay with the replica that sidecars opened them to"))
     }
 }

@@ -1,7 +1,5 @@
 //! The service for sidecars. Authorizes the caller, then passes requests to the leader and streams to the hub.
 
-use std::sync::Arc;
-
 use futures::StreamExt as _;
 use identity::{Caller, peer};
 use prost::Message as _;
@@ -9,9 +7,9 @@ use proto::scheduler::v1::scheduler_server::Scheduler;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use proto::scheduler::v1::{
     DeleteByMetadataRequest, DeleteByMetadataResponse, DeleteByNamePrefixRequest, DeleteByNamePrefixResponse,
-    DeleteJobRequest, DeleteJobResponse, GetJobRequest, GetJobResponse, Host, JobMetadata, ListJobsRequest,
-    ListJobsResponse, ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest, WatchHostsResponse, WatchJobsRequest,
-    WatchJobsResponse,
+    DeleteJobRequest, DeleteJobResponse, GetJobRequest, GetJobResponse, JobMetadata, ListJobsRequest, ListJobsResponse,
+    PlacementOrder, ReportActorTypesRequest, ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest,
+    WatchHostsResponse, WatchJobsRequest, WatchJobsResponse,
 };
 use tokio_stream::wrappers::WatchStream;
 use tonic::codegen::BoxStream;
@@ -20,7 +18,8 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::budget::Reservation;
 use super::deliveries::Messages;
 use super::{LeaderClient, LeaderService};
-use crate::core::{Addresses, ForeignType, SentHosts, is_activity_result};
+use crate::actors::Sidecars;
+use crate::core::{ForeignType, HostList, SentHosts, is_activity_result};
 use crate::hub::{HubHandle, Input};
 use crate::metrics::Metrics;
 use crate::outbox::outbox;
@@ -44,12 +43,20 @@ pub struct SidecarService {
     /// Whether callers have certificates.
     mtls: bool,
     metrics: Metrics,
+    /// `None` without `--placement-enabled`.
+    sidecars: Option<Sidecars>,
 }
 
 impl SidecarService {
     /// `mtls`: the identity of a caller must match its request.
     pub fn new(leader: LeaderClient, hub: HubHandle, mtls: bool, metrics: Metrics) -> Self {
-        Self { leader, hub, mtls, metrics }
+        Self { leader, hub, mtls, metrics, sidecars: None }
+    }
+
+    /// Records what streams say about placement.
+    #[must_use]
+    pub fn with_sidecars(self, sidecars: Option<Sidecars>) -> Self {
+        Self { sidecars, ..self }
     }
 
     fn authorize<T>(&self, request: &Request<T>, namespace: &str, app_id: &str) -> Result<(), Status> {
@@ -92,6 +99,7 @@ impl SidecarService {
 impl Scheduler for SidecarService {
     type WatchJobsStream = BoxStream<WatchJobsResponse>;
     type WatchHostsStream = BoxStream<WatchHostsResponse>;
+    type ReportActorTypesStream = BoxStream<PlacementOrder>;
 
     async fn schedule_job(
         &self,
@@ -179,7 +187,11 @@ impl Scheduler for SidecarService {
         let budget = Reservation::of(&request).map(Reservation::budget);
         let results = request.into_inner().boxed();
         self.hub.send(Input::StreamOpened { watch: watch.into(), outbox, results }).await;
-        Ok(Response::new(Messages::stream(deliveries, self.leader.jobs().clone(), self.hub.clone(), budget)))
+        let messages = Messages::stream(deliveries, self.leader.jobs().clone(), self.hub.clone(), budget);
+        let Some(registration) = self.sidecars.as_ref().map(|sidecars| sidecars.register(&initial)) else {
+            return Ok(Response::new(messages));
+        };
+        Ok(Response::new(messages.inspect(move |_| _ = &registration).boxed()))
     }
 
     async fn watch_hosts(
@@ -187,12 +199,21 @@ impl Scheduler for SidecarService {
         request: Request<WatchHostsRequest>,
     ) -> Result<Response<Self::WatchHostsStream>, Status> {
         let user_agent = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
-        let mut sent = SentHosts::new(user_agent.unwrap_or_default());
-        let list = move |hosts: Addresses| {
-            let host = |address: &Arc<str>| Host { address: address.to_string() };
-            let hosts = sent.next(&hosts).map(|addresses| addresses.iter().map(host).collect());
-            std::future::ready(hosts.map(|hosts| Ok(WatchHostsResponse { hosts })))
+        let namespace = match Caller::of(peer::of(&request), self.mtls) {
+            Caller::Named(id) => Some(id.namespace().as_str().into()),
+            Caller::Nameless | Caller::Unauthenticated => None,
         };
+        let mut sent = SentHosts::new(user_agent.unwrap_or_default(), namespace);
+        let list =
+            move |list: HostList| std::future::ready(sent.next(&list).map(|hosts| Ok(WatchHostsResponse { hosts })));
         Ok(Response::new(WatchStream::new(self.hub.hosts()).filter_map(list).boxed()))
+    }
+
+    /// With `--placement-enabled` the [`SidecarServer`](super::SidecarServer) passes these calls to placement instead.
+    async fn report_actor_types(
+        &self,
+        _request: Request<Streaming<ReportActorTypesRequest>>,
+    ) -> Result<Response<Self::ReportActorTypesStream>, Status> {
+        Err(Status::unimplemented("placement is not enabled on this scheduler"))
     }
 }

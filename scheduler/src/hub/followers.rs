@@ -16,15 +16,15 @@ use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use super::input::{HubHandle, Input};
+use super::messages;
 use super::times::{CHECK_INTERVAL, SILENCE_LIMIT};
-use crate::core::{Event, Job, StreamId};
+use crate::core::{Event, Job, Listed, Offer, StreamId};
 
 struct Follower {
     /// Distinguishes its connection from earlier ones.
     connection: u64,
     address: Arc<str>,
-    /// See [`Addresses`](crate::core::Addresses).
-    generation: u64,
+    listed: Listed,
     /// `None` after a message did not fit in, because no message may be skipped.
     queue: Option<FollowerQueue>,
     is_congested: bool,
@@ -55,11 +55,11 @@ impl Followers {
     }
 
     pub fn insert(&mut self, connection: u64, hello: Hello, queue: FollowerQueue) {
-        let Hello { replica, address, generation, streams: _ } = hello;
+        let Hello { replica, address, generation, offer, streams: _ } = hello;
         let follower = Follower {
             connection,
             address: address.into(),
-            generation,
+            listed: Listed { generation, offer: messages::read_offer(offer) },
             queue: Some(queue),
             is_congested: false,
             last_message: Instant::now(),
@@ -114,9 +114,15 @@ impl Followers {
         self.connected.get_mut(&replica).map(|follower| mem::take(&mut follower.under_way)).unwrap_or_default()
     }
 
-    /// Addresses and generations, as they are in [`Addresses`](crate::core::Addresses).
-    pub fn addresses(&self) -> impl Iterator<Item = (Arc<str>, u64)> {
-        self.connected.values().map(|follower| (follower.address.clone(), follower.generation))
+    pub fn set_offer(&mut self, replica: u64, offer: Offer) {
+        if let Some(follower) = self.connected.get_mut(&replica) {
+            follower.listed.offer = offer;
+        }
+    }
+
+    /// The followers for the list of replicas.
+    pub fn addresses(&self) -> impl Iterator<Item = (Arc<str>, Listed)> {
+        self.connected.values().map(|follower| (follower.address.clone(), follower.listed.clone()))
     }
 
     /// Delivers a job on a stream of a follower.

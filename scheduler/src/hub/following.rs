@@ -5,7 +5,7 @@
 
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
-use proto::jobs::v1::{Delivery, Hello, Hosts};
+use proto::jobs::v1::{Delivery, Hello};
 
 use super::Hub;
 use super::input::Uplink;
@@ -24,13 +24,23 @@ impl Hub {
             replica: self.parts.replica.id(),
             address: self.parts.address.to_string(),
             streams: self.streams.all().iter().map(|stream| stream.number).collect(),
-            generation: self.generation,
+            generation: self.listed.generation,
+            offer: Some(messages::write_offer(&self.listed.offer)),
         })]);
         for event in self.tracker.report_all() {
             self.leader_link.send(messages::reports(&event));
         }
         self.leader_link.send([FollowerMessage::Announced(true)]);
         self.leader_link.ask();
+    }
+
+    /// Tells the leader if this replica starts or stops placing actors.
+    pub(super) fn check_offer(&mut self) {
+        let offer = self.parts.offer.borrow().clone();
+        if offer != self.listed.offer {
+            self.leader_link.send([FollowerMessage::Offer(messages::write_offer(&offer))]);
+            self.listed.offer = offer;
+        }
     }
 
     pub(super) fn leader_disconnected(&mut self, connection: u64) {
@@ -61,9 +71,7 @@ impl Hub {
                     self.leader_link.close();
                 }
             },
-            LeaderMessage::Hosts(Hosts { generations }) => {
-                self.set_hosts(generations.into_iter().map(|(address, number)| (address.into(), number)).collect());
-            }
+            LeaderMessage::Hosts(hosts) => self.set_hosts(messages::read_hosts(hosts)),
         }
     }
 }

@@ -11,7 +11,7 @@ use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use crate::codec;
-use crate::core::{Addresses, Outcome, Record, Spec, StreamId, Watch};
+use crate::core::{Audience, HostList, Outcome, Record, Spec, StreamId, Watch};
 use crate::outbox::Outbox;
 use crate::replicated_state::ApplyResult;
 use crate::status::Refusal;
@@ -43,6 +43,11 @@ pub struct Write {
 }
 
 pub enum Input {
+    /// See [`HubHandle::unserved`].
+    Unserved {
+        audiences: Vec<Audience>,
+        reply: oneshot::Sender<Option<Vec<Audience>>>,
+    },
     Write(Write),
     /// See [`Event::Importing`](crate::core::Event::Importing).
     Importing,
@@ -115,7 +120,7 @@ impl Write {
 #[derive(Clone, Debug)]
 pub struct HubHandle {
     pub(super) inbox: mpsc::Sender<Input>,
-    pub(super) hosts: watch::Receiver<Addresses>,
+    pub(super) hosts: watch::Receiver<HostList>,
 }
 
 impl HubHandle {
@@ -138,9 +143,16 @@ impl HubHandle {
         written.await.unwrap_or(Err(Refusal::Closing))
     }
 
-    /// Addresses of all replicas; empty until they are known.
-    pub fn hosts(&self) -> watch::Receiver<Addresses> {
+    /// The list of replicas; empty until they are known.
+    pub fn hosts(&self) -> watch::Receiver<HostList> {
         self.hosts.clone()
+    }
+
+    /// Keeps the audiences without any stream. Returns `None` unless this replica leads, and knows all streams.
+    pub async fn unserved(&self, audiences: Vec<Audience>) -> Option<Vec<Audience>> {
+        let (reply, unserved) = oneshot::channel();
+        self.send(Input::Unserved { audiences, reply }).await;
+        unserved.await.ok().flatten()
     }
 
     /// Stops new deliveries on this replica, and returns when none is under way.

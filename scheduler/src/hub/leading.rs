@@ -17,7 +17,7 @@ use super::reads::Reads;
 use super::times::{FIRST_HOLD, HOLD};
 use crate::clock;
 use crate::codec::{self, Unreadable};
-use crate::core::{Command, DiskError, Dispatcher, Event, Hosts, Outcome, Portion, StreamId};
+use crate::core::{Command, DiskError, Dispatcher, Event, HostList, Hosts, Outcome, Portion, StreamId};
 
 /// State that lasts as long as a leadership.
 pub struct Leader {
@@ -48,8 +48,9 @@ impl Hub {
         let now = clock::read();
         // The dispatcher gets only later changes as events.
         self.read_updates();
-        let dispatcher = Dispatcher::new(now, HOLD).released_after(now, FIRST_HOLD);
-        let hosts = Hosts::new(self.hosts.borrow().clone(), self.parts.configured_replicas, now.uptime);
+        let mut dispatcher = Dispatcher::new(now, HOLD).released_after(now, FIRST_HOLD);
+        dispatcher.set_host_list(self.hosts.borrow().clone());
+        let hosts = Hosts::new(self.hosts.borrow().replicas.clone(), self.parts.configured_replicas, now.uptime);
         self.leader_link.close();
         self.leader = Some(Leader { term, dispatcher, reads: Reads::default(), reported: BTreeSet::new(), hosts });
         self.parts.metrics.set_leader(true);
@@ -116,10 +117,14 @@ impl Hub {
     /// Updates the list of replicas for all sidecars.
     pub(super) fn check_hosts(&mut self) {
         let Some(leader) = &mut self.leader else { return };
-        let present = self.followers.addresses().chain([(self.parts.address.clone(), self.generation)]);
-        if let Some(hosts) = leader.hosts.update(present, clock::read().uptime).cloned() {
-            self.followers.send_to_all(&messages::hosts(&hosts));
-            self.set_hosts(hosts);
+        let present = self.followers.addresses().chain([(self.parts.address.clone(), self.listed.clone())]);
+        let known = self.hosts.borrow().clone();
+        let replicas = leader.hosts.update(present, clock::read().uptime).unwrap_or(&known.replicas).clone();
+        let ring_namespaces = self.parts.replica.machine.with(|state| state.actor_tables().ring_namespaces());
+        let list = HostList { replicas, ring_namespaces };
+        if list != known && !list.replicas.is_empty() {
+            self.followers.send_to_all(&messages::hosts(&list));
+            self.set_hosts(list);
         }
     }
 
@@ -137,7 +142,7 @@ impl Hub {
         tracing::info!(replica, address = hello.address, "follower connected");
         self.followers.insert(connection, hello, queue);
         let hosts = self.hosts.borrow().clone();
-        if !hosts.is_empty() {
+        if !hosts.replicas.is_empty() {
             self.followers.send(replica, messages::hosts(&hosts));
         }
     }
@@ -163,6 +168,7 @@ impl Hub {
             FollowerMessage::Asked(asked) if self.parts.replica.node.leads_until().is_some() => {
                 self.followers.send(replica, LeaderMessage::Leads(asked));
             }
+            FollowerMessage::Offer(offer) => self.followers.set_offer(replica, messages::read_offer(Some(offer))),
             FollowerMessage::Hello(_) | FollowerMessage::Asked(_) => {}
             message => match self.read_event(replica, message) {
                 Ok(event) => self.step(event),
@@ -196,7 +202,10 @@ impl Hub {
             }
             FollowerMessage::Reading(number) => Event::Reading { stream: stream(number) },
             FollowerMessage::Closed(number) => Event::Closed { stream: stream(number) },
-            FollowerMessage::Hello(_) | FollowerMessage::Announced(_) | FollowerMessage::Asked(_) => Event::Tick,
+            FollowerMessage::Hello(_)
+            | FollowerMessage::Announced(_)
+            | FollowerMessage::Asked(_)
+            | FollowerMessage::Offer(_) => Event::Tick,
         })
     }
 

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use proto::jobs::v1::offer::State;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
-use proto::jobs::v1::{Answered, Delivery, Hosts, Limit as WireLimit, Opened, Stalled, UnderWay};
+use proto::jobs::v1::{Answered, Delivery, Hosts, Limit as WireLimit, Offer as WireOffer, Opened, Stalled, UnderWay};
 
 use crate::codec::{self, Unreadable};
-use crate::core::{Addresses, Event, Job, Limit, Outcome, StreamId, Trigger, Watch};
+use crate::core::{Event, HostList, Job, Limit, Listed, Offer, OfferState, Outcome, StreamId, Trigger, Watch};
 
 /// Deliveries in one message.
 const MAX_AT_ONCE: usize = 1000;
@@ -18,9 +19,45 @@ pub fn delivery(stream: u64, job: &Job) -> LeaderMessage {
 }
 
 /// Tells a follower the list of replicas for its sidecars.
-pub fn hosts(addresses: &Addresses) -> LeaderMessage {
-    let generations = addresses.iter().map(|(address, generation)| (address.to_string(), *generation)).collect();
-    LeaderMessage::Hosts(Hosts { generations })
+pub fn hosts(HostList { replicas, ring_namespaces }: &HostList) -> LeaderMessage {
+    LeaderMessage::Hosts(Hosts {
+        generations: replicas.iter().map(|(address, listed)| (address.to_string(), listed.generation)).collect(),
+        offers: replicas.iter().map(|(address, listed)| (address.to_string(), write_offer(&listed.offer))).collect(),
+        ring_namespaces: ring_namespaces.iter().map(ToString::to_string).collect(),
+    })
+}
+
+pub fn read_hosts(Hosts { generations, mut offers, ring_namespaces }: Hosts) -> HostList {
+    let replicas = generations.into_iter().map(|(address, generation)| {
+        let offer = read_offer(offers.remove(&address));
+        (address.into(), Listed { generation, offer })
+    });
+    HostList {
+        replicas: replicas.collect(),
+        ring_namespaces: Arc::new(ring_namespaces.into_iter().map(Into::into).collect()),
+    }
+}
+
+pub fn write_offer(offer: &Offer) -> WireOffer {
+    let state = match offer.state {
+        OfferState::Off => State::Off,
+        OfferState::Waiting => State::Waiting,
+        OfferState::Serving => State::Serving,
+        OfferState::Yielded => State::Yielded,
+    };
+    WireOffer { state: state.into(), address: offer.address.as_deref().map(str::to_owned) }
+}
+
+/// A replica of an earlier release makes none.
+pub fn read_offer(offer: Option<WireOffer>) -> Offer {
+    let offer = offer.unwrap_or_default();
+    let state = match offer.state() {
+        State::Off => OfferState::Off,
+        State::Waiting => OfferState::Waiting,
+        State::Serving => OfferState::Serving,
+        State::Yielded => OfferState::Yielded,
+    };
+    Offer { state, address: offer.address.map(Into::into) }
 }
 
 /// Messages that report an event of a stream to the leader, in order. Other events have none.
@@ -72,10 +109,11 @@ fn opened(stream: StreamId, watch: &Watch, paused: bool) -> Opened {
         audiences: watch.audiences.iter().map(codec::write_audience).collect(),
         limits: watch.limits.iter().map(limit).collect(),
         paused,
+        actor_address: watch.actor_address.as_deref().map(str::to_owned),
     }
 }
 
-pub fn read_watch(Opened { audiences, limits, .. }: Opened) -> Result<Arc<Watch>, Unreadable> {
+pub fn read_watch(Opened { audiences, limits, actor_address, .. }: Opened) -> Result<Arc<Watch>, Unreadable> {
     let audience = |audience| codec::read_audience(Some(audience));
     let limit = |WireLimit { audience, name, most }| {
         Ok(Limit { audience: codec::read_audience(audience)?, concurrency_key: name.map(Into::into), most })
@@ -83,6 +121,7 @@ pub fn read_watch(Opened { audiences, limits, .. }: Opened) -> Result<Arc<Watch>
     Ok(Arc::new(Watch {
         audiences: audiences.into_iter().map(audience).collect::<Result<_, _>>()?,
         limits: limits.into_iter().map(limit).collect::<Result<_, Unreadable>>()?,
+        actor_address: actor_address.map(Into::into),
     }))
 }
 
@@ -106,7 +145,11 @@ mod tests {
             most,
         };
         let audiences = vec![job.spec.target.audience.clone()];
-        let watch = Arc::new(Watch { audiences, limits: vec![limit(None, 2), limit(Some("work"), 1)] });
+        let watch = Arc::new(Watch {
+            audiences,
+            limits: vec![limit(None, 2), limit(Some("work"), 1)],
+            actor_address: Some("h:1".into()),
+        });
         let (stream, under_way) = (StreamId { replica: 1, number: 7 }, vec![job.clone(); MAX_AT_ONCE + 1]);
         let mut messages = reports(&Event::opened(stream, watch.clone(), true, under_way));
         let Some(FollowerMessage::Opened(opened)) = messages.pop() else { panic!("the stream comes last") };

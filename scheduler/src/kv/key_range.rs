@@ -1,4 +1,4 @@
-//! Parses the keys of a request.
+//! Parses the keys of a request that writes.
 
 use prost::Message as _;
 use proto::etcd::KeyValue;
@@ -28,7 +28,7 @@ pub(super) struct KeyRange {
 }
 
 impl Folder {
-    fn prefix(self) -> &'static str {
+    pub(super) fn prefix(self) -> &'static str {
         match self {
             Self::Jobs => "dapr/jobs/",
             Self::Counters => "dapr/counters/",
@@ -40,20 +40,17 @@ impl Folder {
         self == Self::Jobs || job.progress.counter != Counter::default()
     }
 
+    pub(super) fn key(self, job: &Job) -> Vec<u8> {
+        [self.prefix(), &*job.spec.key].concat().into_bytes()
+    }
+
     pub(super) fn record(self, job: &Job) -> KeyValue {
         let value = match self {
             Self::Jobs => stored::write_job(job).encode_to_vec(),
             Self::Counters => stored::write_counter(job).encode_to_vec(),
         };
         let revision = job.version.0.cast_signed();
-        KeyValue {
-            key: [self.prefix(), &*job.spec.key].concat().into_bytes(),
-            create_revision: revision,
-            mod_revision: revision,
-            version: 1,
-            value,
-            lease: 0,
-        }
+        KeyValue { key: self.key(job), create_revision: revision, mod_revision: revision, version: 1, value, lease: 0 }
     }
 }
 

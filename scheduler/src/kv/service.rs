@@ -1,6 +1,6 @@
 //! Implements etcd's API on the jobs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
@@ -10,8 +10,8 @@ use proto::etcd::range_request::SortOrder;
 use proto::etcd::request_op::Request as Operation;
 use proto::etcd::response_op::Response as Outcome;
 use proto::etcd::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse,
+    DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use proto::scheduler::v1::StoredCounter;
 use tonic::{Request, Response, Status};
@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 use super::JobTable;
 use super::key_range::{Folder, KeyRange, Keys, selection};
 use super::refusal::Refusal;
+use super::span::Span;
 use super::stored::{self, Unusable, UpstreamJob};
 use crate::core::{Existing, Job, Record};
 
@@ -29,6 +30,26 @@ const MAX_OPERATIONS: usize = 128;
 /// import has ended. An import sends all jobs before the first counter, and a job without its counter would repeat
 /// finished ticks.
 const COUNTER_DELAY: SignedDuration = SignedDuration::from_secs(10);
+
+/// Folder with a key for each replica that runs. Upstream's tests wait for them.
+const REPLICAS: &str = "dapr/leadership/";
+
+/// A key in the range of a read.
+enum Found {
+    Job(Folder, Arc<Job>),
+    Replica(Vec<u8>),
+}
+
+impl Found {
+    fn record(self) -> KeyValue {
+        match self {
+            Self::Job(folder, job) => folder.record(&job),
+            Self::Replica(key) => {
+                KeyValue { key, create_revision: 1, mod_revision: 1, version: 1, ..KeyValue::default() }
+            }
+        }
+    }
+}
 
 /// etcd's service `etcdserverpb.KV`, for `dapr scheduler`.
 #[derive(Debug)]
@@ -65,16 +86,26 @@ impl<T: JobTable> KvService<T> {
         if request.sort_target != 0 {
             return Err(Refusal::Order);
         }
-        let KeyRange { folder, keys } = KeyRange::parse(&request.key, &request.range_end)?;
-        let mut jobs = self.select(&keys).await?;
-        jobs.retain(|job| folder.has(job));
-        let count = jobs.len();
+        let span = Span { key: &request.key, end: &request.range_end };
+        let mut found = Vec::new();
+        for folder in [Folder::Counters, Folder::Jobs] {
+            let Some(keys) = span.in_folder(folder.prefix()) else { continue };
+            let jobs = self.select(&keys).await?.into_iter();
+            found.extend(
+                jobs.filter(|job| folder.has(job) && span.contains(&folder.key(job)))
+                    .map(|job| Found::Job(folder, job)),
+            );
+        }
+        let replicas: BTreeSet<_> =
+            self.table.replicas()?.into_iter().map(|id| format!("{REPLICAS}{id}").into_bytes()).collect();
+        found.extend(replicas.into_iter().filter(|key| span.contains(key)).map(Found::Replica));
+        let count = found.len();
         if request.sort_order() == SortOrder::Descend {
-            jobs.reverse();
+            found.reverse();
         }
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        jobs.truncate(if request.count_only { 0 } else { limit });
-        let mut kvs: Vec<_> = jobs.iter().map(|job| folder.record(job)).collect();
+        found.truncate(if request.count_only { 0 } else { limit });
+        let mut kvs: Vec<_> = found.into_iter().map(Found::record).collect();
         if request.keys_only {
             for entry in &mut kvs {
                 entry.value.clear();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use actor_placement::metrics::escape;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -36,11 +37,6 @@ impl Limits {
         }
         *self.0.lock() = by_label;
     }
-}
-
-/// The text format requires this, and prometheus-client does not do it.
-fn escape(label: &str) -> String {
-    label.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }
 
 impl Collector for Limits {

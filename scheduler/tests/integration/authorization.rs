@@ -16,6 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use self::cluster::{Cluster, SCHEDULER};
+use crate::placement::ActorHost;
 use crate::server::Server;
 use crate::sidecar::{Sidecar, once};
 
@@ -52,8 +53,11 @@ async fn answers(sidecar: &mut Sidecar, of: &JobMetadata) -> [(&'static str, Res
         ("delete_by_name_prefix", sidecar.client.delete_by_name_prefix(by_name).await.map(drop)),
         ("watch_jobs", sidecar.open(WatchJobRequestType::Initial(initial)).await.map(drop)),
     ];
-    // `WatchHosts` has an empty request, and tells everybody the same.
-    testkit::rpcs::assert_complete("Scheduler", answers.iter().map(|(method, _)| *method).chain(["watch_hosts"]));
+    // `WatchHosts` has an empty request. `ReportActorTypes` has other texts, and a test of its own below.
+    testkit::rpcs::assert_complete(
+        "Scheduler",
+        answers.iter().map(|(method, _)| *method).chain(["watch_hosts", "report_actor_types"]),
+    );
     answers
 }
 
@@ -101,6 +105,18 @@ async fn every_method_refuses_the_workflows_of_another_app() {
         }
     }
     assert_eq!(billing.list(own).await, ["job"]);
+}
+
+#[tokio::test]
+async fn no_app_hosts_actors_for_another_app_or_namespace() {
+    let cluster = Cluster::start_with(&["--placement-enabled", "--placement-port=0"]).await;
+    let own = cluster.sidecar("ns", "shop");
+    ActorHost::open(&own, "h1", &["dapr.internal.ns.shop.workflow"]).await;
+    for (namespace, app_id, actor_type) in [("ns", "billing", "a"), ("other", "shop", "a"), ("ns", "shop", BILLING)] {
+        let claimed = Sidecar { namespace: namespace.into(), app_id: app_id.into(), ..own.clone() };
+        let refusal = ActorHost::try_open(&claimed, "h2", &[actor_type]).await.err().expect("it is refused");
+        assert_eq!(refusal.code(), Code::PermissionDenied, "{refusal}");
+    }
 }
 
 /// The lowest limit of all streams applies.
@@ -172,7 +188,8 @@ async fn no_sidecar_reaches_an_rpc_of_the_replicas() {
     let cluster = Cluster::start().await;
     let as_replica = || async { call(cluster.channel(cluster.peer_port, SCHEDULER), "/").await.ok() };
     testkit::wait_until("a replica is answered", crate::sidecar::DEADLINE, as_replica).await;
-    for rpc in testkit::rpcs::all() {
+    let (service, method, path) = ("Links".into(), "Carry".into(), actor_placement::link::PATH.into());
+    for rpc in testkit::rpcs::all().into_iter().chain([testkit::rpcs::Rpc { service, method, path }]) {
         for id in [
             "spiffe://localhost/ns/default/app",
             "spiffe://localhost/ns/other/dapr-scheduler",

@@ -37,6 +37,10 @@ impl JobTable for Table {
         Ok(self.0.lock().list(selection).collect())
     }
 
+    fn replicas(&self) -> Result<Vec<String>, Refusal> {
+        Ok(vec!["s-1".into(), "s-0".into()])
+    }
+
     async fn delete(&self, selection: &Selection, deleted: impl FnMut(Arc<Job>)) -> Result<(), Refusal> {
         let jobs = self.jobs(selection).await?;
         self.write(jobs.iter().map(|job| Record::Delete(job.spec.key.clone())).collect()).await?;
@@ -290,10 +294,6 @@ async fn requests_that_the_cli_never_sends_are_refused_and_change_nothing() {
     let leased = PutRequest { key: misplaced.key.clone(), value: misplaced.value.clone(), lease: 7 };
     let refused = [
         vec![Operation::RequestPut(leased)],
-        vec![Operation::RequestRange(range(b"", b""))],
-        vec![Operation::RequestRange(range(b"\0", b"\0"))],
-        vec![Operation::RequestRange(range(b"dapr/", b"dapr0"))],
-        vec![Operation::RequestRange(range(b"dapr/jobs/a", b"dapr/jobs/c"))],
         vec![Operation::RequestRange(RangeRequest { revision: 3, ..all(JOBS) })],
         vec![Operation::RequestRange(RangeRequest { sort_target: 1, ..all(JOBS) })],
         vec![delete(range(b"\0", b"\0"))],
@@ -351,7 +351,7 @@ fn range() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
 
 proptest! {
     #[test]
-    fn a_range_is_refused_or_has_exactly_the_keys_within_it((key, range_end) in range()) {
+    fn a_range_has_exactly_the_keys_within_it((key, range_end) in range()) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
             let client = Client::new();
@@ -359,12 +359,12 @@ proptest! {
             let keys = |found: RangeResponse| found.kvs.into_iter().map(|entry| entry.key).collect::<Vec<_>>();
             let jobs = || async { keys(client.range(all(JOBS)).await.expect("a list")) };
             let counters = keys(client.range(all(COUNTERS)).await.expect("a list"));
-            let is_within = |at: &Vec<u8>| if range_end.is_empty() { *at == key } else { *at >= key && *at < range_end };
+            let is_within = |at: &Vec<u8>| if range_end.is_empty() { *at == key } else { *at >= key && (*at < range_end || range_end == [0]) };
             let (within, without): (Vec<_>, Vec<_>) = jobs().await.into_iter().partition(is_within);
             let request = RangeRequest { key: key.clone(), range_end: range_end.clone(), ..RangeRequest::default() };
-            if let Ok(found) = client.range(request).await {
-                assert_eq!(keys(found), [counters.into_iter().filter(is_within).collect(), within].concat());
-            }
+            let replicas = ["dapr/leadership/s-0", "dapr/leadership/s-1"].map(Vec::from).into_iter().filter(is_within);
+            let expected = [counters.into_iter().filter(is_within).collect(), within, replicas.collect()].concat();
+            assert_eq!(keys(client.range(request).await.expect("every range is answered")), expected);
             let delete = DeleteRangeRequest { key: key.clone(), range_end: range_end.clone(), prev_kv: false };
             if client.transact([Operation::RequestDeleteRange(delete)]).await.is_ok() {
                 assert_eq!(jobs().await, without);

@@ -8,6 +8,7 @@ mod ipv6;
 mod kv;
 mod members;
 mod metric_names;
+mod placement;
 mod process;
 mod purity;
 mod recorded;

@@ -74,6 +74,30 @@ impl Alone {
     }
 }
 
+#[tokio::test]
+async fn due_jobs_without_a_stream_are_counted_once_by_their_kind() {
+    let alone = Alone::new();
+    let (_process, mut sidecar) = alone.start().await;
+    let (jobs, unserved, served) = (sidecar.jobs(), sidecar.reminders("a", "1"), sidecar.reminders("b", "1"));
+    let mut other = Sidecar { app_id: "other".into(), ..sidecar.clone() };
+    let _stream = other.watch(&["b"]).await;
+    let counts = async |jobs: u8, actors: u8| {
+        let lines =
+            [("job", jobs), ("actor", actors)].map(|(kind, n)| format!("undelivered_total{{type=\"{kind}\"}} {n}\n"));
+        let has_all =
+            || async { get(alone.metrics, "/", &[]).await.ok().filter(|got| lines.iter().all(|l| got.2.contains(l))) };
+        testkit::wait_until("they are counted", DEADLINE, has_all).await;
+    };
+    for (of, name, due) in
+        [(&jobs, "1", "0s"), (&jobs, "2", "0s"), (&jobs, "3", "1h"), (&unserved, "1", "0s"), (&served, "1", "0s")]
+    {
+        sidecar.schedule(of, name, once(due)).await.expect("it is stored");
+    }
+    counts(2, 1).await;
+    sidecar.schedule(&jobs, "4", once("0s")).await.expect("it is stored");
+    counts(3, 1).await;
+}
+
 /// Fails unless the process ends successfully within 15 s.
 async fn ends(process: &mut Process) {
     let status = process.ends(Duration::from_secs(15)).await;

@@ -36,12 +36,16 @@ impl Server {
 
     /// Starts a replica that knows these peers. Its address for sidecars is its number with port 1.
     pub async fn replica(number: u8, peers: &[String]) -> Self {
+        Self::replica_with(number, peers, &[]).await
+    }
+
+    pub async fn replica_with(number: u8, peers: &[String], more: &[&str]) -> Self {
         let flags = [
             format!("--id={number}"),
             format!("--override-broadcast-host-port={number}:1"),
             format!("--etcd-initial-cluster={}", peers.join(",")),
         ];
-        let flags: Vec<_> = flags.iter().map(String::as_str).collect();
+        let flags: Vec<_> = flags.iter().map(String::as_str).chain(more.iter().copied()).collect();
         Box::pin(Self::member(tempfile::tempdir().expect("a folder"), &flags)).await
     }
 

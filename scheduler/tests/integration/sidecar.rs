@@ -7,7 +7,7 @@ use prost::Message as _;
 use proto::scheduler::v1::scheduler_client::SchedulerClient;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use proto::scheduler::v1::{
-    Job, JobMetadata, JobTargetMetadata, ListJobsRequest, ScheduleJobRequest, TargetActorReminder, TargetJob,
+    Host, Job, JobMetadata, JobTargetMetadata, ListJobsRequest, ScheduleJobRequest, TargetActorReminder, TargetJob,
     WatchHostsRequest, WatchHostsResponse, WatchJobsRequest, WatchJobsRequestInitial, WatchJobsRequestResult,
     WatchJobsResponse, job_target_metadata,
 };
@@ -103,8 +103,12 @@ pub struct Hosts(Streaming<WatchHostsResponse>);
 
 impl Hosts {
     pub async fn next(&mut self) -> Vec<String> {
+        self.next_whole().await.into_iter().map(|host| host.address).collect()
+    }
+
+    pub async fn next_whole(&mut self) -> Vec<Host> {
         let list = tokio::time::timeout(DEADLINE, self.0.message()).await.expect("in time").expect("a list");
-        list.expect("a list").hosts.into_iter().map(|host| host.address).collect()
+        list.expect("a list").hosts
     }
 
     /// Waits for a list with this number of replicas.

@@ -173,6 +173,7 @@ async fn run(wire: &Wire, template: Template, drive: &Arc<Drive>) -> Result<(), 
         replica: replica.clone(),
         address: wire.from.address.as_str().into(),
         configured_replicas: template.replicas,
+        offer: tokio::sync::watch::Sender::default().subscribe(),
         limits: limits.clone(),
         metrics: metrics.clone(),
     });

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use placement::core::{Moment, Operation, Order, SidecarVersion, StreamId, Table};
+use actor_placement::core::{Moment, Operation, Order, SidecarVersion, StreamId, Table};
 use testkit::ring::Ring;
 
 use super::world::ACTORS;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use placement::core::{
+use actor_placement::core::{
     Command, Dissemination, Event, Host, Lease, Ledger, Message, Moment, Operation, Order, Phase, Record,
     ReplicaStreams, STREAMS_GONE_AFTER, Settings, SidecarVersion, StreamId, StreamState,
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::core::{
+use actor_placement::core::{
     Command, Dissemination, EndReason, Event, Host, Ledger, Message, Moment, Operation, Order, OrderKind, Record,
     Settings, SidecarVersion, StreamId,
 };

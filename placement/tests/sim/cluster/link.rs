@@ -1,15 +1,16 @@
-//! Links of followers, as in `placement::link` but without gRPC. Two pipes keep the order of messages, delay them,
+//! Links of followers, as in `actor_placement::link` but without gRPC. Two pipes keep the order of messages, delay them,
 //! stall at a cut of the network, and break if it lasts. Messages that were sent before a follower closed its link may
 //! arrive after its next link is open.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::clock::Clock;
-use placement::core::Moment;
-use placement::hub::messages::{FollowerMessage, LeaderMessage, ToFollower, ToLeader};
-use placement::hub::{HubHandle, Input, Uplink};
-use placement::raft::{Leadership, Replica};
+use actor_placement::clock::Clock;
+use actor_placement::core::Moment;
+use actor_placement::hub::messages::{FollowerMessage, LeaderMessage, ToFollower, ToLeader};
+use actor_placement::hub::{HubHandle, Input, Uplink};
+use actor_placement::member::Leadership;
+use placement::raft::Replica;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
@@ -129,7 +130,7 @@ pub async fn serve(
     number: u64,
     (mut to_leader, to_follower): (ToLeaderReceiver, ToFollowerSender),
 ) {
-    let mut leadership = replica.leadership();
+    let mut leadership = replica.member().leadership();
     drop(timeout(LEADER_WAIT_LIMIT, leadership.wait_for(Leadership::is_leading)).await);
     if !leadership.borrow().is_leading() {
         return;

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use placement::core::SidecarVersion;
+use actor_placement::core::SidecarVersion;
 
 use super::world::{Cluster, LONGEST_DELAY, Member, Seen};
 use super::{Chaos, Fault, Invariant, catches, holds};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use placement::core::{Entry, Settled};
+use actor_placement::core::{Entry, Settled};
 
 use super::world::{Cluster, Seen};
 use super::{Chaos, Fault, Invariant, catches, holds};

@@ -29,7 +29,7 @@ impl Plan {
         let mut plan = Self { rng, first: REPLICAS, most: REPLICAS, steps: Vec::new() };
         match chaos {
             Chaos::Everything => plan.everything(sidecars),
-            Chaos::Elections => {}
+            Chaos::Elections | Chaos::Switch => {}
             Chaos::Isolation => plan.isolation(),
             Chaos::Forgetful => plan.forgetful(),
             Chaos::Suspensions => plan.suspend(sidecars),

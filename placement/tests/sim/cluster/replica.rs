@@ -4,17 +4,16 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_placement::clock::Clock;
+use actor_placement::core::{Bounds, Record, Settings};
+use actor_placement::grpc::{PlacementService, ServiceOptions};
+use actor_placement::hub::{Gate, Hub, HubHandle, HubOptions, HubParts, Input};
+use actor_placement::ledgers::{Ledgers, NamespaceRecord};
+use actor_placement::member::{Leadership, node_id};
+use actor_placement::metrics::Metrics;
 use futures::FutureExt as _;
 use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
-use placement::clock::Clock;
-use placement::core::{Bounds, Record, Settings};
-use placement::grpc::{PlacementService, ServiceOptions};
-use placement::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
-use placement::metrics::Metrics;
-use placement::raft::{
-    Discovery, Leadership, Ledgers, NamespaceRecord, NodeId, NodeStatus, Replica, ReplicaOptions, Store, Suspension,
-    node_id,
-};
+use placement::raft::{Discovery, NodeId, NodeStatus, Replica, ReplicaOptions, Store, Suspension};
 use prometheus_client::registry::Registry;
 use runtime::{BoxError, CancellationToken};
 use testkit::disk::Disk;
@@ -109,7 +108,7 @@ impl Process {
         let refused = metrics.refused.clone();
         let (hub, handle) = Hub::new(
             HubOptions { settings, replication_factor: 100, replicas: fleet.size },
-            HubParts { replica: replica.clone(), clock: clock.clone(), metrics },
+            HubParts { gate: Gate::always_open(), member: replica.member().clone(), clock: clock.clone(), metrics },
         );
         let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), mtls: false };
         let (service, readers) = PlacementService::new(service, handle.clone(), refused);
@@ -170,7 +169,7 @@ impl Process {
     }
 
     fn report_leadership(&mut self, reports: mpsc::UnboundedSender<Report>) {
-        let (mut leadership, index) = (self.replica.leadership(), self.index);
+        let (mut leadership, index) = (self.replica.member().leadership(), self.index);
         self.tasks.spawn(async move {
             while leadership.changed().await.is_ok() {
                 drop(reports.send(Report::Led(index, leadership.borrow_and_update().is_leading())));
@@ -183,7 +182,7 @@ impl Process {
         for _ in 0..10 {
             let (replica, record) = (self.replica.clone(), Record::Settled { version: 0 });
             let record = NamespaceRecord { namespace: "other".into(), record };
-            self.tasks.spawn(async move { drop(replica.propose(record).await) });
+            self.tasks.spawn(async move { drop(replica.member().propose(record).await) });
         }
     }
 
@@ -231,12 +230,12 @@ impl Process {
 
     /// Term and node id, while a majority follows this replica.
     pub fn leader_id(&self) -> Option<(u64, NodeId)> {
-        let Leadership::Leading { term, .. } = *self.replica.leadership().borrow() else { return None };
+        let Leadership::Leading { term, .. } = *self.replica.member().leadership().borrow() else { return None };
         Some((term, self.replica.number()))
     }
 
     pub fn ledgers(&self) -> Ledgers {
-        self.replica.ledgers()
+        self.replica.member().ledgers()
     }
 
     pub fn status(&self) -> NodeStatus {

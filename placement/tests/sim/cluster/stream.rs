@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use actor_placement::core::{Entry, Operation, Order, Protocol, SidecarVersion, StreamId, Table};
+use actor_placement::grpc::{PlacementService, RING_PATH};
 use bytes::{BufMut, Bytes, BytesMut};
+use grpc_server::LastRead;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use identity::Peer;
-use placement::core::{Entry, Operation, Order, SidecarVersion, StreamId, Table};
-use placement::grpc::PlacementService;
 use prost::Message as _;
 use proto::placement::v1::{Host as WireHost, PlacementOrder, PlacementTables};
 use tokio::sync::mpsc;
@@ -18,50 +19,73 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;
 use tonic::body::Body;
 
+use super::rendezvous::{Session, request};
 use super::world::Report;
-use crate::sidecar::Sidecar;
+use crate::sidecar::{Merged, Sidecar};
 
-const METHOD: &str = "/dapr.proto.placement.v1.Placement/ReportDaprStatus";
 const PREFIX: usize = 5;
 
 /// Takes the sidecar's messages. Dropping it half-closes the stream.
 pub type Up = mpsc::UnboundedSender<WireHost>;
 
+/// What an order is to the simulated sidecar.
+#[derive(Clone, Debug)]
+pub enum Heard {
+    Order(Order),
+    Merged(Merged),
+}
+
+/// The sidecar's end of a stream.
+pub struct Client {
+    pub stream: StreamId,
+    pub peer: Option<Peer>,
+    pub protocol: Protocol,
+    pub last_read: LastRead,
+}
+
 /// Opens a stream and reports its orders. Returns when the stream ends.
 pub async fn carry(
     service: PlacementService,
-    (stream, peer): (StreamId, Option<Peer>),
+    Client { stream, peer, protocol, last_read }: Client,
     messages: mpsc::UnboundedReceiver<WireHost>,
     reports: mpsc::UnboundedSender<Report>,
 ) {
-    let frames = UnboundedReceiverStream::new(messages).map(|host| Ok::<_, Infallible>(Frame::data(encode(&host))));
-    let request = http::Request::post(METHOD)
-        .header(http::header::CONTENT_TYPE, "application/grpc")
-        .body(Body::new(StreamBody::new(frames)))
-        .expect("a request");
-    let peer = peer.unwrap_or_else(|| Peer::anonymous(([127, 0, 0, 1], 1).into()));
-    let mut body = service.answer(&peer, request).await.into_body();
+    let mut session = (protocol == Protocol::Rendezvous).then(Session::default);
+    let frame = move |host| if protocol == Protocol::Rendezvous { encode(&request(host)) } else { encode(&host) };
+    let frames = UnboundedReceiverStream::new(messages).map(move |host| Ok::<_, Infallible>(Frame::data(frame(host))));
+    let (body, peer) =
+        (Body::new(StreamBody::new(frames)), peer.unwrap_or_else(|| Peer::anonymous(([127, 0, 0, 1], 1).into())));
+    let response = if session.is_some() {
+        service.answer_rendezvous(&peer, body, last_read).await
+    } else {
+        let request = http::Request::post(RING_PATH).header(http::header::CONTENT_TYPE, "application/grpc");
+        service.answer(&peer, request.body(body).expect("a request")).await
+    };
+    let mut body = response.into_body();
     let mut lost = false;
     while let Some(Ok(frame)) = body.frame().await {
         let mut data = match frame.into_data() {
             Ok(data) => data,
             Err(end) => {
                 let status = end.trailers_ref().and_then(Status::from_header_map);
-                lost = status.is_some_and(|status| status.message() == "lost leadership");
+                lost = status.is_some_and(|status| status.message().contains(" leader"));
                 break;
             }
         };
         while data.len() >= PREFIX {
             let length = u32::from_be_bytes([data[1], data[2], data[3], data[4]]) as usize;
             let message = data.split_to(PREFIX + length).split_off(PREFIX);
-            let order = order(PlacementOrder::decode(message).expect("an order"));
+            let order = match &mut session {
+                Some(session) => Heard::Merged(session.obey(prost::Message::decode(message).expect("an order"))),
+                None => Heard::Order(order(PlacementOrder::decode(message).expect("an order"))),
+            };
             drop(reports.send(Report::Ordered(stream, order)));
         }
     }
     drop(reports.send(Report::Ended(stream, lost)));
 }
 
-fn encode(host: &WireHost) -> Bytes {
+fn encode(host: &impl prost::Message) -> Bytes {
     let mut bytes = BytesMut::with_capacity(PREFIX + host.encoded_len());
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(host.encoded_len()).expect("it is small"));

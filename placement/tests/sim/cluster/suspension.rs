@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use placement::core::{GRACE, LEASE, StreamId};
+use actor_placement::core::{GRACE, LEASE, StreamId};
 
 use super::world::{Cluster, Member, Seen};
 use super::{Chaos, Fault, HOLD, Invariant, catches, hold_under, holds};

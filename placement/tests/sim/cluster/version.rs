@@ -39,7 +39,7 @@ impl Invariant for NeverFalls {
 }
 
 impl NeverFalls {
-    fn fold(&mut self, ledgers: &placement::raft::Ledgers) {
+    fn fold(&mut self, ledgers: &actor_placement::ledgers::Ledgers) {
         for (namespace, ledger) in ledgers {
             let last = self.folded.entry(namespace.clone()).or_default();
             *last = ledger.version.max(*last);

@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_placement::core::Record;
+use actor_placement::hub::HubHandle;
+use actor_placement::ledgers::NamespaceRecord;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use placement::core::Record;
-use placement::hub::HubHandle;
-use placement::raft::{NamespaceRecord, PeerServer, Replica, Transport};
+use placement::raft::{PeerServer, Replica, Transport};
 use proto::raft::v1::{self as wire, entry, reply, request};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;

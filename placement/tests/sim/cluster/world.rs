@@ -13,8 +13,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::core::{Order, SidecarVersion, StreamId};
-use placement::raft::{Ledgers, NodeStatus};
+use actor_placement::core::{SidecarVersion, StreamId};
+use actor_placement::ledgers::Ledgers;
+use grpc_server::LastRead;
+use placement::raft::NodeStatus;
 use proto::placement::v1::Host as WireHost;
 use testkit::disk::{Disk, Harm};
 use tokio::sync::mpsc;
@@ -25,10 +27,10 @@ use super::chance::{between, roll};
 use super::fleet::{Fleet, MOST};
 use super::plan::Plan;
 use super::replica::Process;
-use super::stream::Up;
+use super::stream::{Heard, Up};
 use super::suspension::Overdue;
 use super::wire::Network;
-use super::{Chaos, END, Fault, REPLICAS};
+use super::{CHAOS, Chaos, END, Fault, REPLICAS};
 use crate::sidecar::Sidecar;
 use crate::world::ms;
 
@@ -46,7 +48,7 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 pub enum Happening {
     Connect(usize),
     ToServer(StreamId, WireHost),
-    ToSidecar(usize, StreamId, Order),
+    ToSidecar(usize, StreamId, Heard),
     /// The sidecar notices the end of its stream. True if the replica caused it.
     EndSeen(usize, StreamId, bool),
     Gone(StreamId),
@@ -86,7 +88,7 @@ pub enum Happening {
 
 #[derive(Debug)]
 pub enum Report {
-    Ordered(StreamId, Order),
+    Ordered(StreamId, Heard),
     /// The stream has ended. True if the replica lost its lease.
     Ended(StreamId, bool),
     Led(usize, bool),
@@ -130,6 +132,8 @@ pub struct Member {
     pub outlived_lease: Option<Duration>,
     /// A replica had not noticed the end of its earlier stream when it connected again.
     pub has_two_streams: bool,
+    /// It is of 1.19, and has the `version` of the protocol that it uses now.
+    knows_both: bool,
     streams: u64,
 }
 
@@ -139,6 +143,7 @@ struct Line {
     replica: usize,
     up: Option<Up>,
     pump: AbortHandle,
+    last_read: LastRead,
     /// Arrival time of the last message, upwards and downwards.
     arrivals: [Duration; 2],
     messages: u64,
@@ -222,7 +227,7 @@ impl Cluster {
         };
         let sidecars = match chaos {
             Chaos::Elections => 0,
-            Chaos::Isolation | Chaos::Greed => 6,
+            Chaos::Isolation | Chaos::Greed | Chaos::Switch => 6,
             Chaos::Everything | Chaos::Forgetful | Chaos::Suspensions => 2 + cluster.roll(&[1]) % 4,
         };
         for index in 0..usize::try_from(sidecars).expect("a few") {
@@ -249,14 +254,27 @@ impl Cluster {
         let alike = self.chaos == Chaos::Isolation;
         let quick = self.chaos == Chaos::Greed;
         let version = if alike || quick { SidecarVersion::V118 } else { version };
-        let types = types(if alike { u64::MAX } else { draw(2) });
+        // In a third of the seeds sidecars are of 1.19, except perhaps the first one, which comes later.
+        let is_switch = self.chaos == Chaos::Switch;
+        let are_new = is_switch || (self.chaos == Chaos::Everything && self.roll(&[16]).is_multiple_of(3));
+        let knows_both = are_new && (index > 0 || (!is_switch && draw(5).is_multiple_of(3)));
+        let version = if knows_both { SidecarVersion::V119 } else { version };
+        let types = types(if alike || is_switch { u64::MAX } else { draw(2) });
         // 1.16 ends its turns after 2 s, and placement relies on that.
         let longest = if version == SidecarVersion::V116 { 2000 } else { 4000 };
         let drain = if quick { ms(1) } else { between(draw(3), ms(1), ms(longest)) };
         let sidecar = Sidecar::new(index, version, types, drain);
         let namespace = if index % 3 == 2 && !alike { "other" } else { "default" };
-        let at = between(draw(4), ms(0), ms(6000));
-        self.members.push(Member { sidecar, namespace, outlived_lease: None, has_two_streams: false, streams: 0 });
+        let at =
+            if are_new && !knows_both { between(draw(4), ms(8000), CHAOS) } else { between(draw(4), ms(0), ms(6000)) };
+        self.members.push(Member {
+            sidecar,
+            namespace,
+            outlived_lease: None,
+            has_two_streams: false,
+            knows_both,
+            streams: 0,
+        });
         self.schedule(at, Happening::Connect(index));
         self.schedule(ms(500), Happening::Heartbeat(index));
     }

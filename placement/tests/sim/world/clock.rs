@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use placement::core::{Dissemination, Event, Moment, Settings};
+use actor_placement::core::{Dissemination, Event, Moment, Settings};
 
 use super::{Happening, TRAVEL, World};
 use crate::sidecar::Sidecar;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use placement::core::{
+use actor_placement::core::{
     Command, Dissemination, EndReason, Event, Message, Moment, Operation, Order, Phase, Record, SidecarVersion,
     StreamId, Table,
 };

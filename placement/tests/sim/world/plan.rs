@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use placement::core::SidecarVersion;
+use actor_placement::core::SidecarVersion;
 use rand::Rng;
 
 use super::{CHAOS, Happening, TYPES, World, ms};

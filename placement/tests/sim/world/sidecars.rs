@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::core::{Event, Message, Operation, Order, SidecarVersion, StreamId};
+use actor_placement::core::{Event, Message, Operation, Order, SidecarVersion, StreamId};
 use rand::Rng;
 
 use super::{Fault, Happening, TRAVEL, TYPES, World, ms};

@@ -68,6 +68,11 @@ impl Windows {
         true
     }
 
+    /// Whether an audience has a stream.
+    pub fn is_open(&self, audience: &Audience) -> bool {
+        self.open.contains_key(audience)
+    }
+
     /// The first job of an audience that may be missing.
     pub fn unread(&self, audience: &Audience) -> Option<Trigger> {
         self.open.get(audience).map_or(Some(Trigger::FIRST), |window| window.unread)

@@ -30,6 +30,10 @@ pub struct Cluster {
 
 impl Cluster {
     pub async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    pub async fn start_with(more: &[&str]) -> Self {
         let ca = Arc::new(TestCa::new());
         let tls = tls::server_auth_only(ca.svid(SENTRY), Alpn::H2);
         let incoming = Incoming::bind(([127, 0, 0, 1], 0).into(), Some(tls)).await.expect("a port");
@@ -42,7 +46,8 @@ impl Cluster {
             format!("--sentry-address={}", incoming.local_addr().expect("it is bound")),
         ];
         let members = format!("--etcd-initial-cluster=dapr-scheduler-server-0=https://127.0.0.1:{peer_port}");
-        let flags: Vec<_> = tls_flags.iter().chain([&members]).map(String::as_str).collect();
+        let flags: Vec<_> =
+            tls_flags.iter().chain([&members]).map(String::as_str).chain(more.iter().copied()).collect();
         let router = tonic::transport::Server::builder().add_service(CaServer::new(Signer(Arc::clone(&ca))));
         let mut sentry = JoinSet::new();
         sentry.spawn(async move { router.serve_with_incoming(incoming).await.expect("it serves") });

@@ -75,7 +75,7 @@ fn crowd(count: usize, size: usize) -> (Jobs, Dispatcher) {
 
 /// Opens a stream, and reads the jobs for it. Returns the commands that follow.
 fn open(dispatcher: &mut Dispatcher, jobs: &Jobs, number: u64, target: &Target) -> Vec<Command> {
-    let (now, watch) = (at(start() + HOLD), Watch { audiences: vec![target.audience.clone()], limits: vec![] });
+    let (now, watch) = (at(start() + HOLD), Watch { audiences: vec![target.audience.clone()], ..Watch::default() });
     let commands = dispatcher.step(now, Event::opened(StreamId { replica: 0, number }, watch.into(), false, vec![]));
     let Some(Command::Read(read)) = commands.into_iter().next() else { unreachable!("the jobs are not read") };
     dispatcher.step(now, Event::Read(jobs.read(read)))

@@ -177,7 +177,7 @@ impl Model {
             most: *most,
         };
         let audiences = targets.iter().map(|target| target.audience.clone()).collect();
-        let watch = Arc::new(Watch { audiences, limits: limits.iter().map(limit).collect() });
+        let watch = Arc::new(Watch { audiences, limits: limits.iter().map(limit).collect(), actor_address: None });
         self.tracker.open(stream, watch.clone());
         self.feed(Event::opened(stream, watch, false, vec![]));
         stream

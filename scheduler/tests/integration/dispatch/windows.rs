@@ -106,7 +106,7 @@ fn jobs_that_change_while_they_are_read_are_delivered_as_they_are_afterwards() {
         jobs.apply(store(name)).unwrap();
     }
     let (mut dispatcher, stream) = (lead(at(start())), StreamId { replica: 0, number: 1 });
-    let watch = Watch { audiences: vec![app("a").audience], limits: vec![] };
+    let watch = Watch { audiences: vec![app("a").audience], ..Watch::default() };
     let commands = dispatcher.step(now, Event::opened(stream, watch.into(), false, vec![]));
     let [Command::Read(read)] = &commands[..] else { panic!("{commands:?}") };
     let mut change = |jobs: &mut Jobs, record| {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use placement::core::StreamId;
+use actor_placement::core::StreamId;
 use testkit::disk::{Disk, Harm};
 
 use super::{Cluster, Happening, KEEPALIVE, Line, PARKED, Seen};

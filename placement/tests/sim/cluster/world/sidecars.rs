@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::core::{Operation, Order, SidecarVersion, StreamId};
+use actor_placement::core::{Operation, SidecarVersion, StreamId};
 
 use super::{Cluster, Happening, KEEPALIVE, Seen, TYPES};
 use crate::cluster::Fault;
 use crate::cluster::chance::between;
 use crate::cluster::replica::Process;
-use crate::cluster::stream::{acknowledgement, report};
+use crate::cluster::stream::{Heard, acknowledgement, report};
 use crate::world::ms;
 
 impl Cluster {
@@ -27,13 +27,17 @@ impl Cluster {
         true
     }
 
-    pub(super) fn deliver(&mut self, who: usize, stream: StreamId, order: &Order) -> Seen {
+    pub(super) fn deliver(&mut self, who: usize, stream: StreamId, order: &Heard) -> Seen {
         if !self.concerns(who, stream, &Happening::ToSidecar(who, stream, order.clone())) {
             return Seen::Nothing;
         }
         let now = self.now();
         let member = &mut self.members[who];
-        let Some(reply) = member.sidecar.obey(now, order) else { return Seen::Moved };
+        let reply = match order {
+            Heard::Order(order) => member.sidecar.obey(now, order),
+            Heard::Merged(merged) => Some(member.sidecar.assume(now, merged)),
+        };
+        let Some(reply) = reply else { return Seen::Moved };
         let message = acknowledgement(&member.sidecar, member.namespace, (reply.operation, reply.version));
         debug_assert_ne!(reply.operation, Operation::Report);
         if let Some(at) = self.arrival(stream, false, reply.after) {
@@ -70,11 +74,16 @@ impl Cluster {
     /// vanished.
     pub(super) fn hang_up(&mut self, who: usize) {
         if let Some(stream) = self.members[who].sidecar.stream
-            && let silent = self.roll(&[11, stream.seq]).is_multiple_of(4)
+            && let silent = self.vanishes(stream)
             && let Some(at) = self.arrival(stream, false, if silent { KEEPALIVE } else { Duration::ZERO })
         {
             self.schedule(at, Happening::Gone(stream));
         }
+    }
+
+    /// Whether the sidecar does not close the connection of this stream when it hangs up.
+    pub(super) fn vanishes(&self, stream: StreamId) -> bool {
+        self.roll(&[11, stream.seq]).is_multiple_of(4)
     }
 
     pub(super) fn crash(&mut self, who: usize) -> Seen {

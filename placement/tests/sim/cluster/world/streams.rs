@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use placement::core::{Order, SidecarVersion, StreamId};
+use actor_placement::core::{Order, Protocol, SidecarVersion, StreamId};
+use grpc_server::LastRead;
 use proto::placement::v1::Host as WireHost;
 use tokio::sync::mpsc;
 
 use super::{Cluster, Happening, Line, Seen};
 use crate::cluster::Fault;
 use crate::cluster::chance::{between, roll};
-use crate::cluster::stream::{carry, report};
+use crate::cluster::stream::{Client, Heard, carry, report};
 use crate::world::ms;
 
 /// Longest time that a message takes between replica and sidecar.
@@ -42,6 +43,11 @@ impl Cluster {
             let again = now + between(roll(seed, &[6, seq]), ms(250), ms(750));
             return self.schedule(again, Happening::Connect(who));
         };
+        if member.knows_both {
+            // The list of replicas tells it where to go. It is as outdated as the ledger of this replica.
+            let has_ring = process.ledgers().get(member.namespace).is_some_and(|l| l.protocol != Protocol::Rendezvous);
+            member.sidecar.speak(if has_ring { SidecarVersion::V118 } else { SidecarVersion::V119 });
+        }
         let stream = StreamId { replica: index as u64, seq };
         let (up, messages) = mpsc::unbounded_channel();
         drop(up.send(report(&member.sidecar, member.namespace)));
@@ -51,12 +57,15 @@ impl Cluster {
         // While hosts are held, the first table of a new host may lack it (docs/adr/0002-streams-on-followers.md).
         member.sidecar.as_introduced = false;
         let peer = (member.sidecar.version == SidecarVersion::V118).then(crate::peer::of_v118);
-        let pump = self.pumps.spawn(carry(process.service.clone(), (stream, peer), messages, self.reports.0.clone()));
+        let last_read = LastRead::default();
+        let client = Client { stream, peer, protocol: member.sidecar.version.protocol(), last_read: last_read.clone() };
+        let pump = self.pumps.spawn(carry(process.service.clone(), client, messages, self.reports.0.clone()));
         let line = Line {
             who,
             replica: index,
             up: Some(up),
             pump,
+            last_read,
             arrivals: [now; 2],
             messages: 0,
             opened: now,
@@ -66,17 +75,17 @@ impl Cluster {
         self.lines.insert(stream, line);
     }
 
-    pub(super) fn ordered(&mut self, stream: StreamId, order: &Order) -> Seen {
+    pub(super) fn ordered(&mut self, stream: StreamId, order: &Heard) -> Seen {
         let Some(line) = self.lines.get_mut(&stream) else { return Seen::Nothing };
         line.has_orders = true;
         let who = line.who;
-        let given = if let Order::Update(table) = order {
+        let given = if let Heard::Order(Order::Update(table)) = order {
             Seen::Given { namespace: self.members[who].namespace, version: table.version }
         } else {
             Seen::Nothing
         };
         let twice = self.fault == Fault::SecondLock
-            && matches!(order, Order::Lock(_))
+            && matches!(order, Heard::Order(Order::Lock(_)))
             && self.members[who].sidecar.version == SidecarVersion::V116;
         for _ in 0..=usize::from(twice) {
             if let Some(at) = self.arrival(stream, true, Duration::ZERO) {
@@ -102,8 +111,10 @@ impl Cluster {
         }
     }
 
-    /// The replica notices that the sidecar closed the stream.
+    /// The replica notices that the sidecar closed the stream, or that it is silent.
     pub(super) fn gone(&mut self, stream: StreamId) {
-        self.lines.remove(&stream);
+        if let Some(line) = self.lines.remove(&stream).filter(|_| !self.vanishes(stream)) {
+            line.last_read.renew();
+        }
     }
 }

@@ -168,7 +168,8 @@ impl World {
             most,
         };
         let limits = vec![limit(None, LIMITS.0), limit(Some(CONCURRENCY_KEY), LIMITS.1)];
-        let watch = Arc::new(Watch { audiences: targets().map(|target| target.audience).into(), limits });
+        let watch =
+            Arc::new(Watch { audiences: targets().map(|target| target.audience).into(), limits, actor_address: None });
         self.replicas[replica].tracker.open(stream, watch.clone());
         self.streams.insert(stream);
         self.tell(replica, Event::opened(stream, watch, false, vec![]));

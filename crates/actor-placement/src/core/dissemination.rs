@@ -1,0 +1,322 @@
+//! State machine of one namespace: events and the time go in, commands come out.
+//!
+//! An event only changes the known facts; [`Dissemination::step`] then advances the round as far as possible. A round
+//! is never interrupted by changes: they wait for its end. The table is computed when the last LOCK acknowledgement
+//! arrives, and sent to the sidecars after Raft committed it.
+//!
+//! A *held* host has lost its replica and may still run actors by its last table. While any host is held, no other host
+//! gains actors, so that no actor runs on two hosts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::admission_throttle::AdmissionThrottle;
+use super::changes::Changes;
+use super::command::{Command, EndReason, OrderId, OrderKind, Record};
+use super::event::Event;
+use super::holds::{Hold, Holds};
+use super::host::{Entry, Host, SidecarVersion};
+use super::ledger::Ledger;
+use super::message::{Message, Operation};
+use super::moment::Moment;
+use super::pacing::Pacing;
+use super::phase::Phase;
+use super::protocol::Protocol;
+use super::round::Round;
+use super::settings::Settings;
+use super::stream::{BlockedTypes, Stage, Stream, StreamId};
+use super::streams::Streams;
+use super::table::Table;
+use super::tables::Tables;
+use super::unlocks::Unlocks;
+
+/// Limit of [`Stream::early_acks`]. A round has three phases.
+const MOST_EARLY_ACKS: u32 = 64;
+/// With more streams than this, debug builds check the invariants only when the phase changes.
+const ALWAYS_CHECKED: usize = 128;
+
+#[derive(Clone, Debug)]
+pub struct Dissemination {
+    pub(super) settings: Settings,
+    /// What the streams speak.
+    pub(super) protocol: Protocol,
+    pub(super) version: u64,
+    pub(super) round: Round,
+    pub(super) streams: Streams,
+    pub(super) admission_throttle: AdmissionThrottle,
+    pub(super) unlocks: Unlocks,
+    /// The next round gets a version above this one.
+    pub(super) version_floor: u64,
+    /// Bytes of the tables of all other namespaces.
+    pub(super) other_tables: usize,
+    pub(super) holds: Holds,
+    pub(super) tables: Tables,
+    pub(super) changes: Changes,
+    pub(super) pacing: Pacing,
+    /// Since when the namespace has had no stream and no host.
+    vacant_since: Option<Moment>,
+    /// The replicas were told to forget the namespace.
+    is_forgotten: bool,
+}
+
+/// Numbers of one namespace, for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub admitted: usize,
+    /// Admitted streams whose hosts have actor types.
+    pub hosting: usize,
+    /// Streams that wait for their first table.
+    pub queued: usize,
+    pub held: usize,
+    /// Hosts that may not gain actors because others are held.
+    pub waiting: usize,
+}
+
+impl Dissemination {
+    pub fn new(settings: Settings) -> Self {
+        Self::restore(settings, &Ledger::default(), Moment::default())
+    }
+
+    /// Starts from the replicated state. Its hosts are held until they reconnect.
+    pub fn restore(settings: Settings, ledger: &Ledger, now: Moment) -> Self {
+        let until = now + settings.hold;
+        let hold = |(name, entry): (&Arc<str>, &Arc<Entry>)| {
+            (name.clone(), Hold { entry: (**entry).clone(), until, lost: None })
+        };
+        Self {
+            settings,
+            protocol: ledger.protocol,
+            version: ledger.version,
+            round: Round::default(),
+            streams: Streams::default(),
+            admission_throttle: AdmissionThrottle::default(),
+            unlocks: Unlocks::default(),
+            version_floor: 0,
+            other_tables: 0,
+            holds: ledger.hosts.iter().map(hold).collect(),
+            tables: Tables::restore(ledger),
+            changes: Changes::default(),
+            pacing: Pacing::new(settings.coalesce_window),
+            vacant_since: None,
+            is_forgotten: false,
+        }
+    }
+
+    /// `version`: last one that a previous state machine of this namespace used.
+    #[must_use]
+    pub fn after(self, version: u64) -> Self {
+        Self { version_floor: version, ..self }
+    }
+
+    /// Starts no round before `until`, so that sidecars that connect before share the first one. Has no effect
+    /// with `--disseminate-coalesce-window`.
+    #[must_use]
+    pub fn gathering_until(mut self, until: Option<Moment>) -> Self {
+        self.pacing.gather(until);
+        self
+    }
+
+    /// Bytes of the table with all connected hosts, counted as in [`Bounds`].
+    ///
+    /// [`Bounds`]: super::Bounds
+    pub fn table_bytes(&self) -> usize {
+        self.streams.load().table_bytes()
+    }
+
+    pub fn make_room_for(&mut self, other_tables: usize) {
+        self.other_tables = other_tables;
+    }
+
+    /// `now` must not be earlier than in the previous call.
+    pub fn step(&mut self, now: Moment, event: Event) -> Vec<Command> {
+        let mut out = Vec::new();
+        let before = self.round.phase;
+        self.round.excuse_suspension(now, &self.settings.limits);
+        match event {
+            Event::Opened { stream, host, sidecar_version } => {
+                self.open(now, stream, Stream::new(host.normalised(), sidecar_version, now), &mut out);
+            }
+            Event::Received { stream, message } => self.receive(now, stream, message, &mut out),
+            Event::Delivered { streams, order } => self.delivered(now, &streams, order),
+            Event::Unwritten { streams } => self.round.start_limits_of(&streams, now, &self.settings.limits),
+            Event::Closed { stream } => self.close(now, stream),
+            Event::Cut { stream } => self.hold(now, &[stream], self.settings.notice),
+            Event::Lost { replica } => self.lose(now, replica),
+            Event::Resumed { streams } => self.resume(now, streams, &mut out),
+            Event::Committed { version } => self.committed(now, version, &mut out),
+            Event::Suspended { gap } => self.prolong(now, gap),
+            Event::Tick => self.expire(now, &mut out),
+        }
+        self.finish_switch();
+        self.advance(now, &mut out);
+        self.forget_if_vacant(now, &mut out);
+        // Checking many streams takes longer than the step itself.
+        if self.streams.len() <= ALWAYS_CHECKED || self.round.phase != before {
+            debug_assert_eq!(self.check(), Ok(()));
+        }
+        out
+    }
+
+    /// When the next [`Event::Tick`] is needed.
+    pub fn next_deadline(&self) -> Option<Moment> {
+        let hold = self.holds.first_end();
+        let next = match self.round.phase {
+            Phase::Idle => self.idle_deadline(),
+            _ => self.round.deadline(&self.settings.limits),
+        };
+        let vacant = self.vacant_since.filter(|_| !self.is_forgotten).map(|since| since + self.settings.forget);
+        [hold, next, self.owed_unlock_deadline(), self.deferred_unlock_deadline(), vacant].into_iter().flatten().min()
+    }
+
+    /// Version of the running round, or of the last one.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    pub fn phase(&self) -> Phase {
+        self.round.phase
+    }
+
+    /// The table that was sent to sidecars last.
+    pub fn table(&self) -> &Arc<Table> {
+        self.tables.current()
+    }
+
+    /// Since when Raft has been replicating a table, also if the round has stopped waiting for it.
+    pub fn commit_since(&self) -> Option<Moment> {
+        self.tables.proposing_since()
+    }
+
+    /// Whether the state machine may be dropped: the replicas were told to forget the namespace, and it is still empty.
+    pub fn is_forgotten(&self) -> bool {
+        self.is_forgotten
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.streams.is_empty() && self.holds.is_empty() && self.round.phase == Phase::Idle
+    }
+
+    pub fn counts(&self) -> Counts {
+        let admitted = self.streams.values().filter(|s| s.stage == Stage::Admitted);
+        let hosting = admitted.clone().filter(|s| !s.host.entities.is_empty()).count();
+        let (queued, held) = (self.streams.queued().len(), self.holds.len());
+        let waiting = if held > 0 { self.changes.gaining() } else { 0 };
+        Counts { admitted: admitted.count(), hosting, queued, held, waiting }
+    }
+
+    /// What the state endpoint lists: hosts with actor types whose streams take part in rounds, and held hosts.
+    pub fn hosts(&self) -> Vec<(Host, Option<SidecarVersion>)> {
+        let live = self.streams.values().filter(|s| s.stage == Stage::Admitted && !s.host.entities.is_empty());
+        let live = live.map(|s| (s.host.clone(), Some(s.sidecar_version)));
+        let held = self.holds.iter().map(|(name, h)| {
+            let Entry { id, port, api_level, entities } = h.entry.clone();
+            (Host { name: name.clone(), id, port, api_level, entities }, None)
+        });
+        live.chain(held).collect()
+    }
+
+    /// Extends all deadlines by `gap`, in which this process did not run.
+    fn prolong(&mut self, now: Moment, gap: Duration) {
+        self.holds.prolong(gap);
+        self.unlocks.prolong(gap);
+        self.round.prolong(now, gap);
+    }
+
+    /// Whether there are neither streams nor hosts, and nothing is left to do.
+    pub(super) fn is_vacant(&self) -> bool {
+        self.is_empty() && self.tables.current().hosts.is_empty() && !self.tables.is_proposing()
+    }
+
+    fn forget_if_vacant(&mut self, now: Moment, out: &mut Vec<Command>) {
+        if !self.is_vacant() {
+            (self.vacant_since, self.is_forgotten) = (None, false);
+            return;
+        }
+        let since = *self.vacant_since.get_or_insert(now);
+        if !self.is_forgotten && since + self.settings.forget <= now {
+            self.is_forgotten = true;
+            out.push(Command::Propose(Record::Forgotten { version: self.tables.version() }));
+        }
+    }
+
+    fn receive(&mut self, now: Moment, id: StreamId, message: Message, out: &mut Vec<Command>) {
+        let Some(stream) = self.streams.get(&id) else { return };
+        let acknowledges = match message.operation {
+            Operation::Lock => Phase::Lock,
+            Operation::Update => Phase::Update,
+            Operation::Unlock => Phase::Unlock,
+            Operation::Other => return,
+            Operation::Report => Phase::Idle,
+            Operation::Unknown if stream.sidecar_version == SidecarVersion::V116 => Phase::Idle,
+            Operation::Unknown => return self.receive_op_less(now, id, message, out),
+        };
+        if acknowledges != Phase::Idle {
+            self.acknowledge(now, id, acknowledges, message.version);
+        } else if message.version.is_none_or(|v| v >= self.version) {
+            self.report(now, id, message.entities, out);
+        }
+    }
+
+    /// A message without `operation` acknowledges the running phase. Outside a round it is a report.
+    fn receive_op_less(&mut self, now: Moment, id: StreamId, message: Message, out: &mut Vec<Command>) {
+        let phase = self.round.phase;
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if stream.stage == Stage::Queued || (stream.in_round && phase == Phase::Commit) {
+            stream.early_acks = (stream.early_acks + 1).min(MOST_EARLY_ACKS);
+        } else if stream.in_round {
+            self.acknowledge(now, id, phase, None);
+        } else if phase == Phase::Idle {
+            self.report(now, id, message.entities, out);
+        }
+    }
+
+    /// Ignores acknowledgements of other phases and rounds.
+    fn acknowledge(&mut self, now: Moment, id: StreamId, phase: Phase, version: Option<u64>) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if version.is_some() && version == stream.pushed_version {
+            if phase == Phase::Unlock {
+                stream.pushed_version = None;
+            }
+            return;
+        }
+        let current = version.is_none_or(|v| v == self.version) && phase == self.round.phase;
+        if current && phase == Phase::Update && stream.blocked_types == BlockedTypes::ClearSent {
+            stream.blocked_types = BlockedTypes::Cleared;
+            return;
+        }
+        if current
+            && self.round.acknowledged(id, stream.sidecar_version, &stream.host.name, now)
+            && phase == Phase::Lock
+        {
+            stream.lock_acked = self.version;
+        }
+    }
+
+    /// The limit of a phase starts when its order is delivered. 1.16 sidecars acknowledge nothing: delivery of the LOCK
+    /// counts as their acknowledgement.
+    fn delivered(&mut self, now: Moment, streams: &[StreamId], order: OrderId) {
+        if order.version != self.version || self.round.phase.order() != Some(order.kind) {
+            return;
+        }
+        if order.kind == OrderKind::Lock {
+            for id in streams.iter().filter(|id| self.round.v116.contains(id)).copied().collect::<Vec<_>>() {
+                self.acknowledge(now, id, Phase::Lock, Some(order.version));
+                self.round.v116_locked = now;
+            }
+        }
+        self.round.start_limits_of(streams, now, &self.settings.limits);
+    }
+
+    pub(super) fn end(&mut self, now: Moment, streams: Vec<StreamId>, reason: EndReason, out: &mut Vec<Command>) {
+        for stream in &streams {
+            self.close(now, *stream);
+        }
+        if !streams.is_empty() {
+            out.push(Command::End { streams, reason });
+        }
+    }
+}

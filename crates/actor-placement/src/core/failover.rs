@@ -1,0 +1,263 @@
+//! Streams that survive a change of leaders, and hosts that lose their replica.
+//!
+//! A replica reports to a new leader which orders each of its streams got last. A stream with the current table and no
+//! LOCK continues undisturbed. Any other stream is *stale*: it may act by another table. It is queued until it gets
+//! the current table or the next one, and no host gains actors before that. A locked 1.16 sidecar gets no second LOCK,
+//! only the UNLOCK that it still needs.
+//!
+//! If a replica is lost while a table is being sent, its hosts may have that table or the one before. The round is
+//! abandoned, and the next table is limited to what both have in common. A new leader does not know the table before.
+//! It waits until no host is held, or until a stream proves that all hosts installed the current table.
+//!
+//! A sidecar may have opened several streams while some replicas were unreachable. A message about an older stream
+//! neither releases a host that is held for a newer one, nor replaces the newer stream. A new leader does not know for
+//! which stream a host is held. So the end of a stream releases the host only after a moment, in which the other
+//! replicas announce newer ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::command::{Command, EndReason};
+use super::dissemination::Dissemination;
+use super::holds::Hold;
+use super::host::SidecarVersion;
+use super::moment::Moment;
+use super::phase::Phase;
+use super::replica_streams::StreamState;
+use super::stream::{BlockedTypes, Stage, Stream, StreamId};
+
+/// Within this time all replicas that run announce their streams to a new leader, unless they cannot reach it.
+const ANNOUNCE_LIMIT: Duration = Duration::from_millis(1500);
+
+impl Dissemination {
+    /// Takes in streams that another leader knew, or this one before it lost the follower.
+    pub(super) fn resume(&mut self, now: Moment, streams: Vec<StreamState>, out: &mut Vec<Command>) {
+        for state in streams {
+            let name = state.host.name.clone();
+            let hold = self.holds.get(&name).filter(|hold| hold.is_answered_by(state.stream, state.opened));
+            let (concerns_hold, is_stream_known) = (hold.is_some(), hold.is_some_and(|hold| hold.lost.is_some()));
+            if !state.ended {
+                self.take_over(now, state, concerns_hold, out);
+            } else if is_stream_known {
+                self.holds.remove(&name);
+                self.recheck(now, &name);
+            } else if concerns_hold {
+                self.holds.shorten(&name, now + ANNOUNCE_LIMIT);
+            }
+        }
+    }
+
+    fn take_over(&mut self, now: Moment, state: StreamState, concerns_hold: bool, out: &mut Vec<Command>) {
+        let (id, sidecar_version) = (state.stream, state.sidecar_version);
+        if self.streams.contains_key(&id) {
+            return;
+        }
+        let mut stream = Stream::new(state.host.normalised(), sidecar_version, state.opened);
+        let known = self.streams.of_sidecar(&stream.host, sidecar_version);
+        if known.iter().any(|other| self.streams[other].opened >= state.opened) {
+            // The sidecar has reconnected elsewhere; the replica of this stream has not noticed yet.
+            return out.push(Command::End { streams: vec![id], reason: EndReason::Superseded });
+        }
+        if !self.enter(now, id, &stream, out) {
+            return;
+        }
+        if state.table.is_some() {
+            // The sidecar got an UNLOCK on this stream, which released all blocked types.
+            stream.blocked_types = BlockedTypes::None;
+        }
+        let undisturbed = state.locked.is_none() && state.table == Some(self.tables.version());
+        if undisturbed && self.round.phase == Phase::Idle {
+            stream.stage = Stage::Admitted;
+            stream.table = state.table;
+        }
+        // Without a table the host runs no actors, and waits like a new one.
+        let is_stale = stream.stage == Stage::Queued && state.table.is_some();
+        if let Some(since) = state.locked.filter(|_| sidecar_version == SidecarVersion::V116) {
+            self.unlocks.owe(id, since);
+            // The previous leader may have deferred its UNLOCK because another host still ran turns.
+            self.unlocks.defer(id, since + self.settings.limits.v116_drain);
+        }
+        if state.locked.is_some() {
+            // The sidecar blocks its actors, and may close its stream, before the window ends.
+            self.pacing.skip_window();
+        }
+        if state.lock > self.tables.version() {
+            // A sidecar closes its stream if an order has a lower version than its last LOCK.
+            self.version_floor = self.version_floor.max(state.lock);
+            self.pacing.force();
+        }
+        if state.table == Some(self.tables.version()) && sidecar_version != SidecarVersion::V116 {
+            // The stream was unlocked with this table, so every connected host of that round had installed it.
+            self.tables.settle();
+        }
+        if concerns_hold {
+            self.holds.remove(&stream.host.name);
+        }
+        self.insert(now, id, stream);
+        if is_stale {
+            self.streams.mark_stale(id);
+        }
+    }
+
+    /// A replica is lost: the hosts of its streams stay in the table for a while.
+    pub(super) fn lose(&mut self, now: Moment, replica: u64) {
+        let of = |seq| StreamId { replica, seq };
+        let lost: Vec<_> = self.streams.range(of(0)..=of(u64::MAX)).map(|(id, _)| *id).collect();
+        self.hold(now, &lost, self.settings.hold);
+    }
+
+    /// Forgets streams whose sidecars may still run actors. Their hosts stay in the table for this `time`, unless they
+    /// reconnect.
+    pub(super) fn hold(&mut self, now: Moment, lost: &[StreamId], time: Duration) {
+        let doubtful = lost.iter().any(|id| self.may_hold_either_table(*id));
+        for id in lost.iter().copied() {
+            let Some(stream) = self.forget(id) else { continue };
+            let name = stream.host.name;
+            let has_newer_hold = self.holds.get(&name).is_some_and(|hold| !hold.is_answered_by(id, stream.opened));
+            let entry = self.tables.host(&name).filter(|_| !has_newer_hold && self.streams.of_host(&name).is_empty());
+            if let Some(entry) = entry.cloned() {
+                let (until, lost) = (now + time, Some((id, stream.opened)));
+                self.holds.insert(name.clone(), Hold { entry, until, lost });
+            }
+            self.recheck(now, &name);
+        }
+        match self.round.phase {
+            // Nothing else can be proposed before the table is committed; then it is discarded.
+            Phase::Commit => self.round.doubtful |= doubtful,
+            _ if doubtful => self.abandon_round(),
+            _ => {}
+        }
+    }
+
+    /// Whether the host of this lost stream may act by the new table or by the one before.
+    fn may_hold_either_table(&self, id: StreamId) -> bool {
+        let Some(stream) = self.streams.get(&id).filter(|s| s.in_round) else { return false };
+        match self.round.phase {
+            Phase::Commit => true,
+            Phase::Update => {
+                self.round.expects(id, stream.sidecar_version)
+                    || (stream.sidecar_version == SidecarVersion::V116 && stream.locked.is_some())
+            }
+            Phase::Idle | Phase::Lock | Phase::Unlock => false,
+        }
+    }
+
+    /// Ends the running round without UNLOCK. The next one starts at once.
+    pub(super) fn abandon_round(&mut self) {
+        let since = self.round.started;
+        if self.round.has_unlocked_early {
+            // What both tables have in common gives actors of these sidecars to other hosts.
+            self.tables.forget_predecessor();
+        }
+        for (id, stream) in self.streams.all_mut().filter(|(_, s)| s.in_round) {
+            let owed = stream.locked.take().is_some() && stream.sidecar_version == SidecarVersion::V116;
+            if owed {
+                self.unlocks.owe(*id, since);
+            }
+        }
+        self.end_round();
+        self.pacing.force_at_once();
+    }
+
+    /// When the first 1.16 sidecar must be unlocked: soon after, it unlocks itself.
+    pub(super) fn owed_unlock_deadline(&self) -> Option<Moment> {
+        self.unlocks.first_owed().map(|since| since + self.settings.limits.v116_unlock)
+    }
+
+    /// Unlocks 1.16 sidecars whose deadline has passed, or ends their streams if there is no table for them yet.
+    pub(super) fn expire_owed_unlocks(&mut self, now: Moment, out: &mut Vec<Command>) {
+        let limit = self.settings.limits.v116_unlock;
+        let late = self.unlocks.owed().filter(|(_, since)| *since + limit <= now).map(|(id, _)| id);
+        let has_table = |id: &StreamId| self.round.phase == Phase::Update && self.streams[id].in_round;
+        let (unlocked, ended): (Vec<_>, Vec<_>) = late.partition(has_table);
+        self.unlock_early(unlocked, out);
+        self.end(now, ended, EndReason::UnlockOverdue { version: self.version }, out);
+    }
+
+    /// Whether the next table may give actors to hosts. If not, a host outside the round may still act by another
+    /// table, or the UNLOCK of one that takes part is deferred.
+    pub(super) fn next_table_may_grow(&self) -> bool {
+        let takes_part = |id| self.streams.get(&id).is_some_and(|stream| stream.in_round);
+        self.holds.is_empty() && self.streams.stale().is_empty() && !self.unlocks.deferred().any(takes_part)
+    }
+
+    /// Whether the host may act by an older table and is outside the round. Then it keeps its entry whatever it
+    /// reports, because other hosts would gain its actors.
+    pub(super) fn has_stale_stream(&self, name: &Arc<str>) -> bool {
+        self.streams.of_host(name).iter().any(|id| self.streams.stale().contains(id))
+    }
+
+    /// Whether a host that is outside the round may act by a table that this leader does not know. Then no new table
+    /// can be proven safe.
+    pub(super) fn no_table_is_safe(&self) -> bool {
+        self.tables.has_unknown_predecessor() && !(self.holds.is_empty() && self.streams.stale().is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Event, Host, Ledger, Message, Operation, Protocol, Record, Settings};
+    use super::*;
+
+    fn host(seq: u64, types: &[&str]) -> Host {
+        let name: Arc<str> = format!("h{seq}").into();
+        Host { id: name.clone(), name, port: 0, api_level: 20, entities: types.iter().map(|t| Arc::from(*t)).collect() }
+    }
+
+    /// A stream that got another LOCK after table 1, from the previous leader.
+    fn locked(seq: u64) -> StreamState {
+        let id = StreamId { replica: seq, seq };
+        let mut state = StreamState::new(id, host(seq, &["a"]), SidecarVersion::V118, Moment::default());
+        (state.lock, state.locked, state.table) = (2, Some(Moment::default()), Some(1));
+        state
+    }
+
+    #[test]
+    fn a_replica_lost_under_lock_while_the_table_is_unsettled_stops_the_round() {
+        let mut ledger = Ledger::default();
+        let changes = [1, 2].map(|seq| (host(seq, &[]).name, host(seq, &["a"]).entry()));
+        ledger.apply(&Record::Table { version: 2, changes: changes.into(), protocol: Protocol::Ring });
+        let mut machine = Dissemination::restore(Settings::default(), &ledger, Moment::default());
+        machine.step(Moment::default(), Event::Resumed { streams: vec![locked(1)] });
+        machine.step(Moment::default(), Event::Resumed { streams: vec![locked(2)] });
+        assert_eq!(machine.phase(), Phase::Lock, "all hosts have reconnected");
+        machine.step(Moment::default(), Event::Lost { replica: 2 });
+        let message = Message { operation: Operation::Lock, version: Some(machine.version()), entities: Vec::new() };
+        let commands = machine.step(Moment::default(), Event::Received { stream: locked(1).stream, message });
+        assert_eq!((commands, machine.phase()), (Vec::new(), Phase::Idle), "host 2 may act by the previous table");
+        let over = Moment::default() + Settings::default().hold;
+        machine.step(over, Event::Tick);
+        assert_eq!(machine.phase(), Phase::Lock, "host 2 is no longer held");
+    }
+
+    #[test]
+    fn a_locked_sidecar_does_not_wait_until_others_have_connected() {
+        let window = Some(Moment::default() + Duration::from_secs(1));
+        let machine = Dissemination::new(Settings::default()).gathering_until(window);
+        let phase_after = |stream| {
+            let mut machine = machine.clone();
+            machine.step(Moment::default(), Event::Resumed { streams: vec![stream] });
+            machine.phase()
+        };
+        assert_eq!(phase_after(StreamState { locked: None, ..locked(1) }), Phase::Idle);
+        assert_eq!(phase_after(locked(1)), Phase::Lock);
+    }
+
+    #[test]
+    fn a_host_outside_the_round_keeps_its_place_whatever_it_reports() {
+        let mut ledger = Ledger::default();
+        let changes = [1, 2].map(|seq| (host(seq, &[]).name, host(seq, &["a"]).entry()));
+        ledger.apply(&Record::Table { version: 1, changes: changes.into(), protocol: Protocol::Ring });
+        ledger.apply(&Record::Settled { version: 1 });
+        let mut machine = Dissemination::restore(Settings::default(), &ledger, Moment::default());
+        machine.step(Moment::default(), Event::Resumed { streams: vec![locked(1)] });
+        assert_eq!(machine.phase(), Phase::Lock, "the round of the first stream runs");
+        machine.step(Moment::default(), Event::Resumed { streams: vec![locked(2)] });
+        let report = Message { operation: Operation::Report, version: None, entities: vec!["a".into(), "b".into()] };
+        machine.step(Moment::default(), Event::Received { stream: locked(2).stream, message: report });
+        let message = Message { operation: Operation::Lock, version: Some(machine.version()), entities: Vec::new() };
+        let commands = machine.step(Moment::default(), Event::Received { stream: locked(1).stream, message });
+        assert!(commands.iter().any(|c| matches!(c, Command::Propose(Record::Table { .. }))), "{commands:?}");
+        assert_eq!(machine.table().hosts.keys().map(|name| &**name).collect::<Vec<_>>(), ["h1", "h2"]);
+    }
+}

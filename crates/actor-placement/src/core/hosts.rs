@@ -1,0 +1,135 @@
+//! Decides which hosts the next table names. Joins, reports, ends and holds are kept as the difference from the current
+//! table.
+
+use std::sync::Arc;
+
+use super::bounds::{Bounds, Excess, STREAMS_OF_HOST};
+use super::changes::Change;
+use super::command::{Command, EndReason};
+use super::dissemination::Dissemination;
+use super::host::Entry;
+use super::moment::Moment;
+use super::stream::{Stage, Stream, StreamId};
+
+impl Dissemination {
+    pub(super) fn open(&mut self, now: Moment, id: StreamId, stream: Stream, out: &mut Vec<Command>) {
+        if self.enter(now, id, &stream, out) {
+            self.holds.remove(&stream.host.name);
+            self.insert(now, id, stream);
+        }
+    }
+
+    /// Returns false and ends the stream if its host name is taken, a bound is exceeded, or its protocol is not that of
+    /// the namespace. Ends older streams of the same sidecar.
+    pub(super) fn enter(&mut self, now: Moment, id: StreamId, stream: &Stream, out: &mut Vec<Command>) -> bool {
+        let host = &stream.host;
+        if let Some(other) = self.streams.namesake(stream) {
+            let (name, by) = (host.name.clone(), other.host.id.clone());
+            out.push(Command::End { streams: vec![id], reason: EndReason::NameTaken { name, by } });
+            return false;
+        }
+        let older = self.streams.of_sidecar(host, stream.sidecar_version);
+        if !older.is_empty() {
+            for older in &older {
+                self.forget(*older);
+            }
+            out.push(Command::End { streams: older, reason: EndReason::Superseded });
+        }
+        // Only test clients share a host name.
+        let sharing = if stream.sidecar_version.is_sidecar() { 0 } else { self.streams.of_host(&host.name).len() };
+        let room = Excess::check("streams of this host name", sharing + 1, STREAMS_OF_HOST)
+            .and_then(|()| self.streams.load().check(host, self.holds.table_bytes_beside(&host.name), &self.bounds()));
+        let reason = match room {
+            Ok(()) if self.negotiate(now, stream.sidecar_version, out) => return true,
+            Ok(()) => EndReason::OtherProtocol,
+            Err(excess) => EndReason::Excess(excess),
+        };
+        out.push(Command::End { streams: vec![id], reason });
+        self.recheck(now, &host.name);
+        false
+    }
+
+    fn bounds(&self) -> Bounds {
+        self.settings.bounds.beside(self.other_tables)
+    }
+
+    pub(super) fn insert(&mut self, now: Moment, id: StreamId, stream: Stream) {
+        let name = stream.host.name.clone();
+        self.unlocks.connected(now, id, &name);
+        self.streams.insert(id, stream);
+        self.recheck(now, &name);
+    }
+
+    pub(super) fn report(&mut self, now: Moment, id: StreamId, mut entities: Vec<Arc<str>>, out: &mut Vec<Command>) {
+        entities.sort_unstable();
+        entities.dedup();
+        let Some(stream) = self.streams.get(&id).filter(|stream| stream.host.entities != entities) else { return };
+        let (name, admitted) = (stream.host.name.clone(), stream.stage == Stage::Admitted);
+        let (held_bytes, bounds) = (self.holds.table_bytes_beside(&name), self.bounds());
+        if let Err(excess) = self.streams.retype(id, entities, held_bytes, &bounds) {
+            return self.end(now, vec![id], EndReason::Excess(excess), out);
+        }
+        self.recheck(now, &name);
+        if admitted && self.changes.contains_key(&name) {
+            self.pacing.skip_window();
+        }
+    }
+
+    /// The sidecar's end of the stream was seen.
+    pub(super) fn close(&mut self, now: Moment, id: StreamId) {
+        let Some(stream) = self.forget(id) else { return };
+        let joining = stream.stage == Stage::Queued && !stream.host.entities.is_empty();
+        // Upstream still runs the round for a queued stream that ended, and its test clients wait for it.
+        if joining && self.pacing.has_window() {
+            self.pacing.force();
+        }
+        self.recheck(now, &stream.host.name);
+    }
+
+    pub(super) fn forget(&mut self, id: StreamId) -> Option<Stream> {
+        let stream = self.streams.remove(id)?;
+        self.unlocks.disconnected(id, &stream.host.name);
+        self.round.forget(id, stream.sidecar_version);
+        self.round.v116.remove(&id);
+        Some(stream)
+    }
+
+    pub(super) fn expire_holds(&mut self, now: Moment) {
+        while let Some(name) = self.holds.expire(now) {
+            self.recheck(now, &name);
+        }
+    }
+
+    /// The entry that the next table should have for this host. `with_queued`: include streams that are not admitted
+    /// yet.
+    pub(super) fn desired(&self, name: &Arc<str>, with_queued: bool) -> Option<Entry> {
+        let ids = self.streams.of_host(name).iter().rev();
+        let mut streams = ids.map(|id| &self.streams[id]).filter(|s| with_queued || s.stage == Stage::Admitted);
+        streams.find_map(|s| s.host.entry()).or_else(|| self.holds.get(name).map(|h| h.entry.clone()))
+    }
+
+    /// No host may gain actors while another one may still run them by an older table, or while UNLOCKs are deferred.
+    /// Otherwise the drains of successive rounds would add up for a 1.16 sidecar.
+    pub(super) fn may_grow(&self) -> bool {
+        self.holds.is_empty() && self.unlocks.deferred().next().is_none()
+    }
+
+    /// Compares a host with its entry in the current table and records the difference.
+    pub(super) fn recheck(&mut self, now: Moment, name: &Arc<str>) {
+        let desired = self.desired(name, true);
+        let current = self.tables.host(name);
+        let grows = desired.as_ref().is_some_and(|d| d.gains_over(current));
+        let departs = current.is_some_and(|c| c.gains_over(desired.as_ref()));
+        if !grows && !departs {
+            self.changes.remove(name);
+            return;
+        }
+        let known = self.changes.get(name).copied();
+        if known.is_none_or(|c| c.left.is_none() && departs) {
+            self.pacing.changed(now);
+        }
+        let since = known.map_or(now, |c| c.since);
+        let left = departs.then(|| known.and_then(|c| c.left).unwrap_or(now));
+        self.changes.insert(name.clone(), Change { since, left, grows });
+    }
+}

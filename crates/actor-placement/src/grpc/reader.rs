@@ -1,0 +1,199 @@
+//! Reads the messages of one stream, checks them, and forwards them to the hub. Limits the rate of messages. A panic
+//! ends only its stream.
+
+use std::net::IpAddr;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use grpc_server::LastRead;
+use identity::Caller;
+use proto::placement::v1::Host as WireHost;
+use proto::scheduler::v1::ReportActorTypesRequest;
+use runtime::log_limiter::{LogLimiter, cut};
+use runtime::{BoxError, CancellationToken};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+use tonic::codec::Streaming;
+use tonic::{Code, Status};
+
+use crate::core::{Protocol, SidecarVersion, StreamId, authorize};
+use crate::hub::{HubHandle, Input, NamespaceHandle};
+use crate::metrics::{OfReason, Refused};
+use crate::outbox::Outbox;
+use crate::readers::read_each;
+use crate::status::{Ending, refusal_label};
+use crate::wire;
+use crate::wire::rendezvous::Requests;
+
+/// Sidecars send their first report within about a second.
+const FIRST_MESSAGE: Duration = Duration::from_secs(10);
+/// Accepted streams that wait for their reader task.
+const BACKLOG: usize = 64;
+
+/// Average time between two messages. Sidecars send one a second, and four in each round.
+const PACE: Duration = Duration::from_millis(50);
+/// Messages that are read at once before the rate is limited.
+const AT_ONCE: u32 = 32;
+
+/// A connection that ends after so long a silence was not closed by the sidecar. The server's keepalive waits longer.
+const SILENCE: Duration = Duration::from_secs(4);
+
+/// The messages of a stream.
+pub(super) enum Messages {
+    Ring(Streaming<WireHost>),
+    Rendezvous { stream: Streaming<ReportActorTypesRequest>, requests: Requests, last_read: LastRead },
+}
+
+impl Messages {
+    pub fn protocol(&self) -> Protocol {
+        if matches!(self, Self::Ring(_)) { Protocol::Ring } else { Protocol::Rendezvous }
+    }
+
+    /// The next message, or why the stream ends.
+    async fn next(&mut self) -> Result<WireHost, Ending> {
+        match self {
+            Self::Ring(stream) => decoded(stream.message().await),
+            Self::Rendezvous { stream, requests, .. } => requests.read(decoded(stream.message().await)?),
+        }
+    }
+
+    /// Whether the sidecar may not have noticed the end, but certainly will. Those of the ring send no pings.
+    fn were_cut(&self) -> bool {
+        matches!(self, Self::Rendezvous { last_read, .. } if last_read.elapsed() > SILENCE)
+    }
+}
+
+fn decoded<T>(read: Result<Option<T>, Status>) -> Result<T, Ending> {
+    match read {
+        Ok(message) => message.ok_or(Ending::HalfClosed),
+        Err(status) if status.code() == Code::OutOfRange => Err(Ending::TooLarge(status.message().to_owned())),
+        Err(status) => Err(Ending::Transport(status.code(), status.message().to_owned())),
+    }
+}
+
+pub(super) struct Reader {
+    pub hub: HubHandle,
+    pub stream: StreamId,
+    pub caller: Caller,
+    /// Whether the certificate of the client has an Ed25519 key, which tells `daprd` 1.18 from 1.17.
+    pub has_ed25519_key: bool,
+    pub messages: Messages,
+    /// Resolves when placement has ended the stream.
+    pub closed: oneshot::Receiver<()>,
+    /// Counts streams that are refused.
+    pub refused: Refused,
+    /// Address of the peer, and the limit of log lines for each address.
+    pub address: IpAddr,
+    pub log_limiter: Arc<LogLimiter<IpAddr>>,
+}
+
+/// The reader and the queue of an accepted stream. Boxed, because a task allocates twice the size of what it moves.
+pub(super) type Admitted = (Box<Reader>, Outbox);
+
+/// Runs the readers of all streams.
+pub struct ReadersTask {
+    accepted: mpsc::Receiver<Admitted>,
+}
+
+impl ReadersTask {
+    pub(super) fn new() -> (Self, mpsc::Sender<Admitted>) {
+        let (tx, accepted) = mpsc::channel(BACKLOG);
+        (Self { accepted }, tx)
+    }
+
+    pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
+        read_each(self.accepted, stop, |(reader, outbox)| reader.run(outbox)).await
+    }
+}
+
+impl Reader {
+    async fn run(mut self: Box<Self>, outbox: Outbox) {
+        // Boxed, because opening needs memory that reading does not.
+        let Some(hub) = Box::pin(self.open(outbox)).await else { return };
+        if AssertUnwindSafe(self.read(&hub)).catch_unwind().await.is_err() {
+            hub.send(Input::Closed { stream: self.stream, ending: Ending::Failed }).await;
+        }
+    }
+
+    /// Reads the first message and tells the hub. Returns `None` if the stream ended before.
+    async fn open(&mut self, outbox: Outbox) -> Option<NamespaceHandle> {
+        let first = match self.first().await {
+            Ok(first) => first,
+            Err(ending) => {
+                self.refused.get_or_create(&OfReason { reason: refusal_label(&ending) }).inc();
+                outbox.end(&ending);
+                return None;
+            }
+        };
+        let namespace: Arc<str> = first.namespace.as_str().into();
+        if let Some(left_out) = self.log_limiter.next(self.address) {
+            // Upstream's tests wait for this text.
+            tracing::info!(
+                left_out,
+                "Received status report connection from new namespace={} id={} host={}",
+                first.namespace,
+                first.id,
+                first.name
+            );
+        }
+        let sidecar_version = match self.messages {
+            Messages::Ring(_) => SidecarVersion::detect(wire::operation(&first), first.api_level, self.has_ed25519_key),
+            Messages::Rendezvous { .. } => SidecarVersion::V119,
+        };
+        let (stream, host) = (self.stream, wire::host(&first));
+        let hub = self.hub.of_namespace(namespace.clone());
+        hub.send(Input::Opened { stream, namespace, host, sidecar_version, outbox }).await;
+        Some(hub)
+    }
+
+    /// Forwards messages until the stream ends.
+    async fn read(&mut self, hub: &NamespaceHandle) {
+        let stream = self.stream;
+        let mut paced = Instant::now();
+        loop {
+            // How far the stream is ahead of one message in each `PACE`.
+            let ahead = paced.saturating_duration_since(Instant::now());
+            paced = Instant::now() + ahead + PACE;
+            let next = async {
+                if let Some(pause) = ahead.checked_sub(PACE * AT_ONCE) {
+                    tokio::time::sleep(pause).await;
+                }
+                self.messages.next().await
+            };
+            let read = tokio::select! {
+                biased;
+                _ = &mut self.closed => return,
+                read = next => read,
+            };
+            let (input, is_last) = match self.check(read) {
+                Ok(message) => (Input::Received { stream, message: wire::message(message) }, false),
+                Err(ending) if self.messages.were_cut() => (Input::Cut { stream, ending }, true),
+                Err(ending) => (Input::Closed { stream, ending }, true),
+            };
+            hub.send(input).await;
+            if is_last {
+                return;
+            }
+        }
+    }
+
+    async fn first(&mut self) -> Result<WireHost, Ending> {
+        let read = tokio::time::timeout(FIRST_MESSAGE, self.messages.next()).await;
+        self.check(read.map_err(|_elapsed| Ending::Silent)?)
+    }
+
+    /// Returns the message, or why the stream ends: nothing could be read, or the caller may not send this.
+    fn check(&self, read: Result<WireHost, Ending>) -> Result<WireHost, Ending> {
+        let message = read?;
+        authorize(&self.caller, &wire::claim(&message)).map_err(|refusal| {
+            if let Some(left_out) = self.log_limiter.next(self.address) {
+                let (id, namespace) = (cut(&message.id), cut(&message.namespace));
+                tracing::info!(%refusal, id, namespace, left_out, "message of a sidecar refused");
+            }
+            Ending::Refused(refusal)
+        })?;
+        Ok(message)
+    }
+}

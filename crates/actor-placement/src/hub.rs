@@ -1,0 +1,405 @@
+//! The hub: one task that has the streams of this replica and, while this replica leads, decides about those of all
+//! replicas.
+//!
+//! It never waits for a peer: orders go into bounded queues, and Raft proposals run in tasks of their own. Streams
+//! belong to the replica that carries them and survive a change of leaders. The state machines exist only on the
+//! leader; a new leader restores them from the replicated state. On a follower, the hub forwards the messages of its
+//! streams to the leader over a *link*.
+//!
+//! One namespace cannot hold up the others for long: the size of messages and tables is bounded, so each input takes
+//! microseconds, and links and namespaces have their own places in the queues. Leases are checked before everything
+//! that can wait.
+//!
+//! | module | has | on |
+//! |---|---|---|
+//! | `input` | inputs of the hub | every replica |
+//! | `inbox` | queues of inputs, and the handles that fill them | every replica |
+//! | `local_streams` | streams that this replica carries, their queues and lease | every replica |
+//! | `translator` | what streams of the scheduler's protocol were sent | every replica |
+//! | `gate` | which protocols may be served | every replica |
+//! | [`messages`] | messages between followers and the leader | every replica |
+//! | `suspension` | detects that the process was suspended | every replica |
+//! | `context` | what the others share | every replica |
+//! | `forwarder` | forwards messages to the leader, and carries out its orders | followers |
+//! | `coordinator` | carries out what the state machines decide | the leader |
+//! | `namespaces` | state machines and their deadlines | the leader |
+//! | `followers` | links to the followers | the leader |
+
+mod context;
+mod coordinator;
+mod followers;
+mod forwarder;
+mod gate;
+mod inbox;
+mod input;
+mod local_streams;
+pub mod messages;
+mod namespaces;
+mod suspension;
+#[cfg(test)]
+mod tests;
+mod translator;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::{BoxError, CancellationToken};
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use self::context::Context;
+pub use self::context::{HubOptions, HubParts};
+use self::coordinator::{Coordinator, Proposed};
+use self::followers::LinkId;
+use self::forwarder::Forwarder;
+pub use self::forwarder::Uplink;
+pub use self::gate::Gate;
+use self::inbox::Inbox;
+pub use self::inbox::{HubHandle, NamespaceHandle};
+pub use self::input::{Input, NamespaceSummary};
+use self::local_streams::LocalStreams;
+use self::suspension::SuspensionWatch;
+use crate::core::{Event, Message, Moment, StreamId, StreamState};
+use crate::member::Leadership;
+use crate::metrics::gauge;
+use crate::outbox::Outbox;
+use crate::status::Ending;
+
+/// How often leases are requested and checked, and gauges updated.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// A link without messages for this long is dropped. Followers ask for their lease at each check.
+const SILENCE_LIMIT: Duration = Duration::from_millis(1500);
+
+pub struct Hub {
+    context: Arc<Context>,
+    leadership: watch::Receiver<Leadership>,
+    gate: watch::Receiver<Gate>,
+    inbox: Inbox,
+    suspensions: SuspensionWatch,
+    /// The process stops. It accepts no streams, and a leader hands its leadership over.
+    leaving: bool,
+    local: LocalStreams,
+    /// While this replica leads.
+    coordinator: Option<Coordinator>,
+    forwarder: Forwarder,
+}
+
+impl Hub {
+    pub fn new(options: HubOptions, parts: HubParts) -> (Self, HubHandle) {
+        let gate = parts.gate.clone();
+        let context = Context::new(options, parts);
+        let (accepts, accepted) = watch::channel(false);
+        let (inbox, handle) = Inbox::new(accepted, gate.clone());
+        let hub = Self {
+            leadership: context.member.leadership(),
+            gate,
+            inbox,
+            suspensions: SuspensionWatch::default(),
+            leaving: false,
+            local: LocalStreams::new(context.clone(), accepts),
+            coordinator: None,
+            forwarder: Forwarder::new(context.clone()),
+            context,
+        };
+        (hub, handle)
+    }
+
+    /// Runs until stopped, then ends all streams.
+    pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
+        let mut checks = tokio::time::interval(CHECK_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.leadership.mark_changed();
+        loop {
+            let deadline = self.leading().and_then(|(coordinator, _)| coordinator.next_deadline());
+            let deadline = deadline.map(|at| self.context.clock.instant(at));
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                changed = self.leadership.changed() => {
+                    changed?;
+                    self.follow_leadership();
+                }
+                Ok(()) = self.gate.changed() => self.follow_gate(),
+                // Comes before the inputs, so that leases are checked on time; four times a second, it does not delay
+                // them.
+                _ = checks.tick() => self.check(),
+                Some(done) = Coordinator::next_proposed(self.coordinator.as_mut()) => {
+                    self.proposed(done?);
+                }
+                () = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                    self.read_inbox();
+                    self.tick();
+                }
+                Some(input) = self.inbox.next(self.forwarder.room()) => self.take(input),
+            }
+        }
+        self.step_down();
+        self.forwarder.close();
+        self.local.end_all(&Ending::Stopped);
+        self.context.metrics.set_leader(false);
+        Ok(())
+    }
+
+    fn check(&mut self) {
+        let now = self.context.clock.now();
+        self.notice_suspension(now);
+        self.renew_own_lease(now);
+        self.report_unwritten();
+        if let Some((coordinator, local)) = self.leading() {
+            coordinator.drop_lost_followers(local, now);
+        } else {
+            self.forwarder.close_if_silent(now);
+            self.forwarder.ask_for_lease(now);
+        }
+        self.end_without_lease(now);
+        self.local.lock_again(now);
+        self.local.publish(now);
+        self.show_gauges(now);
+    }
+
+    /// While this replica leads: what decides, and the streams that it carries itself.
+    ///
+    /// `None` while leadership is being handed over. Raft commits no more tables then, so a sidecar that got a LOCK
+    /// would stay blocked until the next leader sends a table. That leader may already act.
+    fn leading(&mut self) -> Option<(&mut Coordinator, &mut LocalStreams)> {
+        let coordinator = if self.leaving { None } else { self.coordinator.as_mut() };
+        Some((coordinator?, &mut self.local))
+    }
+
+    /// Extends the deadlines of sidecars if the process was suspended or its clock leapt.
+    fn notice_suspension(&mut self, now: Moment) {
+        if let Some(gap) = self.suspensions.check(now) {
+            self.context.metrics.pauses.inc();
+            tracing::warn!(?gap, "this process did not run for a while: another replica may lead now");
+            if let Some((coordinator, local)) = self.leading() {
+                coordinator.step_all(local, &Event::Suspended { gap });
+            }
+        }
+    }
+
+    /// A leader's own streams have a lease too. It expires when a majority no longer confirms that this node leads.
+    fn renew_own_lease(&mut self, now: Moment) {
+        let leads = self.coordinator.is_some() && self.context.member.node().leads_until().is_some();
+        if leads && self.suspensions.is_up_to_date(now) {
+            self.local.renew_lease(now);
+        }
+    }
+
+    /// Ends all streams if the lease has expired.
+    fn end_without_lease(&mut self, now: Moment) {
+        let replica = self.context.me();
+        if self.local.end_without_lease(now)
+            && let Some((coordinator, local)) = self.leading()
+        {
+            coordinator.step_all(local, &Event::Lost { replica });
+        }
+    }
+
+    fn follow_leadership(&mut self) {
+        // The leadership may be from before a suspension.
+        let now = self.check_clock();
+        let leadership = self.leadership.borrow_and_update().clone();
+        let current = self.coordinator.as_ref().map(Coordinator::term);
+        self.context.metrics.set_leader(leadership.is_leading());
+        match leadership {
+            Leadership::Leading { term, .. } if current == Some(term) => {}
+            Leadership::Leading { term, ledgers } => {
+                self.step_down();
+                self.forwarder.close();
+                if self.suspensions.is_up_to_date(now) {
+                    self.local.renew_lease(now);
+                }
+                let coordinator = Coordinator::start(self.context.clone(), term, &ledgers, &mut self.local);
+                self.coordinator = Some(coordinator);
+            }
+            Leadership::Unknown | Leadership::Following => self.step_down(),
+            Leadership::Upstream => {
+                self.step_down();
+                self.local.revoke_lease();
+            }
+        }
+        self.end_without_lease(now);
+        self.local.publish(now);
+    }
+
+    /// Ends the streams that may no longer be served.
+    fn follow_gate(&mut self) {
+        self.check_clock();
+        let gate = *self.gate.borrow_and_update();
+        for stream in self.local.shut_out(gate) {
+            self.cut(stream, &Ending::LostLeadership);
+        }
+    }
+
+    fn step_down(&mut self) {
+        if let Some(coordinator) = self.coordinator.take() {
+            coordinator.retire();
+        }
+    }
+
+    /// Handles all waiting inputs first, so that acknowledgements that arrived in time count.
+    fn read_inbox(&mut self) {
+        for input in self.inbox.drain() {
+            self.take(input);
+        }
+    }
+
+    /// Notices a suspension and the end of the lease. Comes before everything that sends orders, because timers may fire
+    /// after this task has continued.
+    fn check_clock(&mut self) -> Moment {
+        let now = self.context.clock.now();
+        self.notice_suspension(now);
+        self.end_without_lease(now);
+        now
+    }
+
+    fn proposed(&mut self, done: Proposed) {
+        self.check_clock();
+        if let Some((coordinator, local)) = self.leading() {
+            coordinator.proposed(local, done);
+        }
+    }
+
+    /// Delivers a tick to every namespace whose deadline has passed.
+    fn tick(&mut self) {
+        let now = self.check_clock();
+        if let Some((coordinator, local)) = self.leading() {
+            coordinator.drop_quiet_followers(local, now);
+            for namespace in coordinator.take_due(now) {
+                coordinator.step(local, &namespace, Event::Tick);
+            }
+        }
+    }
+
+    fn take(&mut self, input: Input) {
+        self.check_clock();
+        match input {
+            Input::Opened { stream, namespace, host, sidecar_version, outbox } => {
+                let state = StreamState::new(stream, host, sidecar_version, self.context.clock.now());
+                self.open(&namespace, state, outbox);
+            }
+            Input::Received { stream, message } => self.receive(stream, message),
+            Input::Closed { stream, ending } => self.close(stream, &ending),
+            Input::Cut { stream, ending } => self.cut(stream, &ending),
+            Input::FollowerConnected { link, announce, to_follower } => {
+                if let Some((coordinator, local)) = self.leading() {
+                    coordinator.connected(local, link, announce, to_follower);
+                }
+            }
+            Input::FollowerMessage { replica, link, message } => {
+                let from = LinkId { replica, number: link };
+                if let Some((coordinator, local)) = self.leading() {
+                    coordinator.receive(local, from, message);
+                } else if let Some(coordinator) = &mut self.coordinator {
+                    coordinator.receive_while_leaving(&mut self.local, from, message);
+                }
+            }
+            Input::FollowerDisconnected { replica, link } => {
+                if let Some((coordinator, local)) = self.leading() {
+                    coordinator.disconnected(local, LinkId { replica, number: link });
+                }
+            }
+            Input::LeaderConnected(uplink) => {
+                if self.coordinator.is_none() {
+                    self.forwarder.connect(uplink, &mut self.local);
+                }
+            }
+            Input::LeaderMessage { link, message } => self.forwarder.receive(&mut self.local, link, message),
+            Input::LeaderDisconnected { link } => self.forwarder.disconnected(link),
+            Input::Summarize(reply) => drop(reply.send(self.summaries())),
+            Input::Leave => self.leaving = true,
+        }
+    }
+
+    fn open(&mut self, namespace: &Arc<str>, state: StreamState, outbox: Outbox) {
+        if self.leaving {
+            return outbox.end(&Ending::ShuttingDown);
+        }
+        let gate = *self.gate.borrow();
+        if !self.local.open(namespace.clone(), state.clone(), outbox, gate) {
+            return;
+        }
+        if let Some((coordinator, local)) = self.leading() {
+            let StreamState { stream, host, sidecar_version, .. } = state;
+            coordinator.step(local, namespace, Event::Opened { stream, host, sidecar_version });
+        } else {
+            self.forwarder.opened(namespace, &state);
+        }
+    }
+
+    fn receive(&mut self, stream: StreamId, message: Message) {
+        if !self.local.receive(stream, &message) {
+            return;
+        }
+        let Some(coordinator) = &mut self.coordinator else { return self.forwarder.received(stream, &message) };
+        let Some(namespace) = self.local.namespace(stream).cloned() else { return };
+        let event = Event::Received { stream, message };
+        if self.leaving {
+            coordinator.step_while_leaving(&mut self.local, &namespace, event);
+        } else {
+            coordinator.step(&mut self.local, &namespace, event);
+        }
+    }
+
+    fn close(&mut self, stream: StreamId, ending: &Ending) {
+        if !self.local.close(stream, ending) {
+            return;
+        }
+        if let Some((coordinator, local)) = self.leading() {
+            coordinator.ended(local, stream, Event::Closed { stream });
+        } else {
+            self.forwarder.closed(&mut self.local, stream);
+        }
+    }
+
+    /// Ends a stream whose sidecar may still run actors.
+    fn cut(&mut self, stream: StreamId, ending: &Ending) {
+        if !self.local.close(stream, ending) {
+            return;
+        }
+        if let Some((coordinator, local)) = self.leading() {
+            coordinator.ended(local, stream, Event::Cut { stream });
+        } else {
+            self.forwarder.cut(&mut self.local, stream);
+        }
+    }
+
+    /// Reports streams whose orders are not written yet, so that their limits start later.
+    fn report_unwritten(&mut self) {
+        let streams = self.local.unwritten();
+        if streams.is_empty() {
+            return;
+        }
+        if let Some((coordinator, local)) = self.leading() {
+            for (namespace, streams) in streams {
+                coordinator.step(local, &namespace, Event::Unwritten { streams });
+            }
+        } else {
+            self.forwarder.unwritten(streams.into_values().flatten());
+        }
+    }
+
+    /// What the state endpoint lists; `None` on a follower.
+    fn summaries(&self) -> Option<Vec<NamespaceSummary>> {
+        self.coordinator.as_ref().map(Coordinator::summaries)
+    }
+
+    fn show_gauges(&self, now: Moment) {
+        let metrics = &self.context.metrics;
+        let totals = self.coordinator.as_ref().map(|coordinator| coordinator.show_gauges(now)).unwrap_or_default();
+        metrics.queued.set(gauge(totals.queued));
+        metrics.held.set(gauge(totals.held));
+        metrics.waiting_namespaces.set(gauge(totals.waiting));
+        metrics.commit_seconds.set(totals.commit.as_secs_f64());
+        metrics.linked_replicas.set(gauge(totals.followers));
+        metrics.streams.set(gauge(self.local.count()));
+        metrics.lease_age.set(self.local.lease_age(now).as_secs_f64());
+        let status = self.context.member.node().status();
+        metrics.replication_lag.set(status.lag);
+        metrics.log_entries.set(status.log);
+        metrics.quorum.set(i64::from(status.quorum));
+        metrics.voters.set(gauge(status.voters));
+        metrics.missing_voters.set(gauge(status.missing.len()));
+        metrics.votes.set(i64::from(status.votes));
+    }
+}

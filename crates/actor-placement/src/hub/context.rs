@@ -1,0 +1,50 @@
+//! What the parts of the hub share.
+
+use std::sync::Arc;
+
+use runtime::log_limiter::LogLimiter;
+use tokio::sync::watch;
+
+use super::Gate;
+use crate::clock::Clock;
+use crate::core::Settings;
+use crate::member::{Member, node_id};
+use crate::metrics::Metrics;
+
+#[derive(Clone, Debug)]
+pub struct HubOptions {
+    /// Used for every namespace.
+    pub settings: Settings,
+    /// `--replicationFactor`, which is copied into each table.
+    pub replication_factor: i64,
+    /// Number of replicas in `--initial-cluster`.
+    pub replicas: usize,
+}
+
+pub struct HubParts {
+    pub gate: watch::Receiver<Gate>,
+    pub member: Member,
+    pub clock: Clock,
+    pub metrics: Metrics,
+}
+
+pub(super) struct Context {
+    pub options: HubOptions,
+    pub member: Member,
+    pub clock: Clock,
+    pub metrics: Metrics,
+    /// Limits the log lines that each namespace can cause.
+    pub log_limiter: LogLimiter<Arc<str>>,
+}
+
+impl Context {
+    pub fn new(options: HubOptions, parts: HubParts) -> Arc<Self> {
+        let HubParts { member, clock, metrics, gate: _ } = parts;
+        Arc::new(Self { options, member, clock, metrics, log_limiter: LogLimiter::default() })
+    }
+
+    /// Number of this replica in [`StreamId`](crate::core::StreamId).
+    pub fn me(&self) -> u64 {
+        node_id(self.member.name())
+    }
+}

@@ -1,0 +1,195 @@
+//! The followers that are connected to this leader, and the streams that they carry. A follower that is too slow loses
+//! its link, and its next one starts from a full announcement.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use super::SILENCE_LIMIT;
+use super::context::Context;
+use super::local_streams::by_namespace;
+use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Streams, ToFollower};
+use crate::core::{Event, Moment, StreamId, StreamState};
+use crate::metrics::OfReplica;
+use crate::status::{Ending, status};
+
+/// When a limit of a sidecar expires, a link without messages for this long is dropped. Must be below the shortest
+/// limit, that of LOCK.
+const QUIET: Duration = Duration::from_millis(700);
+
+pub(super) struct Followers {
+    context: Arc<Context>,
+    /// By number of the replica.
+    links: BTreeMap<u64, Link>,
+}
+
+/// Distinguishes a link from earlier ones of the same replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LinkId {
+    pub replica: u64,
+    pub number: u64,
+}
+
+/// Dropping it closes the link.
+struct Link {
+    number: u64,
+    since: Moment,
+    /// Value of the follower's `--id`.
+    name: String,
+    /// `None` after the queue was full: a lost order must not be followed by others.
+    to_follower: Option<mpsc::Sender<Result<ToFollower, Status>>>,
+    /// Namespace of each stream that the follower carries.
+    streams: HashMap<u64, Arc<str>>,
+    last_message: Moment,
+}
+
+impl Followers {
+    pub fn new(context: Arc<Context>) -> Self {
+        Self { context, links: BTreeMap::new() }
+    }
+
+    pub fn add(&mut self, id: LinkId, to_follower: mpsc::Sender<Result<ToFollower, Status>>) {
+        let (since, name) = (self.context.clock.now(), self.context.member.name_of(id.replica));
+        tracing::info!(replica = name, "follower connected");
+        let (number, to_follower, streams) = (id.number, Some(to_follower), HashMap::new());
+        self.links.insert(id.replica, Link { number, since, name, to_follower, streams, last_message: since });
+    }
+
+    /// Drops a follower's link, and returns the namespaces of its streams.
+    pub fn remove(&mut self, replica: u64) -> BTreeSet<Arc<str>> {
+        let Some(link) = self.links.remove(&replica) else { return BTreeSet::new() };
+        tracing::info!(
+            replica = link.name,
+            streams = link.streams.len(),
+            "follower disconnected, keeping its hosts in the tables for a while"
+        );
+        self.context.metrics.link_age.remove(&OfReplica { replica: link.name });
+        link.streams.into_values().collect()
+    }
+
+    /// False for a link that was replaced by a newer one.
+    pub fn contains(&self, id: LinkId) -> bool {
+        self.links.get(&id.replica).is_some_and(|link| link.number == id.number)
+    }
+
+    /// Followers that are silent, or do not read their orders.
+    pub fn lost(&self, now: Moment) -> Vec<u64> {
+        self.find(|link| link.to_follower.is_none() || now - link.last_message > SILENCE_LIMIT)
+    }
+
+    /// Followers that may be cut off.
+    pub fn quiet(&self, now: Moment) -> Vec<u64> {
+        self.find(|link| now - link.last_message > QUIET)
+    }
+
+    fn find(&self, is_wanted: impl Fn(&Link) -> bool) -> Vec<u64> {
+        self.links.iter().filter(|(_, link)| is_wanted(link)).map(|(replica, _)| *replica).collect()
+    }
+
+    pub fn streams_of(&self, namespace: &Arc<str>) -> Vec<StreamId> {
+        let all = self.links.iter().flat_map(|(replica, link)| link.streams.iter().map(move |s| (*replica, s)));
+        let of_namespace = all.filter(|(_, (_, of))| *of == namespace);
+        of_namespace.map(|(replica, (seq, _))| StreamId { replica, seq: *seq }).collect()
+    }
+
+    /// Translates a message of a follower into events of namespaces. Ignores links that were replaced.
+    pub fn receive(&mut self, from: LinkId, message: FollowerMessage) -> Vec<(Arc<str>, Event)> {
+        let (now, replica) = (self.context.clock.now(), from.replica);
+        let Some(link) = self.links.get_mut(&replica).filter(|link| link.number == from.number) else {
+            return Vec::new();
+        };
+        link.last_message = now;
+        let of = move |seq| StreamId { replica, seq };
+        let event = match message {
+            // Answered by `grant`.
+            FollowerMessage::Ask(_) => None,
+            FollowerMessage::Announce(more) => return link.resume(now, Announce { replica, ..more }),
+            FollowerMessage::Opened(stream) => stream.into_state(now, replica).map(|(namespace, opened)| {
+                let StreamState { stream, host, sidecar_version, .. } = opened;
+                link.streams.insert(stream.seq, namespace.clone());
+                (namespace, Event::Opened { stream, host, sidecar_version })
+            }),
+            FollowerMessage::Received(received) => {
+                let (stream, namespace) = (of(received.seq), link.streams.get(&received.seq).cloned());
+                namespace.map(|namespace| (namespace, Event::Received { stream, message: received.into_message() }))
+            }
+            FollowerMessage::Delivered(orders) => {
+                // All streams of one order belong to the same namespace.
+                let namespace = orders.seqs.iter().find_map(|seq| link.streams.get(seq)).cloned();
+                namespace.zip(orders.order()).map(|(namespace, order)| {
+                    (namespace, Event::Delivered { streams: orders.seqs.into_iter().map(of).collect(), order })
+                })
+            }
+            FollowerMessage::Unwritten(Streams { seqs }) => {
+                let streams = seqs.iter().filter_map(|seq| Some((link.streams.get(seq)?.clone(), of(*seq))));
+                let events = by_namespace(streams).into_iter();
+                return events.map(|(namespace, streams)| (namespace, Event::Unwritten { streams })).collect();
+            }
+            FollowerMessage::Closed(seq) => {
+                link.streams.remove(&seq).map(|namespace| (namespace, Event::Closed { stream: of(seq) }))
+            }
+            FollowerMessage::Cut(seq) => {
+                link.streams.remove(&seq).map(|namespace| (namespace, Event::Cut { stream: of(seq) }))
+            }
+        };
+        event.into_iter().collect()
+    }
+
+    /// Grants a follower the lease that it asked for. `asked`: time in its request.
+    pub fn grant(&mut self, id: LinkId, asked: u64) {
+        if self.contains(id) {
+            self.send(id.replica, LeaderMessage::Granted(asked));
+        }
+    }
+
+    /// Sends one order to many streams of a follower.
+    pub fn order(&mut self, replica: u64, orders: Orders) {
+        self.send(replica, LeaderMessage::Orders(orders));
+    }
+
+    /// Ends streams of a follower.
+    pub fn end(&mut self, replica: u64, seqs: Vec<u64>, ending: &Ending) {
+        let Some(link) = self.links.get_mut(&replica) else { return };
+        for seq in &seqs {
+            link.streams.remove(seq);
+        }
+        let status = status(ending);
+        let end = End { seqs, code: status.code().into(), text: status.message().to_owned() };
+        self.send(replica, LeaderMessage::End(end));
+    }
+
+    fn send(&mut self, replica: u64, message: LeaderMessage) {
+        let Some(link) = self.links.get_mut(&replica) else { return };
+        if let Some(to_follower) = &link.to_follower
+            && to_follower.try_send(Ok(ToFollower { message: Some(message) })).is_err()
+        {
+            tracing::warn!(replica = link.name, "follower does not read its orders, closing the link");
+            link.to_follower = None;
+        }
+    }
+
+    /// Updates the metrics of each follower, and returns their number.
+    pub fn show_gauges(&self, now: Moment) -> usize {
+        for link in self.links.values() {
+            let label = OfReplica { replica: link.name.clone() };
+            self.context.metrics.link_age.get_or_create(&label).set((now - link.since).as_secs_f64());
+        }
+        self.links.len()
+    }
+}
+
+impl Link {
+    /// Takes in streams that the follower already carries.
+    fn resume(&mut self, now: Moment, announce: Announce) -> Vec<(Arc<str>, Event)> {
+        let mut events = Vec::new();
+        for (namespace, streams) in announce.into_streams(now) {
+            let open = streams.iter().filter(|s| !s.ended).map(|s| (s.stream.seq, namespace.clone()));
+            self.streams.extend(open);
+            events.push((namespace, Event::Resumed { streams }));
+        }
+        events
+    }
+}

@@ -1,0 +1,209 @@
+//! The state machines of all namespaces, on the leader, with their deadlines and the size of their tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::NamespaceSummary;
+use super::context::Context;
+use crate::core::{Command, Dissemination, Event, Excess, Ledger, Moment, Phase, Protocol, Table};
+use crate::metrics::{NamespaceGauges, gauge};
+
+/// Most namespaces, as many as Kubernetes supports. Without mTLS any client can name new ones.
+const MOST: usize = 10_000;
+
+/// In release builds a panic ends only the namespace. Debug builds let it through, so that simulations fail.
+const ENDS_ALONE: bool = cfg!(test) || !cfg!(debug_assertions);
+
+pub(super) struct Namespaces {
+    context: Arc<Context>,
+    /// No namespace has its first round before.
+    gathers_until: Option<Moment>,
+    all: BTreeMap<Arc<str>, Namespace>,
+    /// Sum over all namespaces.
+    table_bytes: usize,
+    deadlines: BTreeSet<(Moment, Arc<str>)>,
+}
+
+/// Sums over all namespaces, for metrics.
+#[derive(Debug, Default)]
+pub(super) struct Totals {
+    /// Streams that wait for their first table.
+    pub queued: usize,
+    /// Hosts that stay in a table although their stream was lost.
+    pub held: usize,
+    /// Namespaces in which new hosts wait for held ones.
+    pub waiting: usize,
+    /// How long the oldest proposed table has been waiting for Raft.
+    pub commit: Duration,
+    pub followers: usize,
+}
+
+/// A state machine and its next deadline.
+struct Namespace {
+    machine: Dissemination,
+    deadline: Option<Moment>,
+    gauges: NamespaceGauges,
+    /// Included in the sum over all namespaces.
+    table_bytes: usize,
+    /// Hosts of the last table that share places on the hash ring.
+    alike: Option<[Arc<str>; 2]>,
+}
+
+impl Namespaces {
+    pub fn new(context: Arc<Context>, gathers_until: Option<Moment>) -> Self {
+        Self { context, gathers_until, all: BTreeMap::new(), table_bytes: 0, deadlines: BTreeSet::new() }
+    }
+
+    /// Adds a namespace with its replicated state.
+    pub fn restore(&mut self, now: Moment, namespace: Arc<str>, ledger: &Ledger) {
+        self.insert(namespace, Dissemination::restore(self.context.options.settings, ledger, now));
+    }
+
+    /// Adds a new namespace.
+    pub fn add(&mut self, namespace: Arc<str>) {
+        self.insert(namespace, Dissemination::new(self.context.options.settings));
+    }
+
+    fn insert(&mut self, namespace: Arc<str>, machine: Dissemination) {
+        let machine = machine.gathering_until(self.gathers_until);
+        let gauges = self.context.metrics.of_namespace(&namespace);
+        self.all.insert(namespace, Namespace { machine, deadline: None, gauges, table_bytes: 0, alike: None });
+    }
+
+    pub fn contains(&self, namespace: &Arc<str>) -> bool {
+        self.all.contains_key(namespace)
+    }
+
+    /// Whether sidecars of the namespace were sent a new table, and are locked until all have acknowledged it.
+    pub fn is_updating(&self, namespace: &Arc<str>) -> bool {
+        self.all.get(namespace).is_some_and(|state| state.machine.phase() == Phase::Update)
+    }
+
+    pub fn protocol(&self, namespace: &Arc<str>) -> Protocol {
+        self.all.get(namespace).map(|state| state.machine.protocol()).unwrap_or_default()
+    }
+
+    /// Fails if there can be no further namespace.
+    pub fn find_room(&self) -> Result<(), Excess> {
+        Excess::check("namespaces", self.all.len() + 1, MOST)
+    }
+
+    pub fn names(&self) -> Vec<Arc<str>> {
+        self.all.keys().cloned().collect()
+    }
+
+    /// Returns `None` if the state machine panicked. After the last of several steps, the caller must call
+    /// [`Namespaces::rearm`].
+    pub fn step(&mut self, now: Moment, namespace: &Arc<str>, event: Event) -> Option<Vec<Command>> {
+        self.all.get_mut(namespace)?.step(now, event, &mut self.table_bytes)
+    }
+
+    /// Replaces a state machine that panicked by a new one with the replicated state.
+    pub fn replace(&mut self, now: Moment, namespace: &Arc<str>, ledger: &Ledger) {
+        let Some(state) = self.all.get_mut(namespace) else { return };
+        let machine = Dissemination::restore(self.context.options.settings, ledger, now);
+        state.machine = machine.after(state.machine.version());
+        self.table_bytes -= std::mem::take(&mut state.table_bytes);
+        self.rearm(namespace);
+    }
+
+    /// Updates the deadline of a namespace.
+    pub fn rearm(&mut self, namespace: &Arc<str>) {
+        let Some(state) = self.all.get_mut(namespace) else { return };
+        let deadline = state.machine.next_deadline();
+        if deadline != state.deadline {
+            if let Some(old) = state.deadline {
+                self.deadlines.remove(&(old, namespace.clone()));
+            }
+            state.deadline = deadline;
+            if let Some(new) = deadline {
+                self.deadlines.insert((new, namespace.clone()));
+            }
+        }
+    }
+
+    pub fn next_deadline(&self) -> Option<Moment> {
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    /// Removes the deadlines that have passed, and returns their namespaces.
+    pub fn take_due(&mut self, now: Moment) -> Vec<Arc<str>> {
+        let mut due = Vec::new();
+        while self.next_deadline().is_some_and(|at| at <= now)
+            && let Some((_, namespace)) = self.deadlines.pop_first()
+        {
+            if let Some(state) = self.all.get_mut(&namespace) {
+                state.deadline = None;
+            }
+            due.push(namespace);
+        }
+        due
+    }
+
+    /// All replicas have forgotten the namespace. Does the same here unless a new stream has arrived.
+    pub fn forget(&mut self, namespace: &Arc<str>) {
+        let Some(state) = self.all.get(namespace).filter(|state| state.machine.is_forgotten()) else { return };
+        if let Some(deadline) = state.deadline {
+            self.deadlines.remove(&(deadline, namespace.clone()));
+        }
+        self.table_bytes -= state.table_bytes;
+        self.all.remove(namespace);
+        self.context.metrics.forget(namespace);
+    }
+
+    /// Records a table that is being sent. Returns two of its hosts that share places on the hash ring, unless they did
+    /// in the table before.
+    pub fn sent(&mut self, namespace: &Arc<str>, table: &Table, bytes: usize) -> Option<[Arc<str>; 2]> {
+        let state = self.all.get_mut(namespace)?;
+        state.gauges.table_bytes.set(gauge(bytes));
+        let has_ring = state.machine.protocol() == Protocol::Ring;
+        let alike = has_ring.then(|| table.sharing_places(self.context.options.replication_factor)).flatten();
+        let alike = alike.map(|(short, long)| [short, long].map(Arc::clone));
+        let before = std::mem::replace(&mut state.alike, alike.clone());
+        alike.filter(|hosts| before.as_ref() != Some(hosts))
+    }
+
+    /// What the state endpoint lists.
+    pub fn summaries(&self) -> Vec<NamespaceSummary> {
+        let known = self.all.iter().filter(|(_, state)| !state.machine.is_empty());
+        let summaries = known.map(|(namespace, state)| NamespaceSummary {
+            namespace: namespace.clone(),
+            version: state.machine.version(),
+            protocol: state.machine.protocol(),
+            hosts: state.machine.hosts(),
+        });
+        summaries.collect()
+    }
+
+    /// Updates the metrics of each namespace, and returns the sums.
+    pub fn show_gauges(&self, now: Moment) -> Totals {
+        let mut totals = Totals::default();
+        for Namespace { machine, gauges, .. } in self.all.values() {
+            let counts = machine.counts();
+            totals.queued += counts.queued;
+            totals.held += counts.held;
+            totals.waiting += usize::from(counts.waiting > 0);
+            totals.commit = totals.commit.max(machine.commit_since().map_or(Duration::ZERO, |since| now - since));
+            gauges.runtimes.set(gauge(counts.admitted));
+            gauges.actor_runtimes.set(gauge(counts.hosting));
+        }
+        totals
+    }
+}
+
+impl Namespace {
+    /// `all`: table bytes of all namespaces. Returns `None` if the state machine panicked.
+    fn step(&mut self, now: Moment, event: Event, all: &mut usize) -> Option<Vec<Command>> {
+        let others = *all - self.table_bytes;
+        // A change of leaders must not refuse streams that were accepted before.
+        let is_new = !matches!(event, Event::Resumed { .. });
+        self.machine.make_room_for(if is_new { others } else { 0 });
+        let step = || self.machine.step(now, event);
+        let commands = if ENDS_ALONE { catch_unwind(AssertUnwindSafe(step)).ok() } else { Some(step()) };
+        self.table_bytes = self.machine.table_bytes();
+        *all = others + self.table_bytes;
+        commands
+    }
+}

@@ -1,0 +1,74 @@
+//! Actor placement, as the placement service and the scheduler serve it. Each sidecar keeps one stream to a replica and
+//! reports its actor types. In rounds, all sidecars get the table of hosts and their types.
+//!
+//! Start reading at [`core`], which makes all decisions and does no I/O. A service brings the Raft log, as a [`Member`],
+//! and the ports; [`Placement::start`] runs the rest.
+//!
+//! | task | owns | receives from | sends to | ends when |
+//! |---|---|---|---|---|
+//! | `placement.hub` | state machines, queues of streams | readers, links, Raft, time | streams, links, Raft | stop |
+//! | `placement.readers` | readers of streams | sidecars | hub | stop |
+//! | `placement.links` | links of followers | followers | hub | stop |
+//! | `placement.uplink` | the link to the leader | the leader | hub | stop |
+
+#![allow(missing_docs, reason = "most items are public only for tests and simulations")]
+
+pub mod clock;
+pub mod core;
+pub mod grpc;
+pub mod hub;
+pub mod ledgers;
+pub mod link;
+pub mod member;
+pub mod metrics;
+pub mod outbox;
+mod readers;
+pub mod status;
+pub mod wire;
+
+use axum::Router;
+use identity::{Security, SpiffeId};
+use runtime::TaskSet;
+
+use crate::grpc::{PlacementService, ServiceOptions};
+use crate::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
+use crate::link::{LinksTask, UplinkTask};
+use crate::member::{Member, node_id};
+
+/// The running hub of one replica. Clones share it.
+#[derive(Clone)]
+pub struct Placement {
+    pub hub: HubHandle,
+    /// For the ports of sidecars.
+    pub service: PlacementService,
+    /// For the Raft port.
+    pub links: Router,
+    member: Member,
+}
+
+impl Placement {
+    /// Starts what a leader needs. `mtls`: whether sidecars have certificates.
+    pub fn start(tasks: &mut TaskSet, options: HubOptions, parts: HubParts, mtls: bool) -> Self {
+        let (member, refused) = (parts.member.clone(), parts.metrics.refused.clone());
+        let (task, hub) = Hub::new(options, parts);
+        tasks.spawn("placement.hub", |stop| task.run(stop));
+        let (task, links) = LinksTask::new(hub.clone(), member.leadership());
+        tasks.spawn("placement.links", |stop| task.run(stop));
+        let options = ServiceOptions { node: member.name().to_owned(), replica: node_id(member.name()), mtls };
+        let (service, readers) = PlacementService::new(options, hub.clone(), refused);
+        tasks.spawn("placement.readers", |stop| readers.run(stop));
+        Self { hub, service, links: links.routes(), member }
+    }
+
+    /// Lets this replica carry streams while another one leads. That one must have the SPIFFE ID `identity`.
+    pub fn follow(&self, tasks: &mut TaskSet, security: Security, identity: SpiffeId) {
+        let uplink = UplinkTask::new(self.member.node().clone(), security, identity, self.hub.clone());
+        tasks.spawn("placement.uplink", |stop| uplink.run(stop));
+    }
+
+    /// Refuses new streams and starts no more rounds. Comes before leadership is handed over.
+    pub async fn leave(&self) {
+        self.service.leave();
+        self.hub.send(Input::Leave).await;
+    }
+}

@@ -1,0 +1,101 @@
+//! What the hub needs of Raft: who leads, the replicated state, and a way to change it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft::{Node, NotReplicated};
+use tokio::sync::watch;
+
+use crate::ledgers::{Ledgers, NamespaceRecord};
+
+/// The state machine of a Raft log that has the ledgers, perhaps among other things.
+pub trait Log: Send + Sync + 'static {
+    /// The replicated state, as far as this replica knows it.
+    fn ledgers(&self) -> Ledgers;
+
+    /// The entry of the log that applies `record`.
+    fn entry(&self, record: &NamespaceRecord) -> Bytes;
+}
+
+/// This replica's member of the Raft cluster. Clones share it.
+#[derive(Clone)]
+pub struct Member {
+    node: Node,
+    log: Arc<dyn Log>,
+    leadership: watch::Receiver<Leadership>,
+}
+
+impl Member {
+    /// The caller must send each change of the leadership, see [`Member::describe`].
+    pub fn new(node: Node, log: impl Log) -> (Self, watch::Sender<Leadership>) {
+        let (changes, leadership) = watch::channel(Leadership::default());
+        (Self { node, log: Arc::new(log), leadership }, changes)
+    }
+
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Value of `--id`.
+    pub fn name(&self) -> &str {
+        &self.node.member().name
+    }
+
+    /// Name of the replica with this [`StreamId::replica`](crate::core::StreamId), or the number itself if it is no
+    /// member.
+    pub fn name_of(&self, replica: u64) -> String {
+        let member = self.node.members().into_values().find(|member| node_id(&member.name) == replica);
+        member.map_or_else(|| replica.to_string(), |member| member.name)
+    }
+
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.clone()
+    }
+
+    /// The replicated state, as far as this replica knows it.
+    pub fn ledgers(&self) -> Ledgers {
+        self.log.ledgers()
+    }
+
+    /// Returns after a majority has stored the record.
+    pub async fn propose(&self, record: NamespaceRecord) -> Result<(), NotReplicated> {
+        self.node.propose(self.log.entry(&record)).await
+    }
+
+    /// Raft's leadership, with the replicated state if this replica leads.
+    pub fn describe(&self, leadership: raft::Leadership) -> Leadership {
+        match leadership {
+            raft::Leadership::Unknown => Leadership::Unknown,
+            raft::Leadership::Following => Leadership::Following,
+            raft::Leadership::Leading { term } => Leadership::Leading { term, ledgers: Arc::new(self.ledgers()) },
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Leadership {
+    /// No leader is known.
+    #[default]
+    Unknown,
+    Following,
+    /// This replica leads, and has applied all entries committed before.
+    Leading {
+        /// Raft term. A new term is a new leadership, even if this replica led before.
+        term: u64,
+        /// Replicated state at the start of the term.
+        ledgers: Arc<Ledgers>,
+    },
+    /// Upstream's placement leads, so this replica must not have streams.
+    Upstream,
+}
+
+impl Leadership {
+    pub fn is_leading(&self) -> bool {
+        matches!(self, Self::Leading { .. })
+    }
+}
+
+/// Number of a replica in [`StreamId`](crate::core::StreamId): the FNV-1a hash of its id, so that all replicas agree.
+pub fn node_id(id: &str) -> u64 {
+    id.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+}

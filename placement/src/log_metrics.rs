@@ -1,0 +1,100 @@
+//! Metrics of this replica's Raft log.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, Instant};
+
+use actor_placement::metrics::durations;
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::registry::Registry;
+
+use crate::raft::Work;
+
+#[derive(Clone, Debug)]
+pub struct Log {
+    appends: Histogram,
+    snapshots: Histogram,
+    last_snapshot: Arc<Mutex<Option<Instant>>>,
+}
+
+impl Log {
+    pub fn register(registry: &mut Registry) -> Self {
+        let r = registry.sub_registry_with_prefix("dapr_placement");
+        let log = Self { appends: durations(), snapshots: durations(), last_snapshot: Arc::default() };
+        let append = "Duration of an append to the log of this replica, including fsync";
+        r.register("raft_append_seconds", append, log.appends.clone());
+        let snapshot = "Duration of creating a snapshot, or of installing a received one";
+        r.register("raft_snapshot_seconds", snapshot, log.snapshots.clone());
+        r.register_collector(Box::new(log.clone()));
+        log
+    }
+
+    pub fn done(&self, work: Work, took: Duration) {
+        match work {
+            Work::Append => self.appends.observe(took.as_secs_f64()),
+            Work::Snapshot => {
+                self.snapshots.observe(took.as_secs_f64());
+                *self.last_snapshot.lock() = Some(Instant::now());
+            }
+        }
+    }
+}
+
+/// The age of the last snapshot, read at each scrape. There is no series before the first snapshot since the start.
+impl Collector for Log {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let Some(at) = *self.last_snapshot.lock() else { return Ok(()) };
+        let (name, help) = ("raft_snapshot_age_seconds", "Time since the last snapshot");
+        let descriptor = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        ConstGauge::new(at.elapsed().as_secs_f64()).encode(descriptor)
+    }
+}
+
+/// Size of the log file after the last write. There is no series while the log is in memory.
+///
+/// It is not read at a scrape: on a network volume that hangs, each scrape would block a thread for good, and without
+/// threads the replica could not end its streams.
+#[derive(Clone, Debug)]
+pub struct LogFile {
+    path: Option<PathBuf>,
+    bytes: Arc<AtomicI64>,
+}
+
+impl LogFile {
+    pub fn new(path: Option<PathBuf>) -> Self {
+        Self { path, bytes: Arc::default() }
+    }
+
+    /// The disk has just finished a write.
+    pub fn written(&self) {
+        if self.path.is_some() {
+            let file = self.clone();
+            drop(tokio::task::spawn_blocking(move || file.measure()));
+        }
+    }
+
+    /// May wait for the disk.
+    pub fn measure(&self) {
+        if let Some(Ok(metadata)) = self.path.as_deref().map(Path::metadata) {
+            self.bytes.store(i64::try_from(metadata.len()).unwrap_or(i64::MAX), Ordering::Relaxed);
+        }
+    }
+}
+
+impl Collector for LogFile {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let bytes = self.bytes.load(Ordering::Relaxed);
+        if bytes == 0 {
+            return Ok(());
+        }
+        let (name, help) = ("dapr_placement_raft_log_bytes", "Size of this replica's log file");
+        let descriptor = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        ConstGauge::new(bytes).encode(descriptor)
+    }
+}

@@ -1,0 +1,134 @@
+//! Actor placement in the scheduler: the crate `actor_placement` on the log of the jobs
+//! (docs/adr/0006-placement-in-the-scheduler.md).
+//!
+//! Every replica runs its hub, because any may lead. Only those with `--placement-enabled` carry streams.
+//!
+//! | module | has |
+//! |---|---|
+//! | `member` | the log and the leadership, as the hub needs them |
+//! | `detection` | looks for a placement service |
+//! | `sidecars` | what sidecars say about placement on their streams of jobs |
+//! | `ring_port` | the port of the placement service, for sidecars before 1.19 |
+
+mod detection;
+mod member;
+mod ring_port;
+mod sidecars;
+
+use std::sync::Arc;
+
+use actor_placement::Placement;
+use actor_placement::clock::Clock;
+use actor_placement::hub::{Gate, HubOptions, HubParts};
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use runtime::{BoxError, CancellationToken, TaskSet};
+use tokio::sync::watch;
+
+use self::detection::Source;
+use self::ring_port::RingPort;
+pub use self::sidecars::Sidecars;
+use crate::args::Config;
+use crate::core::{HostList, Offer, OfferState};
+use crate::peers::Peers;
+use crate::replica::Replica;
+
+/// Default of placement's `--replicationFactor`.
+const REPLICATION_FACTOR: i64 = 100;
+
+/// Placement before its tasks run.
+pub struct Actors {
+    metrics: actor_placement::metrics::Metrics,
+    /// 1 while this replica accepts `ReportActorTypes`.
+    serves: Gauge,
+    /// `None` without the flag.
+    pub sidecars: Option<Sidecars>,
+    offer: watch::Sender<Offer>,
+}
+
+/// What placement needs of the scheduler.
+pub struct Surroundings {
+    pub replica: Replica,
+    pub peers: Peers,
+    /// Address of this replica for sidecars.
+    pub address: Arc<str>,
+    pub hosts: watch::Receiver<HostList>,
+}
+
+impl Actors {
+    pub fn new(config: &Config, registry: &mut Registry) -> Self {
+        let (serves, incapable) = (Gauge::default(), Gauge::default());
+        let own = registry.sub_registry_with_prefix("dapr_scheduler_placement");
+        own.register("leader", "1 if sidecars may report their actor types to this replica", serves.clone());
+        if !config.placement.is_enabled {
+            let metrics = actor_placement::metrics::Metrics::unregistered();
+            return Self { metrics, serves, sidecars: None, offer: watch::Sender::default() };
+        }
+        own.register("incapable_sidecars", "Streams of jobs whose sidecars are older than 1.19", incapable.clone());
+        Self {
+            metrics: actor_placement::metrics::Metrics::register_in_scheduler(registry),
+            serves,
+            sidecars: Some(Sidecars::new(incapable, config.placement.port.is_some())),
+            offer: watch::Sender::new(Offer { state: OfferState::Waiting, address: config.placement.address.clone() }),
+        }
+    }
+
+    pub fn offer(&self) -> watch::Receiver<Offer> {
+        self.offer.subscribe()
+    }
+
+    pub async fn start(
+        self,
+        tasks: &mut TaskSet,
+        config: &Config,
+        around: Surroundings,
+    ) -> Result<Placement, BoxError> {
+        let Self { metrics, serves, sidecars, offer } = self;
+        let Surroundings { replica, peers, address, hosts } = around;
+        let (member, leadership) = member::start(replica);
+        tasks.spawn("scheduler.placement-leadership", |stop| leadership.run(stop));
+        let (settings, replicas) = (config.placement.settings, config.store.members.len());
+        let options = HubOptions { settings, replication_factor: REPLICATION_FACTOR, replicas };
+        let gate = watch::Sender::<Gate>::default();
+        let parts = HubParts { gate: gate.subscribe(), member, clock: Clock::start(), metrics };
+        let placement = Placement::start(tasks, options, parts, config.workload.is_some());
+        let Some(sidecars) = sidecars else { return Ok(placement) };
+
+        placement.follow(tasks, peers.security.clone(), peers.identity.clone());
+        let keeper = Gatekeeper { address, hosts, offer: offer.subscribe(), gate, serves };
+        tasks.spawn("scheduler.placement-gate", |stop| keeper.run(stop));
+        let source = Source::new(config, peers, sidecars).await?;
+        tasks.spawn("scheduler.placement-detection", |stop| source.run(offer, stop));
+        if let Some(port) = config.placement.port {
+            let port = RingPort::new(config, port, placement.service.clone());
+            tasks.spawn("scheduler.placement-port", |stop| port.run(stop));
+        }
+        Ok(placement)
+    }
+}
+
+/// Opens and closes the gate of the hub.
+struct Gatekeeper {
+    address: Arc<str>,
+    hosts: watch::Receiver<HostList>,
+    offer: watch::Receiver<Offer>,
+    gate: watch::Sender<Gate>,
+    serves: Gauge,
+}
+
+impl Gatekeeper {
+    async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
+        loop {
+            let gate = self.hosts.borrow_and_update().gate(&self.address, &self.offer.borrow_and_update());
+            self.gate.send_if_modified(|known| std::mem::replace(known, gate) != gate);
+            self.serves.set(gate.rendezvous.into());
+            // The senders end only when all tasks stop.
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(()),
+                Ok(()) = self.offer.changed() => {}
+                Ok(()) = self.hosts.changed() => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The scheduler's log and leadership, as placement's hub needs them.
+
+use std::time::Duration;
+
+use actor_placement::ledgers::{Ledgers, NamespaceRecord};
+use actor_placement::member::{Leadership, Log, Member};
+use bytes::Bytes;
+use runtime::{BoxError, CancellationToken};
+use tokio::sync::watch;
+
+use crate::codec;
+use crate::replica::Replica;
+use crate::replicated_state::FORMAT_2;
+
+/// Interval of checks whether the format was raised.
+const FORMAT_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Log for Replica {
+    fn ledgers(&self) -> Ledgers {
+        self.machine.with(|state| state.actor_tables().ledgers().clone())
+    }
+
+    fn entry(&self, record: &NamespaceRecord) -> Bytes {
+        codec::placement(record.encode().into()).into()
+    }
+}
+
+/// Tells the hub whether this replica leads.
+pub struct LeadershipTask {
+    replica: Replica,
+    member: Member,
+    changes: watch::Sender<Leadership>,
+}
+
+pub fn start(replica: Replica) -> (Member, LeadershipTask) {
+    let (member, changes) = Member::new(replica.node.clone(), replica.clone());
+    (member.clone(), LeadershipTask { replica, member, changes })
+}
+
+impl LeadershipTask {
+    pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
+        let mut of_raft = self.replica.node.leadership();
+        loop {
+            let leadership = *of_raft.borrow_and_update();
+            // A replica of format 1 would skip the records.
+            let must_wait = matches!(leadership, raft::Leadership::Leading { .. }) && self.replica.format() < FORMAT_2;
+            self.changes.send_replace(if must_wait { Leadership::Unknown } else { self.member.describe(leadership) });
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(()),
+                changed = of_raft.changed() => changed?,
+                () = tokio::time::sleep(FORMAT_INTERVAL), if must_wait => {}
+            }
+        }
+    }
+}

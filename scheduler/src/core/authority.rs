@@ -1,0 +1,187 @@
+//! Who places actors: the scheduler or a placement service (docs/adr/0006-placement-in-the-scheduler.md).
+//!
+//! Each replica looks for a placement service itself, and serves only while it finds none. The leader collects these
+//! offers in the list of replicas, from which sidecars of 1.19 learn where to go.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actor_placement::hub::Gate;
+
+use super::hosts::Addresses;
+
+/// A placement service counts as gone after it was missing for so long. Its sidecars have ended their turns by then, and
+/// a pod that is only replaced is back.
+pub const GONE_AFTER: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OfferState {
+    /// The replica has no `--placement-enabled`.
+    #[default]
+    Off,
+    /// It does not know yet whether a placement service runs.
+    Waiting,
+    Serving,
+    /// A placement service runs.
+    Yielded,
+}
+
+/// Whether a replica places actors.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Offer {
+    pub state: OfferState,
+    /// An address that leads to any replica, and never changes.
+    pub address: Option<Arc<str>>,
+}
+
+/// What the leader tells all replicas for their sidecars.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostList {
+    pub replicas: Addresses,
+    /// Namespaces whose sidecars must use the protocol of the placement service.
+    pub ring_namespaces: Arc<BTreeSet<Arc<str>>>,
+}
+
+/// Where the sidecars of a namespace report their actor types.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Authority<'a> {
+    /// At their placement address.
+    Ring,
+    /// At the scheduler: at this address, or as soon as there is one.
+    Scheduler(Option<&'a Arc<str>>),
+}
+
+impl HostList {
+    /// `namespace` is `None` for a sidecar without a certificate, which may be in any.
+    pub fn authority(&self, namespace: Option<&str>) -> Authority<'_> {
+        let has_ring = namespace.map_or(!self.ring_namespaces.is_empty(), |name| self.ring_namespaces.contains(name));
+        let Some((first, offer)) = self.offers().next().filter(|_| !has_ring && !self.has(OfferState::Yielded)) else {
+            return Authority::Ring;
+        };
+        Authority::Scheduler(match self.shared_address() {
+            Some(address) => self.has(OfferState::Serving).then_some(address),
+            None => (offer.state == OfferState::Serving).then_some(first),
+        })
+    }
+
+    /// The address that leads to any replica. Without one, sidecars go to the smallest address, as with upstream.
+    pub fn shared_address(&self) -> Option<&Arc<str>> {
+        self.offers().find_map(|(_, offer)| offer.address.as_ref())
+    }
+
+    /// Which streams the replica with this address may have.
+    pub fn gate(&self, address: &str, own: &Offer) -> Gate {
+        let serves = own.state == OfferState::Serving && !self.has(OfferState::Yielded);
+        let is_first = self.offers().next().is_some_and(|(first, _)| **first == *address);
+        Gate { ring: serves, rendezvous: serves && (own.address.is_some() || is_first) }
+    }
+
+    fn has(&self, state: OfferState) -> bool {
+        self.offers().any(|(_, offer)| offer.state == state)
+    }
+
+    /// The replicas that have the flag, by address.
+    fn offers(&self) -> impl Iterator<Item = (&Arc<str>, &Offer)> {
+        let offers = self.replicas.iter().map(|(address, replica)| (address, &replica.offer));
+        offers.filter(|(_, offer)| offer.state != OfferState::Off)
+    }
+}
+
+/// The result of looking for a placement service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sighting {
+    Present,
+    Absent,
+    /// There is nobody to ask yet.
+    Unknown,
+}
+
+/// Decides the offer of one replica. Times are uptimes.
+#[derive(Debug)]
+pub struct Presence {
+    state: OfferState,
+    /// Since when the placement service has been missing.
+    missing: Option<Duration>,
+}
+
+impl Default for Presence {
+    fn default() -> Self {
+        Self { state: OfferState::Waiting, missing: None }
+    }
+}
+
+impl Presence {
+    pub fn observe(&mut self, now: Duration, sighting: Sighting) -> OfferState {
+        if sighting == Sighting::Present {
+            (self.state, self.missing) = (OfferState::Yielded, None);
+            return self.state;
+        }
+        if self.state == OfferState::Yielded && *self.missing.get_or_insert(now) + GONE_AFTER <= now {
+            (self.state, self.missing) = (OfferState::Waiting, None);
+        }
+        if self.state == OfferState::Waiting && sighting == Sighting::Absent {
+            self.state = OfferState::Serving;
+        }
+        self.state
+    }
+
+    /// Whether the placement service is missing, but does not count as gone yet.
+    pub fn is_in_doubt(&self) -> bool {
+        self.missing.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::hosts::Listed;
+    use super::OfferState::{Off, Serving, Waiting, Yielded};
+    use super::*;
+
+    /// Replicas `a`, `b` and `c`.
+    fn list(states: [OfferState; 3], shared: Option<&str>) -> HostList {
+        let listed = |state| Listed { generation: 1, offer: Offer { state, address: shared.map(Into::into) } };
+        let replicas = ["a", "b", "c"].into_iter().map(Arc::from).zip(states.map(listed)).collect();
+        HostList { replicas, ring_namespaces: Arc::new(["old".into()].into()) }
+    }
+
+    #[test]
+    fn sidecars_go_to_the_smallest_address_with_the_flag_or_to_the_shared_one() {
+        for (states, shared, expected) in [
+            ([Off, Off, Off], None, None),
+            ([Off, Serving, Serving], None, Some(Some("b"))),
+            ([Waiting, Serving, Serving], None, Some(None)),
+            ([Serving, Serving, Yielded], None, None),
+            ([Waiting, Off, Serving], Some("any"), Some(Some("any"))),
+            ([Waiting, Off, Waiting], Some("any"), Some(None)),
+            ([Yielded, Off, Serving], Some("any"), None),
+        ] {
+            let (list, expected) = (list(states, shared), expected.map(|leader| leader.map(Arc::from)));
+            let expected = expected.as_ref().map_or(Authority::Ring, |leader| Authority::Scheduler(leader.as_ref()));
+            assert_eq!(list.authority(Some("new")), expected, "{states:?}");
+            assert_eq!([list.authority(Some("old")), list.authority(None)], [Authority::Ring; 2]);
+        }
+    }
+
+    #[test]
+    fn no_replica_has_streams_while_one_sees_a_placement_service() {
+        let gates = |states, shared| {
+            let list = list(states, shared);
+            let gates = list.replicas.iter().map(|(address, replica)| list.gate(address, &replica.offer));
+            gates.map(|gate| u8::from(gate.ring) + u8::from(gate.rendezvous)).collect::<Vec<_>>()
+        };
+        assert_eq!(gates([Off, Serving, Serving], None), [0, 2, 1]);
+        assert_eq!(gates([Waiting, Serving, Serving], Some("any")), [0, 2, 2]);
+        assert_eq!(gates([Yielded, Serving, Serving], Some("any")), [0, 0, 0]);
+    }
+
+    #[test]
+    fn a_placement_service_counts_at_once_and_as_gone_only_after_a_while() {
+        use Sighting::{Absent, Present, Unknown};
+        let mut presence = Presence::default();
+        let sightings = [Unknown, Absent, Unknown, Present, Absent, Present, Absent, Unknown, Unknown, Absent];
+        let states = (0..).zip(sightings).map(|(second, seen)| presence.observe(Duration::from_secs(second), seen));
+        let expected = [Waiting, Serving, Serving, Yielded, Yielded, Yielded, Yielded, Yielded, Waiting, Serving];
+        assert_eq!(states.collect::<Vec<_>>(), expected);
+    }
+}

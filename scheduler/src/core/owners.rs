@@ -1,0 +1,96 @@
+//! Which host owns an actor, by the hashes that sidecars use (docs/compatibility/placement.md).
+//!
+//! Both hashes give each host a rank for an actor that does not depend on other hosts. The lowest rank wins.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use xxhash_rust::xxh64::Xxh64;
+
+/// Places of a host on the ring: the default of placement's `--replicationFactor`.
+const PLACES: usize = 100;
+
+/// An actor id, prepared for one of the hashes.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Actor<'a> {
+    Ring(u64),
+    Rendezvous(&'a str),
+}
+
+impl Actor<'_> {
+    pub fn on_ring(id: &str) -> Self {
+        Self::Ring(place(id))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ActorHost {
+    address: Arc<str>,
+    /// In ascending order.
+    places: OnceCell<Vec<u64>>,
+}
+
+impl ActorHost {
+    pub fn new(address: Arc<str>) -> Self {
+        Self { address, places: OnceCell::new() }
+    }
+
+    pub fn rank(&self, actor: Actor<'_>) -> u64 {
+        match actor {
+            // The distance to the host's next place.
+            Actor::Ring(from) => {
+                let places = self.places.get_or_init(|| {
+                    let mut places: Vec<_> = (0..PLACES).map(|n| place(&format!("{}{n}", self.address))).collect();
+                    places.sort_unstable();
+                    places
+                });
+                places[places.partition_point(|place| *place < from) % PLACES].wrapping_sub(from)
+            }
+            Actor::Rendezvous(id) => {
+                let mut score = Xxh64::new(0);
+                for part in [&*self.address, "||", id] {
+                    score.update(part.as_bytes());
+                }
+                !score.digest()
+            }
+        }
+    }
+}
+
+fn place(text: &str) -> u64 {
+    u64::from_le_bytes(blake2b_simd::blake2b(text.as_bytes()).as_bytes().first_chunk().copied().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use testkit::ring::Ring;
+
+    use super::*;
+
+    fn hosts() -> [ActorHost; 3] {
+        [1, 2, 3].map(|number| ActorHost::new(format!("10.0.0.{number}:50002").into()))
+    }
+
+    fn owner<'a>(hosts: &'a [ActorHost], actor: Actor<'_>) -> &'a Arc<str> {
+        &hosts.iter().min_by_key(|host| host.rank(actor)).expect("there are hosts").address
+    }
+
+    /// Results of Dapr 1.19's own hash.
+    #[test]
+    fn rendezvous_owners_are_those_of_sidecars() {
+        let hosts = hosts();
+        assert_eq!(!hosts[0].rank(Actor::Rendezvous("actor-1")), 11_841_101_866_786_924_059);
+        for (id, host) in [("actor-1", 2), ("actor-2", 3), ("actor-3", 1), ("0", 2), ("", 2), ("myactor||weird", 1)] {
+            assert_eq!(**owner(&hosts, Actor::Rendezvous(id)), format!("10.0.0.{host}:50002"), "{id}");
+        }
+    }
+
+    #[test]
+    fn ring_owners_are_those_of_sidecars() {
+        let hosts = hosts();
+        let ring = Ring::new(hosts.iter().map(|host| &host.address));
+        for id in (0..2000).map(|id| id.to_string()) {
+            assert_eq!(Some(owner(&hosts, Actor::on_ring(&id))), ring.owner(&id), "{id}");
+        }
+    }
+}

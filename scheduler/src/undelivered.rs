@@ -1,0 +1,36 @@
+//! Reports due jobs that no sidecar can take.
+
+use std::time::Duration;
+
+use runtime::{BoxError, CancellationToken};
+
+use crate::clock;
+use crate::core::Undelivered;
+use crate::hub::HubHandle;
+use crate::metrics::{Kind, Metrics};
+use crate::replica::Replica;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Counts only while this replica leads.
+pub async fn run(replica: Replica, hub: HubHandle, metrics: Metrics, stop: CancellationToken) -> Result<(), BoxError> {
+    let work = async {
+        let mut known = Undelivered::default();
+        loop {
+            // Nothing announces that a job on the disk has become due.
+            tokio::time::sleep(INTERVAL).await;
+            if !replica.leads() {
+                continue;
+            }
+            let jobs = replica.machine.with(|state| state.jobs().view());
+            let (audiences, jobs) = replica.compute(move || (jobs.audiences().collect(), jobs)).await?;
+            let Some(unserved) = hub.unserved(audiences).await else { continue };
+            let added;
+            (added, known) = replica.compute(move || (known.count(&jobs, unserved, clock::now()), known)).await?;
+            for (audience, count) in added {
+                metrics.undelivered_by(Kind::of_audience(&audience), count);
+            }
+        }
+    };
+    stop.run_until_cancelled(work).await.unwrap_or(Ok(()))
+}
