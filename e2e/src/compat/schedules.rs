@@ -48,6 +48,9 @@ const ALL: [Series; 3] = [JOB, REMINDER, WORKFLOW];
 pub const FOLLOWER_LOST: i64 = 3_100;
 pub const LEADER_LOST: i64 = 2_100 + 2_500;
 
+/// When one of its streams fails, this sidecar has none until a replica answers with a new list.
+const ENDS_ALL_STREAMS: &str = "1.16.5";
+
 /// Unix time in milliseconds.
 pub fn now() -> i64 {
     i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX)
@@ -68,8 +71,12 @@ pub struct Loss {
 
 impl Series {
     /// Returns the longest allowed time between two arrivals after a loss, in milliseconds.
-    fn limit(&self, loss: &Loss) -> i64 {
-        let waits = if self.calls == 0 { loss.deliveries } else { loss.deliveries.max(loss.answers) };
+    fn limit(&self, loss: &Loss, version: &str) -> i64 {
+        let waits = match self.calls {
+            _ if version == ENDS_ALL_STREAMS => loss.answers + loss.deliveries,
+            0 => loss.deliveries,
+            _ => loss.deliveries.max(loss.answers),
+        };
         // Sidecars repeat each failed call after a second, and need another one to reconnect. A busy machine needs two.
         waits + 1_000 * (self.seconds + self.calls + 1 + 2)
     }
@@ -129,9 +136,10 @@ async fn check_arrivals(applications: &[Application<'_>], losses: &[Loss]) -> Re
                 let what = format!("{} of {} after {}", series.name, application.release.version, loss.event);
                 let pause = longest_pause(&arrivals[series.name], loss.at, until);
                 let pause = pause.with_context(|| format!("there was no {what}"))?;
-                let seen = format!("{what}: longest pause {pause} ms, allowed {} ms", series.limit(loss));
+                let limit = series.limit(loss, application.release.version);
+                let seen = format!("{what}: longest pause {pause} ms, allowed {limit} ms");
                 say(&seen);
-                too_long.extend((pause > series.limit(loss)).then_some(seen));
+                too_long.extend((pause > limit).then_some(seen));
             }
         }
     }
@@ -266,8 +274,9 @@ mod tests {
     }
 
     #[test]
-    fn only_workflows_wait_for_answers() {
+    fn only_workflows_and_the_oldest_sidecar_wait_for_answers() {
         let loss = Loss { event: "a test", at: 0, deliveries: 4_000, answers: 10_000 };
-        assert_eq!(ALL.map(|series| series.limit(&loss)), [8_000, 9_000, 20_000]);
+        assert_eq!(ALL.map(|series| series.limit(&loss, "1.17.5")), [8_000, 9_000, 20_000]);
+        assert_eq!(JOB.limit(&loss, ENDS_ALL_STREAMS), 18_000);
     }
 }
