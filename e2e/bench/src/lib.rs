@@ -14,7 +14,7 @@
 //! | `minimal_cluster`, `identities` | a real API server with a sentry; certificates signed with its key |
 //! | `hostile` | the thread of the hostile clients |
 //! | `quantiles`, `report` | quantiles; the table of results with their limits |
-//! | `placement` | sidecars with streams that acknowledge at once |
+//! | `placement` | sidecars with streams that acknowledge at once, at placement and at the scheduler |
 //! | `sentry` | clients that request certificates, and an API server for sentry |
 //! | `operator` | sidecars with streams, beside a real API server |
 //! | `injector` | admission reviews like those of the API server |

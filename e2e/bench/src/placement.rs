@@ -10,7 +10,9 @@
 mod attack;
 mod attacked;
 mod fleet;
+mod in_scheduler;
 mod orders;
+mod protocol;
 mod sidecar;
 mod tally;
 
@@ -55,6 +57,9 @@ pub struct Options {
     /// Measure only beside hostile neighbours.
     #[arg(long)]
     pub hostile_only: bool,
+    /// Measure only the placement that the scheduler serves.
+    #[arg(long, conflicts_with = "hostile_only")]
+    pub scheduler_only: bool,
     /// Skip the comparison with upstream.
     #[arg(long)]
     pub ours_only: bool,
@@ -73,6 +78,9 @@ const CONTESTANTS: [Contestant; 3] = [
     Contestant { side: Side::Upstream, window: "200ms", label: "upstream, 200 ms window" },
     Contestant { side: Side::Ours, window: "0s", label: "ours" },
 ];
+
+const SCENES: [(Arrivals, &str); 2] =
+    [(Arrivals::InTurn, "one after another"), (Arrivals::AllAtOnce, "at the same time")];
 
 /// Positions in [`CONTESTANTS`] and in [`Figures`].
 const UPSTREAM: usize = 0;
@@ -96,15 +104,20 @@ struct Joined {
 
 /// Measures and prints the report.
 pub fn run(bench: &Bench, options: &Options) -> Result<()> {
-    let programs = Programs::build(bench.binaries.as_deref(), &["placement", "sentry"])?;
+    let programs = Programs::build(bench.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
     let machine = machine();
     let mut report = Report::new(&CONTESTANTS.map(|contestant| contestant.label));
-    if !options.hostile_only {
+    if !options.hostile_only && !options.scheduler_only {
         compare_joins(bench, options, &programs, &mut report)?;
         settle_many(options, &programs, &mut report)?;
         compare_idle(options, &programs, &mut report)?;
     }
-    attacked::compare(options, &programs, &mut report)?;
+    if !options.hostile_only {
+        in_scheduler::compare(bench, options, &programs, &mut report)?;
+    }
+    if !options.scheduler_only {
+        attacked::compare(options, &programs, &mut report)?;
+    }
     println!("\nplacement, {machine}; medians of {} runs; beside hostile clients: one run\n", bench.repeat);
     println!("{}", report.markdown());
     Ok(())
@@ -118,8 +131,7 @@ fn contestants(options: &Options) -> impl Iterator<Item = (usize, Contestant)> {
 
 fn compare_joins(bench: &Bench, options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
     let n = options.sidecars;
-    let scenes = [(Arrivals::InTurn, "one after another"), (Arrivals::AllAtOnce, "at the same time")];
-    for (arrivals, how) in scenes {
+    for (arrivals, how) in SCENES {
         let mut runs: [Vec<Joined>; 3] = Default::default();
         for _ in 0..bench.repeat {
             for (index, contestant) in contestants(options) {
@@ -191,32 +203,41 @@ pub(crate) fn lead(command: ServerCommand) -> Result<Server> {
 
 fn join(programs: &Programs, contestant: Contestant, count: usize, arrivals: Arrivals) -> Result<Joined> {
     let server = placement(programs, contestant)?;
-    load_runtime()?.block_on(async {
-        let before = server.usage()?;
-        let started = Instant::now();
-        let mut fleet = Fleet::join(count, arrivals, &server.address(), None);
-        let unlocked_at = fleet.settled(SETTLE).await?;
-        let after = server.usage()?;
-        let mut blocked = std::mem::take(&mut fleet.tally.blocked);
-        let seconds = |at: Instant| (at - started).as_secs_f64();
-        let mut joined = Joined {
-            hold: fleet.tally.all_hold_at.map(seconds).unwrap_or_default(),
-            unlocked: seconds(unlocked_at),
-            rounds: count_of(fleet.tally.version),
-            cpu: after.cpu.saturating_sub(before.cpu).as_secs_f64(),
-            peak: mib(after.peak_kib),
-            blocked_p50: quantile(&mut blocked, 0.5).as_secs_f64(),
-            blocked_p99: quantile(&mut blocked, 0.99).as_secs_f64(),
-            ..Joined::default()
-        };
-        joined.change = changes(&mut fleet, count).await?;
-        joined.change_blocked_p99 = quantile(&mut fleet.tally.blocked, 0.99).as_secs_f64();
-        joined.lost = count_of(fleet.tally.lost as u64);
-        if let Some(reason) = &fleet.tally.last_loss {
-            say(format!("{} streams lost, the last one: {reason}", fleet.tally.lost));
-        }
-        Ok(joined)
-    })
+    let fleet = || Fleet::join(count, arrivals, &server.address(), None);
+    let usage = || server.usage().map(|usage| (usage.cpu, usage.peak_kib));
+    load_runtime()?.block_on(measure_join(count, fleet, usage))
+}
+
+/// `usage` returns the CPU time and the peak memory in KiB of the measured service.
+async fn measure_join(
+    count: usize,
+    start: impl FnOnce() -> Fleet,
+    usage: impl Fn() -> Result<(Duration, u64)>,
+) -> Result<Joined> {
+    let (cpu_before, _) = usage()?;
+    let started = Instant::now();
+    let mut fleet = start();
+    let unlocked_at = fleet.settled(SETTLE).await?;
+    let (cpu, peak_kib) = usage()?;
+    let mut blocked = std::mem::take(&mut fleet.tally.blocked);
+    let seconds = |at: Instant| (at - started).as_secs_f64();
+    let mut joined = Joined {
+        hold: fleet.tally.all_hold_at.map(seconds).unwrap_or_default(),
+        unlocked: seconds(unlocked_at),
+        rounds: count_of(fleet.tally.version),
+        cpu: cpu.saturating_sub(cpu_before).as_secs_f64(),
+        peak: mib(peak_kib),
+        blocked_p50: quantile(&mut blocked, 0.5).as_secs_f64(),
+        blocked_p99: quantile(&mut blocked, 0.99).as_secs_f64(),
+        ..Joined::default()
+    };
+    joined.change = changes(&mut fleet, count).await?;
+    joined.change_blocked_p99 = quantile(&mut fleet.tally.blocked, 0.99).as_secs_f64();
+    joined.lost = count_of(fleet.tally.lost as u64);
+    if let Some(reason) = &fleet.tally.last_loss {
+        say(format!("{} streams lost, the last one: {reason}", fleet.tally.lost));
+    }
+    Ok(joined)
 }
 
 /// Adds an actor type to one host and removes it again. Returns the median time until all sidecars have the UNLOCK.

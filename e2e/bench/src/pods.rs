@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde_json::{Value, json};
 use tokio::net::{TcpSocket, TcpStream};
 
+/// The label of pods with a sidecar.
+pub const INJECTED: &str = "dapr.io/sidecar-injected";
 /// Number of namespaces of the pods.
 const NAMESPACES: usize = 20;
 /// Length of an Ed25519 root in PEM.
@@ -56,7 +58,9 @@ fn pod(number: usize, is_dapr: bool) -> Pod {
 
 fn metadata(app: &str, name: &str, namespace: &str, uid: &str, is_dapr: bool) -> Value {
     let mut annotations = json!({"prometheus.io/scrape": "true", "prometheus.io/port": "8080"});
+    let mut labels = json!({"app": app, "pod-template-hash": "5d8f7c9b6d", "team": namespace});
     if is_dapr {
+        labels[INJECTED] = json!("true");
         for (key, value) in [("enabled", "true"), ("app-id", app), ("app-port", "8080"), ("log-as-json", "true")] {
             annotations[format!("dapr.io/{key}")] = json!(value);
         }
@@ -81,7 +85,7 @@ fn metadata(app: &str, name: &str, namespace: &str, uid: &str, is_dapr: bool) ->
         "name": name, "namespace": namespace, "generateName": format!("{app}-5d8f7c9b6d-"),
         "uid": uid, "resourceVersion": "999",
         "creationTimestamp": "2026-01-01T00:00:00Z",
-        "labels": {"app": app, "pod-template-hash": "5d8f7c9b6d", "team": namespace},
+        "labels": labels,
         "annotations": annotations,
         "ownerReferences": [{
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": format!("{app}-5d8f7c9b6d"),

@@ -19,7 +19,7 @@ mod deliveries;
 mod http;
 mod many;
 mod reminder;
-mod replicas;
+pub(crate) mod replicas;
 mod rows;
 mod sidecar;
 mod slow_disk;

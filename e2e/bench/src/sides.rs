@@ -5,20 +5,21 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use programs::cache::Cache;
 use programs::ours::{RELEASE, build_ours};
-use programs::upstream::{Part, V1_18};
+use programs::upstream::{Part, V1_19};
 
 /// Folders with the programs of both sides.
 #[derive(Debug, Clone)]
 pub struct Programs {
     ours: PathBuf,
     upstream: PathBuf,
+    upstreams_scheduler: PathBuf,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     /// The service of this repository.
     Ours,
-    /// Upstream's unmodified service.
+    /// Upstream's unmodified service of 1.19.
     Upstream,
 }
 
@@ -38,18 +39,20 @@ impl Side {
 impl Programs {
     /// Builds all programs that do not exist yet. `services` limits those of this repository.
     pub fn build(ours: Option<&Path>, services: &[&str]) -> Result<Self> {
-        let part = if services.contains(&"scheduler") { Part::Scheduler } else { Part::ControlPlane };
-        let upstream = V1_18.build(&Cache::of_user()?, part)?;
+        let cache = Cache::of_user()?;
+        let upstream = V1_19.build(&cache, Part::ControlPlane)?;
+        let upstreams_scheduler = V1_19.build(&cache, Part::Scheduler)?;
         let ours = match ours {
             Some(folder) => folder.to_path_buf(),
             None => build_ours(services, RELEASE)?,
         };
-        Ok(Self { ours, upstream })
+        Ok(Self { ours, upstream, upstreams_scheduler })
     }
 
     pub fn path(&self, side: Side, service: &str) -> PathBuf {
         match side {
             Side::Ours => self.ours.join(service),
+            Side::Upstream if service == "scheduler" => self.upstreams_scheduler.join(service),
             Side::Upstream => self.upstream.join(service),
         }
     }

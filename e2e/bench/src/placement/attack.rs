@@ -14,7 +14,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::orders;
-use super::sidecar::{API_LEVEL, METHOD, OUTGOING, Outgoing, acknowledgement, dial, name, send};
+use super::protocol::{API_LEVEL, METHOD, acknowledgement};
+use super::sidecar::{OUTGOING, Outgoing, dial, name, send};
 use crate::credentials::APP_ID;
 use crate::grpc;
 use crate::hostile::HostileClients;

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::orders::TableSize;
+use super::protocol::Protocol;
 use super::sidecar::Sidecar;
 use super::tally::{Observation, Tally};
 
@@ -34,6 +35,21 @@ pub struct Fleet {
 impl Fleet {
     /// Starts sidecars with one actor type each.
     pub fn join(count: usize, arrivals: Arrivals, address: &str, tls: Option<&Arc<ClientConfig>>) -> Self {
+        Self::start(count, arrivals, address, tls, Protocol::Placement)
+    }
+
+    /// Like [`Fleet::join`], for sidecars of 1.19 and the scheduler that places their actors.
+    pub fn join_scheduler(count: usize, arrivals: Arrivals, address: &str) -> Self {
+        Self::start(count, arrivals, address, None, Protocol::Scheduler)
+    }
+
+    fn start(
+        count: usize,
+        arrivals: Arrivals,
+        address: &str,
+        tls: Option<&Arc<ClientConfig>>,
+        protocol: Protocol,
+    ) -> Self {
         let turns = Arc::new(Semaphore::new(match arrivals {
             Arrivals::InTurn => 1,
             Arrivals::AllAtOnce => Semaphore::MAX_PERMITS,
@@ -46,6 +62,7 @@ impl Fleet {
             types.push(sender);
             let sidecar = Sidecar {
                 number,
+                protocol,
                 address: Arc::clone(&address),
                 tls: tls.cloned(),
                 types: receiver,

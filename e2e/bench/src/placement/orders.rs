@@ -1,9 +1,12 @@
 //! Parses orders without building them. Tables are only measured, so that a thousand sidecars in one process can each
 //! read a table of a thousand hosts.
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf, BytesMut};
 use prost::Message;
 use proto::placement::v1::HostOperation;
+use proto::scheduler::v1::Operation;
 
 use crate::grpc::PREFIX;
 
@@ -19,7 +22,7 @@ pub struct Order {
     /// LOCK, UPDATE or UNLOCK.
     pub operation: HostOperation,
     pub version: u64,
-    /// Zero if the order has no table.
+    /// The size of the sidecar's table after an UPDATE.
     pub table: TableSize,
 }
 
@@ -46,6 +49,50 @@ pub fn parse(message: &[u8]) -> Option<Order> {
     let types = tables.unwrap_or_default().entries;
     let hosts = types.iter().filter_map(|entry| entry.table.as_ref()).map(|table| table.load_map.len()).max();
     Some(Order { operation, version, table: TableSize { types: types.len(), hosts: hosts.unwrap_or(0) } })
+}
+
+/// The number of hosts of each actor type that a stream of the scheduler has told so far.
+#[derive(Debug, Default)]
+pub struct Tables(BTreeMap<String, usize>);
+
+impl Tables {
+    /// Like [`parse`], for an order of the scheduler, which names only the types that changed.
+    pub fn parse(&mut self, message: &[u8]) -> Option<Order> {
+        let CountedChange { operation, seq, tables } = CountedChange::decode(message).ok()?;
+        let operation = match Operation::try_from(operation).ok()? {
+            Operation::Lock => HostOperation::Lock,
+            Operation::Update => HostOperation::Update,
+            Operation::Unlock => HostOperation::Unlock,
+            Operation::Unknown => return None,
+        };
+        self.0.extend(tables.unwrap_or_default().entries.into_iter().map(|(name, table)| (name, table.hosts.len())));
+        self.0.retain(|_, hosts| *hosts > 0);
+        let table = TableSize { types: self.0.len(), hosts: self.0.values().copied().max().unwrap_or(0) };
+        Some(Order { operation, version: seq, table })
+    }
+}
+
+/// A `PlacementOrder` of `scheduler.proto`.
+#[derive(Message)]
+struct CountedChange {
+    #[prost(int32, tag = "1")]
+    operation: i32,
+    #[prost(uint64, tag = "3")]
+    seq: u64,
+    #[prost(message, tag = "6")]
+    tables: Option<ChangedTables>,
+}
+
+#[derive(Message)]
+struct ChangedTables {
+    #[prost(btree_map = "string, message", tag = "1")]
+    entries: BTreeMap<String, ChangedTable>,
+}
+
+#[derive(PartialEq, Message)]
+struct ChangedTable {
+    #[prost(message, repeated, tag = "1")]
+    hosts: Vec<CountedHost>,
 }
 
 /// A `PlacementOrder` of `placement.proto`. It and the messages in it have only the fields that are needed here; the
@@ -79,7 +126,7 @@ struct CountedTable {
 }
 
 /// Has no size, so that a table with a million hosts needs no memory for them.
-#[derive(Message)]
+#[derive(PartialEq, Message)]
 struct CountedHost {}
 
 #[cfg(test)]
@@ -108,6 +155,20 @@ mod tests {
         let read = parse(&update(&[("a", 3), ("b", 200), ("c", 1)])).unwrap();
         let table = TableSize { types: 3, hosts: 200 };
         assert_eq!(read, Order { operation: HostOperation::Update, version: 300, table });
+    }
+
+    #[test]
+    fn the_schedulers_orders_change_only_the_types_that_they_name() {
+        let mut tables = Tables::default();
+        let mut size_after = |name: &str, hosts: usize| {
+            let table = ChangedTable { hosts: (0..hosts).map(|_| CountedHost {}).collect() };
+            let changed = Some(ChangedTables { entries: [(name.to_owned(), table)].into() });
+            let update = CountedChange { operation: Operation::Update.into(), seq: 1, tables: changed };
+            tables.parse(&update.encode_to_vec()).unwrap().table
+        };
+        assert_eq!(size_after("a", 3), TableSize { types: 1, hosts: 3 });
+        assert_eq!(size_after("b", 1), TableSize { types: 2, hosts: 3 });
+        assert_eq!(size_after("a", 0), TableSize { types: 1, hosts: 1 });
     }
 
     #[test]

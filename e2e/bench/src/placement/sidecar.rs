@@ -1,4 +1,4 @@
-//! A simulated 1.18 sidecar. It reports its actor types, acknowledges every order at once, and reconnects when its
+//! A simulated sidecar. It reports its actor types, acknowledges every order at once, and reconnects when its
 //! stream ends. It has its own connection and two tasks.
 
 use std::convert::Infallible;
@@ -19,21 +19,19 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
 
-use super::orders;
+use super::orders::{self, Tables};
+use super::protocol::Protocol;
 use super::tally::{Event, Observation};
-use crate::credentials::{APP_ID, NAMESPACE};
 use crate::{grpc, pods};
 
-pub const METHOD: &str = "/dapr.proto.placement.v1.Placement/ReportDaprStatus";
 /// Capacity for waiting messages: a report and three acknowledgements, for two rounds.
 pub const OUTGOING: usize = 8;
 /// Least pause before a sidecar reconnects.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The API level of 1.16 to 1.18.
-pub const API_LEVEL: u32 = 20;
 
 pub struct Sidecar {
     pub number: usize,
+    pub protocol: Protocol,
     /// Placement's `host:port`.
     pub address: Arc<str>,
     /// TLS settings with the sidecar's certificate; `None` for connections without TLS.
@@ -72,8 +70,8 @@ impl Sidecar {
         let io = self.connect().await.context("connect")?;
         let (outgoing, queue) = mpsc::channel(OUTGOING);
         self.types.mark_unchanged();
-        send(&outgoing, &self.report()).await?;
-        let request = grpc::request(METHOD, ReceiverStream::new(queue))?;
+        send_frame(&outgoing, self.report()).await?;
+        let request = grpc::request(self.protocol.method(), ReceiverStream::new(queue))?;
         grpc::talk(io, |mut requests| async move {
             let response = requests.send_request(request).await.context("open the stream")?;
             self.converse(response.into_body(), &outgoing).await
@@ -95,7 +93,7 @@ impl Sidecar {
     }
 
     async fn converse(&mut self, mut body: Incoming, outgoing: &Outgoing) -> Result<()> {
-        let mut received = BytesMut::new();
+        let (mut received, mut tables) = (BytesMut::new(), Tables::default());
         loop {
             tokio::select! {
                 frame = body.frame() => {
@@ -107,31 +105,23 @@ impl Sidecar {
                 }
                 Ok(()) = self.types.changed() => {
                     self.types.mark_unchanged();
-                    send(outgoing, &self.report()).await?;
+                    send_frame(outgoing, self.report()).await?;
                 }
             }
             while let Some(message) = orders::split(&mut received) {
-                let order = orders::parse(&message).context("read an order")?;
+                let order = self.protocol.parse(&message, &mut tables).context("read an order")?;
                 match order.operation {
                     HostOperation::Update => self.observe(order.version, Event::Updated(order.table)).await,
                     HostOperation::Unlock => self.observe(order.version, Event::Unlocked).await,
                     _ => {}
                 }
-                send(outgoing, &acknowledgement(&order)).await?;
+                send_frame(outgoing, self.protocol.acknowledgement(&order)).await?;
             }
         }
     }
 
-    fn report(&self) -> Host {
-        Host {
-            name: name(self.number),
-            entities: self.types.borrow().clone(),
-            id: APP_ID.into(),
-            api_level: API_LEVEL,
-            namespace: NAMESPACE.into(),
-            operation: HostOperation::Report.into(),
-            ..Host::default()
-        }
+    fn report(&self) -> Bytes {
+        self.protocol.report(name(self.number), self.types.borrow().clone())
     }
 }
 
@@ -143,21 +133,13 @@ pub async fn dial(number: usize, address: &str, tls: &Arc<ClientConfig>) -> Resu
     Ok(Connector::new(Some(Arc::clone(tls))).over(tcp, address.ip().to_string()).await?)
 }
 
-/// The answer to an order that was executed.
-pub fn acknowledgement(order: &orders::Order) -> Host {
-    Host {
-        id: APP_ID.into(),
-        namespace: NAMESPACE.into(),
-        operation: order.operation.into(),
-        version: Some(order.version),
-        ..Host::default()
-    }
-}
-
 /// Adds a message to the queue, and waits while the queue is full.
 pub async fn send(outgoing: &Outgoing, message: &Host) -> Result<()> {
-    let frame = Frame::data(grpc::frame(message));
-    outgoing.send(Ok(frame)).await.map_err(|_| anyhow!("the stream has ended"))
+    send_frame(outgoing, grpc::frame(message)).await
+}
+
+async fn send_frame(outgoing: &Outgoing, frame: Bytes) -> Result<()> {
+    outgoing.send(Ok(Frame::data(frame))).await.map_err(|_| anyhow!("the stream has ended"))
 }
 
 /// Returns the `host:port` of the sidecar.

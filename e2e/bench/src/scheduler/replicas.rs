@@ -40,19 +40,28 @@ impl Replicas {
     }
 
     /// Like [`Self::start`], with a slow disk if there is one.
-    pub async fn start_on(programs: &Programs, side: Side, disk: Option<&SlowDisk>) -> Result<Self> {
+    pub(super) async fn start_on(programs: &Programs, side: Side, disk: Option<&SlowDisk>) -> Result<Self> {
+        let on_disk = |command| match disk {
+            Some(disk) => disk.apply(command),
+            None => command,
+        };
+        Self::start_with(programs, side, on_disk).await
+    }
+
+    /// Like [`Self::start`], with a change of each replica's command.
+    pub async fn start_with(
+        programs: &Programs,
+        side: Side,
+        change: impl Fn(ServerCommand) -> ServerCommand,
+    ) -> Result<Self> {
         let commands = (0..COUNT).map(|_| ServerCommand::new(programs.path(side, "scheduler")));
         let commands = commands.collect::<Result<Vec<_>>>()?;
         let member = |(id, command): (usize, &ServerCommand)| format!("{id}=http://127.0.0.1:{}", command.ports.other);
         let members = commands.iter().enumerate().map(member).collect::<Vec<_>>().join(",");
         let cli_ports = [(); COUNT].map(|()| free_port());
         let spawn = |(id, command): (usize, ServerCommand)| {
-            let command = match disk {
-                Some(disk) => disk.apply(command),
-                None => command,
-            };
             let address = format!("127.0.0.1:{}", command.ports.grpc);
-            command
+            change(command)
                 .flag(format!("--override-broadcast-host-port={address}"))
                 .flag(format!("--id={id}"))
                 .flag(format!("--etcd-initial-cluster={members}"))

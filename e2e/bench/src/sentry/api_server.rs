@@ -2,7 +2,8 @@
 //! bundle, the Configuration, lists and watches of many pods, and token reviews. It uses HTTP without TLS.
 //!
 //! It behaves like a real API server in everything that affects the memory of clients: a list at resource version 0 is
-//! sent as a whole, other lists in pages; a metadata client only gets metadata; a watch stays open.
+//! sent as a whole, other lists in pages; a metadata client only gets metadata; pods can be selected by the label of
+//! the injector; a watch stays open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use crate::pods::{Pod, pods};
+use crate::pods::{INJECTED, Pod, pods};
 
 pub use cluster::helm::NAMESPACE as CONTROL_PLANE;
 
@@ -136,14 +137,16 @@ async fn list_pods(State(objects): State<Arc<Objects>>, Query(params): Params, h
     let accepts = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let metadata_only = accepts.contains("PartialObjectMetadata");
     let number = |name: &str| params.get(name).and_then(|text| text.parse::<usize>().ok()).unwrap_or(0);
-    let from = number("continue").min(objects.pods.len());
+    let injected_only = params.get("labelSelector").is_some_and(|selector| selector == INJECTED);
+    let pods: Vec<&Pod> = objects.pods.iter().filter(|pod| !injected_only || pod.app_id.is_some()).collect();
+    let from = number("continue").min(pods.len());
     let whole = params.get("resourceVersion").is_some_and(|version| version == "0") || number("limit") == 0;
-    let until = if whole { objects.pods.len() } else { (from + number("limit")).min(objects.pods.len()) };
+    let until = if whole { pods.len() } else { (from + number("limit")).min(pods.len()) };
     let (kind, version) =
         if metadata_only { ("PartialObjectMetadataList", "meta.k8s.io/v1") } else { ("PodList", "v1") };
-    let next = if until < objects.pods.len() { until.to_string() } else { String::new() };
+    let next = if until < pods.len() { until.to_string() } else { String::new() };
     let metadata = json!({"resourceVersion": VERSION, "continue": next});
-    let items: Vec<&str> = objects.pods[from..until]
+    let items: Vec<&str> = pods[from..until]
         .iter()
         .map(|pod| if metadata_only { pod.metadata_json.as_str() } else { pod.json.as_str() })
         .collect();
