@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::Request;
 use kube::Client;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
@@ -19,9 +19,13 @@ pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 struct Page<'a> {
     #[serde(default)]
     metadata: PageMeta,
-    /// May be `null` in a list without objects.
-    #[serde(borrow)]
+    /// `None` only without the key. Go writes `null` for a list without objects.
+    #[serde(borrow, default, deserialize_with = "null_as_empty")]
     items: Option<Vec<&'a RawValue>>,
+}
+
+fn null_as_empty<'de: 'a, 'a, D: Deserializer<'de>>(items: D) -> Result<Option<Vec<&'a RawValue>>, D::Error> {
+    Ok(Some(Option::deserialize(items)?.unwrap_or_default()))
 }
 
 #[derive(Default, Deserialize)]
