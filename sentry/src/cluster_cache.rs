@@ -1,8 +1,7 @@
 //! Pods and Configurations of the cluster: a cache, and requests to the API server for what it lacks.
 //!
 //! Only pods with the injector's label are watched, so neither traffic nor memory grows with other pods. If the cache
-//! lacks a pod, is outdated, or would cause a refusal, the API server is asked. Without the permission to list, it is
-//! asked every time.
+//! lacks a pod or is outdated, the API server is asked. Without the permission to list, it is asked every time.
 
 mod anchor_watch;
 mod anchors;

@@ -31,6 +31,13 @@ pub struct BoundPod {
     pub uid: String,
 }
 
+impl BoundPod {
+    /// False if `pod`, which has the same name, has another UID.
+    pub fn is(&self, pod: &Pod) -> bool {
+        self.uid.is_empty() || pod.uid.is_empty() || self.uid == pod.uid
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceAccount {
     pub namespace: String,
@@ -152,7 +159,7 @@ pub fn check_identity(
     requested: &IdentityRequest<'_>,
     control_plane_namespace: &str,
 ) -> Result<TrustDomainSource, Refusal> {
-    if !bound.uid.is_empty() && !pod.uid.is_empty() && bound.uid != pod.uid {
+    if !bound.is(pod) {
         // Another pod has the name of the token's pod, which is gone.
         return Err(Refusal::NoSuchPod);
     }

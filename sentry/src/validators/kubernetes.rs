@@ -17,7 +17,6 @@ use crate::call_context::CallContext;
 use crate::cluster_cache::{ClusterCache, LookupError};
 use crate::core::approval::Caller;
 use crate::core::identity_request::IdentityRequest;
-use crate::core::images::Images;
 use crate::core::pod_identity::{
     BoundPod, Pod, Review, ServiceAccount, TokenIdentity, TrustDomainSource, bound_pod, check_identity,
     configured_trust_domain,
@@ -174,12 +173,13 @@ impl KubernetesValidator {
         let review = self.review(token).await?;
         let account = ServiceAccount::of_review(&review, &self.audiences())?;
         let identity = TokenIdentity { account, pod: bound_pod(&review, token)? };
-        let (source, images) = self.check_pod(&identity, requested).await?;
+        let pod = self.pod(&identity).await?;
+        let source = check_identity(&pod, &identity, requested, self.sentry.namespace().as_str())?;
         Ok(Caller {
             trust_domain: self.trust_domain(source, requested.namespace).await?,
             service_account: Some(identity.account.name),
             pod: Some(identity.pod.name),
-            images,
+            images: pod.images,
         })
     }
 
@@ -205,25 +205,12 @@ impl KubernetesValidator {
         }
     }
 
-    /// Finds the pod and checks it. If the cached pod causes a refusal, the API server is asked, because the pod may
-    /// have been replaced by one with the same name.
-    async fn check_pod(
-        &self,
-        identity: &TokenIdentity,
-        requested: &IdentityRequest<'_>,
-    ) -> Result<(TrustDomainSource, Images), AttemptError> {
-        let check = |pod: Pod| {
-            check_identity(&pod, identity, requested, self.sentry.namespace().as_str())
-                .map(|source| (source, pod.images))
-        };
-        let (namespace, name) = (&identity.account.namespace, &identity.pod.name);
-        if let Some(pod) = self.cluster.cached_pod(namespace, name)
-            && let Ok(checked) = check(pod)
-        {
-            return Ok(checked);
+    /// The cache may still have a former pod with the same name.
+    async fn pod(&self, TokenIdentity { account, pod: bound }: &TokenIdentity) -> Result<Pod, AttemptError> {
+        if let Some(pod) = self.cluster.cached_pod(&account.namespace, &bound.name).filter(|pod| bound.is(pod)) {
+            return Ok(pod);
         }
-        let pod = self.cluster.live_pod(namespace, name).await?;
-        Ok(check(pod.ok_or(Refusal::NoSuchPod)?)?)
+        Ok(self.cluster.live_pod(&account.namespace, &bound.name).await?.ok_or(Refusal::NoSuchPod)?)
     }
 
     async fn trust_domain(&self, source: TrustDomainSource, namespace: &str) -> Result<TrustDomain, AttemptError> {

@@ -76,7 +76,8 @@ async fn token_reviews_have_exactly_two_audiences_in_order() {
     let client = connect(&api, &sentry);
     sign(&client, asked("my-app", "app", token("app", "sa", "p"))).await.unwrap();
     assert_eq!(*api.world.reviews.lock(), [("application/json".to_owned(), json!(["dapr.io/sentry", CLUSTER_SENTRY]))]);
-    assert_eq!(api.world.objects.count(Verb::Get, "/pods/p"), 0, "the cache answers");
+    sign(&client, asked("other", "app", token("app", "sa", "p"))).await.unwrap_err();
+    assert_eq!(api.world.objects.count(Verb::Get, "/pods/p"), 0, "the cache answers, also for a refusal");
 }
 
 #[tokio::test]
@@ -270,8 +271,10 @@ async fn the_token_of_a_replaced_pod_is_refused() {
     let status = sign(&client, asked("my-app", "app", token("new"))).await.unwrap_err();
     assert!(status.message().contains("app-id mismatch. expected: other-app"), "{status}");
     sign(&client, asked("other-app", "app", token("new"))).await.unwrap();
-    let status = sign(&client, asked("other-app", "app", token("old"))).await.unwrap_err();
-    assert!(status.message().contains("failed to get pod of identity"), "{status}");
+    for (uid, text) in [("old", "app-id mismatch. expected: my-app"), ("older", "failed to get pod of identity")] {
+        let status = sign(&client, asked("other-app", "app", token(uid))).await.unwrap_err();
+        assert!(status.message().contains(text), "{status}");
+    }
 }
 
 #[tokio::test]
