@@ -19,14 +19,16 @@ fn of_placement(objects: &Objects) -> Vec<String> {
 #[test]
 fn the_scheduler_takes_the_port_and_the_services_of_placement() {
     let objects = render(&["--set", ON, "--set", "global.ha.enabled=true,global.networkPolicy.enabled=true"]);
-    let leader = "--placement-leader-address=dapr-scheduler-server-a.dapr-system.svc.cluster.local:443";
+    let leader = "--placement-leader-address=dapr-placement-server-api.dapr-system.svc.cluster.local:50006";
     assert_eq!(flags(&objects), ["--placement-enabled=true", "--placement-port=50005", leader]);
     let ports = container(&objects, SCHEDULER)["ports"].as_array().unwrap();
     assert!(ports.contains(&json!({ "name": "placement", "containerPort": 50005 })), "{ports:?}");
     assert_eq!(of_placement(&objects), ["Service/dapr-placement-server", "Service/dapr-placement-server-api"]);
-    for name in ["dapr-placement-server", "dapr-placement-server-api"] {
+    let api = json!({ "name": "api", "port": 50005, "targetPort": 50005, "appProtocol": "tls" });
+    let both = json!([api, { "name": "scheduler", "port": 50006, "appProtocol": "tls" }]);
+    for (name, ports) in [("dapr-placement-server", json!([api])), ("dapr-placement-server-api", both)] {
         let spec = &object(&objects, "Service", name)["spec"];
-        assert_eq!(spec["ports"], json!([{ "name": "api", "port": 50005, "targetPort": 50005, "appProtocol": "tls" }]));
+        assert_eq!((&spec["ports"], &spec["publishNotReadyAddresses"]), (&ports, &json!(null)));
         let selects = |pods: &Objects| {
             let labels = &template_of(pods, SCHEDULER)["metadata"]["labels"];
             spec["selector"].as_object().unwrap().iter().all(|(key, value)| labels[key] == *value)

@@ -53,6 +53,12 @@ spec:
     {{- toYaml $selector | nindent 4 }}
   ports:
   {{- toYaml (list $api) | nindent 2 }}
+  {{- if not $isSeparate }}
+  # The scheduler names this address to sidecars of 1.19 as the leader of placement.
+  - name: scheduler
+    port: 50006
+    appProtocol: tls
+  {{- end }}
 {{- end }}
 {{- if $isSeparate }}
 ---
