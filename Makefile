@@ -70,10 +70,11 @@ e2e: prerequisites ## Tests against a real cluster, which this brings up
 
 .PHONY: test-compat
 test-compat: prerequisites ## Older sidecars, IPv6, failures of nodes and services, upgrades; with the services as released
+	cargo test --package operator --test integration -- --ignored evaluators::
 	DAPRCP_PROFILE=release $(E2E) test --compat --skip matrix_ $(addprefix --only ,$(ONLY))
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Every upgrade from upstream's 1.17 and 1.18, with and without HA, and back (40 minutes)
+test-upgrades: prerequisites ## Every upgrade from upstream's 1.17 to 1.19 and from the former release, and back (two hours)
 	DAPRCP_PROFILE=release $(E2E) test --compat --only compat_upgrade
 
 .PHONY: bench-actors
@@ -147,7 +148,8 @@ golden: ## Rewrite golden files; review the diff
 
 .PHONY: images
 images: ## Build the images with Docker, and push them: make images REGISTRY=registry.example.com/dapr PUSH=1
-	docker build --file e2e/Dockerfile --build-arg REGISTRY=$(REGISTRY) --output target/images .
+	docker build --file e2e/Dockerfile --build-arg REGISTRY=$(REGISTRY) --output target/images \
+		--build-arg DAPRCP_COMMIT=$$(git describe --always --dirty --abbrev=12 --exclude='*') .
 	for component in operator sentry placement injector scheduler; do \
 		docker load --input target/images/$$component.tar; \
 		$(if $(PUSH),docker push $(REGISTRY)/$$component:1.19.0;) \

@@ -74,7 +74,7 @@ mod tests {
     fn upstreams_control_plane_needs_its_own_chart() {
         let up = |more: &[&str]| Arguments::try_parse_from([&["e2e", "up"][..], more].concat()).is_ok();
         assert!(up(&[]) && up(&["--control-plane", "ours"]));
-        for upstream in ["upstream", "upstream-1.17"] {
+        for upstream in ["upstream", "upstream-1.18", "upstream-1.17"] {
             assert!(!up(&["--control-plane", upstream]));
             assert!(up(&["--control-plane", upstream, "--chart", "dapr"]));
         }

@@ -14,7 +14,7 @@ use programs::conda::HELM_4;
 use programs::modules::e2e_folder;
 use programs::ours::cargo;
 use programs::progress::side_by_side;
-use programs::upstream::{Part, V1_16, V1_16_PATCHED, V1_17, V1_18};
+use programs::upstream::{Part, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_19};
 use programs::{former, packages};
 
 use crate::quickstart;
@@ -92,6 +92,7 @@ fn prepare_long_tests(cluster: &Cluster) -> Result<()> {
     former::build(&cache)?;
     for part in [Part::Scheduler, Part::ControlPlane] {
         V1_18.build(&cache, part)?;
+        V1_19.build(&cache, part)?;
     }
     let patched = registries.image(&V1_16_PATCHED.sidecar_image_name(), |cache| V1_16_PATCHED.sidecar_image(cache))?;
     for image in [sidecar(&V1_17, &registries)?, sidecar(&V1_16, &registries)?, patched] {

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE};
+use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, sidecar_values};
 use cluster::loaded_images::IMAGES_FILE;
 use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::Bundle;
@@ -49,14 +49,14 @@ spec:
     ),
 ];
 /// The scheduler that the documented commands install. The cluster lacks it if the tests use upstream's.
-const SCHEDULER: &str = "localhost/dapr/scheduler:1.18.3";
+const SCHEDULER: &str = "localhost/dapr/scheduler:1.19.0";
 /// Passes the certificate authority to Helm, as `dapr upgrade` does.
 const GIVE_CA_TO_HELM: &str = r#"
 for name in ca.crt issuer.crt issuer.key; do
   kubectl get secret dapr-trust-bundle --namespace dapr-system \
     --output go-template="{{index .data \"$name\" | base64decode}}" >$name
 done
-helm upgrade dapr target/chart/dapr-1.18.3.tgz --namespace dapr-system --wait --values values.yaml \
+helm upgrade dapr target/chart/dapr-1.19.0.tgz --namespace dapr-system --wait --values values.yaml \
   --set-file dapr_sentry.tls.root.certPEM=ca.crt \
   --set-file dapr_sentry.tls.issuer.certPEM=issuer.crt,dapr_sentry.tls.issuer.keyPEM=issuer.key
 "#;
@@ -100,6 +100,10 @@ impl<'a> Terminal<'a> {
         let usual = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths(programs.map(Path::to_owned).chain(std::env::split_paths(&usual)))?;
         let cluster = helm.get_envs().filter_map(|(name, value)| Some((name, value?)));
+        // The nodes may lack the chart's default sidecar.
+        let sidecar = sidecar_values().context("the cluster has no nodes")?;
+        let with_sidecar = |text: String, verb| text.replace(verb, &format!("{verb}--values {} ", sidecar.display()));
+        let commands = &["helm install ", "helm upgrade "].into_iter().fold(commands.to_owned(), with_sidecar);
         let mut shell = Command::new("timeout");
         shell.args([ENDS, "bash", "-euo", "pipefail", "-c", commands]).current_dir(self.folder.path());
         // `make test-compat` passes its flags on to every other `make`, which prints more below another one.

@@ -65,10 +65,13 @@ pub struct Memory {
     pub anon_kib: u64,
 }
 
-/// Returns all pods of the control plane. Fails if a service has none.
+/// Returns all pods of the control plane. Fails if a service has none, except placement if the scheduler replaces it.
 pub async fn pods(access: &Access) -> Result<Vec<ServicePod>> {
+    let schedulers = access.pods(NAMESPACE, "dapr-scheduler-server").await?;
+    let containers = schedulers.iter().flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
+    let is_replaced = containers.flat_map(|it| &it.args).flatten().any(|flag| flag == "--placement-enabled=true");
     let mut all = Vec::new();
-    for service in SERVICES {
+    for service in SERVICES.into_iter().filter(|service| !(is_replaced && service.name == "placement")) {
         let pods = access.pods(NAMESPACE, service.app).await?;
         ensure!(!pods.is_empty(), "{} has no pod in {NAMESPACE}; look: kubectl -n {NAMESPACE} get all", service.name);
         all.extend(pods.iter().map(|pod| describe(service, pod)));

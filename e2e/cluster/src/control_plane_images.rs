@@ -7,10 +7,10 @@ use anyhow::{Context, Result, bail};
 use programs::cache::Cache;
 use programs::images::Image;
 use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
-use programs::progress::side_by_side;
-use programs::upstream::{Part, Release, V1_18};
+use programs::progress::{say, side_by_side};
+use programs::upstream::{Part, Release, V1_16, V1_17, V1_18, V1_19};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::loaded_images::Before;
 use crate::options::Up;
@@ -44,6 +44,28 @@ pub fn sidecar(release: &Release, registries: &Registries) -> Result<Loadable> {
     registries.image(&release.sidecar_image_name(), |cache| release.sidecar_image(cache))
 }
 
+/// Gets the sidecar of a release. Returns values that name another one if it has to be 1.18's: daprd 1.19 cannot be built
+/// from its Go module, and the services choose what they send by the tag of a sidecar.
+pub fn sidecar_values(release: &Release, registries: &Registries) -> Result<Option<Value>> {
+    if release.version != V1_19.version {
+        return sidecar(release, registries).map(|_| None);
+    }
+    let published = release.sidecar_image_name();
+    if registries.pull(&published).is_some() {
+        return Ok(None);
+    }
+    say(format!("{published} is not available and cannot be built, so the sidecars are daprd {}", V1_18.version));
+    sidecar(&V1_18, registries)?;
+    Ok(Some(json!({ "dapr_sidecar_injector": { "image": { "name": V1_18.sidecar_image_name() } } })))
+}
+
+/// Returns the release that the tag of a reference names.
+fn release_of(reference: &str) -> Result<&'static Release> {
+    let mut releases = [&V1_19, &V1_18, &V1_17, &V1_16].into_iter();
+    let named = releases.find(|release| reference.ends_with(&format!(":{}", release.version)));
+    named.with_context(|| format!("{reference} is not of a release that can be built here"))
+}
+
 impl Binaries {
     /// Builds the services.
     pub fn build(options: &Up, cache: &Cache) -> Result<Self> {
@@ -60,7 +82,7 @@ impl Binaries {
         self.folder.join(name)
     }
 
-    /// Upstream's scheduler is always that of 1.18, and only built when a chart installs it.
+    /// Upstream's scheduler is only built when a chart installs it. That of 1.18 stands in for older ones.
     fn image(&self, reference: &str, registries: &Registries) -> Result<Loadable> {
         let name = program_of(reference);
         let of_upstream = |release: &Release, part, cache: &Cache| {
@@ -68,11 +90,11 @@ impl Binaries {
         };
         let image = match name {
             SIDECAR => {
-                let release = self.upstream.unwrap_or(&V1_18);
-                return registries.image(reference, |cache| of_upstream(release, Part::Daprd, cache));
+                return registries.image(reference, |cache| of_upstream(release_of(reference)?, Part::Daprd, cache));
             }
             "scheduler" if self.upstream.is_some() || is_upstreams_scheduler(reference) => {
-                of_upstream(&V1_18, Part::Scheduler, &self.cache)
+                let is_current = release_of(reference)?.version == V1_19.version;
+                of_upstream(if is_current { &V1_19 } else { &V1_18 }, Part::Scheduler, &self.cache)
             }
             _ => Image::of_program(reference, name, &self.path(name)),
         };

@@ -12,11 +12,14 @@ use crate::api_server::{Admin, CACHE_VARIABLE, cache_beside};
 use crate::engine::without_proxy;
 use crate::mode::Mode;
 use crate::options::Up;
+use crate::state::State;
 
 pub const NAMESPACE: &str = "dapr-system";
 pub const RELEASE: &str = "dapr";
 /// Names the scheduler to install, `rust` or `upstream`, instead of the chart's default.
 pub const SCHEDULER_VARIABLE: &str = "DAPRCP_SCHEDULER";
+/// File in the state folder with the values that name the sidecar, if the nodes do not have the chart's default.
+pub const SIDECAR_VALUES: &str = "sidecar.yaml";
 /// Flags with which Helm waits until all pods are ready. With HA, two cores need minutes to replace them one by one.
 pub const WAIT: [&str; 3] = ["--wait", "--timeout", "10m"];
 
@@ -84,7 +87,13 @@ pub fn acceptance_values() -> Vec<PathBuf> {
 /// The same with this scheduler, or with the chart's default.
 pub fn acceptance_values_with(scheduler: Option<&str>) -> Vec<PathBuf> {
     let scheduler = scheduler.map(|name| format!("values/{name}-scheduler.yaml"));
-    ["acceptance/values.yaml".to_owned()].into_iter().chain(scheduler).map(|file| e2e_folder().join(file)).collect()
+    let files = ["acceptance/values.yaml".to_owned()].into_iter().chain(scheduler).map(|file| e2e_folder().join(file));
+    sidecar_values().into_iter().chain(files).collect()
+}
+
+/// The file [`SIDECAR_VALUES`] of the running cluster, if it has nodes.
+pub fn sidecar_values() -> Option<PathBuf> {
+    State::of_user().ok().map(|state| state.path(SIDECAR_VALUES)).filter(|file| file.exists())
 }
 
 /// Returns the requested chart with its values. By default these are the package of this repository's chart and the
@@ -94,6 +103,8 @@ pub fn chart(options: &Up, mode: Mode, helm: PathBuf, admin: &Admin) -> Result<C
     // Without a node each service has one process, so the replicas in the acceptance values do not apply.
     if options.values.is_empty() && mode != Mode::Processes {
         values.extend(acceptance_values());
+    } else {
+        values.extend(sidecar_values());
     }
     values.extend(options.values.iter().cloned());
     let path = options.chart.clone().map_or_else(|| package(&helm, &admin.kubeconfig), Ok)?;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use programs::upstream::{Release, V1_17, V1_18};
+use programs::upstream::{Release, V1_17, V1_18, V1_19};
 
 use crate::kind::IpFamily;
 use crate::mode::Mode;
@@ -17,7 +17,8 @@ pub struct Up {
     #[arg(long, value_enum, default_value_t)]
     pub ip_family: IpFamily,
     /// The control plane to install. Upstream's needs its own chart, because it does not know all flags in this one.
-    #[arg(long, value_enum, default_value_t, requires_ifs([("upstream", "chart"), ("upstream-1.17", "chart")]))]
+    #[arg(long, value_enum, default_value_t)]
+    #[arg(requires_ifs([("upstream", "chart"), ("upstream-1.18", "chart"), ("upstream-1.17", "chart")]))]
     pub control_plane: ControlPlane,
     /// Folder with the built operator, sentry, placement, injector and scheduler. Default: build them with the
     /// cargo profile that the variable `DAPRCP_PROFILE` names, or `dev`.
@@ -43,6 +44,9 @@ pub enum ControlPlane {
     /// Upstream's, to compare it or to test an upgrade.
     Upstream,
     /// Upstream's previous release, with its sidecar.
+    #[value(name = "upstream-1.18")]
+    Upstream118,
+    /// The release before that, with its sidecar.
     #[value(name = "upstream-1.17")]
     Upstream117,
 }
@@ -52,7 +56,8 @@ impl ControlPlane {
     pub const fn release(self) -> Option<&'static Release> {
         match self {
             Self::Ours => None,
-            Self::Upstream => Some(&V1_18),
+            Self::Upstream => Some(&V1_19),
+            Self::Upstream118 => Some(&V1_18),
             Self::Upstream117 => Some(&V1_17),
         }
     }

@@ -11,13 +11,14 @@ use programs::command::output;
 use programs::conda::{HELM, KUBECTL};
 use programs::images::Image;
 use programs::progress::{finished, say, side_by_side, step};
-use programs::upstream::V1_18;
+use programs::upstream::V1_19;
 use programs::{packages, samples};
+use serde_json::{Value, json};
 
 use crate::api_server::Admin;
-use crate::control_plane_images::{Binaries, Imported, sidecar};
+use crate::control_plane_images::{Binaries, Imported, sidecar_values};
 use crate::engine::{Engine, Machine, Provider};
-use crate::helm::{Chart, NAMESPACE, RELEASE, chart};
+use crate::helm::{Chart, NAMESPACE, RELEASE, SIDECAR_VALUES, chart};
 use crate::lock::ClusterLock;
 use crate::mode::Mode;
 use crate::nodes::Nodes;
@@ -87,6 +88,8 @@ struct Parts {
     backends: Vec<Loadable>,
     samples: Vec<Image>,
     services: Option<Binaries>,
+    /// Values that name the sidecar, if it is not the chart's default.
+    sidecar: Option<Value>,
 }
 
 impl Parts {
@@ -100,7 +103,7 @@ impl Parts {
             let kind = scope.spawn(|| kind::Sources::get(cache, registries));
             let backends = scope.spawn(|| backends::images(registries));
             // The samples need many of the packages that Go compiles for the sidecar.
-            sidecar(options.control_plane.release().unwrap_or(&V1_18), registries)?;
+            let sidecar = sidecar_values(options.control_plane.release().unwrap_or(&V1_19), registries)?;
             let samples = samples::images(cache)?;
             Ok(Self {
                 kind: finished(kind)?,
@@ -109,6 +112,7 @@ impl Parts {
                 backends: finished(backends)?,
                 samples,
                 services: finished(services)?,
+                sidecar,
             })
         })
     }
@@ -136,6 +140,7 @@ fn up_kind(options: &Up, provider: Provider, state: &State) -> Result<()> {
     }
     let cluster = Cluster::in_state(state.clone())?;
     backends::start(&cluster, &parts.backends)?;
+    state.write(SIDECAR_VALUES, parts.sidecar.unwrap_or_else(|| json!({})).to_string())?;
     if let Some(services) = &parts.services {
         let mut chart = chart(options, Mode::Kind, parts.helm.clone(), &cluster.admin())?;
         let imported = services.import(&chart.render()?, &cluster, &registries)?;

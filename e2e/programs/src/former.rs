@@ -1,4 +1,4 @@
-//! Builds the scheduler of a former release of this repository from its history, for tests of upgrades.
+//! Builds the services of a former release of this repository from its history, for tests of upgrades.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,21 +13,23 @@ use crate::ours::{CONTROL_PLANE, cargo, target_folder, workspace};
 /// The first release with the scheduler in Rust.
 pub const COMMIT: &str = "f76a02a5";
 
-/// Returns a folder with the program `scheduler` and the folder `chart`.
+/// Returns a folder with the five programs and the folder `chart`.
 pub fn build(cache: &Cache) -> Result<PathBuf> {
-    cache.get(&Entry { name: "former-scheduler", version: COMMIT, recipe: b"dev" }, |to, log| {
+    cache.get(&Entry { name: "former-control-plane", version: COMMIT, recipe: b"dev" }, |to, log| {
         let sources = to.join("sources");
         check_out(&sources, log).with_context(|| format!("read commit {COMMIT}, which a shallow clone lacks"))?;
         mark_version(&sources.join("Cargo.toml"))?;
         let mut build = Command::new(cargo());
-        build.args(["build", "--bin=scheduler"]);
+        build.arg("build").args(CONTROL_PLANE.map(|name| format!("--bin={name}")));
         // With these packages, libraries have the features with which they are already compiled.
         for package in CONTROL_PLANE.iter().chain(&["e2e"]) {
             build.args(["--package", package]);
         }
         build.env("CARGO_BUILD_BUILD_DIR", target_folder()?).env("CARGO_TARGET_DIR", sources.join("target"));
         logged(build.env("CARGO_INCREMENTAL", "0").current_dir(&sources), log)?;
-        fs::copy(sources.join("target/debug/scheduler"), to.join("scheduler"))?;
+        for name in CONTROL_PLANE {
+            fs::copy(sources.join("target/debug").join(name), to.join(name))?;
+        }
         fs::rename(sources.join("charts/dapr"), to.join("chart"))?;
         Ok(fs::remove_dir_all(sources)?)
     })

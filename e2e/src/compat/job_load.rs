@@ -66,12 +66,19 @@ impl<'a> JobLoad<'a> {
         say(format!("{} jobs were acknowledged, and {failed} were not", acknowledged.len()));
         ensure!(acknowledged.len() > failed, "most jobs were not acknowledged");
         let arrivals = self.arrivals_after(now(), &acknowledged).await?;
+        self.keeps_its_jobs().await?;
+        let recurring: Vec<_> = names("recurring", RECURRING).map(|name| arrivals[&name].clone()).collect();
+        Ok(Duration::from_millis(longest_pause(&recurring, began).try_into()?))
+    }
+
+    /// Fails if one of the jobs from the start is lost, or no longer arrives.
+    pub async fn keeps_its_jobs(&self) -> Result<()> {
+        self.arrivals_after(now(), &[]).await?;
         for name in names("kept", KEPT) {
             let answer = self.sidecar.ask("GET", &format!("/v1.0-alpha1/jobs/{name}"), None).await?;
             ensure!(answer.status == 200, "job {name} is lost: {}", answer.body.trim());
         }
-        let recurring: Vec<_> = names("recurring", RECURRING).map(|name| arrivals[&name].clone()).collect();
-        Ok(Duration::from_millis(longest_pause(&recurring, began).try_into()?))
+        Ok(())
     }
 
     async fn keep_scheduling(&self, acknowledged: &mut Vec<String>, failed: &mut usize) -> Infallible {
