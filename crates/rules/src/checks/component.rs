@@ -1,0 +1,288 @@
+//! Checks a Component: its type, its keys, and what daprd does with some of them.
+
+use std::collections::BTreeMap;
+
+use literals::duration::GoDuration;
+use literals::is_truthy;
+use serde_json::Value;
+
+use crate::catalog::{self, ComponentType, Key};
+use crate::cron;
+use crate::finding::Severity;
+use crate::index::{App, Namespace};
+use crate::json::{items, scalar, text};
+use crate::kind::Kind;
+use crate::nearest::nearest;
+use crate::object::Object;
+use crate::report::{Draft, Report};
+use crate::rule::{
+    self, BAD_SCHEDULE, BAD_VALUE, BROKEN_OUTBOX, CHANGING_CONSUMER, CRON_ON_REPLICAS, DEFINED_TWICE, IGNORED_ERRORS,
+    KEY_PREFIX, MISSING_KEY, PLAIN_SECRET, TOPIC_SCOPES, TWO_ACTOR_STORES, UNFIT_ACTOR_STORE, UNKNOWN_KEY,
+    UNKNOWN_TYPE,
+};
+use crate::sidecar::annotations::COMPONENT_CONTAINER;
+use crate::sidecar::finding::quoted;
+use crate::sidecar::value_type::ValueType;
+
+const KEY_PREFIXES: [&str; 4] = ["appid", "name", "namespace", "none"];
+/// Keys of which a component needs one. The facts cannot express that.
+const ALTERNATIVES: [(&str, &[&str]); 3] = [
+    ("bindings.kafka", &["authType", "authRequired"]),
+    ("pubsub.kafka", &["authType", "authRequired"]),
+    ("secretstores.hashicorp.vault", &["vaultToken", "vaultTokenMountPath"]),
+];
+
+/// The entry of `spec.metadata` with this name in any case, or null.
+pub fn setting<'a>(component: &'a Object, name: &str) -> &'a Value {
+    let mut entries = items(&component.spec()["metadata"]).iter().rev();
+    entries.find(|entry| text(&entry["name"]).eq_ignore_ascii_case(name)).unwrap_or(&Value::Null)
+}
+
+pub fn is_actor_store(component: &Object) -> bool {
+    type_of(component).starts_with("state.") && is_truthy(&scalar(&setting(component, "actorStateStore")["value"]))
+}
+
+fn type_of(component: &Object) -> &str {
+    text(&component.spec()["type"])
+}
+
+/// What happens if the component cannot start.
+fn failure(component: &Object) -> &'static str {
+    if component.spec()["ignoreErrors"] == true { "sidecars start without the component" } else { rule::EXITS }
+}
+
+/// `may_be_pluggable`: whether an app of the namespace brings components of its own.
+pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
+    let object = report.object;
+    let (at, version) = (&object.spec()["type"], &object.spec()["version"]);
+    let (name, versions) = (text(at), catalog::versions(text(at)));
+    if !at.is_string() || !object.annotation(COMPONENT_CONTAINER).is_null() {
+        return;
+    }
+    if versions.is_empty() {
+        let near = nearest(name, catalog::type_names());
+        let category = name.split_inclusive('.').next().unwrap_or_default();
+        let draft = UNKNOWN_TYPE.at(at, format!("there is no component type {}", quoted(name))).effect(failure(object));
+        if near.is_some() || !catalog::type_names().any(|known| known.starts_with(category)) {
+            report.add(draft.nearest(near.or_else(|| namesake(name))));
+        } else if !may_be_pluggable {
+            let effect = format!("unless it is a pluggable component or newer than Dapr 1.19, {}", failure(object));
+            report.add(draft.severity(Severity::Warning).effect(effect).nearest(namesake(name)));
+        }
+    } else if catalog::find(name, text(version)).is_none() {
+        let known: Vec<&str> = versions.iter().map(|known| known.version).collect();
+        let draft = UNKNOWN_TYPE.at(version, format!("{name} has no version {}", quoted(text(version))));
+        report.add(draft.effect(failure(object)).fix(format!("write {}", known.join(" or "))));
+    }
+}
+
+/// The type with the same last word in a similar category, such as `bindings.aws.s3` for `binding.s3`.
+fn namesake(name: &str) -> Option<&'static str> {
+    let (start, last) = (name.get(..4)?, name.rsplit('.').next()?);
+    catalog::type_names().find(|known| known.starts_with(start) && known.rsplit('.').next() == Some(last))
+}
+
+pub fn alone(report: &mut Report<'_>) {
+    let (object, spec) = (report.object, report.object.spec());
+    if let Some(known) = catalog::find(type_of(object), text(&spec["version"])).filter(|known| known.has_known_keys()) {
+        keys(report, known);
+        if is_actor_store(object) && !known.stores_actors {
+            let problem = format!("{} has no transactions", type_of(object));
+            report.add(UNFIT_ACTOR_STORE.at(setting(object, "actorStateStore"), problem));
+        }
+    }
+    repeated_keys(report);
+    if let Some(timeout) = spec["initTimeout"].as_str().filter(|time| !time.is_empty() && !is_duration(time)) {
+        let draft = BAD_VALUE.at(&spec["initTimeout"], format!("{} is not a duration", quoted(timeout)));
+        report.add(draft.effect("the default of 5s applies").fix("write a duration such as 30s"));
+    }
+    if spec["ignoreErrors"] == true {
+        report.add(IGNORED_ERRORS.at(&spec["ignoreErrors"], "errors of this component are ignored"));
+    }
+    match type_of(object).split_once('.').unwrap_or_default() {
+        ("state", _) => state(report),
+        ("pubsub", _) => pubsub(report),
+        ("bindings", "cron") => {
+            let schedule = &setting(object, "schedule")["value"];
+            if let Some(problem) = schedule.as_str().and_then(cron::problem) {
+                report.add(BAD_SCHEDULE.at(schedule, problem).effect(failure(object)));
+            }
+        }
+        _ => {}
+    }
+}
+
+fn is_duration(text: &str) -> bool {
+    text.parse::<GoDuration>().is_ok()
+}
+
+fn keys(report: &mut Report<'_>, known: &ComponentType) {
+    let (object, list) = (report.object, &report.object.spec()["metadata"]);
+    let all: Vec<Key> = known.keys().collect();
+    // A misspelt key is one mistake, not also a missing key.
+    let mut given = Vec::new();
+    for entry in items(list).iter().filter(|entry| entry["name"].is_string()) {
+        let name = text(&entry["name"]);
+        let same: Vec<Key> = all.iter().copied().filter(|key| key.is_named(name)).collect();
+        given.extend(same.iter().flat_map(|key| key.names()));
+        if same.is_empty() {
+            let near = nearest(name, all.iter().flat_map(|key| key.names()));
+            given.extend(near);
+            let problem = format!("{} has no key {}", type_of(object), quoted(name));
+            report.add(UNKNOWN_KEY.at(&entry["name"], problem).nearest(near));
+        } else if let Some(draft) = value(entry, &same) {
+            report.add(draft);
+        }
+    }
+    let is_given = |name: &str| given.iter().any(|given| given.eq_ignore_ascii_case(name));
+    let required = all.iter().filter(|key| key.is_required).map(|key| key.names().collect::<Vec<_>>());
+    let alternatives = ALTERNATIVES.iter().filter(|(name, _)| *name == type_of(object)).map(|(_, keys)| keys.to_vec());
+    for names in required.chain(alternatives).filter(|names| list.is_array() && !names.iter().copied().any(is_given)) {
+        let draft = MISSING_KEY.at(list, format!("{} needs the key {}", type_of(object), names.join(" or ")));
+        report.add(draft.fix(format!("add an entry with the name {}", names[0])));
+    }
+}
+
+/// `keys`: all declarations of the entry's key.
+fn value<'v>(entry: &'v Value, keys: &[Key]) -> Option<Draft<'v>> {
+    let (name, at, value) = (text(&entry["name"]), &entry["value"], scalar(&entry["value"]));
+    if value.is_empty() || !entry["secretKeyRef"].is_null() {
+        return None;
+    }
+    let value_type = keys.iter().map(|key| key.value_type).max().unwrap_or_default();
+    if value_type.is_empty() && keys.iter().any(|key| key.is_sensitive) {
+        return is_credential(name, &value).then(|| PLAIN_SECRET.at(at, format!("{name} is in plain text")));
+    }
+    let (fits, wanted) = match value_type {
+        "bool" => (ValueType::Flag.check(&value).is_none(), "\"true\" or \"false\""),
+        "number" => (value.parse::<f64>().is_ok() || value.starts_with("0x"), "a number"),
+        "duration" => (is_duration(&value) || value.parse::<i64>().is_ok(), "a duration such as 5s or 1m30s"),
+        _ => return None,
+    };
+    (!fits).then(|| BAD_VALUE.at(at, format!("{name} cannot be {}", quoted(&value))).fix(format!("write {wanted}")))
+}
+
+/// Addresses, user names and paths are also marked as sensitive, but are no credentials by themselves.
+fn is_credential(name: &str, value: &str) -> bool {
+    let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
+    let ends = ["password", "passphrase", "secret", "token", "key", "seed", "jwt"];
+    let has_user_and_password =
+        value.split_once('@').is_some_and(|(user, _)| user.rsplit('/').next().is_some_and(|user| user.contains(':')));
+    ends.iter().any(|end| name.ends_with(end)) && !value.starts_with('/')
+        || has_user_and_password
+        || ["password=", "pwd=", "key=", "secret="].iter().any(|part| value.contains(part))
+}
+
+fn repeated_keys(report: &mut Report<'_>) {
+    let mut seen = BTreeMap::new();
+    for at in items(&report.object.spec()["metadata"]).iter().map(|entry| &entry["name"]).filter(|at| at.is_string()) {
+        if let Some(earlier) = seen.insert(text(at).to_ascii_lowercase(), at) {
+            let draft = DEFINED_TWICE.at(at, format!("the key {} is given twice", quoted(text(earlier))));
+            report.add(if earlier == at { draft } else { draft.effect("most components then fail to start") });
+        }
+    }
+}
+
+fn state(report: &mut Report<'_>) {
+    let object = report.object;
+    let prefix = &setting(object, "keyPrefix")["value"];
+    let is_strategy = KEY_PREFIXES.iter().any(|known| known.eq_ignore_ascii_case(text(prefix)));
+    if let near @ Some(_) = nearest(text(prefix), KEY_PREFIXES).filter(|_| !is_strategy) {
+        report.add(KEY_PREFIX.at(prefix, format!("{} is no strategy", quoted(text(prefix)))).nearest(near));
+    }
+    let pair = ["outboxPublishPubsub", "outboxPublishTopic"];
+    for [given, lacking] in [pair, [pair[1], pair[0]]] {
+        if !setting(object, given).is_null() && setting(object, lacking).is_null() {
+            let draft = BROKEN_OUTBOX.at(setting(object, given), format!("{given} is set, but {lacking} is not"));
+            report.add(draft.effect("transactions publish no message").fix(format!("add {lacking}")));
+        }
+    }
+}
+
+fn pubsub(report: &mut Report<'_>) {
+    let object = report.object;
+    for at in ["consumerID", "consumerGroup"].map(|key| &setting(object, key)["value"]) {
+        if text(at).contains("{uuid}") {
+            report.add(CHANGING_CONSUMER.at(at, "{uuid} is new at every start of a sidecar"));
+        }
+    }
+    for (at, entry) in topic_scopes(object).filter(|(_, entry)| !entry.contains('=')) {
+        report.add(TOPIC_SCOPES.at(at, format!("{} has no \"=\"", quoted(entry))));
+    }
+}
+
+/// The entries `APP=TOPICS` of a pub/sub, each with the value that has it.
+fn topic_scopes(pubsub: &Object) -> impl Iterator<Item = (&Value, &str)> {
+    let values = ["publishingScopes", "subscriptionScopes"].map(|key| &setting(pubsub, key)["value"]);
+    let entries = values.into_iter().flat_map(|at| text(at).split(';').map(move |entry| (at, entry.trim())));
+    entries.filter(|(_, entry)| !entry.is_empty())
+}
+
+pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
+    let object = report.object;
+    if is_actor_store(object) {
+        actor_store(report, namespace);
+    }
+    if type_of(object) == "bindings.cron" {
+        let scoped = apps(object, namespace).filter(|app| app.has_port).map(App::pods).fold(0, u64::saturating_add);
+        let pods = if object.scopes().is_empty() { namespace.listening_pods } else { scoped };
+        if pods > 1 {
+            report.add(CRON_ON_REPLICAS.at(&object.spec()["type"], format!("{pods} pods get this binding")));
+        }
+    }
+    for (at, entry) in topic_scopes(object) {
+        if let Some(absent) = entry.split_once('=').and_then(|(app, _)| namespace.absent_app(app.trim())) {
+            report.add_absent(TOPIC_SCOPES.reference(at).effect("the app that was meant may use all topics"), &absent);
+        }
+    }
+    for at in ["outboxPublishPubsub", "outboxPubsub"].map(|key| &setting(object, key)["value"]) {
+        if !text(at).is_empty() {
+            uses(report, namespace, BROKEN_OUTBOX.reference(at), "pubsub.");
+        }
+    }
+}
+
+/// The known apps in the scopes.
+fn apps<'n, 'a>(object: &'a Object, namespace: &'n Namespace<'a>) -> impl Iterator<Item = &'n App<'a>> {
+    object.scopes().iter().filter_map(|app| namespace.apps.get(text(app)))
+}
+
+fn actor_store<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
+    let (object, at) = (report.object, setting(report.object, "actorStateStore"));
+    if let Some(rival) = namespace.actor_stores.rival(object) {
+        report.add(TWO_ACTOR_STORES.at(at, format!("{} is an actor state store of the same app", rival.title())));
+    } else if type_of(object) == "state.in-memory" {
+        // Only one store without scopes has no rival, so all apps are visited once.
+        let all = object.scopes().is_empty().then(|| namespace.apps.values()).into_iter().flatten();
+        if let Some(app) = all.chain(apps(object, namespace)).find(|app| app.pods() > 1) {
+            let problem =
+                format!("each of the {} pods of app {} has its own store", app.pods(), quoted(app.first.id()));
+            let draft = UNFIT_ACTOR_STORE.at(at, problem).severity(Severity::Warning);
+            report.add(draft.effect("an actor loses its state when it moves to another pod"));
+        }
+    }
+}
+
+/// Checks a reference to a Component of a category, which every app that gets the object must get too. Returns whether
+/// it exists.
+pub fn uses<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, draft: Draft<'_>, category: &str) -> bool {
+    let (object, name) = (report.object, text(draft.value()));
+    let Some(component) = namespace.components.get(name) else {
+        report.add_absent(draft, &namespace.absent(Kind::Component, name));
+        return false;
+    };
+    if !component.type_name.starts_with(category) {
+        let problem = format!("{} has the type {}", component.object.title(), quoted(component.type_name));
+        report.add(draft.problem(problem).fix(format!("name a Component of a type {category}*")));
+        return false;
+    }
+    // Without scopes the object may be meant only for the apps that have the Component.
+    if let Some(app) =
+        component.misses(object).filter(|_| !object.scopes().is_empty() || object.kind() != Kind::Subscription)
+    {
+        let problem = format!("app {} is not in the scopes of {}", quoted(app), component.object.title());
+        let severity = if object.scopes().is_empty() { Severity::Warning } else { Severity::Error };
+        report.add(draft.problem(problem).severity(severity).fix("give both objects the same scopes"));
+    }
+    true
+}

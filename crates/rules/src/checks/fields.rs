@@ -1,0 +1,156 @@
+//! Compares one of Dapr's resources with the schema of its CRD.
+
+use serde_json::Value;
+
+use crate::json::{entries, items, text, type_name};
+use crate::kind::{DAPR_GROUP, Kind, group};
+use crate::nearest::nearest;
+use crate::report::{Draft, Report};
+use crate::rule::{MISSING_FIELD, UNKNOWN_API, UNKNOWN_FIELD, WRONG_TYPE};
+use crate::schema::{self, Field};
+use crate::sidecar::finding::quoted;
+
+/// `kubectl apply` keeps the manifest in it, also the fields that the API server dropped.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const METADATA: [&str; 15] = [
+    "annotations",
+    "creationTimestamp",
+    "deletionGracePeriodSeconds",
+    "deletionTimestamp",
+    "finalizers",
+    "generateName",
+    "generation",
+    "labels",
+    "managedFields",
+    "name",
+    "namespace",
+    "ownerReferences",
+    "resourceVersion",
+    "selfLink",
+    "uid",
+];
+
+pub fn alone(report: &mut Report<'_>) {
+    let (object, json) = (report.object, report.object.json());
+    if !object.kind().is_dapr() && group(text(&json["apiVersion"])) != DAPR_GROUP {
+        return;
+    }
+    let Some(schema) = schema_of(json) else { return report.add(unknown_api(json, object.kind())) };
+    metadata(report);
+    compare(json, schema, schema, &mut |draft| report.add(draft));
+
+    let applied = object.annotation(LAST_APPLIED).as_str().filter(|_| object.origin().is_none());
+    let applied: Value = applied.and_then(|applied| serde_json::from_str(applied).ok()).unwrap_or_default();
+    if let Some(schema) = schema_of(&applied) {
+        compare(&applied, schema, schema, &mut |draft| {
+            if draft.is_of(&UNKNOWN_FIELD) {
+                report.add_within(&applied, draft.effect("the field of the last `kubectl apply` was dropped"));
+            }
+        });
+    }
+}
+
+fn schema_of(json: &Value) -> Option<&'static Field> {
+    let version = text(&json["apiVersion"]).strip_prefix(DAPR_GROUP)?.strip_prefix('/')?;
+    schema::versions(text(&json["kind"])).find(|(served, _)| *served == version).map(|(_, schema)| schema)
+}
+
+fn unknown_api(json: &Value, kind: Kind) -> Draft<'_> {
+    let (name, version) = (text(&json["kind"]), text(&json["apiVersion"]));
+    if kind.is_dapr() {
+        let problem = format!("there is no {name} with the apiVersion {}", quoted(version));
+        return UNKNOWN_API.at(&json["apiVersion"], problem).nearest(Some(kind.api_version()));
+    }
+    let kinds = Kind::all().filter(|kind| kind.is_dapr()).map(Kind::name);
+    UNKNOWN_API.at(&json["kind"], format!("Dapr has no kind {}", quoted(name))).nearest(nearest(name, kinds))
+}
+
+fn metadata(report: &mut Report<'_>) {
+    let metadata = &report.object.json()["metadata"];
+    if text(&metadata["name"]).is_empty() && metadata["generateName"].is_null() {
+        report.add(MISSING_FIELD.at(metadata, "the object has no name").fix("add metadata.name"));
+    }
+    for (name, value) in entries(metadata).filter(|(name, _)| !METADATA.contains(name)) {
+        report.add(
+            UNKNOWN_FIELD.at(value, format!("there is no field {}", quoted(name))).nearest(nearest(name, METADATA)),
+        );
+    }
+}
+
+/// `root` is the schema of the whole object. As for the API server, null is the same as a missing field.
+fn compare<'v>(value: &'v Value, field: &Field, root: &Field, found: &mut impl FnMut(Draft<'v>)) {
+    if let Some(draft) = wrong_value(value, field) {
+        return found(draft);
+    }
+    // Such an object may have any fields.
+    if field.children.is_empty() {
+        return;
+    }
+    if let Some(item) = field.child("*") {
+        items(value).iter().filter(|item| !item.is_null()).for_each(|value| compare(value, item, root, found));
+    }
+    let mut meant = Vec::new();
+    for (name, child) in entries(value) {
+        match field.child(name) {
+            Some(_) if child.is_null() => {}
+            Some(field) => compare(child, field, root, found),
+            None if name == "status" && std::ptr::eq(field, root) => {}
+            None => {
+                let near = nearest(name, field.children.iter().map(|child| child.name));
+                meant.extend(near);
+                let draft = UNKNOWN_FIELD.at(child, format!("there is no field {}", quoted(name)));
+                found(match home(root, name) {
+                    Some(home) if near.is_none() => draft.fix(format!("if it is meant as {home}, move it there")),
+                    _ => draft.nearest(near),
+                });
+            }
+        }
+    }
+    let required = field.children.iter().filter(|child| child.is_required && !meant.contains(&child.name));
+    for missing in required.filter(|child| value[child.name].is_null()) {
+        let example = match (missing.name, missing.value_type) {
+            ("version", _) => ": v1",
+            (_, "array") => ": []",
+            _ => "",
+        };
+        let draft = MISSING_FIELD.at(value, format!("the field {} is missing", quoted(missing.name)));
+        found(draft.fix(format!("add {}{example}", missing.name)));
+    }
+}
+
+/// Shows only the type of the value, which may be a credential.
+fn wrong_value<'v>(value: &'v Value, field: &Field) -> Option<Draft<'v>> {
+    let (fits, wanted, fix) = match field.value_type {
+        "object" => (value.is_object(), "a map", "write its entries as key: value, without dashes"),
+        "array" => (value.is_array(), "a list", "write each item on a line that starts with a dash"),
+        "string" => (value.is_string(), "a string", "write one value, in quotes"),
+        "boolean" => (value.is_boolean(), "a boolean", "write true or false, without quotes"),
+        "integer" => (value.as_f64().is_some_and(|n| n.fract() == 0.0), "an integer", "write digits, without quotes"),
+        _ => return None,
+    };
+    if !fits {
+        return Some(WRONG_TYPE.at(value, format!("it is {}, but must be {wanted}", type_name(value))).fix(fix));
+    }
+    let allowed = field.allowed.split('|');
+    (!field.allowed.is_empty() && allowed.clone().all(|word| value != word)).then(|| {
+        let problem = format!("{} is not one of {}", quoted(text(value)), field.allowed.replace('|', ", "));
+        WRONG_TYPE.at(value, problem).nearest(nearest(text(value), allowed))
+    })
+}
+
+/// The path of the only field with this name, or of the one at the top.
+fn home(root: &Field, name: &str) -> Option<String> {
+    fn collect(field: &Field, path: &str, name: &str, homes: &mut Vec<String>) {
+        for child in field.children.iter().filter(|child| child.name == name || !child.children.is_empty()) {
+            let path = format!("{path}.{}", child.name);
+            homes.extend((child.name == name).then(|| path[1..].to_owned()));
+            collect(child, &path, name, homes);
+        }
+    }
+    if root.child(name).is_some() {
+        return Some(format!("the {name} at the top of the object"));
+    }
+    let mut homes = Vec::new();
+    collect(root, "", name, &mut homes);
+    homes.pop().filter(|_| homes.is_empty())
+}

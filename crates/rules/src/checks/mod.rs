@@ -1,0 +1,96 @@
+//! The checks, by kind. In each module `alone` reads one object, and `together` also looks up others.
+
+pub mod component;
+mod configuration;
+mod fields;
+pub mod resiliency;
+pub mod secrets;
+pub mod subscription;
+mod workload;
+
+use crate::index::{Index, Namespace};
+use crate::json::text;
+use crate::kind::Kind;
+use crate::report::Report;
+use crate::rule::{DEFINED_TWICE, ENDPOINT_HIDES_APP, NO_APPS, UNKNOWN_SCOPE};
+use crate::sidecar::finding::quoted;
+
+pub fn alone(report: &mut Report<'_>) {
+    fields::alone(report);
+    match report.object.kind() {
+        Kind::Component => {
+            component::known_type(report, false);
+            component::alone(report);
+        }
+        Kind::Configuration => configuration::alone(report),
+        Kind::Resiliency => {
+            resiliency::alone(report);
+            resiliency::defined_in_itself(report);
+        }
+        Kind::Subscription => subscription::alone(report),
+        _ => workload::alone(report, None),
+    }
+}
+
+pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &Index<'a>) {
+    let object = report.object;
+    if object.kind() == Kind::Configuration {
+        report.apps.extend(namespace.users.get(object.name()).into_iter().flatten());
+    }
+    fields::alone(report);
+    defined_twice(report, namespace);
+    scopes(report, namespace);
+    match object.kind() {
+        Kind::Component => {
+            component::known_type(report, namespace.has_pluggable_components);
+            component::alone(report);
+            component::together(report, namespace);
+        }
+        Kind::Configuration => {
+            configuration::alone(report);
+            configuration::together(report, namespace, index);
+        }
+        Kind::Resiliency => {
+            resiliency::alone(report);
+            resiliency::together(report, namespace, index);
+        }
+        Kind::Subscription => {
+            subscription::alone(report);
+            subscription::together(report, namespace);
+        }
+        Kind::HttpEndpoint if namespace.apps.contains_key(object.name()) => {
+            let problem = format!("{} is also the ID of an app", quoted(object.name()));
+            report.add(ENDPOINT_HIDES_APP.at(&object.json()["metadata"]["name"], problem));
+        }
+        Kind::HorizontalPodAutoscaler => workload::autoscaler(report, namespace),
+        _ => workload::together(report, namespace),
+    }
+    if object.kind().is_dapr() {
+        secrets::together(report, namespace);
+    }
+}
+
+fn defined_twice(report: &mut Report<'_>, namespace: &Namespace<'_>) {
+    let object = report.object;
+    let earlier = namespace.contents.entry(object.kind(), object.name()).and_then(|entry| entry.replaced.as_ref());
+    let different = earlier.filter(|earlier| object.kind().is_dapr() && earlier.json() != object.json());
+    if let Some(origin) = different.and_then(|earlier| earlier.origin()) {
+        let problem =
+            format!("another {} is defined in {}, line {}", object.title(), origin.file, origin.positions.line);
+        report.add(DEFINED_TWICE.at(&object.json()["metadata"]["name"], problem));
+    }
+}
+
+fn scopes(report: &mut Report<'_>, namespace: &Namespace<'_>) {
+    let object = report.object;
+    if object.kind().has_scopes() && namespace.apps.is_empty() && namespace.knows_all_apps() {
+        report
+            .add(NO_APPS.at(object.json(), format!("namespace {} has no app with a sidecar", quoted(namespace.name))));
+        return;
+    }
+    for scope in object.scopes().iter().filter(|scope| scope.is_string()) {
+        if let Some(absent) = namespace.absent_app(text(scope)) {
+            report.add_absent(UNKNOWN_SCOPE.reference(scope), &absent);
+        }
+    }
+}

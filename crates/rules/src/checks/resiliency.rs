@@ -1,0 +1,234 @@
+//! Checks a Resiliency: its policies, and the targets that name them.
+//!
+//! A sidecar merges all Resiliencies that it gets, so a target may use a policy of another one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use literals::duration::GoDuration;
+use serde_json::Value;
+
+use super::secrets::BUILT_IN_STORE;
+use crate::cel::{self, Mistake};
+use crate::finding::Severity;
+use crate::index::{Index, Namespace};
+use crate::json::{entries, text};
+use crate::kind::Kind;
+use crate::nearest::{nearest, nearest_key};
+use crate::object::Object;
+use crate::report::Report;
+use crate::rule::{BAD_POLICY, ENDLESS_RETRIES, NOT_A_DEFAULT, SCOPED_TO_CALLEE, UNDEFINED_POLICY, UNKNOWN_TARGET};
+use crate::sidecar::finding::quoted;
+
+/// A kind of policy.
+struct Family {
+    /// Its field in `spec.policies`.
+    list: &'static str,
+    /// Its field in a target.
+    field: &'static str,
+    /// The end of the names of its default policies.
+    suffix: &'static str,
+}
+
+const FAMILIES: [Family; 3] = [
+    Family { list: "timeouts", field: "timeout", suffix: "TimeoutPolicy" },
+    Family { list: "retries", field: "retry", suffix: "RetryPolicy" },
+    Family { list: "circuitBreakers", field: "circuitBreaker", suffix: "CircuitBreakerPolicy" },
+];
+const COMPONENT_TYPES: &str =
+    "Binarystore Binding Configuration Conversation Crypto Lock Pubsub Search Secretstore Statestore Vector";
+const INBOUND_DEFAULTS: [&str; 4] = [
+    "DefaultRetryPolicy",
+    "DefaultComponentRetryPolicy",
+    "DefaultComponentInboundRetryPolicy",
+    "DefaultPubsubComponentInboundRetryPolicy",
+];
+const TRIP_VARIABLES: [&str; 5] =
+    ["requests", "totalSuccesses", "totalFailures", "consecutiveSuccesses", "consecutiveFailures"];
+/// daprd defines retry policies with this prefix.
+const BUILT_IN: &str = "DaprBuiltIn";
+
+/// The policies of some Resiliencies.
+#[derive(Default)]
+pub struct Policies<'a> {
+    /// In the order of [`FAMILIES`].
+    defined: [BTreeMap<&'a str, &'a Value>; 3],
+    used: BTreeSet<&'a str>,
+    /// Components with a retry policy for what they deliver.
+    inbound: BTreeSet<&'a str>,
+}
+
+impl<'a> Policies<'a> {
+    pub fn add(&mut self, resiliency: &'a Object) {
+        let spec = resiliency.spec();
+        for (family, defined) in FAMILIES.iter().zip(&mut self.defined) {
+            defined.extend(entries(&spec["policies"][family.list]));
+            self.used.extend(targets(spec).map(|target| text(&target[family.field])));
+        }
+        let retried =
+            entries(&spec["targets"]["components"]).filter(|(_, target)| target["inbound"]["retry"].is_string());
+        self.inbound.extend(retried.map(|(name, _)| name));
+    }
+
+    pub fn retries_inbound(&self, pubsub: &str) -> bool {
+        self.inbound.contains(pubsub) || INBOUND_DEFAULTS.iter().any(|name| self.defined[1].contains_key(name))
+    }
+}
+
+/// Everything that names policies.
+fn targets(spec: &Value) -> impl Iterator<Item = &Value> {
+    let of = |kind| entries(&spec["targets"][kind]).map(|(_, target)| target);
+    let components = of("components").flat_map(|target| [&target["inbound"], &target["outbound"]]);
+    of("apps").chain(of("actors")).chain(components)
+}
+
+pub fn alone(report: &mut Report<'_>) {
+    let (object, spec) = (report.object, report.object.spec());
+    let policies = |list| entries(&spec["policies"][list]).map(|(_, policy)| policy);
+    let durations = policies("timeouts")
+        .chain(policies("retries").flat_map(|retry| [&retry["duration"], &retry["maxInterval"]]))
+        .chain(policies("circuitBreakers").flat_map(|breaker| [&breaker["interval"], &breaker["timeout"]]));
+    // A number means milliseconds.
+    let is_duration = |text: &str| text.is_empty() || text.parse::<i64>().is_ok() || text.parse::<GoDuration>().is_ok();
+    for at in durations.filter(|at| !is_duration(text(at))) {
+        let draft = BAD_POLICY.at(at, format!("{} is not a duration", quoted(text(at))));
+        report.add(draft.fix("write a duration such as 5s or 1m30s").nearest(meant_duration(text(at)).as_deref()));
+    }
+    policies("retries").for_each(|policy| retry(report, policy));
+    policies("circuitBreakers").for_each(|policy| trip(report, &policy["trip"]));
+    for (_, actor) in
+        entries(&spec["targets"]["actors"]).filter(|(_, actor)| !text(&actor["circuitBreaker"]).is_empty())
+    {
+        if !matches!(text(&actor["circuitBreakerScope"]), "type" | "id" | "both") {
+            let draft = BAD_POLICY.at(&actor["circuitBreaker"], "the circuit breaker of an actor has no valid scope");
+            report.add(draft.fix("set circuitBreakerScope to type, id or both"));
+        }
+    }
+    let mut apps = entries(&spec["targets"]["apps"]);
+    if let ([scope], Some((app, _)), None) = (object.scopes(), apps.next(), apps.next())
+        && scope == app
+    {
+        report
+            .add(SCOPED_TO_CALLEE.at(scope, format!("only app {} gets it, which is its only target app", quoted(app))));
+    }
+}
+
+/// Reads `5 seconds` or `2min`.
+fn meant_duration(text: &str) -> Option<String> {
+    let (number, unit) = text.trim().split_at_checked(text.trim().find(|c: char| !c.is_ascii_digit() && c != '.')?)?;
+    let unit = match unit.trim().to_ascii_lowercase().as_str() {
+        "ms" | "millisecond" | "milliseconds" => "ms",
+        "s" | "sec" | "secs" | "second" | "seconds" => "s",
+        "m" | "min" | "mins" | "minute" | "minutes" => "m",
+        "h" | "hr" | "hour" | "hours" => "h",
+        _ => return None,
+    };
+    Some(format!("{number}{unit}")).filter(|meant| meant.parse::<GoDuration>().is_ok())
+}
+
+fn retry(report: &mut Report<'_>, policy: &Value) {
+    let at = &policy["policy"];
+    if !matches!(text(at).to_ascii_lowercase().as_str(), "" | "constant" | "exponential") {
+        let draft = BAD_POLICY.at(at, format!("{} is no policy of retries", quoted(text(at))));
+        report.add(draft.fix("write constant or exponential"));
+    }
+    for (field, codes) in [("httpStatusCodes", 100..=599), ("gRPCStatusCodes", 0..=16)] {
+        let at = &policy["matching"][field];
+        if let Some(bad) = text(at).split(',').find(|range| !range.is_empty() && !is_range(range, &codes)) {
+            let fix =
+                format!("write codes or ranges from {} to {}, with commas and no spaces", codes.start(), codes.end());
+            report.add(BAD_POLICY.at(at, format!("{} is no status code or range", quoted(bad))).fix(fix));
+        }
+    }
+}
+
+fn is_range(range: &str, codes: &RangeInclusive<u16>) -> bool {
+    let (low, high) = range.split_once('-').unwrap_or((range, range));
+    let code = |text: &str| text.parse().ok().filter(|code| codes.contains(code));
+    code(low).zip(code(high)).is_some_and(|(low, high)| low <= high)
+}
+
+fn trip(report: &mut Report<'_>, at: &Value) {
+    let fix = "write a CEL expression such as consecutiveFailures > 5";
+    match Some(text(at)).filter(|trip| !trip.is_empty()).and_then(|trip| cel::mistake(trip, &TRIP_VARIABLES)) {
+        Some(Mistake::Syntax(problem)) => report.add(BAD_POLICY.at(at, format!("this is not CEL: {problem}")).fix(fix)),
+        Some(Mistake::Variable(name)) => {
+            let draft = BAD_POLICY.at(at, format!("there is no variable {}", quoted(name))).fix(fix);
+            report.add(draft.effect("the circuit breaker never opens").nearest(nearest(name, TRIP_VARIABLES)));
+        }
+        None => {}
+    }
+}
+
+/// For a Resiliency whose namespace is not known.
+pub fn defined_in_itself(report: &mut Report<'_>) {
+    let mut own = Policies::default();
+    own.add(report.object);
+    names(report, &own, Severity::Warning);
+}
+
+/// `undefined`: the severity of a name that `known` lacks, which is lower if there may be other Resiliencies.
+fn names(report: &mut Report<'_>, known: &Policies<'_>, undefined: Severity) {
+    let spec = report.object.spec();
+    for (family, defined) in FAMILIES.iter().zip(&known.defined) {
+        for at in targets(spec).map(|target| &target[family.field]) {
+            let name = text(at);
+            if !name.is_empty() && !name.starts_with(BUILT_IN) && !defined.contains_key(name) {
+                let unless = if undefined == Severity::Error { "" } else { "unless another Resiliency defines it, " };
+                let draft = UNDEFINED_POLICY.at(at, format!("there is no {} policy {}", family.field, quoted(name)));
+                let draft = draft.severity(undefined).effect(format!("{unless}{}", UNDEFINED_POLICY.effect));
+                let fix = format!("define {} in spec.policies.{}", quoted(name), family.list);
+                report.add(draft.fix(fix).nearest(nearest_key(name, defined)));
+            }
+        }
+        let unused = entries(&spec["policies"][family.list]).filter(|(name, _)| !known.used.contains(name));
+        for (name, at) in
+            unused.filter(|(name, _)| name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("default")))
+        {
+            let defaults = default_names(family);
+            if !defaults.iter().any(|default| default == name) {
+                let draft = NOT_A_DEFAULT.at(at, format!("{} is not the name of a default policy", quoted(name)));
+                let fix = format!("name it in a target, or call it Default{}", family.suffix);
+                report.add(draft.fix(fix).nearest(nearest(name, defaults.iter().map(String::as_str))));
+            }
+        }
+    }
+    for target in targets(spec).filter(|target| target["circuitBreaker"].is_null()) {
+        let policy = known.defined[1].get(text(&target["retry"]));
+        if policy.is_some_and(|policy| policy["maxRetries"].is_null() && policy["policy"] != "exponential") {
+            report.add(ENDLESS_RETRIES.at(&target["retry"], "the policy has no maxRetries, which means no limit"));
+        }
+    }
+}
+
+fn default_names(family: &Family) -> Vec<String> {
+    let directed = COMPONENT_TYPES
+        .split(' ')
+        .chain([""])
+        .flat_map(|of| ["Inbound", "Outbound"].map(|way| format!("{of}Component{way}")));
+    let levels = ["", "App", "Actor", "Component"].map(str::to_owned).into_iter().chain(directed);
+    levels.map(|level| format!("Default{level}{}", family.suffix)).collect()
+}
+
+pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>, index: &Index<'_>) {
+    let is_certain = namespace.is_listed(Kind::Resiliency);
+    names(report, &namespace.policies, if is_certain { Severity::Error } else { Severity::Warning });
+    let targets = &report.object.spec()["targets"];
+    // An app target is an ID, `ID.NAMESPACE`, the name of an HTTPEndpoint, or a URL.
+    let apps = entries(&targets["apps"]).filter(|(name, _)| !name.contains("://"));
+    for (name, at) in apps.filter(|(name, _)| namespace.get(Kind::HttpEndpoint, name).is_none()) {
+        let absent = match name.split_once('.') {
+            Some((app, other)) => index.namespace(other).and_then(|other| other.absent_app(app)),
+            None => namespace.absent_app(name),
+        };
+        if let Some(absent) = absent {
+            report.add_absent(UNKNOWN_TARGET.reference(at).fix("write the ID of the app that is called"), &absent);
+        }
+    }
+    for (name, at) in entries(&targets["components"]) {
+        if name != BUILT_IN_STORE && !namespace.components.contains_key(name) {
+            let draft = UNKNOWN_TARGET.reference(at).fix("write the name of the Component");
+            report.add_absent(draft, &namespace.absent(Kind::Component, name));
+        }
+    }
+}

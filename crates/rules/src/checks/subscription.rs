@@ -1,0 +1,150 @@
+//! Checks a Subscription: its routes, and whether messages can reach its apps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::component::{setting, uses};
+use crate::cel::{self, Mistake};
+use crate::index::{Component, Namespace};
+use crate::json::{items, text};
+use crate::kind::Kind;
+use crate::nearest::nearest;
+use crate::object::Object;
+use crate::report::Report;
+use crate::rule::{
+    BAD_MATCH, DEAD_LETTER_AT_ONCE, DENIED_TOPIC, MISSING_PUBSUB, NO_APP_PORT, NO_DEFAULT_ROUTE, ROUTE_FORMS,
+    RULES_STAY, SHARED_CONSUMER, TWO_SUBSCRIPTIONS,
+};
+use crate::sidecar::finding::quoted;
+
+/// In it the operator shows, as JSON, what v1alpha1 cannot express.
+const NEWER_FORM: &str = "dapr.io/v2alpha1-form";
+
+/// The topics to which a pub/sub lets apps subscribe.
+pub struct TopicRights<'a> {
+    /// Empty: all.
+    allowed: BTreeSet<&'a str>,
+    /// These need an entry in `by_app`.
+    protected: BTreeSet<&'a str>,
+    by_app: BTreeMap<&'a str, BTreeSet<&'a str>>,
+}
+
+impl<'a> TopicRights<'a> {
+    pub fn of(pubsub: &'a Object) -> Self {
+        let value = |key| text(&setting(pubsub, key)["value"]);
+        let topics = |list: &'a str| list.split(',').map(str::trim).filter(|topic| !topic.is_empty());
+        let mut by_app = BTreeMap::<_, BTreeSet<_>>::new();
+        for (app, list) in value("subscriptionScopes").split(';').filter_map(|entry| entry.split_once('=')) {
+            by_app.entry(app.trim()).or_default().extend(topics(list));
+        }
+        Self {
+            allowed: topics(value("allowedTopics")).collect(),
+            protected: topics(value("protectedTopics")).collect(),
+            by_app,
+        }
+    }
+
+    fn denies(&self, app: &str, topic: &str) -> bool {
+        self.by_app.get(app).map_or_else(|| self.protected.contains(topic), |topics| !topics.contains(topic))
+    }
+}
+
+fn is_first_version(subscription: &Object) -> bool {
+    subscription.json()["apiVersion"] == "dapr.io/v1alpha1"
+}
+
+pub fn alone(report: &mut Report<'_>) {
+    let (object, spec) = (report.object, report.object.spec());
+    if is_first_version(object) {
+        if text(object.annotation(NEWER_FORM)).contains("\"match\"") {
+            report.add(RULES_STAY.at(&spec["route"], "the stored Subscription has routing rules"));
+        }
+        return;
+    }
+    let (route, routes) = (&spec["route"], &spec["routes"]);
+    if spec.is_object() && route.is_null() && routes.is_null() {
+        report.add(ROUTE_FORMS.at(spec, "there is no route").fix("add routes.default with the app's path"));
+    }
+    let forms = [(route, &routes["default"], "routes.default"), (&spec["scopes"], &object.json()["scopes"], "scopes")];
+    for (short, _, name) in forms.iter().filter(|(short, long, _)| !short.is_null() && !long.is_null() && short != long)
+    {
+        report.add(ROUTE_FORMS.at(short, format!("it differs from {name}, which means the same")));
+    }
+    let conditions = items(&routes["rules"]).iter().map(|rule| &rule["match"]);
+    let has_catch_all = conditions.clone().any(|at| matches!(text(at).trim(), "" | "true"));
+    if routes.is_object() && route.is_null() && routes["default"].is_null() && !has_catch_all {
+        report.add(NO_DEFAULT_ROUTE.at(routes, "there is no default route"));
+    }
+    for at in conditions.filter(|at| !text(at).trim().is_empty()) {
+        match cel::mistake(text(at), &["event"]) {
+            Some(Mistake::Syntax(problem)) => report.add(BAD_MATCH.at(at, format!("this is not CEL: {problem}"))),
+            Some(Mistake::Variable(name)) => {
+                let draft = BAD_MATCH.at(at, format!("there is no variable {}", quoted(name)));
+                let draft = draft.effect("messages that reach this rule fail, and go to no route");
+                report.add(
+                    draft.fix("start fields with \"event.\", and put text in quotes").nearest(nearest(name, ["event"])),
+                );
+            }
+            None => {}
+        }
+    }
+}
+
+pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
+    let (object, spec) = (report.object, report.object.spec());
+    let stored = namespace.contents.entry(Kind::Subscription, object.name()).and_then(|entry| entry.replaced.as_ref());
+    let has_rules =
+        stored.is_some_and(|stored| stored.origin().is_none() && stored.spec()["routes"]["rules"][0].is_object());
+    if is_first_version(object) && has_rules && object.annotation(NEWER_FORM).is_null() {
+        report.add(RULES_STAY.at(&spec["route"], "the Subscription in the cluster has routing rules"));
+    }
+    for scope in object.scopes().iter().filter(|app| namespace.apps.get(text(app)).is_some_and(|app| !app.has_port)) {
+        report.add(NO_APP_PORT.at(scope, format!("app {} has no dapr.io/app-port", quoted(text(scope)))));
+    }
+    let (name, topic) = (text(&spec["pubsubname"]), &spec["topic"]);
+    if name.is_empty() {
+        return;
+    }
+    if let Some(rival) = namespace.topics.get(&(name, text(topic))).and_then(|claims| claims.rival(object)) {
+        let problem = format!("{} subscribes the same app to {}", rival.title(), quoted(text(topic)));
+        report.add(TWO_SUBSCRIPTIONS.at(topic, problem));
+    }
+    let fix = format!("create a Component {} of a type pubsub.* in the same namespace", quoted(name));
+    if uses(report, namespace, MISSING_PUBSUB.reference(&spec["pubsubname"]).fix(fix), "pubsub.") {
+        topic_rights(report, &namespace.components[name], topic);
+        shared_consumer(report, namespace, &namespace.components[name]);
+    }
+    let dead_letters = &spec["deadLetterTopic"];
+    if !text(dead_letters).is_empty()
+        && namespace.is_listed(Kind::Resiliency)
+        && !namespace.policies.retries_inbound(name)
+    {
+        report.add(DEAD_LETTER_AT_ONCE.at(dead_letters, format!("no Resiliency retries messages of {}", quoted(name))));
+    }
+}
+
+fn topic_rights(report: &mut Report<'_>, pubsub: &Component<'_>, at: &Value) {
+    let (rights, topic, title) = (&pubsub.topic_rights, text(at), || pubsub.object.title());
+    if !rights.allowed.is_empty() && !rights.allowed.contains(topic) {
+        let draft = DENIED_TOPIC.at(at, format!("{} is not in the allowedTopics of {}", quoted(topic), title()));
+        report.add(draft.fix("add the topic to allowedTopics"));
+    } else if let Some(app) = report.object.scopes().iter().map(text).find(|app| rights.denies(app, topic)) {
+        let problem = format!("{} does not let app {} subscribe to {}", title(), quoted(app), quoted(topic));
+        report.add(DENIED_TOPIC.at(at, problem).fix("add the topic to the app's entry in subscriptionScopes"));
+    }
+}
+
+/// Reported on the Subscription of the topic's second app.
+fn shared_consumer(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Component<'_>) {
+    let (object, topic) = (report.object, &report.object.spec()["topic"]);
+    let claims = namespace.topics.get(&(pubsub.object.name(), text(topic)));
+    let mut apps = claims.into_iter().flat_map(|claims| &claims.by_app);
+    if let (Some(key), Some((first, _)), Some((second, owner))) = (pubsub.fixed_consumer, apps.next(), apps.next())
+        && std::ptr::eq(*owner, object)
+    {
+        let (first, second, title) = (quoted(first), quoted(second), pubsub.object.title());
+        let draft = SHARED_CONSUMER.at(topic, format!("apps {first} and {second} read it with the {key} of {title}"));
+        report.add(draft.fix(format!("remove {key} from the Component, so that each app has its own group")));
+    }
+}

@@ -1,0 +1,243 @@
+//! Checks workloads and pods. The checks of annotations are the injector's, in [`crate::sidecar`].
+
+use literals::is_truthy;
+use serde_json::Value;
+
+use super::secrets;
+use crate::finding::Severity;
+use crate::index::{Member, Namespace};
+use crate::json::{entries, items, scalar, text, type_name};
+use crate::kind::Kind;
+use crate::report::Report;
+use crate::rule::{
+    AUTOSCALER_WITHOUT_REQUEST, BAD_ANNOTATION, BAD_APP_ID, CONFLICT, DEPRECATED_ANNOTATION, MISPLACED_ANNOTATION,
+    MISSING_CONFIGURATION, MISSING_IN_POD, MISSING_POD_SECRET, NO_ACTOR_STORE, NO_SIDECAR, NO_TOKEN, Rule,
+    SHARED_APP_ID, UNDECLARED_APP_PORT, UNKNOWN_ANNOTATION, UNUSED_ANNOTATION, WRONG_TYPE,
+};
+use crate::sidecar::annotations::{self as key, Annotation};
+use crate::sidecar::app_id::{BadAppId, SidecarAppId};
+use crate::sidecar::checks::{AUTOMOUNT, check_pod};
+use crate::sidecar::defaults::{Defaults, NamespaceDefaults};
+use crate::sidecar::finding::{Effect, Finding, Problem, quoted};
+use crate::sidecar::options::Options;
+use crate::sidecar::pod::{Pod, SIDECAR_NAME};
+use crate::sidecar::workload::Workload;
+
+static DEPRECATED: [(&Annotation, &str); 3] = [
+    (&key::APP_SSL, "set dapr.io/app-protocol to https or grpcs"),
+    (&key::HTTP_MAX_REQUEST_SIZE, "use dapr.io/max-body-size"),
+    (&key::HTTP_READ_BUFFER_SIZE, "use dapr.io/read-buffer-size"),
+];
+
+/// With `namespace`, its default annotations and its service accounts count.
+pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
+    let object = report.object;
+    let Some(workload) = Workload::of(object.json(), "").filter(|found| !found.is_made_by_another()) else { return };
+    let template = object.json().pointer(workload.template).unwrap_or(&Value::Null);
+    let annotations = &template["metadata"]["annotations"];
+    report.apps.extend(annotations[key::APP_ID.key].as_str());
+    for found in workload.misplaced() {
+        add(report, &MISPLACED_ANNOTATION, object.annotation(&found.place), &found);
+    }
+    if let Some(found) = workload.misspelt() {
+        add_finding(report, template, &found);
+    }
+    let of_dapr = entries(annotations).filter(|(name, _)| name.starts_with("dapr.io/"));
+    for (_, at) in of_dapr.filter(|(_, value)| !value.is_string() && !value.is_null()) {
+        let problem = format!("it is {}, but an annotation must be a string", type_name(at));
+        report.add(WRONG_TYPE.at(at, problem).fix("put the value in quotes"));
+    }
+    let enabled = &annotations[key::ENABLED.key];
+    let Some(member) = Member::of(object, None) else {
+        if is_truthy(text(enabled)) {
+            let problem = Problem::malformed(text(enabled), "\"true\"");
+            add_finding(report, template, &Finding::new(key::ENABLED.key, problem, Effect::Bare));
+        }
+        return;
+    };
+    annotations_of_pod(report, &workload, member, namespace);
+    declared_port(report, member);
+    for (annotation, fix) in DEPRECATED.iter().filter(|(annotation, _)| !annotations[annotation.key].is_null()) {
+        report.add(
+            DEPRECATED_ANNOTATION
+                .at(&annotations[annotation.key], format!("{} is deprecated", annotation.key))
+                .fix(*fix),
+        );
+    }
+}
+
+fn annotations_of_pod(
+    report: &mut Report<'_>,
+    workload: &Workload<'_>,
+    member: Member<'_>,
+    namespace: Option<&Namespace<'_>>,
+) {
+    let mut json = workload.pod();
+    // Values that lack their quotes were reported.
+    let values = json.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut).into_iter().flatten();
+    values.for_each(|(_, value)| *value = scalar(value).into_owned().into());
+    let Ok(mut pod) = serde_json::from_value::<Pod>(json) else { return };
+    if let Err(bad) = SidecarAppId::of(&pod) {
+        let annotations = &member.template["metadata"]["annotations"];
+        report.add(match bad {
+            BadAppId::Empty => BAD_APP_ID.at(annotations, "there is no dapr.io/app-id"),
+            BadAppId::NotALabel { id, .. } => {
+                let at = annotations.get(key::APP_ID.key).unwrap_or(annotations);
+                BAD_APP_ID.at(at, format!("{} is not a valid app ID", quoted(&id)))
+            }
+        });
+    }
+    let own = namespace.and_then(|namespace| namespace.get(Kind::Namespace, namespace.name));
+    let (own, none) = (own.and_then(|own| NamespaceDefaults::of(own.json())), std::collections::BTreeMap::new());
+    let defaults = Defaults::new(own.as_ref(), &none);
+    defaults.fill(&mut pod);
+    let account = member.template["spec"]["serviceAccountName"].as_str().unwrap_or("default");
+    let account = namespace.and_then(|namespace| namespace.get(Kind::ServiceAccount, account));
+    let by_account = account.and_then(|account| account.json()["automountServiceAccountToken"].as_bool());
+    pod.spec.automount_service_account_token = pod.spec.automount_service_account_token.or(by_account);
+    for found in check_pod(&pod, &Options::of(&pod)) {
+        if !matches!(found.problem, Problem::Unused { .. }) || !defaults.has(&found.place) {
+            add_finding(report, member.template, &found);
+        }
+    }
+}
+
+/// Gives a code and a place to a finding of the injector.
+fn add_finding(report: &mut Report<'_>, template: &Value, found: &Finding) {
+    let (annotations, spec) = (&template["metadata"]["annotations"], &template["spec"]);
+    let field = found.place.strip_prefix("spec.").map(|field| spec.get(field));
+    if found.place == AUTOMOUNT && field == Some(None) {
+        return report.add(NO_TOKEN.at(spec, "its ServiceAccount has automountServiceAccountToken: false"));
+    }
+    let rule = match found.problem {
+        _ if found.place == AUTOMOUNT => &NO_TOKEN,
+        Problem::Unknown { .. } | Problem::Retired { .. } => &UNKNOWN_ANNOTATION,
+        Problem::Malformed { .. } => &BAD_ANNOTATION,
+        Problem::Missing { .. } => &MISSING_IN_POD,
+        Problem::Unused { .. } => &UNUSED_ANNOTATION,
+        Problem::Conflict { .. } | Problem::Unlisted { .. } => &CONFLICT,
+    };
+    add(report, rule, field.flatten().or(annotations.get(&found.place)).unwrap_or(annotations), found);
+}
+
+fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &Finding) {
+    let place = &found.place;
+    let draft = match &found.problem {
+        Problem::Unknown { nearest } => rule.at(at, format!("Dapr has no annotation {place}")).nearest(*nearest),
+        Problem::Retired { successor } => rule.at(at, format!("Dapr no longer has {place}")).nearest(*successor),
+        Problem::Unused { switch } => {
+            rule.at(at, format!("{place} {}", found.problem)).fix(format!("add {switch}: \"true\""))
+        }
+        Problem::Conflict { what } if what.starts_with("is ") => rule.at(at, format!("{place} {what}")),
+        other => rule.at(at, other.to_string()),
+    };
+    let severity = match found.problem {
+        _ if found.effect.is_fatal() => Severity::Error,
+        // It may be the user's own.
+        Problem::Unknown { nearest: None } => Severity::Info,
+        _ => Severity::Warning,
+    };
+    report.add(draft.severity(severity).effect(found.effect.to_string()));
+}
+
+fn containers(member: Member<'_>) -> impl Iterator<Item = &Value> {
+    let spec = &member.template["spec"];
+    items(&spec["containers"]).iter().chain(items(&spec["initContainers"]))
+}
+
+/// Containers need not declare their ports, so only a pod that declares others is reported.
+fn declared_port(report: &mut Report<'_>, member: Member<'_>) {
+    let at = member.annotation(&key::APP_PORT);
+    let ports = containers(member).filter(|container| container["name"] != SIDECAR_NAME);
+    let ports = ports.flat_map(|container| items(&container["ports"]));
+    let declared: Vec<_> = ports.map(|port| scalar(&port["containerPort"])).collect();
+    let is_local = member.annotation(&key::APP_CHANNEL_ADDRESS).is_null();
+    let port = scalar(at).parse::<u16>().ok().filter(|port| *port > 0 && is_local).map(|port| port.to_string());
+    if let Some(port) = port.filter(|port| !declared.is_empty() && declared.iter().all(|other| other != port)) {
+        report.add(UNDECLARED_APP_PORT.at(at, format!("the containers declare {}, not {port}", declared.join(", "))));
+    }
+}
+
+pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
+    let object = report.object;
+    let is_replica = object.kind() == Kind::Pod && object.json()["metadata"]["ownerReferences"][0].is_object();
+    let Some(member) = namespace.member(object) else {
+        if !is_replica {
+            alone(report, Some(namespace));
+        }
+        return;
+    };
+    let app = namespace.apps.get(member.id());
+    let is_first = app.is_some_and(|app| std::ptr::eq(app.first.object, object));
+    // Mistakes of a workload are not repeated for each of its pods.
+    if is_replica && !is_first {
+        report.apps.push(member.id());
+        return running_pod(report, member);
+    }
+    alone(report, Some(namespace));
+    running_pod(report, member);
+    secrets::follow(report, namespace, &MISSING_POD_SECRET, &MISSING_POD_SECRET);
+    let config = member.annotation(&key::CONFIG);
+    if !text(config).is_empty() && namespace.get(Kind::Configuration, text(config)).is_none() {
+        report
+            .add_absent(MISSING_CONFIGURATION.reference(config), &namespace.absent(Kind::Configuration, text(config)));
+    }
+    let id = &member.template["metadata"]["annotations"][key::APP_ID.key];
+    if let Some(other) = app.map(|app| app.first).filter(|first| is_another_program(member, *first)) {
+        report.add(SHARED_APP_ID.at(id, format!("{} has this ID too, with another image", other.object.title())));
+    }
+    let actor_type = namespace.contents.actor_types.get(member.id()).and_then(|types| types.first());
+    let has_no_store = namespace.is_listed(Kind::Component) && namespace.actor_stores.of(member.id()).is_none();
+    if let Some(actor_type) = actor_type.filter(|_| is_first && has_no_store) {
+        report.add(NO_ACTOR_STORE.at(id, format!("it hosts the actor type {}, and gets no store", quoted(actor_type))));
+    }
+}
+
+/// Versions of one app, as in a canary release, have the same repository.
+fn is_another_program(one: Member<'_>, other: Member<'_>) -> bool {
+    fn programs(member: Member<'_>) -> impl Iterator<Item = &str> {
+        let apps = containers(member).filter(|container| container["name"] != SIDECAR_NAME);
+        let images = apps.filter_map(|container| container["image"].as_str()?.split('@').next()?.rsplit('/').next());
+        images.filter_map(|image| image.split(':').next())
+    }
+    let (ours, theirs): (Vec<_>, Vec<_>) = (programs(one).collect(), programs(other).collect());
+    !ours.is_empty() && !theirs.is_empty() && ours.iter().all(|program| !theirs.contains(program))
+}
+
+fn running_pod(report: &mut Report<'_>, member: Member<'_>) {
+    let (object, json) = (member.object, member.object.json());
+    let is_running = json["status"]["phase"] == "Running" && json["metadata"]["deletionTimestamp"].is_null();
+    if is_running && containers(member).all(|container| container["name"] != SIDECAR_NAME) {
+        let problem = match object.annotation(key::SKIPPED).as_str() {
+            Some(reason) => format!("the injector skipped the pod: {reason}"),
+            None => format!("the pod has no container {SIDECAR_NAME}"),
+        };
+        report.add(NO_SIDECAR.at(object.annotation(key::ENABLED.key), problem));
+    }
+}
+
+/// The utilization of a pod is unknown if one of its containers has no request. A limit also sets the request.
+pub fn autoscaler<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
+    let spec = report.object.spec();
+    let target = &spec["scaleTargetRef"];
+    let target = namespace.get(Kind::of("apps/v1", text(&target["kind"])), text(&target["name"]));
+    let Some(member) = target.and_then(|target| namespace.member(target)) else { return };
+    report.apps.push(member.id());
+    // A pod shows what the installation or a LimitRange adds.
+    let pod = namespace.apps.get(member.id()).and_then(|app| app.pod);
+    let sidecar = pod.and_then(|pod| containers(pod).find(|container| container["name"] == SIDECAR_NAME));
+    for at in items(&spec["metrics"]).iter().map(|metric| &metric["resource"]) {
+        let (name, annotations) = match text(&at["name"]) {
+            "cpu" => ("cpu", [&key::CPU_REQUEST, &key::CPU_LIMIT]),
+            "memory" => ("memory", [&key::MEMORY_REQUEST, &key::MEMORY_LIMIT]),
+            _ => continue,
+        };
+        let has_request = annotations.iter().any(|annotation| !member.annotation(annotation).is_null())
+            || sidecar.is_some_and(|sidecar| !sidecar["resources"]["requests"][name].is_null());
+        if at["target"]["type"] == "Utilization" && !has_request {
+            let problem = format!("the sidecar of {} requests no {name}", member.object.title());
+            let fix = format!("add {} to its pods, or use a metric of the type ContainerResource", annotations[0].key);
+            report.add(AUTOSCALER_WITHOUT_REQUEST.at(at, problem).fix(fix));
+        }
+    }
+}

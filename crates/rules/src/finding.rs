@@ -1,0 +1,121 @@
+//! What a rule found.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Serialize, Serializer};
+
+use crate::kind::Kind;
+use crate::rule::Rule;
+
+/// A mistake in an object. Its texts have no control characters and no value of a Secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// In JSON, its code.
+    #[serde(rename = "code", serialize_with = "code")]
+    pub rule: &'static Rule,
+    /// That of the rule, unless this case is milder or less certain.
+    pub severity: Severity,
+    /// The object to correct.
+    pub object: Reference,
+    /// Such as `spec.metadata[0].name`; empty for the whole object.
+    pub field: String,
+    /// `None` for an object of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position: Option<Position>,
+    /// What is wrong.
+    pub problem: String,
+    /// What will happen.
+    pub effect: String,
+    /// What to do, with the nearest known name if there is one.
+    pub fix: String,
+    /// IDs of the apps that the object is, names in its scopes, or is used by.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub apps: Vec<String>,
+}
+
+/// How bad a finding is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// May be intended, or could not be checked.
+    Info,
+    /// Probably does not do what was meant.
+    Warning,
+    /// Does not work.
+    Error,
+}
+
+/// Names an object.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Reference {
+    /// [`Kind::Other`] for kinds without rules of their own.
+    #[serde(skip)]
+    pub kind: Kind,
+    /// The value of `kind` in the object.
+    #[serde(rename = "kind")]
+    pub kind_name: String,
+    /// Never empty.
+    pub namespace: String,
+    /// Empty if the API server generates it.
+    pub name: String,
+}
+
+/// A place in a file.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Position {
+    /// The path, as the user gave it.
+    pub file: Arc<str>,
+    /// From 1.
+    pub line: u32,
+    /// From 1, in characters.
+    pub column: u32,
+}
+
+impl Finding {
+    /// Whether the app is affected. A resource without scopes affects all apps of its namespace.
+    pub fn concerns(&self, namespace: &str, app_id: &str) -> bool {
+        let is_for_all = self.apps.is_empty() && self.object.kind.has_scopes();
+        self.object.namespace == namespace && (is_for_all || self.apps.iter().any(|app| app == app_id))
+    }
+
+    /// One line without the object, for a warning at admission, an Event or a condition. The fix comes before the
+    /// effect, because Kubernetes may cut the end.
+    pub fn summary(&self) -> String {
+        let Self { rule, field, problem, effect, fix, .. } = self;
+        let colon = if field.is_empty() { "" } else { ": " };
+        format!("{} {field}{colon}{problem}; {fix} (otherwise {effect})", rule.code)
+    }
+}
+
+fn code<S: Serializer>(rule: &Rule, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(rule.code)
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}: {}", self.severity, self.object, self.summary())
+    }
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Info => "info",
+            Self::Warning => "warning",
+            Self::Error => "error",
+        })
+    }
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}/{}", self.kind_name, self.namespace, self.name)
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}:{}", self.file.replace(char::is_control, " "), self.line, self.column)
+    }
+}

@@ -1,0 +1,298 @@
+//! What the rules across objects look up. It is built once, so that the work for an object does not grow with the
+//! number of others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::checks::component::{is_actor_store, setting};
+use crate::checks::resiliency::Policies;
+use crate::checks::subscription::TopicRights;
+use crate::inventory::{Contents, Inventory};
+use crate::json::{scalar, text};
+use crate::kind::Kind;
+use crate::nearest::nearest_key;
+use crate::object::Object;
+use crate::report::Absent;
+use crate::sidecar::annotations::{APP_ID, APP_PORT, Annotation, COMPONENTS, CONFIG, ENABLED};
+use crate::sidecar::workload::Workload;
+
+pub struct Index<'a> {
+    pub inventory: &'a Inventory,
+    namespaces: BTreeMap<&'a str, Namespace<'a>>,
+}
+
+/// Sidecars get only the resources of their own namespace.
+pub struct Namespace<'a> {
+    pub name: &'a str,
+    pub inventory: &'a Inventory,
+    pub contents: &'a Contents,
+    /// Those of the cluster come first, so that a conflict is reported on the object of a file.
+    pub objects: Vec<&'a Object>,
+    pub apps: BTreeMap<&'a str, App<'a>>,
+    /// Pods of all apps that have a port.
+    pub listening_pods: u64,
+    pub has_pluggable_components: bool,
+    /// App IDs by the name of their Configuration.
+    pub users: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    pub components: BTreeMap<&'a str, Component<'a>>,
+    pub actor_stores: Claims<'a>,
+    /// Subscriptions by pub/sub and topic.
+    pub topics: BTreeMap<(&'a str, &'a str), Claims<'a>>,
+    pub policies: Policies<'a>,
+}
+
+/// A workload or pod that asks for a sidecar.
+#[derive(Clone, Copy)]
+pub struct Member<'a> {
+    pub object: &'a Object,
+    pub template: &'a Value,
+    /// Annotations of the Namespace.
+    defaults: &'a Value,
+}
+
+/// The members with one app ID.
+pub struct App<'a> {
+    /// A workload, or if there is none a pod.
+    pub first: Member<'a>,
+    /// One of its pods.
+    pub pod: Option<Member<'a>>,
+    pub has_port: bool,
+    wanted_pods: u64,
+    running_pods: u64,
+}
+
+pub struct Component<'a> {
+    pub object: &'a Object,
+    pub type_name: &'a str,
+    scopes: BTreeSet<&'a str>,
+    /// An app of the namespace that is not in the scopes.
+    left_out: Option<&'a str>,
+    pub topic_rights: TopicRights<'a>,
+    /// The key that gives all apps the same consumer group.
+    pub fixed_consumer: Option<&'static str>,
+}
+
+/// Objects of which an app must get at most one. Each slot keeps its first object.
+#[derive(Default)]
+pub struct Claims<'a> {
+    first: Option<&'a Object>,
+    /// The first without scopes.
+    pub for_all: Option<&'a Object>,
+    /// Only those that came before `for_all`.
+    pub by_app: BTreeMap<&'a str, &'a Object>,
+}
+
+impl<'a> Index<'a> {
+    pub fn new(inventory: &'a Inventory) -> Self {
+        let namespaces =
+            inventory.all_contents().map(|(name, contents)| (name, Namespace::new(name, contents, inventory)));
+        Self { inventory, namespaces: namespaces.collect() }
+    }
+
+    pub fn namespaces(&self) -> impl Iterator<Item = &Namespace<'a>> {
+        self.namespaces.values()
+    }
+
+    pub fn namespace(&self, name: &str) -> Option<&Namespace<'a>> {
+        self.namespaces.get(name)
+    }
+}
+
+impl<'a> Namespace<'a> {
+    fn new(name: &'a str, contents: &'a Contents, inventory: &'a Inventory) -> Self {
+        let mut objects: Vec<&Object> = contents.objects().collect();
+        objects.sort_by_key(|object| object.origin().is_some());
+        let mut namespace = Self {
+            name,
+            inventory,
+            contents,
+            objects: Vec::new(),
+            apps: BTreeMap::new(),
+            listening_pods: 0,
+            has_pluggable_components: false,
+            users: BTreeMap::new(),
+            components: BTreeMap::new(),
+            actor_stores: Claims::default(),
+            topics: BTreeMap::new(),
+            policies: Policies::default(),
+        };
+        let defaults = namespace.get(Kind::Namespace, name);
+        objects
+            .iter()
+            .filter_map(|object| Member::of(object, defaults))
+            .for_each(|member| namespace.add_member(member));
+        let listening = namespace.apps.values().filter(|app| app.has_port);
+        namespace.listening_pods = listening.map(App::pods).fold(0, u64::saturating_add);
+        for object in &objects {
+            namespace.add_resource(object);
+        }
+        Self { objects, ..namespace }
+    }
+
+    fn add_member(&mut self, member: Member<'a>) {
+        let id = member.id();
+        self.users.entry(text(member.annotation(&CONFIG))).or_default().insert(id);
+        self.has_pluggable_components |= !member.annotation(&COMPONENTS).is_null();
+        if id.is_empty() {
+            return;
+        }
+        let app = self.apps.entry(id).or_insert(App {
+            first: member,
+            pod: None,
+            has_port: false,
+            wanted_pods: 0,
+            running_pods: 0,
+        });
+        app.has_port |= !matches!(&*scalar(member.annotation(&APP_PORT)), "" | "0");
+        let json = member.object.json();
+        if member.object.kind() == Kind::Pod {
+            app.pod = Some(member);
+            app.running_pods += u64::from(!matches!(text(&json["status"]["phase"]), "Succeeded" | "Failed"));
+        } else {
+            app.wanted_pods = app.wanted_pods.saturating_add(json["spec"]["replicas"].as_u64().unwrap_or(1));
+            if app.first.object.kind() == Kind::Pod {
+                app.first = member;
+            }
+        }
+    }
+
+    fn add_resource(&mut self, object: &'a Object) {
+        let spec = object.spec();
+        match object.kind() {
+            Kind::Component => {
+                let scopes: BTreeSet<&str> = object.scopes().iter().map(text).collect();
+                let is_fixed = |key: &&str| {
+                    let value = text(&setting(object, key)["value"]);
+                    !value.is_empty() && !value.contains('{')
+                };
+                let component = Component {
+                    object,
+                    type_name: text(&spec["type"]),
+                    left_out: self.apps.keys().copied().find(|app| !scopes.contains(app)),
+                    scopes,
+                    topic_rights: TopicRights::of(object),
+                    fixed_consumer: ["consumerGroup", "consumerID"].into_iter().find(is_fixed),
+                };
+                self.components.insert(object.name(), component);
+                if is_actor_store(object) {
+                    self.actor_stores.add(object);
+                }
+            }
+            Kind::Subscription => {
+                self.topics.entry((text(&spec["pubsubname"]), text(&spec["topic"]))).or_default().add(object);
+            }
+            Kind::Resiliency => self.policies.add(object),
+            _ => {}
+        }
+    }
+
+    pub fn get(&self, kind: Kind, name: &str) -> Option<&'a Object> {
+        self.contents.entry(kind, name).map(|entry| &*entry.object)
+    }
+
+    pub fn member(&self, object: &'a Object) -> Option<Member<'a>> {
+        Member::of(object, self.get(Kind::Namespace, self.name))
+    }
+
+    pub fn is_listed(&self, kind: Kind) -> bool {
+        self.inventory.is_listed(kind, self.name)
+    }
+
+    /// Whether all apps are known. Pods show those of unknown controllers, and workloads those without pods.
+    pub fn knows_all_apps(&self) -> bool {
+        self.is_listed(Kind::Pod) && self.is_listed(Kind::Deployment)
+    }
+
+    /// Describes an object that [`Self::get`] did not find.
+    pub fn absent<'n>(&'n self, kind: Kind, name: &'n str) -> Absent<'n> {
+        Absent {
+            noun: kind.name(),
+            name,
+            namespace: self.name,
+            is_certain: self.is_listed(kind) || self.contents.is_marked_absent(kind, name),
+            nearest: self.contents.objects.get(&kind).and_then(|known| nearest_key(name, known)),
+        }
+    }
+
+    /// `None` if the app exists.
+    pub fn absent_app<'n>(&'n self, name: &'n str) -> Option<Absent<'n>> {
+        (!self.apps.contains_key(name)).then(|| Absent {
+            noun: "app",
+            name,
+            namespace: self.name,
+            is_certain: self.knows_all_apps(),
+            nearest: nearest_key(name, &self.apps),
+        })
+    }
+}
+
+impl<'a> Member<'a> {
+    /// `None` for an object without pods that ask for a sidecar, and for a workload that another one created.
+    pub fn of(object: &'a Object, namespace: Option<&'a Object>) -> Option<Self> {
+        let workload = Workload::of(object.json(), "").filter(|workload| !workload.is_made_by_another())?;
+        let template = object.json().pointer(workload.template)?;
+        let defaults = namespace.map_or(&Value::Null, |namespace| &namespace.json()["metadata"]["annotations"]);
+        let is_enabled = scalar(&template["metadata"]["annotations"][ENABLED.key]).eq_ignore_ascii_case("true");
+        is_enabled.then_some(Self { object, template, defaults })
+    }
+
+    /// Empty if it is the name of a pod that does not exist yet.
+    pub fn id(&self) -> &'a str {
+        match text(&self.template["metadata"]["annotations"][APP_ID.key]) {
+            "" if self.object.kind() == Kind::Pod => self.object.name(),
+            id => id,
+        }
+    }
+
+    /// That of the pods, or else of the Namespace.
+    pub fn annotation(&self, annotation: &Annotation) -> &'a Value {
+        self.template["metadata"]["annotations"].get(annotation.key).unwrap_or(&self.defaults[annotation.key])
+    }
+}
+
+impl App<'_> {
+    pub fn pods(&self) -> u64 {
+        if self.first.object.kind() == Kind::Pod { self.running_pods } else { self.wanted_pods }
+    }
+}
+
+impl<'a> Component<'a> {
+    pub fn reaches(&self, app: &str) -> bool {
+        self.scopes.is_empty() || self.scopes.contains(app)
+    }
+
+    /// An app that gets `user` but not this Component.
+    pub fn misses(&self, user: &'a Object) -> Option<&'a str> {
+        match user.scopes() {
+            [] => self.left_out.filter(|_| !self.scopes.is_empty()),
+            scopes => scopes.iter().map(text).find(|app| !self.reaches(app)),
+        }
+    }
+}
+
+impl<'a> Claims<'a> {
+    fn add(&mut self, object: &'a Object) {
+        self.first.get_or_insert(object);
+        if object.scopes().is_empty() {
+            self.for_all.get_or_insert(object);
+        }
+        for app in object.scopes().iter().filter(|_| self.for_all.is_none()) {
+            self.by_app.entry(text(app)).or_insert(object);
+        }
+    }
+
+    /// The first object that reaches the app.
+    pub fn of(&self, app: &str) -> Option<&'a Object> {
+        self.by_app.get(app).copied().or(self.for_all)
+    }
+
+    /// An earlier object that reaches an app of `object`.
+    pub fn rival(&self, object: &Object) -> Option<&'a Object> {
+        let is_other = |other: &&Object| !std::ptr::eq(*other, object);
+        match object.scopes() {
+            [] => self.first.filter(is_other),
+            scopes => scopes.iter().filter_map(|app| self.of(text(app))).find(is_other),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Finds mistakes in Dapr's resources and in the workloads that use them. It does no I/O.
+//!
+//! [`check`] judges one [`Object`] alone, as a webhook can. [`analyze`] also follows references between the objects of
+//! an [`Inventory`]. An object counts as missing only if the inventory knows that it is absent, so a partial view
+//! causes no false alarm. docs/rules.md describes each [`Rule`].
+
+mod catalog;
+mod cel;
+mod checks;
+mod cron;
+mod finding;
+mod index;
+mod inventory;
+mod json;
+mod kind;
+mod nearest;
+mod object;
+mod report;
+pub mod rule;
+mod schema;
+pub mod sidecar;
+
+pub use finding::{Finding, Position, Reference, Severity};
+pub use inventory::Inventory;
+pub use kind::Kind;
+pub use object::{Object, Origin, Positions};
+pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION};
+pub use rule::Rule;
+
+use index::Index;
+use report::Report;
+
+/// Returns the findings that need no other object, the worst first.
+pub fn check(object: &Object) -> Vec<Finding> {
+    let mut report = Report::new(object);
+    checks::alone(&mut report);
+    let mut findings = report.finish();
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    findings
+}
+
+/// Returns the findings of all objects: first those of the cluster by namespace, then those of files by line.
+pub fn analyze(inventory: &Inventory) -> Vec<Finding> {
+    let index = Index::new(inventory);
+    let mut findings = Vec::new();
+    for namespace in index.namespaces() {
+        for object in &namespace.objects {
+            let mut report = Report::new(object);
+            checks::together(&mut report, namespace, &index);
+            findings.append(&mut report.finish());
+        }
+    }
+    findings.sort_by(|a, b| a.position.cmp(&b.position));
+    findings
+}

@@ -1,0 +1,62 @@
+//! Finds the name that a misspelt one was meant to be.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+/// Among many names only this many on each side in the alphabet are compared, so that the work stays linear.
+const NEIGHBOURS: usize = 40;
+/// Longer names are not compared.
+const MAX_LENGTH: usize = 100;
+
+/// Returns the most similar of `known`, if it differs only by case or by a slip of the pen. Names with other digits are
+/// other names: `orders-v1` is no misspelling of `orders-v2`.
+pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let typos = match name.len() {
+        0..4 => 0,
+        4..9 => 1,
+        9..=MAX_LENGTH => 2,
+        _ => return None,
+    };
+    let lower = name.to_ascii_lowercase();
+    let has_same_digits =
+        |other: &str| name.bytes().filter(u8::is_ascii_digit).eq(other.bytes().filter(u8::is_ascii_digit));
+    let close = known.into_iter().filter(|other| other.len().abs_diff(name.len()) <= typos && has_same_digits(other));
+    let measured = close.map(|other| (strsim::osa_distance(&lower, &other.to_ascii_lowercase()), other));
+    measured.filter(|(distance, other)| *distance <= typos && *other != name).min().map(|(_, other)| other)
+}
+
+/// Like [`nearest`], among the keys of a map of any size.
+pub fn nearest_key<'a, K: Borrow<str> + Ord, V>(name: &str, known: &'a BTreeMap<K, V>) -> Option<&'a str> {
+    let lower = name.to_ascii_lowercase();
+    let before = known.range::<str, _>((Unbounded, Excluded(lower.as_str()))).rev().take(NEIGHBOURS);
+    let after = known.range::<str, _>((Included(lower.as_str()), Unbounded)).take(NEIGHBOURS);
+    nearest(name, before.chain(after).map(|(key, _)| key.borrow()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_slip_of_the_pen_is_corrected() {
+        let known = ["redisHost", "order-service", "orders-v2", "api", "cart"];
+        for (name, meant) in [
+            ("redisHots", Some("redisHost")),
+            ("Order_Service", Some("order-service")),
+            ("API", Some("api")),
+            ("carts", Some("cart")),
+            ("orders-v1", None),
+            ("app", None),
+            ("user-service", None),
+        ] {
+            assert_eq!(nearest(name, known), meant, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_name_is_found_among_thousands() {
+        let known: BTreeMap<String, ()> = (0..5000).map(|n| (format!("app-{n}-service"), ())).collect();
+        assert_eq!(nearest_key("App-2500-servce", &known), Some("app-2500-service"));
+    }
+}

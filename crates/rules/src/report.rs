@@ -1,0 +1,196 @@
+//! Collects the findings of one object.
+//!
+//! A check points at a field by a reference to its value. Path and position are looked up only when there is a finding.
+
+use std::fmt::Write;
+
+use serde_json::Value;
+
+use crate::finding::{Finding, Position, Reference, Severity};
+use crate::json::{entries, items, text};
+use crate::object::Object;
+use crate::rule::Rule;
+use crate::sidecar::finding::{cut, quoted, shortened};
+
+/// Annotation of an object with the codes of rules that do not apply to it, separated by commas.
+pub const SUPPRESS_ANNOTATION: &str = "analyze.dapr.io/suppress";
+/// Limit of findings about one object. It keeps the work for an object linear in its size.
+pub const MAX_FINDINGS: usize = 100;
+/// Limit of characters in each text of a finding.
+const MAX_TEXT: usize = 500;
+
+pub(crate) struct Report<'a> {
+    pub object: &'a Object,
+    /// For [`Finding::apps`].
+    pub apps: Vec<&'a str>,
+    suppressed: Vec<&'static Rule>,
+    findings: Vec<Finding>,
+}
+
+/// A finding before it is placed. Severity, effect and fix are those of the rule unless they are replaced.
+#[must_use]
+pub(crate) struct Draft<'v> {
+    rule: &'static Rule,
+    at: &'v Value,
+    severity: Severity,
+    problem: String,
+    effect: String,
+    fix: String,
+}
+
+/// The target of a reference was not found.
+pub(crate) struct Absent<'a> {
+    /// Such as `Secret`.
+    pub noun: &'a str,
+    pub name: &'a str,
+    pub namespace: &'a str,
+    /// Whether the target cannot exist outside of the inventory.
+    pub is_certain: bool,
+    pub nearest: Option<&'a str>,
+}
+
+impl Rule {
+    /// `at` is a value within the object.
+    pub(crate) fn at<'v>(&'static self, at: &'v Value, problem: impl Into<String>) -> Draft<'v> {
+        let (effect, fix) = (self.effect.into(), self.fix.into());
+        Draft { rule: self, at, severity: self.severity, problem: problem.into(), effect, fix }
+    }
+
+    /// For a reference whose problem is described later, as by [`Report::add_absent`].
+    pub(crate) fn reference<'v>(&'static self, at: &'v Value) -> Draft<'v> {
+        self.at(at, "")
+    }
+}
+
+impl<'v> Draft<'v> {
+    pub fn value(&self) -> &'v Value {
+        self.at
+    }
+
+    pub fn problem(self, problem: String) -> Self {
+        Self { problem, ..self }
+    }
+
+    pub fn is_of(&self, rule: &Rule) -> bool {
+        self.rule == rule
+    }
+
+    pub fn severity(self, severity: Severity) -> Self {
+        Self { severity, ..self }
+    }
+
+    pub fn effect(self, effect: impl Into<String>) -> Self {
+        Self { effect: effect.into(), ..self }
+    }
+
+    pub fn fix(self, fix: impl Into<String>) -> Self {
+        Self { fix: fix.into(), ..self }
+    }
+
+    /// Replaces the fix if a similar name is known.
+    pub fn nearest(self, nearest: Option<&str>) -> Self {
+        match nearest {
+            Some(name) => self.fix(format!("write {}", quoted(name))),
+            None => self,
+        }
+    }
+}
+
+impl<'a> Report<'a> {
+    pub fn new(object: &'a Object) -> Self {
+        let codes = text(object.annotation(SUPPRESS_ANNOTATION)).split([',', ' ']);
+        let suppressed = codes.filter_map(Rule::find).take(crate::rule::ALL.len()).collect();
+        Self { object, apps: object.scopes().iter().map(text).collect(), suppressed, findings: Vec::new() }
+    }
+
+    pub fn add(&mut self, draft: Draft<'_>) {
+        self.add_within(self.object.json(), draft);
+    }
+
+    /// `root` is the object, or another form of it that has no positions.
+    pub fn add_within(&mut self, root: &Value, draft: Draft<'_>) {
+        let Draft { rule, at, severity, problem, effect, fix } = draft;
+        if self.findings.len() == MAX_FINDINGS || self.suppressed.contains(&rule) {
+            return;
+        }
+        let object = self.object;
+        let mut steps = Vec::new();
+        find(root, at, &mut steps);
+        let position = object.origin().map(|origin| {
+            let known = steps.iter().rev().filter(|_| std::ptr::eq(root, object.json()));
+            let at = known.fold(&origin.positions, |at, step| at.children.get(step.index).unwrap_or(at));
+            Position { file: origin.file.clone(), line: at.line, column: at.column }
+        });
+        self.findings.push(Finding {
+            rule,
+            severity,
+            object: Reference {
+                kind: object.kind(),
+                kind_name: printable(text(&object.json()["kind"])),
+                namespace: printable(object.namespace()),
+                name: printable(object.name()),
+            },
+            field: printable(&path(&steps)),
+            position,
+            problem: printable(&problem),
+            effect: printable(&effect),
+            fix: printable(&fix),
+            apps: self.apps.iter().map(|app| printable(app)).collect(),
+        });
+    }
+
+    /// Reports a reference without a target. If the target may exist elsewhere, only the author of a file is told: by
+    /// a warning if the files have a similar name, and otherwise by a note.
+    pub fn add_absent(&mut self, draft: Draft<'_>, absent: &Absent<'_>) {
+        let (noun, name) = (absent.noun, quoted(absent.name));
+        let draft = draft.nearest(absent.nearest);
+        if absent.is_certain {
+            let problem = format!("there is no {noun} {name} in namespace {}", quoted(absent.namespace));
+            self.add(Draft { problem, ..draft });
+        } else if self.object.origin().is_some() {
+            let severity =
+                draft.severity.min(if absent.nearest.is_some() { Severity::Warning } else { Severity::Info });
+            let (problem, effect) =
+                (format!("these files have no {noun} {name}"), format!("unless the cluster has it, {}", draft.effect));
+            self.add(Draft { severity, problem, effect, ..draft });
+        }
+    }
+
+    pub fn finish(self) -> Vec<Finding> {
+        self.findings
+    }
+}
+
+struct Step<'v> {
+    /// `None` in a list.
+    key: Option<&'v str>,
+    index: usize,
+}
+
+/// Finds `wanted` by its address, and adds the steps to it from the last to the first.
+fn find<'v>(value: &'v Value, wanted: &Value, steps: &mut Vec<Step<'v>>) -> bool {
+    if std::ptr::eq(value, wanted) {
+        return true;
+    }
+    let fields = entries(value).map(|(key, child)| (Some(key), child));
+    let mut children = fields.chain(items(value).iter().map(|item| (None, item))).enumerate();
+    let found = children.find(|(_, (_, child))| find(child, wanted, steps));
+    steps.extend(found.map(|(index, (key, _))| Step { key, index }));
+    found.is_some()
+}
+
+fn path(steps: &[Step<'_>]) -> String {
+    let mut path = String::new();
+    for step in steps.iter().rev() {
+        let _ = match step.key {
+            None => write!(path, "[{}]", step.index),
+            Some(key) if key.contains(['.', '/', ' ']) => write!(path, "[{}]", quoted(key)),
+            Some(key) => write!(path, "{}{}", if path.is_empty() { "" } else { "." }, shortened(key)),
+        };
+    }
+    path
+}
+
+fn printable(text: &str) -> String {
+    cut(text, MAX_TEXT).replace(char::is_control, " ")
+}

@@ -1,0 +1,165 @@
+//! Problems that the injector finds in a pod that asks for a sidecar.
+//!
+//! A finding never changes the patch. Its text becomes a warning for the user. [`Effect`] orders the findings, is a
+//! label of the metric, and determines the exit code of `explain`.
+
+use std::borrow::Cow;
+use std::fmt;
+
+/// Limit of findings about one pod or Namespace. Normal ones have a few.
+pub const MAX_FINDINGS: usize = 32;
+/// Longer texts of users are truncated in messages.
+const MAX_SHOWN: usize = 100;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// Key of an annotation, field of the pod, or name of a Component.
+    pub place: String,
+    pub problem: Problem,
+    pub effect: Effect,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// The value has the wrong type.
+    #[error("{found} is not {wanted}")]
+    Malformed {
+        /// The value, in quotes.
+        found: String,
+        wanted: String,
+    },
+    /// A referenced object does not exist.
+    #[error("there is no {what}")]
+    Missing { what: String },
+    /// Two settings contradict each other.
+    #[error("{what}")]
+    Conflict { what: String },
+    /// The annotation has no effect without another one.
+    #[error("has an effect only if {switch} is \"true\"")]
+    Unused { switch: &'static str },
+    /// There is no such annotation.
+    #[error("is not an annotation of Dapr{}", did_you_mean(*nearest))]
+    Unknown {
+        /// The annotation with a similar name.
+        nearest: Option<&'static str>,
+    },
+    /// Only old releases had this annotation.
+    #[error("is no longer an annotation of Dapr{}", did_you_mean(*successor))]
+    Retired { successor: Option<&'static str> },
+    /// The user is not allowed to have sidecars injected.
+    #[error("may not have sidecars injected; {}", how_to_allow(entry.as_deref()))]
+    Unlisted {
+        /// Entry that would allow it: `namespace:name` of the service account, in quotes.
+        entry: Option<String>,
+    },
+}
+
+/// Consequence of a finding, from worst to least.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    /// The pod starts without a sidecar.
+    Bare,
+    Refused,
+    Exits,
+    /// The Job does not end by itself.
+    Hangs,
+    /// The setting does not work as intended.
+    Fails,
+    /// The value is interpreted as this one.
+    ReadAs(String),
+    Ignored,
+}
+
+impl Effect {
+    /// Value of the label `effect`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Bare => "bare",
+            Self::Refused => "refused",
+            Self::Exits => "exits",
+            Self::Hangs => "hangs",
+            Self::Fails => "fails",
+            Self::ReadAs(_) => "read_as",
+            Self::Ignored => "ignored",
+        }
+    }
+
+    /// Whether the pod starts without a working sidecar.
+    pub fn is_fatal(&self) -> bool {
+        matches!(self, Self::Bare | Self::Refused | Self::Exits)
+    }
+}
+
+impl fmt::Display for Effect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bare => f.write_str("no sidecar is injected"),
+            Self::Refused => f.write_str("the API server refuses the pod"),
+            Self::Exits => f.write_str("the sidecar exits at its start"),
+            Self::Hangs => f.write_str("it ends only if the app calls /v1.0/shutdown"),
+            Self::Fails => f.write_str("this does not work"),
+            Self::ReadAs(value) => write!(f, "it is read as {value}"),
+            Self::Ignored => f.write_str("it is ignored"),
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}: {}", self.place, self.problem, self.effect)
+    }
+}
+
+impl Finding {
+    pub fn new(place: impl Into<String>, problem: Problem, effect: Effect) -> Self {
+        Self { place: place.into(), problem, effect }
+    }
+}
+
+impl Problem {
+    /// Value of the label `problem`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Malformed { .. } => "malformed",
+            Self::Missing { .. } => "missing",
+            Self::Conflict { .. } => "conflict",
+            Self::Unused { .. } => "unused",
+            Self::Unknown { .. } => "unknown",
+            Self::Retired { .. } => "retired",
+            Self::Unlisted { .. } => "unlisted",
+        }
+    }
+
+    pub fn malformed(found: &str, wanted: impl Into<String>) -> Self {
+        Self::Malformed { found: quoted(found), wanted: wanted.into() }
+    }
+}
+
+/// `text` in quotes, and truncated if it is long.
+pub fn quoted(text: &str) -> String {
+    format!("{:?}", shortened(text))
+}
+
+/// `text`, truncated if it is long.
+pub fn shortened(text: &str) -> Cow<'_, str> {
+    cut(text, MAX_SHOWN)
+}
+
+/// Truncates `text` to `most` characters. The last one is then an ellipsis.
+pub fn cut(text: &str, most: usize) -> Cow<'_, str> {
+    match text.char_indices().nth(most) {
+        None => text.into(),
+        Some(_) => text.chars().take(most - 1).chain(['…']).collect::<String>().into(),
+    }
+}
+
+fn how_to_allow(entry: Option<&str>) -> String {
+    match entry {
+        Some(entry) => format!("add {entry} to the Helm value dapr_sidecar_injector.allowedServiceAccounts"),
+        None => "only service accounts can be allowed: create the pod by a Deployment or another controller".to_owned(),
+    }
+}
+
+fn did_you_mean(key: Option<&str>) -> String {
+    key.map(|key| format!(" (did you mean {key}?)")).unwrap_or_default()
+}

@@ -1,0 +1,265 @@
+//! The fields of a pod that the injector reads. All others may have any form and stay unchanged.
+
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::Toleration;
+use literals::is_truthy;
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+/// Name by which the control plane and the CLI recognise the sidecar.
+pub const SIDECAR_NAME: &str = "daprd";
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Pod {
+    #[serde(deserialize_with = "or_null")]
+    pub metadata: Metadata,
+    #[serde(deserialize_with = "or_null")]
+    pub spec: Spec,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Metadata {
+    /// Empty if the API server generates the name.
+    #[serde(deserialize_with = "or_null")]
+    pub name: String,
+    /// Keys include `dapr.io/`.
+    #[serde(deserialize_with = "or_null")]
+    pub annotations: BTreeMap<String, String>,
+    #[serde(deserialize_with = "or_null")]
+    pub labels: BTreeMap<String, String>,
+    #[serde(deserialize_with = "or_null")]
+    pub owner_references: Vec<Owner>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Owner {
+    /// Group and version, such as `apps/v1`.
+    #[serde(deserialize_with = "or_null")]
+    pub api_version: String,
+    #[serde(deserialize_with = "or_null")]
+    pub kind: String,
+    #[serde(deserialize_with = "or_null")]
+    pub name: String,
+    #[serde(deserialize_with = "or_null")]
+    pub uid: String,
+    /// Whether it is the controller that creates and deletes the pod.
+    #[serde(deserialize_with = "or_null")]
+    pub controller: bool,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Spec {
+    #[serde(deserialize_with = "or_null")]
+    pub containers: Vec<Container>,
+    #[serde(deserialize_with = "or_null")]
+    pub init_containers: Vec<Container>,
+    #[serde(deserialize_with = "or_null")]
+    pub volumes: BTreeSet<Named>,
+    #[serde(deserialize_with = "or_null")]
+    pub tolerations: Vec<Toleration>,
+    #[serde(deserialize_with = "or_null")]
+    pub os: Named,
+    #[serde(deserialize_with = "or_null")]
+    pub node_selector: BTreeMap<String, String>,
+    #[serde(deserialize_with = "or_null")]
+    pub host_network: bool,
+    pub automount_service_account_token: Option<bool>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Container {
+    #[serde(deserialize_with = "or_null")]
+    pub name: String,
+    #[serde(deserialize_with = "or_null")]
+    pub env: Vec<Named>,
+    #[serde(deserialize_with = "or_null")]
+    pub volume_mounts: Vec<Mount>,
+}
+
+impl Container {
+    /// Whether another volume is mounted at `path`, where `volume` belongs.
+    pub fn has_other_volume_at(&self, path: &str, volume: &str) -> bool {
+        let mounts = &self.volume_mounts;
+        mounts.iter().any(|mount| mount.mount_path == path) && mounts.iter().all(|mount| mount.name != volume)
+    }
+}
+
+/// An object of which only the name is needed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(default)]
+pub struct Named {
+    #[serde(deserialize_with = "or_null")]
+    pub name: String,
+}
+
+impl Borrow<str> for Named {
+    fn borrow(&self) -> &str {
+        &self.name
+    }
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Mount {
+    #[serde(deserialize_with = "or_null")]
+    pub name: String,
+    #[serde(deserialize_with = "or_null")]
+    pub mount_path: String,
+}
+
+/// Operating system of a pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Os {
+    Linux,
+    Windows,
+    /// Not specified, or another one.
+    Unknown,
+}
+
+/// As everywhere in Kubernetes, `null` means the same as a missing field.
+pub fn or_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
+
+impl Pod {
+    /// `key` includes `dapr.io/`.
+    pub fn annotation(&self, key: &str) -> Option<&str> {
+        self.metadata.annotations.get(key).map(String::as_str)
+    }
+
+    pub fn os(&self) -> Os {
+        let selected = self.spec.node_selector.get("kubernetes.io/os");
+        match Some(&self.spec.os.name).filter(|name| !name.is_empty()).or(selected).map(String::as_str) {
+            Some("linux") => Os::Linux,
+            Some("windows") => Os::Windows,
+            _ => Os::Unknown,
+        }
+    }
+
+    /// First the containers, then the init containers.
+    pub fn all_containers(&self) -> impl Iterator<Item = &Container> {
+        self.spec.containers.iter().chain(&self.spec.init_containers)
+    }
+
+    pub fn has_sidecar(&self) -> bool {
+        self.all_containers().any(|container| container.name == SIDECAR_NAME)
+    }
+
+    /// Whether an owner of the pod has this kind.
+    pub fn is_owned_by(&self, kind: &str) -> bool {
+        self.metadata.owner_references.iter().any(|owner| owner.kind == kind)
+    }
+
+    pub fn has_volume(&self, name: &str) -> bool {
+        self.spec.volumes.contains(name)
+    }
+}
+
+/// Value of the annotation `dapr.io/enabled`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Enabled {
+    /// `true`, ignoring case.
+    Yes,
+    /// A value that the operator interprets as true, but the injector does not.
+    Almost(String),
+    /// Missing, or any other value.
+    No,
+}
+
+impl Enabled {
+    /// Reads only this annotation, because a pod without a sidecar may have any form.
+    pub fn of(json: &RawValue) -> serde_json::Result<Self> {
+        let head: Head = serde_json::from_str(json.get())?;
+        let value = head.metadata.annotations.enabled;
+        Ok(match value.as_str() {
+            yes if yes.eq_ignore_ascii_case("true") => Self::Yes,
+            almost if is_truthy(almost) => Self::Almost(value),
+            _ => Self::No,
+        })
+    }
+}
+
+impl Owner {
+    /// The pod's controller. Reads no other field, because the pod is not validated yet.
+    pub fn controller_of(json: &RawValue) -> Option<Self> {
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Owned {
+            #[serde(deserialize_with = "or_null")]
+            metadata: OwnedMetadata,
+        }
+        #[derive(Default, Deserialize)]
+        #[serde(default, rename_all = "camelCase")]
+        struct OwnedMetadata {
+            #[serde(deserialize_with = "or_null")]
+            owner_references: Vec<Owner>,
+        }
+        let owned: Owned = serde_json::from_str(json.get()).ok()?;
+        owned.metadata.owner_references.into_iter().find(|owner| owner.controller)
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Head {
+    #[serde(deserialize_with = "or_null")]
+    metadata: HeadMetadata,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HeadMetadata {
+    #[serde(deserialize_with = "or_null")]
+    annotations: HeadAnnotations,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HeadAnnotations {
+    #[serde(rename = "dapr.io/enabled", deserialize_with = "or_null")]
+    enabled: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn enabled(pod: &serde_json::Value) -> Enabled {
+        Enabled::of(&RawValue::from_string(pod.to_string()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn enabled_means_true_in_any_case_and_nothing_else() {
+        let pod = |value: &str| json!({"metadata": {"annotations": {"dapr.io/enabled": value}}});
+        for yes in ["true", "TRUE", "True"] {
+            assert_eq!(enabled(&pod(yes)), Enabled::Yes);
+        }
+        for almost in ["yes", "1", " true", "on"] {
+            assert_eq!(enabled(&pod(almost)), Enabled::Almost(almost.to_owned()));
+        }
+        for no in ["", "false", "0"] {
+            assert_eq!(enabled(&pod(no)), Enabled::No);
+        }
+    }
+
+    #[test]
+    fn a_pod_without_the_annotation_may_be_of_any_form() {
+        for pod in [
+            json!({}),
+            json!({"metadata": null, "spec": 5}),
+            json!({"metadata": {"annotations": null, "labels": [1]}}),
+            json!({"metadata": {"annotations": {"other": 5}}, "spec": {"containers": "many"}}),
+        ] {
+            assert_eq!(enabled(&pod), Enabled::No, "{pod}");
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! What the examples do not show: partial views, the other cases of a rule, and what must not be reported.
+
+use rules::{Finding, Inventory, Kind, Severity};
+use serde_json::{Value, json};
+
+use crate::{NAMESPACE, inventory, object};
+
+fn resource(kind: &str, spec: &Value) -> Value {
+    let version = if kind == "Subscription" { "dapr.io/v2alpha1" } else { "dapr.io/v1alpha1" };
+    json!({"apiVersion": version, "kind": kind, "metadata": {"name": "it"}, "spec": spec})
+}
+
+fn component(type_name: &str, keys: &Value) -> Value {
+    let keys: Value =
+        keys.as_object().unwrap().iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+    resource("Component", &json!({"type": type_name, "version": "v1", "metadata": keys}))
+}
+
+fn deployment(name: &str, annotations: &Value) -> Value {
+    let mut all = json!({"dapr.io/enabled": "true", "dapr.io/app-id": name});
+    all.as_object_mut().unwrap().extend(annotations.as_object().unwrap().clone());
+    let template = json!({"metadata": {"annotations": all}, "spec": {"containers": [{"name": "app", "image": "app"}]}});
+    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {"template": template}})
+}
+
+fn with(mut json: Value, field: &str, value: Value) -> Value {
+    *field.split('.').fold(&mut json, |at, name| &mut at[name]) = value;
+    json
+}
+
+fn lines(findings: &[Finding]) -> Vec<String> {
+    findings.iter().map(Finding::to_string).collect()
+}
+
+/// The findings in a cluster that has only these objects.
+fn in_cluster(objects: impl IntoIterator<Item = Value>) -> Vec<String> {
+    let mut inventory = Inventory::default();
+    objects.into_iter().for_each(|json| inventory.add(object(json)));
+    Kind::all().for_each(|kind| inventory.mark_listed(kind, None));
+    lines(&rules::analyze(&inventory))
+}
+
+#[track_caller]
+fn assert_one(found: &[String], wanted: &str) {
+    assert!(found.len() == 1 && found[0].contains(wanted), "wanted {wanted}, found {found:#?}");
+}
+
+const REFERENCES: &str = "
+apiVersion: dapr.io/v1alpha1
+kind: Component
+metadata: {name: carts}
+spec:
+  type: state.redis
+  version: v1
+  metadata: [{name: redisHost, secretKeyRef: {name: valkey}}, {name: redisPassword, secretKeyRef: {name: ../other}}]
+scopes: [cart]
+---
+apiVersion: dapr.io/v2alpha1
+kind: Subscription
+metadata: {name: orders}
+spec: {pubsubname: events, topic: orders, route: /orders}
+";
+
+#[test]
+fn an_object_is_missing_only_if_it_is_known_to_be_absent() {
+    let problems =
+        |inventory: &Inventory| rules::analyze(inventory).into_iter().map(|found| found.problem).collect::<Vec<_>>();
+    let mut view = inventory(REFERENCES);
+    view.mark_listed(Kind::Component, Some("another"));
+    view.mark_listed(Kind::Deployment, None);
+    let impossible = "there is no Secret \"../other\" in namespace \"shop\"";
+    assert_eq!(problems(&view), [impossible]);
+
+    assert_eq!(view.wanted_secrets(), [(NAMESPACE.to_owned(), "valkey".to_owned())]);
+    view.mark_absent(Kind::Secret, NAMESPACE, "valkey");
+    view.mark_listed(Kind::Component, Some(NAMESPACE));
+    let [secret, pubsub] =
+        ["Secret \"valkey\"", "Component \"events\""].map(|it| format!("there is no {it} in namespace \"shop\""));
+    assert_eq!(problems(&view), [&secret, impossible, &pubsub]);
+}
+
+#[test]
+fn of_a_secret_only_the_names_of_its_keys_are_kept() {
+    let metadata = json!({"name": "valkey", "annotations": {"copy": "hunter2"}});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"a": "hunter2"}, "stringData": {"b": "hunter2"}});
+    let kept = object(secret);
+    assert_eq!(kept.json()["data"], json!({"a": null, "b": null}));
+    assert!(!format!("{kept:?}").contains("hunter2"));
+}
+
+#[test]
+fn an_annotation_suppresses_rules_by_code() {
+    let wrong = component("state.redis", &json!({"redisHost": "a", "redisPassword": "b", "colour": "c"}));
+    let annotations = json!({rules::SUPPRESS_ANNOTATION: "DAPR9999, dapr1008"});
+    assert_eq!(rules::check(&object(wrong.clone())).len(), 2);
+    assert_one(&lines(&rules::check(&object(with(wrong, "metadata.annotations", annotations)))), "DAPR1005");
+}
+
+#[test]
+fn valid_components_cause_no_finding() {
+    for (type_name, keys) in [
+        ("binarystore.azure.blobstorage", json!({"any": 1})),
+        ("search.meilisearch", json!({"any": 1})),
+        ("vector.meilisearch", json!({"any": 1})),
+        (
+            "state.Redis",
+            json!({"REDISHOST": "a", "redisDB": 1, "enableTLS": true, "dialTimeout": "500", "keyPrefix": "shop"}),
+        ),
+        ("state.postgres", json!({"connectionString": "host=db user=shop", "actorStateStore": "true"})),
+        (
+            "bindings.azure.storagequeues",
+            json!({"storageAccount": "a", "queue": "b", "direction": "input", "route": "/q"}),
+        ),
+        (
+            "pubsub.kafka",
+            json!({"brokers": "a", "authRequired": false, "backOffMaxRetries": 3, "consumerID": "{podName}"}),
+        ),
+        ("pubsub.pulsar", json!({"host": "pulsar:6650", "orders.avroschema": "{}"})),
+        ("bindings.graphql", json!({"endpoint": "http://a", "header:x-own": "b"})),
+    ] {
+        assert_eq!(lines(&rules::check(&object(component(type_name, &keys)))), [""; 0], "{type_name}");
+    }
+}
+
+#[test]
+fn one_object_alone_shows_these_mistakes() {
+    let resiliency =
+        |policies: Value, targets: Value| resource("Resiliency", &json!({"policies": policies, "targets": targets}));
+    let configuration = |spec: Value| resource("Configuration", &spec);
+    let memory = || component("state.in-memory", &json!({}));
+    let rule = json!({"pubsubname": "a", "topic": "b", "routes": {"rules": [{"match": "evnt.a", "path": "/"}], "default": "/"}});
+    let applied =
+        json!({"kubectl.kubernetes.io/last-applied-configuration": with(memory(), "scope", json!(["a"])).to_string()});
+    for (json, wanted) in [
+        (with(memory(), "spec.scopes", json!(["a"])), "the scopes at the top of the object"),
+        (
+            with(memory(), "metadata.annotations", applied),
+            "DAPR1001 scope: there is no field \"scope\"; write \"scopes\"",
+        ),
+        (with(memory(), "metadata.namspace", json!("a")), "write \"namespace\""),
+        (with(memory(), "kind", json!("Components")), "write \"Component\""),
+        (with(memory(), "apiVersion", json!("dapr.oi/v1alpha1")), "write \"dapr.io/v1alpha1\""),
+        (with(memory(), "apiVersion", json!(null)), "write \"dapr.io/v1alpha1\""),
+        (with(memory(), "scopes", json!("a")), "it is a string, but must be a list"),
+        (with(memory(), "spec.version", json!("v1.0")), "has no version \"v1.0\"; write v1"),
+        (with(memory(), "spec.initTimeout", json!("5")), "the default of 5s applies"),
+        (
+            component("binding.s3", &json!({})),
+            "error: Component shop/it: DAPR1003 spec.type: there is no component type \"binding.s3\"; write \"bindings.aws.s3\"",
+        ),
+        (component("state.own", &json!({})), "warning: Component shop/it: DAPR1003"),
+        (component("state.postgresql", &json!({"connectionString": "postgres://a:b@db/c"})), "DAPR1008"),
+        (component("state.in-memory", &json!({"outboxPublishTopic": "a"})), "add outboxPublishPubsub"),
+        (component("pubsub.in-memory", &json!({"publishingScopes": "a=b;c"})), "\"c\" has no \"=\""),
+        (resource("Subscription", &rule), "no variable \"evnt\"; write \"event\""),
+        (resource("Subscription", &json!({"pubsubname": "a", "topic": "b"})), "there is no route"),
+        (resiliency(json!({"retries": {"a": {"policy": "linear"}}}), json!({})), "write constant or exponential"),
+        (
+            resiliency(json!({"retries": {"a": {"matching": {"httpStatusCodes": "429, 500"}}}}), json!({})),
+            "\" 500\" is no status code",
+        ),
+        (
+            resiliency(json!({"circuitBreakers": {"a": {"trip": "consecutiveFailure > 5"}}}), json!({})),
+            "write \"consecutiveFailures\"",
+        ),
+        (
+            resiliency(json!({"circuitBreakers": {"a": {}}}), json!({"actors": {"A": {"circuitBreaker": "a"}}})),
+            "set circuitBreakerScope",
+        ),
+        (resiliency(json!({}), json!({"apps": {"a": {"retry": "few"}}})), "warning: Resiliency shop/it: DAPR3004"),
+        (configuration(json!({"tracing": {"samplingRate": "10%"}})), "one request in 10,000"),
+        (configuration(json!({"accessControl": {"defaultAction": "allowed"}})), "it is read as deny"),
+        (
+            configuration(json!({"accessControl": {"policies": [{"appId": "a", "trustDomain": "b"}]}})),
+            "has no namespace",
+        ),
+        (configuration(json!({"secrets": {"scopes": [{"storeName": "a"}, {"storeName": "a"}]}})), "has two scopes"),
+        (configuration(json!({"api": {"denied": [{"name": "state", "version": "v1"}]}})), "add protocol"),
+        (configuration(json!({"features": [{"name": "HotRelaod", "enabled": true}]})), "write \"HotReload\""),
+        (deployment("a", &json!({"dapr.io/enabled": "yes", "note": null})), "no sidecar is injected"),
+        (deployment("a", &json!({"dapr.io/enabled": true})), "put the value in quotes"),
+        (deployment("a", &json!({"dapr.io/app-port": "x", "note": null})), "DAPR5005"),
+    ] {
+        assert_one(&lines(&rules::check(&object(json))), wanted);
+    }
+}
+
+#[test]
+fn an_app_must_get_what_its_resources_refer_to() {
+    let apps = || ["cart", "orders"].map(|name| deployment(name, &json!({"dapr.io/app-port": "80"})));
+    let named = |json, name: &str, scopes: Value| with(with(json, "metadata.name", name.into()), "scopes", scopes);
+    let bus =
+        || named(component("pubsub.in-memory", &json!({"subscriptionScopes": "orders="})), "bus", json!(["orders"]));
+    let subscription = |scopes| {
+        named(resource("Subscription", &json!({"pubsubname": "bus", "topic": "a", "route": "/"})), "s", scopes)
+    };
+    let found = |objects: [Value; 2]| in_cluster(apps().into_iter().chain(objects));
+
+    assert_one(
+        &found([bus(), subscription(json!(["cart"]))]),
+        "app \"cart\" is not in the scopes of Component \"bus\"",
+    );
+    assert_one(&found([bus(), subscription(json!(["orders"]))]), "does not let app \"orders\" subscribe");
+    assert_eq!(found([bus(), subscription(json!([]))]), [""; 0]);
+    let store = |name, scopes| named(component("state.in-memory", &json!({"actorStateStore": "true"})), name, scopes);
+    assert_one(&found([store("bus", json!([])), subscription(json!([]))]), "has the type \"state.in-memory\"");
+    assert_one(&found([store("a", json!(["cart"])), store("b", json!([]))]), "Component shop/b: DAPR1016");
+    assert_one(&found([store("a", json!([])), store("b", json!(["cart"]))]), "Component shop/b: DAPR1016");
+}
+
+#[test]
+fn the_mistake_of_a_workload_is_not_repeated_for_its_pods() {
+    let workload = deployment("cart", &json!({"dapr.io/config": "absent"}));
+    let pod = |name: &str| {
+        let pod = with(with(workload["spec"]["template"].clone(), "kind", "Pod".into()), "apiVersion", "v1".into());
+        with(with(pod, "metadata.name", name.into()), "metadata.ownerReferences", json!([{"kind": "ReplicaSet"}]))
+    };
+    assert_one(&in_cluster([pod("a"), pod("b"), workload.clone()]), "Deployment shop/cart: DAPR4001");
+    assert_one(&in_cluster([pod("a"), pod("b")]), "Pod shop/a: DAPR4001");
+}
+
+#[test]
+fn service_account_and_namespace_count_for_the_token_of_a_pod() {
+    let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}, "automountServiceAccountToken": false});
+    let defaults = json!({"name": NAMESPACE, "annotations": {"dapr.io/disable-builtin-k8s-secret-store": "true"}});
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": defaults});
+    let app = deployment("cart", &json!({}));
+    assert_one(
+        &in_cluster([account.clone(), app.clone()]),
+        "its ServiceAccount has automountServiceAccountToken: false",
+    );
+    assert_eq!(in_cluster([account, app, namespace]), [""; 0]);
+}
+
+#[test]
+fn a_finding_concerns_the_apps_that_get_its_object() {
+    let wrong = component("state.reddis", &json!({}));
+    let [for_all, scoped] =
+        [wrong.clone(), with(wrong, "scopes", json!(["cart"]))].map(|json| rules::check(&object(json)).remove(0));
+    assert_eq!(for_all.severity, Severity::Error);
+    assert!(for_all.concerns(NAMESPACE, "orders") && !for_all.concerns("another", "orders"));
+    assert!(scoped.concerns(NAMESPACE, "cart") && !scoped.concerns(NAMESPACE, "orders"));
+}
