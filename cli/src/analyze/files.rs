@@ -1,0 +1,154 @@
+//! Finds manifests in files, folders and standard input, and adds their objects to an inventory.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rules::{Inventory, Object, Origin, Positions};
+use serde_json::Value;
+
+use super::yaml;
+
+/// Limit of one file.
+const MAX_MIB: u64 = 64;
+const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+/// The manifests cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The system refuses.
+    #[error("{0}: {1}")]
+    Unreadable(String, io::Error),
+    /// Nothing of it was parsed.
+    #[error("{0}: the file is larger than {MAX_MIB} MiB; split it")]
+    TooLarge(String),
+    /// With the line of the first wrong byte.
+    #[error("{0}:{1}: this is not UTF-8 or UTF-16; save the file as UTF-8")]
+    Encoding(String, usize),
+    /// It is invalid, or exceeds a limit.
+    #[error("{0}:{1}")]
+    Yaml(String, yaml::Error),
+    /// It is invalid, and has the marks of a template.
+    #[error("{0}:{1}; if this is a template, render it first: helm template CHART | kubectl dapr analyze -")]
+    Template(String, yaml::Error),
+    /// Without this error, a failed command before a pipe would pass.
+    #[error("no object with apiVersion and kind was found")]
+    NoObjects,
+}
+
+struct Reader<'a> {
+    namespace: &'a str,
+    inventory: Inventory,
+    /// Whether any object was seen, also of a kind without rules.
+    has_objects: bool,
+}
+
+pub fn read(paths: &[PathBuf], namespace: &str) -> Result<Inventory, Error> {
+    let mut reader = Reader { namespace, inventory: Inventory::default(), has_objects: false };
+    for path in paths {
+        if path == Path::new("-") {
+            reader.add_text("stdin", &text("stdin", io::stdin().lock())?)?;
+        } else if path.is_dir() {
+            reader.add_folder(path)?;
+        } else {
+            reader.add_text(&name(path), &file_text(path)?)?;
+        }
+    }
+    if reader.has_objects || paths.is_empty() { Ok(reader.inventory) } else { Err(Error::NoObjects) }
+}
+
+fn name(path: &Path) -> String {
+    path.to_string_lossy().replace(char::is_control, " ")
+}
+
+impl Reader<'_> {
+    /// Skips hidden entries, links to folders, and files that cannot be manifests.
+    fn add_folder(&mut self, folder: &Path) -> Result<(), Error> {
+        let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let mut entries = entries.map_err(|error| Error::Unreadable(name(folder), error))?;
+        entries.retain(|entry| {
+            !entry.file_name().as_encoded_bytes().starts_with(b".") && entry.file_name() != "node_modules"
+        });
+        entries.sort_by_key(fs::DirEntry::file_name);
+        for entry in entries {
+            let path = entry.path();
+            let is_manifest =
+                path.extension().is_some_and(|found| EXTENSIONS.iter().any(|known| found.eq_ignore_ascii_case(known)));
+            if entry.file_type().is_ok_and(|found| found.is_dir()) {
+                self.add_folder(&path)?;
+            } else if is_manifest && path.is_file() {
+                let text = file_text(&path)?;
+                if text.contains("apiVersion") || text.contains("dapr.io/v") {
+                    self.add_text(&name(&path), &text)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_text(&mut self, name: &str, text: &str) -> Result<(), Error> {
+        let file = Arc::from(name);
+        yaml::documents(text, &mut |value, positions| self.add(&file, value, positions)).map_err(|error| {
+            let line = text.lines().nth(error.line.saturating_sub(1) as usize).unwrap_or_default();
+            if line.contains("{{") {
+                Error::Template(name.to_owned(), error)
+            } else {
+                Error::Yaml(name.to_owned(), error)
+            }
+        })
+    }
+
+    /// Adds an object, or the items of a list.
+    fn add(&mut self, file: &Arc<str>, mut value: Value, mut positions: Positions) {
+        self.has_objects |= value["apiVersion"].is_string() && value["kind"].is_string();
+        let item_kind = value["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
+        let items_at = value.as_object().and_then(|map| map.keys().position(|key| key == "items"));
+        if let (Some(item_kind), Some(at)) = (item_kind, items_at) {
+            let mut items = value["items"].take();
+            // The API server leaves both out in the items of a list of one kind.
+            let objects = items.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut);
+            for item in objects.filter(|_| !item_kind.is_empty()) {
+                item.entry("apiVersion").or_insert_with(|| value["apiVersion"].clone());
+                item.entry("kind").or_insert_with(|| item_kind.as_str().into());
+            }
+            self.add(file, items, positions.children.swap_remove(at));
+        } else if let Value::Array(items) = value {
+            items.into_iter().zip(positions.children).for_each(|(item, positions)| self.add(file, item, positions));
+        } else if let Some(object) = Object::new(value, self.namespace) {
+            self.has_objects = true;
+            self.inventory.add(object.with_origin(Origin { file: file.clone(), positions }));
+        }
+    }
+}
+
+fn file_text(path: &Path) -> Result<String, Error> {
+    let file = File::open(path).map_err(|error| Error::Unreadable(name(path), error))?;
+    if file.metadata().is_ok_and(|metadata| metadata.len() > MAX_MIB << 20) {
+        return Err(Error::TooLarge(name(path)));
+    }
+    text(&name(path), file)
+}
+
+/// PowerShell writes UTF-16 with a byte order mark.
+fn text(name: &str, source: impl Read) -> Result<String, Error> {
+    let mut bytes = Vec::new();
+    let limited = source.take((MAX_MIB << 20) + 1).read_to_end(&mut bytes);
+    if limited.map_err(|error| Error::Unreadable(name.to_owned(), error))? as u64 > MAX_MIB << 20 {
+        return Err(Error::TooLarge(name.to_owned()));
+    }
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    let text = match bytes.as_slice() {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).map_err(|bad| {
+            let before = &bad.as_bytes()[..bad.utf8_error().valid_up_to()];
+            Error::Encoding(name.to_owned(), before.split(|byte| *byte == b'\n').count())
+        })?,
+    };
+    // Files that were joined have the mark at the start of any line.
+    Ok(if text.contains('\u{feff}') { text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n") } else { text })
+}

@@ -1,0 +1,71 @@
+//! Findings as SARIF 2.1.0, which code hosts show beside the lines of a change.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use rules::{Finding, Rule, Severity};
+use serde_json::{Value, json};
+
+pub fn log(findings: &[Finding]) -> Value {
+    let rules: BTreeMap<_, _> = findings.iter().map(|finding| (finding.rule.code, finding.rule)).collect();
+    let rules: Vec<Value> = rules.into_values().map(descriptor).collect();
+    json!({
+        "$schema": "https://json.schemastore.org/sarif-2.1.0.json",
+        "version": "2.1.0",
+        "runs": [{
+            "tool": {"driver": {"name": "kubectl-dapr", "version": env!("CARGO_PKG_VERSION"), "rules": rules}},
+            "columnKind": "unicodeCodePoints",
+            "results": findings.iter().map(result).collect::<Value>(),
+        }],
+    })
+}
+
+fn level(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Info => "note",
+        Severity::Warning => "warning",
+        Severity::Error => "error",
+    }
+}
+
+fn descriptor(rule: &Rule) -> Value {
+    json!({
+        "id": rule.code,
+        "shortDescription": {"text": rule.title},
+        "fullDescription": {"text": format!("{}: {}.", rule.title, rule.effect)},
+        "help": {"text": format!("Fix: {}.", rule.fix)},
+        "defaultConfiguration": {"level": level(rule.severity)},
+    })
+}
+
+fn result(finding: &Finding) -> Value {
+    let Finding { object, problem, effect, fix, .. } = finding;
+    let mut location = json!({"logicalLocations": [{"fullyQualifiedName": object.to_string(), "kind": "resource"}]});
+    if let Some(position) = &finding.position {
+        location["physicalLocation"] = json!({
+            "artifactLocation": {"uri": uri(&position.file)},
+            "region": {"startLine": position.line, "startColumn": position.column},
+        });
+    }
+    // Brackets would make a link of a user's text.
+    let text = format!("{object}: {problem}. Effect: {effect}. Fix: {fix}.").replace('[', "\\[").replace(']', "\\]");
+    json!({
+        "ruleId": finding.rule.code,
+        "level": level(finding.severity),
+        "message": {"text": text},
+        "locations": [location],
+    })
+}
+
+/// A relative path stays relative, as code hosts need it.
+fn uri(path: &str) -> String {
+    let mut uri = String::from(if path.starts_with('/') { "file://" } else { "" });
+    for byte in path.trim_start_matches("./").replace(std::path::MAIN_SEPARATOR, "/").bytes() {
+        if byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte) {
+            uri.push(byte.into());
+        } else {
+            let _ = write!(uri, "%{byte:02X}");
+        }
+    }
+    uri
+}
