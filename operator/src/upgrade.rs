@@ -50,7 +50,7 @@ pub struct Command {
     /// What the change does to placement's StatefulSet.
     #[arg(long, value_name = "CHANGE", default_value = "replace")]
     placement: Change,
-    /// The change replaces a scheduler that places actors by one that cannot form a cluster with it.
+    /// The change replaces upstream's scheduler by this control plane's, or the other way round.
     #[arg(long)]
     scheduler: bool,
     /// Folder with CRDs in JSON, which `prepare` applies.

@@ -36,16 +36,17 @@ fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it(
         set["metadata"]["annotations"] = json!({ "dapr.io/update-strategy": "{}" });
     }
     let newer = "global.controlPlane.tag=1.19.1";
-    let cases: [(Objects, &[&str], Option<&str>); 9] = [
-        (recorded("default.yaml"), &[], Some("--placement=replace")),
-        (recorded("default.yaml"), &[ON], Some("--placement=remove")),
+    let cases: [(Objects, &[&str], Option<&str>); 10] = [
+        (recorded("default.yaml"), &[], Some("--placement=replace --scheduler")),
+        (recorded("default.yaml"), &["dapr_scheduler.implementation=upstream"], Some("--placement=replace")),
+        (ours(HA), &[ON], Some("--placement=remove")),
         (recorded("scheduler-placement.yaml"), &[ON], Some("--placement=keep --scheduler")),
         (ours(ON), &[], Some("--placement=replace")),
         (ours(ON), &[ON, newer], None),
         (ours("global.ha.enabled=false"), &[newer], Some("--placement=replace")),
         (ours("global.ha.enabled=false"), &["global.logAsJson=true"], None),
         (ours(HA), &[HA, newer], None),
-        (interrupted, &[HA], Some("--placement=replace")),
+        (interrupted, &[HA], Some("--placement=replace --scheduler")),
     ];
     for (number, (installed, values, flags)) in cases.into_iter().enumerate() {
         let expected: Vec<_> = flags.iter().flat_map(|it| [format!("prepare {it}"), format!("finish {it}")]).collect();

@@ -2,7 +2,7 @@
 What the hooks of this upgrade have to do, as JSON. It is empty for an installation, and if the cluster cannot be read.
   crds       true if an installed CRD is missing, or not that of this chart
   placement  `replace` or `remove`, as for `operator upgrade --placement`
-  scheduler  true if upstream's scheduler places actors, and is replaced
+  scheduler  true if this control plane's scheduler replaces upstream's
 */}}
 {{- define "dapr.upgradeSteps" -}}
 {{- $steps := dict -}}
@@ -15,11 +15,12 @@ What the hooks of this upgrade have to do, as JSON. It is empty for an installat
 {{- $scheduler := default dict (get .Installed.sets "dapr-scheduler-server") -}}
 {{- $placesActors := contains "--placement-enabled=true" (dig "spec" "template" dict $scheduler | toJson) -}}
 {{- $placement := get .Installed.sets "dapr-placement-server" -}}
-{{- if include "dapr.schedulerServesPlacement" .V -}}
-{{- if $placement }}{{ $_ := set $steps "placement" "remove" }}{{ end -}}
-{{- if or (include "dapr.isHeld" $scheduler) (and $placesActors (not (contains "--placement-port" (toJson $scheduler.spec)))) -}}
+{{- $wasUpstreams := and (eq .Installed.scheduler "upstream") (not (contains "DAPRCP_SCHEDULER_PEER_IP" (toJson $scheduler.spec))) -}}
+{{- if and .V.global.scheduler.enabled (or (include "dapr.isHeld" $scheduler) (and $wasUpstreams (include "dapr.ownScheduler" .V))) -}}
 {{- $_ := set $steps "scheduler" true -}}
 {{- end -}}
+{{- if include "dapr.schedulerServesPlacement" .V -}}
+{{- if $placement }}{{ $_ := set $steps "placement" "remove" }}{{ end -}}
 {{- else if include "dapr.placementEnabled" .V.global -}}
 {{- if or (and $placement (include "dapr.cannotRoll" (dict "set" $placement "scope" .Scope.dapr_placement))) (and (not $placement) $placesActors) -}}
 {{- $_ := set $steps "placement" "replace" -}}
