@@ -66,6 +66,7 @@ finish() {
 start 1.18.3
 replace "$durabletask" v0.12.1
 finish go ./daprd "${control_plane[@]}" "$dapr/cmd/scheduler"
+finish 1.18.3-sqlite -tags=sqlite ./daprd
 
 start 1.17.5
 replace "$durabletask" v0.11.3

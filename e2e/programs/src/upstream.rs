@@ -56,6 +56,10 @@ pub const V1_18: Release = Release {
     parts: &[Part::Daprd, Part::ControlPlane, Part::Scheduler],
 };
 
+/// Its sidecar with the state store SQLite.
+pub const V1_18_SQLITE: Release =
+    Release { module_files: "1.18.3-sqlite", tags: "sqlite", parts: &[Part::Daprd], ..V1_18 };
+
 /// The evaluator of policies in 1.18.
 pub const V1_18_POLICY: Release =
     Release { folder: V1_19.folder, module_files: "1.18.3", tags: "before_1_19", parts: &[Part::Policy], ..V1_18 };
@@ -234,7 +238,8 @@ mod tests {
 
     #[test]
     fn the_module_files_require_their_release() {
-        let unchanged = [V1_19, V1_18, V1_18_POLICY, V1_17, V1_16].map(|release| (release.version, release));
+        let unchanged =
+            [V1_19, V1_18, V1_18_SQLITE, V1_18_POLICY, V1_17, V1_16].map(|release| (release.version, release));
         for (required, release) in unchanged.into_iter().chain([(V1_16.version, V1_16_PATCHED)]) {
             let file = release.module_folder().join(format!("{}.mod", release.module_files));
             let text = fs::read_to_string(file).unwrap();

@@ -1,6 +1,6 @@
 // Command suites runs one of upstream's integration cases for the control plane, or lists them without an argument.
 //
-// Upstream's own runner imports the suites of the sidecar too, and builds all programs. Here the variables
+// Upstream's own runner imports all suites of the sidecar too, and builds all programs. Here the variables
 // DAPR_INTEGRATION_<NAME>_PATH name them.
 package main
 
@@ -14,6 +14,7 @@ import (
 
 	"github.com/dapr/dapr/tests/integration/framework"
 	"github.com/dapr/dapr/tests/integration/suite"
+	_ "github.com/dapr/dapr/tests/integration/suite/daprd/jobs/http"
 	_ "github.com/dapr/dapr/tests/integration/suite/healthz"
 	_ "github.com/dapr/dapr/tests/integration/suite/helm"
 	_ "github.com/dapr/dapr/tests/integration/suite/injector"
