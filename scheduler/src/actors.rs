@@ -26,7 +26,7 @@ use runtime::{BoxError, CancellationToken, TaskSet};
 use tokio::sync::watch;
 
 use self::detection::Source;
-use self::ring_port::RingPort;
+use self::ring_port::{RingPort, RingService};
 pub use self::sidecars::Sidecars;
 use crate::args::Config;
 use crate::core::{HostList, Offer, OfferState};
@@ -85,7 +85,7 @@ impl Actors {
     ) -> Result<Placement, BoxError> {
         let Self { metrics, serves, sidecars, offer } = self;
         let Surroundings { replica, peers, address, hosts } = around;
-        let (member, leadership) = member::start(replica);
+        let (member, leadership) = member::start(replica.clone());
         tasks.spawn("scheduler.placement-leadership", |stop| leadership.run(stop));
         let (settings, replicas) = (config.placement.settings, config.store.members.len());
         let options = HubOptions { settings, replication_factor: REPLICATION_FACTOR, replicas };
@@ -95,12 +95,14 @@ impl Actors {
         let Some(sidecars) = sidecars else { return Ok(placement) };
 
         placement.follow(tasks, peers.security.clone(), peers.identity.clone());
-        let keeper = Gatekeeper { address, hosts, offer: offer.subscribe(), gate, serves };
+        let keeper = Gatekeeper { address, hosts: hosts.clone(), offer: offer.subscribe(), gate, serves };
         tasks.spawn("scheduler.placement-gate", |stop| keeper.run(stop));
-        let source = Source::new(config, peers, sidecars).await?;
+        tasks.spawn("scheduler.placement-format", |stop| member::report_old_format(replica, stop));
+        let source = Source::new(config, peers, sidecars.clone()).await?;
         tasks.spawn("scheduler.placement-detection", |stop| source.run(offer, stop));
         if let Some(port) = config.placement.port {
-            let port = RingPort::new(config, port, placement.service.clone());
+            let port =
+                RingPort::new(config, port, RingService { placement: placement.service.clone(), sidecars, hosts });
             tasks.spawn("scheduler.placement-port", |stop| port.run(stop));
         }
         Ok(placement)

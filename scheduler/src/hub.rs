@@ -145,7 +145,7 @@ impl Hub {
         // A sidecar of 1.16 or 1.17 exits if the stream for this list ends without one.
         if self.hosts.borrow().replicas.is_empty() {
             let replicas = [(self.parts.address.clone(), self.listed.clone())].into();
-            self.set_hosts(HostList { replicas, ..HostList::default() });
+            self.set_hosts(HostList { replicas, is_stand_in: true, ..HostList::default() });
         }
         Ok(())
     }

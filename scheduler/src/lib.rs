@@ -140,7 +140,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     runtime::refuse_root(config.root_allowed)?;
     let kube = config.kube.clone();
     let limit = if kube.is_some() { SHUTDOWN_LIMIT + OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
-    let Scheduler { tasks, node, hub, placement, serving, .. } = start(config).await?;
+    let Scheduler { tasks, node, hub, placement, serving, .. } = start(config).await.map_err(|error| fatal(&error))?;
     let leaving = node.clone();
     let leave = async move {
         if let Some(kube) = &kube {
@@ -179,8 +179,7 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let health_listener = admin::listen(&config.healthz_address, config.healthz_port).await?;
     let health_address = health_listener.local_addr()?;
 
-    let listener = admin::listen(&config.listen_address, config.port).await?;
-    let address = listener.local_addr()?;
+    let (listener, address) = listen(&config).await?;
     let advertised: Arc<str> = config.broadcast.clone().address(&config.listen_address, address.port())?.into();
     let peers = spawn_identity(&mut tasks, &config, &health)?;
 
@@ -222,6 +221,20 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let server = SidecarServer::new(service.with_sidecars(sidecars), placing, config.store.max_job_size);
     tasks.spawn("scheduler.grpc", |stop| serve_sidecars((listener, admission), server, peers, serving.clone(), stop));
     Ok(Scheduler { tasks, address, health_address, node: replica.node, jobs, hub: hub_handle, placement, serving })
+}
+
+/// Upstream's tests wait for this text, and for those of [`listen`].
+fn fatal(error: &BoxError) -> BoxError {
+    format!("Fatal error running scheduler: {}", runtime::error_chain(&**error)).into()
+}
+
+async fn listen(config: &Config) -> Result<(TcpListener, SocketAddr), BoxError> {
+    let listener = admin::listen(&config.listen_address, config.port).await;
+    let listener = listener
+        .map_err(|error| format!("could not listen on port {}: {}", config.port, runtime::error_chain(&error)))?;
+    let address = listener.local_addr()?;
+    tracing::info!("Dapr Scheduler listening on {address}");
+    Ok((listener, address))
 }
 
 /// Serves the port for sidecars once there is a certificate.

@@ -21,6 +21,8 @@ use crate::status::Refusal;
 
 /// Actor types, and concurrency limits, that a stream may have.
 const MAX_NAMED: usize = 1000;
+/// Longer than any IP address with a port. The leader hashes each address a hundred times.
+const MAX_ADDRESS: usize = 100;
 
 pub fn target(metadata: Option<&JobMetadata>) -> Result<Target, Refusal> {
     let metadata = metadata.ok_or(Refusal::Nameless)?;
@@ -171,7 +173,7 @@ pub fn watch(initial: &WatchJobsRequestInitial) -> Result<Watch, Refusal> {
         actor_address: initial
             .actor_address
             .as_deref()
-            .filter(|a| (1..=MAX_KEY_LENGTH).contains(&a.len()))
+            .filter(|a| (1..=MAX_ADDRESS).contains(&a.len()))
             .map(Into::into),
     })
 }
@@ -297,8 +299,8 @@ mod tests {
             app_id: "a".into(),
             namespace: "ns".into(),
             actor_types: vec!["t".into(), "u".into()],
-            accept_job_types: vec![],
             concurrency_limits: vec![limit(0, None), limit(-1, None), limit(2, Some("")), limit(3, Some("n"))],
+            ..WatchJobsRequestInitial::default()
         };
         initial.concurrency_limits.push(limit(4, Some(&"n".repeat(MAX_TEXT_LENGTH + 1))));
         let taken = |initial: &WatchJobsRequestInitial| {

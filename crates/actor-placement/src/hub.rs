@@ -59,7 +59,7 @@ pub use self::inbox::{HubHandle, NamespaceHandle};
 pub use self::input::{Input, NamespaceSummary};
 use self::local_streams::LocalStreams;
 use self::suspension::SuspensionWatch;
-use crate::core::{Event, Message, Moment, StreamId, StreamState};
+use crate::core::{Cut, Event, Message, Moment, StreamId, StreamState};
 use crate::member::Leadership;
 use crate::metrics::gauge;
 use crate::outbox::Outbox;
@@ -227,7 +227,7 @@ impl Hub {
         self.check_clock();
         let gate = *self.gate.borrow_and_update();
         for stream in self.local.shut_out(gate) {
-            self.cut(stream, &Ending::LostLeadership);
+            self.cut(stream, Cut::Silent, &Ending::LostLeadership);
         }
     }
 
@@ -280,7 +280,7 @@ impl Hub {
             }
             Input::Received { stream, message } => self.receive(stream, message),
             Input::Closed { stream, ending } => self.close(stream, &ending),
-            Input::Cut { stream, ending } => self.cut(stream, &ending),
+            Input::Cut { stream, cut, ending } => self.cut(stream, cut, &ending),
             Input::FollowerConnected { link, announce, to_follower } => {
                 if let Some((coordinator, local)) = self.leading() {
                     coordinator.connected(local, link, announce, to_follower);
@@ -353,14 +353,14 @@ impl Hub {
     }
 
     /// Ends a stream whose sidecar may still run actors.
-    fn cut(&mut self, stream: StreamId, ending: &Ending) {
+    fn cut(&mut self, stream: StreamId, cut: Cut, ending: &Ending) {
         if !self.local.close(stream, ending) {
             return;
         }
         if let Some((coordinator, local)) = self.leading() {
-            coordinator.ended(local, stream, Event::Cut { stream });
+            coordinator.ended(local, stream, Event::Cut { stream, cut });
         } else {
-            self.forwarder.cut(&mut self.local, stream);
+            self.forwarder.cut(&mut self.local, stream, cut);
         }
     }
 

@@ -84,6 +84,9 @@ pub async fn serve<S: Service>(
             }
             transport = incoming.accept() => transport,
         };
+        if !service.admits(transport.peer()) {
+            continue;
+        }
         let Some(admitted) = admission.admit(transport.peer()) else {
             continue;
         };

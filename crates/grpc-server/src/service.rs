@@ -53,6 +53,11 @@ pub trait Service: Send + 'static {
     /// Handles the requests of one connection.
     type Connection: Connection;
 
+    /// Whether a peer may connect. If not, its connection is closed before HTTP/2 begins. By default all may.
+    fn admits(&self, _peer: &Peer) -> bool {
+        true
+    }
+
     /// Called for each new connection. Its streams must end when `stop` is cancelled.
     fn connect(&self, peer: Peer, stop: CancellationToken) -> Self::Connection;
 }

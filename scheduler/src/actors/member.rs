@@ -14,6 +14,8 @@ use crate::replicated_state::FORMAT_2;
 
 /// Interval of checks whether the format was raised.
 const FORMAT_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval of warnings until then.
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 impl Log for Replica {
     fn ledgers(&self) -> Ledgers {
@@ -53,4 +55,14 @@ impl LeadershipTask {
             }
         }
     }
+}
+
+/// Warns for as long as the format of the store keeps this cluster from placing actors.
+pub async fn report_old_format(replica: Replica, stop: CancellationToken) -> Result<(), BoxError> {
+    while stop.run_until_cancelled(tokio::time::sleep(WARNING_INTERVAL)).await.is_some() {
+        if replica.format() < FORMAT_2 {
+            tracing::warn!("no actors are placed until all replicas run this release and answer");
+        }
+    }
+    Ok(())
 }

@@ -8,11 +8,14 @@ use grpc_server::RequestBody;
 use http::{HeaderValue, Request, Response};
 use identity::server::Incoming;
 use identity::workload::WorkloadOptions;
-use identity::{ControlPlaneService, Peer, PeerRule, Security};
+use identity::{ControlPlaneService, Peer, PeerRule, Security, SpiffeId};
 use runtime::{BoxError, CancellationToken, admin};
+use tokio::sync::watch;
 use tonic::body::Body;
 
+use super::Sidecars;
 use crate::args::Config;
+use crate::core::HostList;
 
 /// Header of all responses, so that schedulers do not take this port for a placement service.
 pub const SERVED_BY_SCHEDULER: &str = "daprcp-scheduler";
@@ -24,14 +27,14 @@ pub struct RingPort {
     port: u16,
     /// `None` without mTLS.
     workload: Option<WorkloadOptions>,
-    service: Marked,
+    service: RingService,
 }
 
 impl RingPort {
-    pub fn new(config: &Config, port: u16, service: PlacementService) -> Self {
+    pub fn new(config: &Config, port: u16, service: RingService) -> Self {
         let app_id = ControlPlaneService::Placement.app_id();
         let workload = config.workload.clone().map(|own| WorkloadOptions { app_id, ..own });
-        Self { address: config.listen_address.clone(), port, workload, service: Marked(service) }
+        Self { address: config.listen_address.clone(), port, workload, service }
     }
 
     /// A refusal of sentry delays only this port. During an upgrade an earlier sentry may answer.
@@ -61,15 +64,26 @@ impl RingPort {
 }
 
 #[derive(Clone)]
-struct Marked(PlacementService);
+pub struct RingService {
+    pub placement: PlacementService,
+    pub sidecars: Sidecars,
+    pub hosts: watch::Receiver<HostList>,
+}
 
-struct Connection(PlacementService, Peer);
+pub struct Connection(PlacementService, Peer);
 
-impl grpc_server::Service for Marked {
+impl grpc_server::Service for RingService {
     type Connection = Connection;
 
+    /// A sidecar of 1.19 changes to the scheduler's protocol only if it cannot connect here. Otherwise it would move its
+    /// namespace to the ring.
+    fn admits(&self, peer: &Peer) -> bool {
+        let has_ring = |id: SpiffeId| self.hosts.borrow().ring_namespaces.contains(id.namespace().as_str());
+        !self.sidecars.is_capable(peer) || peer.id().is_ok_and(has_ring)
+    }
+
     fn connect(&self, peer: Peer, _stop: CancellationToken) -> Connection {
-        Connection(self.0.clone(), peer)
+        Connection(self.placement.clone(), peer)
     }
 }
 

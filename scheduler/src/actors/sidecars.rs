@@ -1,8 +1,10 @@
 //! What the sidecars on this replica say about placement when they open a stream of jobs.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Once};
 
+use identity::Peer;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use proto::scheduler::v1::WatchJobsRequestInitial;
@@ -14,6 +16,13 @@ const MOST_OF_STREAM: usize = 8;
 const MOST: usize = 32;
 /// Longest DNS name, and a port.
 const LONGEST_ADDRESS: usize = 260;
+
+/// Address and SPIFFE ID of a peer. Only with both it is one pod.
+type Origin = Option<(IpAddr, String)>;
+
+fn origin(peer: &Peer) -> Origin {
+    Some((peer.remote_addr().ip(), peer.id().ok()?.to_string()))
+}
 
 /// Clones share the state.
 #[derive(Clone)]
@@ -30,8 +39,8 @@ struct Shared {
 
 #[derive(Default)]
 struct Known {
-    /// Streams of sidecars that know `ReportActorTypes`.
-    capable: usize,
+    /// Sidecars that know `ReportActorTypes`, with the number of their streams.
+    capable: BTreeMap<Origin, usize>,
     /// With the number of streams that name each.
     addresses: BTreeMap<String, usize>,
 }
@@ -39,7 +48,8 @@ struct Known {
 /// Counts a stream until it is dropped.
 pub struct Registration {
     sidecars: Sidecars,
-    is_capable: bool,
+    /// `None` for an older sidecar.
+    capable: Option<Origin>,
     addresses: Vec<String>,
 }
 
@@ -49,17 +59,20 @@ impl Sidecars {
         Self(Arc::new(Shared { known, changed, incapable, has_ring_port, warned }))
     }
 
-    pub fn register(&self, initial: &WatchJobsRequestInitial) -> Registration {
+    pub fn register(&self, peer: Option<&Peer>, initial: &WatchJobsRequestInitial) -> Registration {
         let (shared, is_capable) = (&*self.0, initial.supports_scheduler_placement);
         let named = initial.placement_addresses.iter().take(MOST_OF_STREAM);
         let addresses: Vec<_> = named.filter(|address| address.len() <= LONGEST_ADDRESS).cloned().collect();
         let mut known = shared.known.lock();
-        let before = (known.capable > 0, known.addresses.len());
-        known.capable += usize::from(is_capable);
+        let before = (known.capable.is_empty(), known.addresses.len());
+        let capable = is_capable.then(|| peer.and_then(origin));
+        if let Some(origin) = &capable {
+            *known.capable.entry(origin.clone()).or_default() += 1;
+        }
         for address in &addresses {
             *known.addresses.entry(address.clone()).or_default() += 1;
         }
-        if before != (known.capable > 0, known.addresses.len()) {
+        if before != (known.capable.is_empty(), known.addresses.len()) {
             shared.changed.notify_one();
         }
         if !is_capable {
@@ -71,13 +84,19 @@ impl Sidecars {
                 });
             }
         }
-        Registration { sidecars: self.clone(), is_capable, addresses }
+        Registration { sidecars: self.clone(), capable, addresses }
     }
 
     /// Whether any sidecar may need this scheduler for its actors, and the placement addresses of all.
     pub(super) fn read(&self) -> (bool, Vec<String>) {
         let known = self.0.known.lock();
-        (known.capable > 0 || self.0.has_ring_port, known.addresses.keys().take(MOST).cloned().collect())
+        (!known.capable.is_empty() || self.0.has_ring_port, known.addresses.keys().take(MOST).cloned().collect())
+    }
+
+    /// Whether this peer is a sidecar that has said that it knows `ReportActorTypes`.
+    pub(super) fn is_capable(&self, peer: &Peer) -> bool {
+        let origin = origin(peer);
+        origin.is_some() && self.0.known.lock().capable.contains_key(&origin)
     }
 
     /// Returns when [`Self::read`] has more to tell.
@@ -90,14 +109,20 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let shared = &self.sidecars.0;
         let mut known = shared.known.lock();
-        known.capable -= usize::from(self.is_capable);
-        shared.incapable.dec_by((!self.is_capable).into());
-        for address in &self.addresses {
-            let Some(streams) = known.addresses.get_mut(address) else { continue };
-            *streams -= 1;
-            if *streams == 0 {
-                known.addresses.remove(address);
-            }
+        match &self.capable {
+            Some(origin) => count_down(&mut known.capable, origin),
+            None => drop(shared.incapable.dec()),
         }
+        for address in &self.addresses {
+            count_down(&mut known.addresses, address);
+        }
+    }
+}
+
+fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+    let Some(count) = counts.get_mut(key) else { return };
+    *count -= 1;
+    if *count == 0 {
+        counts.remove(key);
     }
 }

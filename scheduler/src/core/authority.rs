@@ -41,6 +41,8 @@ pub struct HostList {
     pub replicas: Addresses,
     /// Namespaces whose sidecars must use the protocol of the placement service.
     pub ring_namespaces: Arc<BTreeSet<Arc<str>>>,
+    /// It is not of the leader, but of a replica that stops before it got one.
+    pub is_stand_in: bool,
 }
 
 /// Where the sidecars of a namespace report their actor types.
@@ -142,7 +144,7 @@ mod tests {
     fn list(states: [OfferState; 3], shared: Option<&str>) -> HostList {
         let listed = |state| Listed { generation: 1, offer: Offer { state, address: shared.map(Into::into) } };
         let replicas = ["a", "b", "c"].into_iter().map(Arc::from).zip(states.map(listed)).collect();
-        HostList { replicas, ring_namespaces: Arc::new(["old".into()].into()) }
+        HostList { replicas, ring_namespaces: Arc::new(["old".into()].into()), is_stand_in: false }
     }
 
     #[test]

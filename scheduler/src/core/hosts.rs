@@ -43,8 +43,8 @@ fn needs_repeats(user_agent: &str) -> bool {
 #[derive(Debug)]
 pub struct SentHosts {
     needs_repeats: bool,
-    /// Whether it may be of 1.19 or later, which has grpc-go 1.83. Others would reconnect for news that they ignore.
-    reads_authority: bool,
+    /// Whether it is of 1.19 or later, which has grpc-go 1.83; `None` for other clients.
+    is_of_1_19: Option<bool>,
     namespace: Option<Arc<str>>,
     last: Vec<Host>,
     generations: Vec<u64>,
@@ -53,12 +53,16 @@ pub struct SentHosts {
 impl SentHosts {
     /// `user_agent` of the sidecar, and the `namespace` in its certificate.
     pub fn new(user_agent: &str, namespace: Option<Arc<str>>) -> Self {
-        let (needs_repeats, reads_authority) = (needs_repeats(user_agent), grpc_go(user_agent).is_none_or(|m| m >= 83));
-        Self { needs_repeats, reads_authority, namespace, last: Vec::new(), generations: Vec::new() }
+        let (needs_repeats, is_of_1_19) = (needs_repeats(user_agent), grpc_go(user_agent).map(|minor| minor >= 83));
+        Self { needs_repeats, is_of_1_19, namespace, last: Vec::new(), generations: Vec::new() }
     }
 
     /// Returns the hosts that the sidecar gets now; `None` if it gets no message.
     pub fn next(&mut self, list: &HostList) -> Option<Vec<Host>> {
+        if list.is_stand_in && self.is_of_1_19 == Some(true) {
+            // It would deactivate its actors if the list named another leader.
+            return None;
+        }
         let hosts = self.hosts(list);
         let generations =
             list.replicas.values().map(|replica| replica.generation).filter(|_| self.needs_repeats).collect();
@@ -68,11 +72,12 @@ impl SentHosts {
     }
 
     fn hosts(&self, list: &HostList) -> Vec<Host> {
-        let authority = if self.reads_authority { list.authority(self.namespace.as_deref()) } else { Authority::Ring };
+        // Older sidecars would reconnect for news that they ignore.
+        let reads_authority = self.is_of_1_19 != Some(false);
+        let authority = if reads_authority { list.authority(self.namespace.as_deref()) } else { Authority::Ring };
         let replicas = list.replicas.iter().map(|(address, replica)| (address, replica.offer.state != OfferState::Off));
         // Listed whoever places actors, because a change of the addresses cancels the running jobs.
-        let shared =
-            list.shared_address().filter(|address| self.reads_authority && !list.replicas.contains_key(*address));
+        let shared = list.shared_address().filter(|address| reads_authority && !list.replicas.contains_key(*address));
         let host = |(address, has_flag): (&Arc<str>, bool)| Host {
             address: address.to_string(),
             leader: authority == Authority::Scheduler(Some(address)),
@@ -202,6 +207,9 @@ mod tests {
         };
         assert_eq!(messages("grpc-go/1.83.2"), ["a+ any+", "a+ any+!", "a any"]);
         assert_eq!([messages("grpc-go/1.82.1"), messages("grpc-go/1.73.0")], [["a", "", ""]; 2]);
+        let stand_in = HostList { replicas: list(&["a"]), is_stand_in: true, ..HostList::default() };
+        let gets_it = |user_agent| SentHosts::new(user_agent, None).next(&stand_in).is_some();
+        assert_eq!(["grpc-go/1.83.2", "grpc-go/1.73.0"].map(gets_it), [false, true]);
     }
 
     #[test]

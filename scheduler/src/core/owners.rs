@@ -2,7 +2,6 @@
 //!
 //! Both hashes give each host a rank for an actor that does not depend on other hosts. The lowest rank wins.
 
-use std::cell::OnceCell;
 use std::sync::Arc;
 
 use xxhash_rust::xxh64::Xxh64;
@@ -27,24 +26,21 @@ impl Actor<'_> {
 pub(super) struct ActorHost {
     address: Arc<str>,
     /// In ascending order.
-    places: OnceCell<Vec<u64>>,
+    places: [u64; PLACES],
 }
 
 impl ActorHost {
     pub fn new(address: Arc<str>) -> Self {
-        Self { address, places: OnceCell::new() }
+        let mut places = std::array::from_fn(|number| place(&format!("{address}{number}")));
+        places.sort_unstable();
+        Self { address, places }
     }
 
     pub fn rank(&self, actor: Actor<'_>) -> u64 {
         match actor {
             // The distance to the host's next place.
             Actor::Ring(from) => {
-                let places = self.places.get_or_init(|| {
-                    let mut places: Vec<_> = (0..PLACES).map(|n| place(&format!("{}{n}", self.address))).collect();
-                    places.sort_unstable();
-                    places
-                });
-                places[places.partition_point(|place| *place < from) % PLACES].wrapping_sub(from)
+                self.places[self.places.partition_point(|place| *place < from) % PLACES].wrapping_sub(from)
             }
             Actor::Rendezvous(id) => {
                 let mut score = Xxh64::new(0);

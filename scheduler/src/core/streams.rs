@@ -10,6 +10,9 @@ use super::job::Trigger;
 use super::key::{Audience, Recipients, Target};
 use super::owners::{Actor, ActorHost};
 
+/// With more hosts, finding the owner of an actor would delay other jobs for too long.
+const MOST_HOSTS: usize = 1024;
+
 /// Identifies a stream in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
@@ -77,13 +80,17 @@ impl RoundRobin {
 struct Takers {
     all: RoundRobin,
     /// For an actor type: those with an address, by address.
-    hosts: BTreeMap<Arc<str>, (ActorHost, RoundRobin)>,
+    hosts: BTreeMap<Arc<str>, (Arc<ActorHost>, RoundRobin)>,
+    /// Number of the streams in `hosts`.
+    addressed: usize,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     open: BTreeMap<StreamId, Stream>,
     orders: HashMap<Audience, Takers>,
+    /// With the number of streams that name each.
+    hosts: HashMap<Arc<str>, (Arc<ActorHost>, usize)>,
     /// Tells by which hash the actors of a namespace are placed.
     list: HostList,
     /// Replicas that get no deliveries for now.
@@ -96,6 +103,9 @@ impl Streams {
         let known = self.close(id);
         let stream = Stream { watch: watch.clone(), under_way: BTreeSet::new(), is_paused: true, lost_until: None };
         self.open.insert(id, stream);
+        if let Some(address) = &watch.actor_address {
+            self.hosts.entry(address.clone()).or_insert_with(|| (ActorHost::new(address.clone()).into(), 0)).1 += 1;
+        }
         known
     }
 
@@ -103,6 +113,14 @@ impl Streams {
         let stream = self.open.remove(&id)?;
         for audience in &stream.watch.audiences {
             leave(&mut self.orders, audience, id, &stream.watch);
+        }
+        if let Some(address) = &stream.watch.actor_address
+            && let Some((_, streams)) = self.hosts.get_mut(address)
+        {
+            *streams -= 1;
+            if *streams == 0 {
+                self.hosts.remove(address);
+            }
         }
         Some(stream)
     }
@@ -114,11 +132,13 @@ impl Streams {
             if stream.is_paused || stream.lost_until.is_some() {
                 leave(&mut self.orders, audience, id, &stream.watch);
             } else {
-                let Takers { all, hosts } = self.orders.entry(audience.clone()).or_default();
+                let Takers { all, hosts, addressed } = self.orders.entry(audience.clone()).or_default();
                 all.streams.insert(id);
-                if let (Recipients::ActorType(_), Some(address)) = (&audience.recipients, &stream.watch.actor_address) {
-                    let new = || (ActorHost::new(address.clone()), RoundRobin::default());
-                    hosts.entry(address.clone()).or_insert_with(new).1.streams.insert(id);
+                let host = stream.watch.actor_address.as_ref().and_then(|address| self.hosts.get_key_value(address));
+                if let (Recipients::ActorType(_), Some((address, (host, _)))) = (&audience.recipients, host) {
+                    let (_, own) =
+                        hosts.entry(address.clone()).or_insert_with(|| (host.clone(), RoundRobin::default()));
+                    *addressed += usize::from(own.streams.insert(id));
                 }
             }
         }
@@ -180,9 +200,8 @@ impl Streams {
     /// Returns the stream that gets a job: one of the host that owns its actor, or else `next`. Any other host would
     /// forward the reminder. Records the choice, so that the next job goes to another stream.
     pub fn take_turn(&mut self, target: &Target, next: StreamId) -> StreamId {
-        let Some(Takers { all, hosts }) = self.orders.get_mut(&target.audience) else { return next };
-        let are_all_known = hosts.values().map(|(_, own)| own.streams.len()).sum::<usize>() == all.streams.len();
-        if hosts.len() > 1 && are_all_known {
+        let Some(Takers { all, hosts, addressed }) = self.orders.get_mut(&target.audience) else { return next };
+        if (2..=MOST_HOSTS).contains(&hosts.len()) && *addressed == all.streams.len() {
             let actor = match self.list.authority(Some(&target.audience.namespace)) {
                 Authority::Ring => Actor::on_ring(&target.actor_id),
                 Authority::Scheduler(_) => Actor::Rendezvous(&target.actor_id),
@@ -224,14 +243,16 @@ impl Streams {
 }
 
 fn leave(orders: &mut HashMap<Audience, Takers>, audience: &Audience, id: StreamId, watch: &Watch) {
-    let Some(Takers { all, hosts }) = orders.get_mut(audience) else { return };
+    let Some(Takers { all, hosts, addressed }) = orders.get_mut(audience) else { return };
     all.streams.remove(&id);
     if let Some(address) = &watch.actor_address
         && let Some((_, own)) = hosts.get_mut(address)
         && own.streams.remove(&id)
-        && own.streams.is_empty()
     {
-        hosts.remove(address);
+        *addressed -= 1;
+        if own.streams.is_empty() {
+            hosts.remove(address);
+        }
     }
     if all.streams.is_empty() {
         orders.remove(audience);

@@ -185,10 +185,11 @@ impl Scheduler for SidecarService {
         Reservation::of(&request).map_or(Ok(()), |memory| memory.reserve(STREAM_SIZE + initial.encoded_len()))?;
         let (outbox, deliveries) = outbox();
         let budget = Reservation::of(&request).map(Reservation::budget);
+        let registration = self.sidecars.as_ref().map(|sidecars| sidecars.register(peer::of(&request), &initial));
         let results = request.into_inner().boxed();
         self.hub.send(Input::StreamOpened { watch: watch.into(), outbox, results }).await;
         let messages = Messages::stream(deliveries, self.leader.jobs().clone(), self.hub.clone(), budget);
-        let Some(registration) = self.sidecars.as_ref().map(|sidecars| sidecars.register(&initial)) else {
+        let Some(registration) = registration else {
             return Ok(Response::new(messages));
         };
         Ok(Response::new(messages.inspect(move |_| _ = &registration).boxed()))

@@ -59,6 +59,7 @@ impl Hub {
         }
         self.streams_reported(self.parts.replica.id());
         self.check_connections();
+        self.check_hosts();
     }
 
     pub(super) fn step_down(&mut self) {
@@ -121,7 +122,7 @@ impl Hub {
         let known = self.hosts.borrow().clone();
         let replicas = leader.hosts.update(present, clock::read().uptime).unwrap_or(&known.replicas).clone();
         let ring_namespaces = self.parts.replica.machine.with(|state| state.actor_tables().ring_namespaces());
-        let list = HostList { replicas, ring_namespaces };
+        let list = HostList { replicas, ring_namespaces, is_stand_in: false };
         if list != known && !list.replicas.is_empty() {
             self.followers.send_to_all(&messages::hosts(&list));
             self.set_hosts(list);

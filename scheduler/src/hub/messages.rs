@@ -19,7 +19,7 @@ pub fn delivery(stream: u64, job: &Job) -> LeaderMessage {
 }
 
 /// Tells a follower the list of replicas for its sidecars.
-pub fn hosts(HostList { replicas, ring_namespaces }: &HostList) -> LeaderMessage {
+pub fn hosts(HostList { replicas, ring_namespaces, .. }: &HostList) -> LeaderMessage {
     LeaderMessage::Hosts(Hosts {
         generations: replicas.iter().map(|(address, listed)| (address.to_string(), listed.generation)).collect(),
         offers: replicas.iter().map(|(address, listed)| (address.to_string(), write_offer(&listed.offer))).collect(),
@@ -35,6 +35,7 @@ pub fn read_hosts(Hosts { generations, mut offers, ring_namespaces }: Hosts) -> 
     HostList {
         replicas: replicas.collect(),
         ring_namespaces: Arc::new(ring_namespaces.into_iter().map(Into::into).collect()),
+        is_stand_in: false,
     }
 }
 

@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use self::cluster::{Cluster, SCHEDULER};
-use crate::placement::ActorHost;
+use crate::placement::{ActorHost, watch_jobs};
 use crate::server::Server;
 use crate::sidecar::{Sidecar, once};
 
@@ -117,6 +117,17 @@ async fn no_app_hosts_actors_for_another_app_or_namespace() {
         let refusal = ActorHost::try_open(&claimed, "h2", &[actor_type]).await.err().expect("it is refused");
         assert_eq!(refusal.code(), Code::PermissionDenied, "{refusal}");
     }
+}
+
+/// Only a connection that fails makes it use the scheduler's protocol.
+#[tokio::test]
+async fn the_port_of_the_placement_service_is_closed_to_a_sidecar_of_1_19() {
+    let port = testkit::free_port();
+    let cluster = Cluster::start_with(&["--placement-enabled", &format!("--placement-port={port}")]).await;
+    let connects = async |app| call(cluster.channel(port, &format!("spiffe://public/ns/ns/{app}")), "/").await.ok();
+    testkit::wait_until("the port is open", crate::sidecar::DEADLINE, || connects("new")).await;
+    let _jobs = watch_jobs(&mut cluster.sidecar("ns", "new"), None, &[]).await;
+    assert_eq!([connects("new").await, connects("old").await], [None, Some(Some(Code::Unimplemented))]);
 }
 
 /// The lowest limit of all streams applies.

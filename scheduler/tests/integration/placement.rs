@@ -28,7 +28,7 @@ async fn start(flags: &[&str]) -> Server {
 }
 
 /// Opens a stream of jobs as a sidecar of 1.19 does. `address`: where it hosts the actor type `a`.
-async fn watch_jobs(sidecar: &mut Sidecar, address: Option<&str>, placement: &[String]) -> Stream {
+pub async fn watch_jobs(sidecar: &mut Sidecar, address: Option<&str>, placement: &[String]) -> Stream {
     let initial = WatchJobsRequestInitial {
         app_id: sidecar.app_id.clone(),
         namespace: sidecar.namespace.clone(),

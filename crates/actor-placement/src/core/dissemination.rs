@@ -140,7 +140,7 @@ impl Dissemination {
             Event::Delivered { streams, order } => self.delivered(now, &streams, order),
             Event::Unwritten { streams } => self.round.start_limits_of(&streams, now, &self.settings.limits),
             Event::Closed { stream } => self.close(now, stream),
-            Event::Cut { stream } => self.hold(now, &[stream], self.settings.notice),
+            Event::Cut { stream, cut } => self.hold(now, &[stream], self.settings.limits.after(cut)),
             Event::Lost { replica } => self.lose(now, replica),
             Event::Resumed { streams } => self.resume(now, streams, &mut out),
             Event::Committed { version } => self.committed(now, version, &mut out),

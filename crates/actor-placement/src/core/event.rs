@@ -8,6 +8,15 @@ use super::message::Message;
 use super::replica_streams::StreamState;
 use super::stream::StreamId;
 
+/// How a stream of a 1.19 sidecar ended without its last word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cut {
+    /// The sidecar may not know yet: the connection was silent, or the replica ended the stream.
+    Silent,
+    /// The connection was closed. A sidecar does that before it ends its turns, if it is told of another leader.
+    Broken,
+}
+
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The first message of a stream was accepted.
@@ -20,8 +29,8 @@ pub enum Event {
     Unwritten { streams: Vec<StreamId> },
     /// The sidecar closed the stream (half-close, cancel or reset), sent a refused message, or did not read.
     Closed { stream: StreamId },
-    /// The stream has ended, and its sidecar may not know yet: the connection was silent, or the replica ended it.
-    Cut { stream: StreamId },
+    /// The stream has ended, and its sidecar may still run actors.
+    Cut { stream: StreamId, cut: Cut },
     /// A replica was lost with all its streams. The sidecars may still run.
     Lost { replica: u64 },
     /// Streams that a replica kept open while the leader changed, or while the replica could not reach the leader.

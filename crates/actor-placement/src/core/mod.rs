@@ -42,7 +42,7 @@ pub use authorize::{Claim, Refusal, authorize};
 pub use bounds::{Bounds, Excess, LONGEST_NAME, MOST_TYPE_BYTES, MOST_TYPES};
 pub use command::{Command, EndReason, Order, OrderId, OrderKind, Record, RoundSummary};
 pub use dissemination::{Counts, Dissemination};
-pub use event::Event;
+pub use event::{Cut, Event};
 pub use host::{Entry, Host, SidecarVersion};
 pub use invariants::Violation;
 pub use lease::{GRACE, LEASE, Lease, STREAMS_GONE_AFTER};

@@ -47,13 +47,13 @@ impl Dissemination {
                 true
             }
             (Protocol::Rendezvous, _) | (_, Protocol::Ring) => true,
-            _ if self.is_vacant() => {
+            _ if self.is_vacant() && (self.tables.version() == 0 || self.is_forgotten()) => {
                 self.protocol = Protocol::Rendezvous;
                 true
             }
             _ => {
                 // Sidecars learn the protocol from the ledger, and streams without actor types have caused no record.
-                if self.tables.current().hosts.is_empty() && !self.streams.is_empty() {
+                if self.tables.current().hosts.is_empty() {
                     self.pacing.force();
                 }
                 false
@@ -87,7 +87,7 @@ mod tests {
     use std::time::Duration;
 
     use super::super::SidecarVersion::{V117, V119};
-    use super::super::{Event, Host, Ledger, Message, Operation, Order, Record, Settings};
+    use super::super::{Cut, Event, Host, Ledger, Message, Operation, Order, Record, Settings};
     use super::*;
 
     /// A namespace whose records are committed at once, and whose sidecars acknowledge at once.
@@ -213,18 +213,23 @@ mod tests {
         assert_eq!((namespace.ledger.version, namespace.ledger.protocol), (1, Protocol::Ring));
         namespace.step(Event::Closed { stream: id(1) });
         namespace.open(3, "h2", V119, &["a"]);
-        assert_eq!((namespace.tables().pop(), namespace.ledger.protocol), (Some((3, 1)), Protocol::Rendezvous));
+        assert_eq!(namespace.ended.len(), 2, "the older one may come back");
+        namespace.wait(Settings::default().forget);
+        namespace.open(4, "h2", V119, &["a"]);
+        assert_eq!((namespace.tables().pop(), namespace.ledger.protocol), (Some((4, 1)), Protocol::Rendezvous));
     }
 
     #[test]
     fn a_silent_host_keeps_its_actors_until_it_must_have_noticed() {
-        let Settings { notice, limits, .. } = Settings::default();
-        let mut namespace = Namespace::with_two_hosts(V119);
-        namespace.step(Event::Cut { stream: id(2) });
-        namespace.wait(notice.saturating_sub(Duration::from_secs(1)));
-        assert_eq!(namespace.tables(), []);
-        namespace.wait(Duration::from_secs(2));
-        assert_eq!(namespace.tables(), [(1, 1)]);
+        let (limits, notice) = (Settings::default().limits, Duration::from_secs(13));
+        for (cut, held) in [(Cut::Silent, notice), (Cut::Broken, Duration::from_millis(2500))] {
+            let mut namespace = Namespace::with_two_hosts(V119);
+            namespace.step(Event::Cut { stream: id(2), cut });
+            namespace.wait(held.saturating_sub(Duration::from_millis(1)));
+            assert_eq!(namespace.tables(), []);
+            namespace.wait(Duration::from_secs(1));
+            assert_eq!(namespace.tables(), [(1, 1)]);
+        }
 
         let mut namespace = Namespace::with_two_hosts(V119);
         namespace.silent.push(2);

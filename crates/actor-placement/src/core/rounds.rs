@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::command::{Command, EndReason, Order, Record};
 use super::dissemination::Dissemination;
+use super::event::Cut;
 use super::host::SidecarVersion;
 use super::moment::Moment;
 use super::phase::Phase;
@@ -354,7 +355,7 @@ impl Dissemination {
             let limit = limits.of(phase, sidecar_version);
             if sidecar_version == SidecarVersion::V119 {
                 // Earlier sidecars send no pings, so no time would be long enough.
-                self.hold(now, &late, self.settings.notice);
+                self.hold(now, &late, limits.after(Cut::Silent));
             }
             self.end(now, late, EndReason::DisseminationTimeout { sidecar_version, limit, version }, out);
         }

@@ -3,8 +3,14 @@
 use std::time::Duration;
 
 use super::bounds::Bounds;
+use super::event::Cut;
 use super::host::SidecarVersion;
 use super::phase::Phase;
+
+/// A 1.19 sidecar notices a silence of this length.
+const NOTICED_AFTER: Duration = Duration::from_secs(15);
+/// It then ends its turns within 2 s by default.
+const DRAIN: Duration = Duration::from_millis(2500);
 
 /// Time limits, by phase and sidecar version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +44,15 @@ impl Limits {
         }
     }
 
+    /// How long a host stays in the table after its stream was cut.
+    pub fn after(&self, cut: Cut) -> Duration {
+        match cut {
+            Cut::Broken => DRAIN,
+            // The silence has lasted for one of the limits, or until the keepalive ended it, which takes longer.
+            Cut::Silent => NOTICED_AFTER.saturating_sub(self.lock.min(self.disseminate)) + DRAIN,
+        }
+    }
+
     /// Op-less test clients have one limit for the whole round.
     pub const fn of(&self, phase: Phase, sidecar_version: SidecarVersion) -> Duration {
         match (phase, sidecar_version) {
@@ -56,9 +71,6 @@ pub struct Settings {
     pub coalesce_window: Duration,
     /// How long a host stays in the table after its replica was lost.
     pub hold: Duration,
-    /// How long a host stays in the table after its stream was cut. A 1.19 sidecar notices a silence of 15 s, of which
-    /// 4.5 s or more are over by then, and ends its turns within 2 s.
-    pub notice: Duration,
     /// How long a namespace without streams and hosts is remembered. Must be longer than a replica can keep streams
     /// without a leader, because versions start at 1 again.
     pub forget: Duration,
@@ -71,7 +83,6 @@ impl Default for Settings {
             bounds: Bounds::default(),
             coalesce_window: Duration::ZERO,
             hold: Duration::from_secs(30),
-            notice: Duration::from_secs(13),
             forget: Duration::from_mins(5),
         }
     }

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tonic::codec::Streaming;
 use tonic::{Code, Status};
 
-use crate::core::{Protocol, SidecarVersion, StreamId, authorize};
+use crate::core::{Cut, Protocol, SidecarVersion, StreamId, authorize};
 use crate::hub::{HubHandle, Input, NamespaceHandle};
 use crate::metrics::{OfReason, Refused};
 use crate::outbox::Outbox;
@@ -59,9 +59,14 @@ impl Messages {
         }
     }
 
-    /// Whether the sidecar may not have noticed the end, but certainly will. Those of the ring send no pings.
-    fn were_cut(&self) -> bool {
-        matches!(self, Self::Rendezvous { last_read, .. } if last_read.elapsed() > SILENCE)
+    /// Whether the sidecar may still run actors after this end. No time would be long enough for those of the ring,
+    /// which send no pings.
+    fn cut(&self, ending: &Ending) -> Option<Cut> {
+        match self {
+            Self::Rendezvous { last_read, .. } if last_read.elapsed() > SILENCE => Some(Cut::Silent),
+            Self::Rendezvous { .. } => matches!(ending, Ending::Transport(..)).then_some(Cut::Broken),
+            Self::Ring(_) => None,
+        }
     }
 }
 
@@ -169,8 +174,10 @@ impl Reader {
             };
             let (input, is_last) = match self.check(read) {
                 Ok(message) => (Input::Received { stream, message: wire::message(message) }, false),
-                Err(ending) if self.messages.were_cut() => (Input::Cut { stream, ending }, true),
-                Err(ending) => (Input::Closed { stream, ending }, true),
+                Err(ending) => match self.messages.cut(&ending) {
+                    Some(cut) => (Input::Cut { stream, cut, ending }, true),
+                    None => (Input::Closed { stream, ending }, true),
+                },
             };
             hub.send(input).await;
             if is_last {

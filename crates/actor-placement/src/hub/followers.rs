@@ -12,7 +12,7 @@ use super::SILENCE_LIMIT;
 use super::context::Context;
 use super::local_streams::by_namespace;
 use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Streams, ToFollower};
-use crate::core::{Event, Moment, StreamId, StreamState};
+use crate::core::{Cut, Event, Moment, StreamId, StreamState};
 use crate::metrics::OfReplica;
 use crate::status::{Ending, status};
 
@@ -131,8 +131,9 @@ impl Followers {
             FollowerMessage::Closed(seq) => {
                 link.streams.remove(&seq).map(|namespace| (namespace, Event::Closed { stream: of(seq) }))
             }
-            FollowerMessage::Cut(seq) => {
-                link.streams.remove(&seq).map(|namespace| (namespace, Event::Cut { stream: of(seq) }))
+            FollowerMessage::Silent(seq) | FollowerMessage::Broken(seq) => {
+                let cut = if matches!(message, FollowerMessage::Silent(_)) { Cut::Silent } else { Cut::Broken };
+                link.streams.remove(&seq).map(|namespace| (namespace, Event::Cut { stream: of(seq), cut }))
             }
         };
         event.into_iter().collect()

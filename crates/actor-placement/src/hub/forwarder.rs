@@ -13,7 +13,7 @@ use super::context::Context;
 use super::local_streams::LocalStreams;
 use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Received, Stream, Streams, ToLeader};
 use super::translator::Delivery;
-use crate::core::{Message, Moment, StreamId, StreamState};
+use crate::core::{Cut, Message, Moment, StreamId, StreamState};
 use crate::status::Ending;
 
 /// With more unsent messages to the leader, those of sidecars wait. Each may have 64 KiB, and a leader may need 0.1 ms
@@ -114,10 +114,13 @@ impl Forwarder {
         self.send(FollowerMessage::Closed(stream.seq));
     }
 
-    /// The stream has ended, and its sidecar may not know yet. A leader that does not get this holds the host anyway.
-    pub fn cut(&mut self, local: &mut LocalStreams, stream: StreamId) {
+    /// The stream has ended, and its sidecar may still run actors. A leader that does not get this holds the host anyway.
+    pub fn cut(&mut self, local: &mut LocalStreams, stream: StreamId, cut: Cut) {
         local.forget(stream);
-        self.send(FollowerMessage::Cut(stream.seq));
+        self.send(match cut {
+            Cut::Silent => FollowerMessage::Silent(stream.seq),
+            Cut::Broken => FollowerMessage::Broken(stream.seq),
+        });
     }
 
     /// Does nothing without a link.

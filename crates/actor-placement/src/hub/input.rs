@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::Uplink;
 use super::messages::{Announce, FollowerMessage, LeaderMessage, ToFollower};
-use crate::core::{Host, Message, Protocol, SidecarVersion, StreamId};
+use crate::core::{Cut, Host, Message, Protocol, SidecarVersion, StreamId};
 use crate::outbox::Outbox;
 use crate::status::Ending;
 
@@ -31,9 +31,10 @@ pub enum Input {
         stream: StreamId,
         ending: Ending,
     },
-    /// The same after a silence of the connection, which the sidecar may not have noticed yet.
+    /// The same, while the sidecar may still run actors.
     Cut {
         stream: StreamId,
+        cut: Cut,
         ending: Ending,
     },
     FollowerConnected {

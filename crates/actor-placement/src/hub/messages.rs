@@ -11,7 +11,7 @@ use crate::core::{Host, Message, Moment, Operation, OrderId, OrderKind, SidecarV
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ToLeader {
-    #[prost(oneof = "FollowerMessage", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "FollowerMessage", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub message: Option<FollowerMessage>,
 }
 
@@ -37,9 +37,11 @@ pub enum FollowerMessage {
     /// Orders still wait to be written to these streams.
     #[prost(message, tag = "7")]
     Unwritten(Streams),
-    /// This stream has ended, and its sidecar may not know yet. Only the scheduler sends it.
+    /// This stream was [cut](crate::core::Cut) in one of the two ways. Only the scheduler sends these.
     #[prost(uint64, tag = "8")]
-    Cut(u64),
+    Silent(u64),
+    #[prost(uint64, tag = "9")]
+    Broken(u64),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

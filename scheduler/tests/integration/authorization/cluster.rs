@@ -80,8 +80,9 @@ impl Ca for Signer {
         &self,
         request: Request<SignCertificateRequest>,
     ) -> Result<Response<SignCertificateResponse>, Status> {
+        let id = format!("spiffe://localhost/ns/default/{}", request.get_ref().id);
         Ok(Response::new(SignCertificateResponse {
-            workload_certificate: self.0.sign(&request.get_ref().certificate_signing_request, SCHEDULER).into_bytes(),
+            workload_certificate: self.0.sign(&request.get_ref().certificate_signing_request, &id).into_bytes(),
             trust_chain_certificates: vec![self.0.root_pem().into_bytes()],
             ..SignCertificateResponse::default()
         }))
