@@ -135,6 +135,16 @@ async fn a_server_whose_versions_expire_at_once_is_listed_seldom() {
     assert!(rig.lists() <= 27, "{} lists in ten minutes", rig.lists());
 }
 
+/// As the API server in upstream's tests writes an empty list.
+#[tokio::test(start_paused = true)]
+async fn a_list_whose_items_are_null_is_empty_also_without_a_version() {
+    let rig = Rig::new();
+    rig.server.fail(at_both(Fault::Proxy(200, r#"{"metadata": {}, "items": null}"#)));
+    seconds(1).await;
+    assert!(rig.health.borrow().is_synced);
+    rig.assert_seen(&[]);
+}
+
 /// As the API server in upstream's tests does.
 #[tokio::test(start_paused = true)]
 async fn a_server_that_answers_a_watch_with_a_list_without_a_version_is_listed_seldom() {
