@@ -1,0 +1,109 @@
+//! Asks sidecars and placement about apps and actors.
+
+use anyhow::{Context as _, Result, bail};
+use futures::StreamExt as _;
+use futures::future::join_all;
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+use crate::core::actors::{Actors, REPLICATION_FACTOR};
+use crate::core::app::{self, App, AppPod};
+use crate::core::certificate::Certificate;
+use crate::core::pod::{Container, Pod};
+use crate::core::resource::Survey;
+use crate::core::seen::{Seen, Unseen};
+use crate::core::service::Role;
+use crate::core::sidecar::Sidecar;
+use crate::forward::Port;
+use crate::{control_plane, jobs};
+
+/// Pods that are asked at a time.
+const CONCURRENT: usize = 32;
+/// The part of the remaining time that one pod may take, so that a dead node leaves time for the others.
+const PATIENCE: f32 = 0.2;
+
+fn port(pod: &Pod, number: impl FnOnce(&Container) -> u16) -> Seen<Port<'_>> {
+    let container = pod.container.as_ref().ok_or_else(|| Unseen::Failed("the pod has no sidecar".into()))?;
+    Ok(Port { pod, number: number(container) })
+}
+
+/// Asks the port for probes, which needs no API token.
+async fn sidecar(cluster: &Cluster, mut pod: Pod, anchors: &[Certificate]) -> Sidecar {
+    let cluster = cluster.within_part(PATIENCE);
+    let ask =
+        async { port(&pod, |daprd| daprd.port("--dapr-public-port", 3501))?.json(&cluster, "/v1.0/metadata").await };
+    let reported = ask.await;
+    cluster.explain_exit(&mut pod).await;
+    Sidecar::new(&pod, reported, anchors)
+}
+
+async fn ask_all(cluster: &Cluster, pods: Vec<Pod>) -> Vec<Sidecar> {
+    let anchors = control_plane::anchors(cluster).await.unwrap_or_default();
+    futures::stream::iter(pods).map(|pod| sidecar(cluster, pod, &anchors)).buffered(CONCURRENT).collect().await
+}
+
+async fn pods(cluster: &Cluster, namespace: Option<&str>) -> Result<Vec<Pod>> {
+    cluster.app_pods(namespace).await.context("cannot list the pods")
+}
+
+pub async fn sidecars(cluster: &Cluster, namespace: Option<&str>) -> Result<Vec<Sidecar>> {
+    Ok(ask_all(cluster, pods(cluster, namespace).await?).await)
+}
+
+/// The beginnings of the keys of an app's jobs.
+fn job_prefixes(namespace: &str, app_id: &str, sidecars: &[Sidecar]) -> Vec<String> {
+    let reports = sidecars.iter().filter_map(|sidecar| sidecar.reported.as_ref().ok());
+    let types =
+        reports.flat_map(|reported| &reported.actor_runtime.active_actors).map(|actors| actors.actor_type.as_str());
+    crate::core::jobs::of_app(namespace, app_id, types.collect::<std::collections::BTreeSet<_>>().into_iter())
+}
+
+/// The same by asking its sidecars.
+pub async fn jobs_of(cluster: &Cluster, app_id: &str) -> Result<Vec<String>> {
+    let mut pods = pods(cluster, Some(&cluster.namespace)).await?;
+    pods.retain(|pod| pod.app_id.as_deref() == Some(app_id));
+    let sidecars = ask_all(cluster, pods).await;
+    if sidecars.iter().all(|sidecar| sidecar.reported.is_err()) {
+        eprintln!("warning: no sidecar of this app reports its actor types, so reminders are left out");
+    }
+    Ok(job_prefixes(&cluster.namespace, app_id, &sidecars))
+}
+
+pub async fn describe(cluster: &Cluster, survey: &Survey, (namespace, app_id): (&str, &str)) -> Result<App> {
+    if let Some(reason) = app::unknown(survey, namespace, app_id) {
+        bail!(reason);
+    }
+    let pods: Vec<Pod> = survey.apps().remove(&(namespace, app_id)).into_iter().flatten().cloned().collect();
+    let certificate = |pod: Pod| async move {
+        port(&pod, Container::internal_port)?.certificate(&cluster.within_part(PATIENCE)).await
+    };
+    let certificates = futures::stream::iter(pods.clone()).map(certificate).buffered(CONCURRENT).collect::<Vec<_>>();
+    let (sidecars, certificates) = tokio::join!(ask_all(cluster, pods), certificates);
+    let jobs =
+        jobs::read(&cluster.within_part(PATIENCE), &job_prefixes(namespace, app_id, &sidecars), jobs::LIMIT).await;
+    let pods = sidecars.into_iter().zip(certificates).map(|(sidecar, certificate)| AppPod { sidecar, certificate });
+    Ok(App::new(survey, (namespace, app_id), pods.collect(), jobs))
+}
+
+/// The leader's tables, if placement serves them.
+async fn tables(cluster: &Cluster, placement: &[Pod]) -> Option<Value> {
+    let ask = |pod| async move {
+        let port = port(pod, |container| container.health_port).ok()?;
+        pod.container.as_ref()?.has_switch("--metadata-enabled").then_some(())?;
+        port.json::<Value>(cluster, "/placement/state").await.ok()?.get_mut("tables").map(Value::take)
+    };
+    join_all(placement.iter().map(ask)).await.into_iter().flatten().next()
+}
+
+/// With the number of virtual nodes of a host, which only the pods of placement tell.
+pub async fn actors(cluster: &Cluster, namespace: Option<&str>) -> Result<(Actors, Seen<u32>)> {
+    let placement = control_plane::pods(cluster, Role::Placement).await;
+    let brief = cluster.within_part(PATIENCE);
+    let (sidecars, tables) =
+        tokio::join!(sidecars(cluster, namespace), tables(&brief, placement.as_deref().unwrap_or_default()));
+    let sidecars = sidecars?;
+    let actors =
+        tables.map_or_else(|| Actors::reported_by(&sidecars), |tables| Actors::placed(&tables, namespace, &sidecars));
+    let factor = |pod: &Pod| pod.container.as_ref()?.flag("--replicationFactor")?.parse().ok();
+    Ok((actors, placement.map(|pods| pods.iter().find_map(factor).unwrap_or(REPLICATION_FACTOR))))
+}

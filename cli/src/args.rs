@@ -1,0 +1,185 @@
+//! The command line.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Parser, Subcommand, ValueEnum};
+
+use crate::analyze;
+
+/// Tells whether Dapr is healthy, what is wrong, and why.
+#[derive(Parser)]
+#[command(name = "kubectl-dapr", bin_name = "kubectl dapr")]
+pub struct Args {
+    #[command(subcommand)]
+    pub command: Command,
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(next_help_heading = "Cluster")]
+pub struct Connection {
+    /// The namespace of the apps; by default that of the context.
+    #[arg(short, long, global = true, value_parser = name)]
+    pub namespace: Option<String>,
+    /// Show the apps of all namespaces.
+    #[arg(short = 'A', long, global = true)]
+    pub all_namespaces: bool,
+    /// The namespace of the control plane; by default that of the Deployment dapr-operator.
+    #[arg(long, global = true, value_name = "NAMESPACE", env = "DAPR_NAMESPACE", value_parser = name)]
+    pub dapr_namespace: Option<String>,
+    /// A kubeconfig file, instead of KUBECONFIG or ~/.kube/config.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+    /// A context of the kubeconfig.
+    #[arg(long, global = true)]
+    pub context: Option<String>,
+    /// A cluster of the kubeconfig.
+    #[arg(long, global = true)]
+    pub cluster: Option<String>,
+    /// A user of the kubeconfig.
+    #[arg(long, global = true)]
+    pub user: Option<String>,
+    /// A user to impersonate.
+    #[arg(long = "as", global = true, value_name = "USER")]
+    pub as_user: Option<String>,
+    /// A group to impersonate; can be repeated.
+    #[arg(long, global = true, value_name = "GROUP")]
+    pub as_group: Vec<String>,
+    /// Time for all answers, such as 30s or 2m; by default 4s for check, and otherwise 30s.
+    #[arg(long, visible_alias = "request-timeout", global = true, value_name = "TIME", value_parser = duration)]
+    pub timeout: Option<Duration>,
+}
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Check the control plane and the sidecars. Exits with 1 if a check fails.
+    Check {
+        /// Check whether this release can be installed, or replace the installed one.
+        #[arg(long)]
+        pre: bool,
+        /// Also exit with 1 after a warning, and if something could not be checked.
+        #[arg(long)]
+        strict: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Find mistakes in manifests, or in the cluster.
+    Analyze(analyze::Args),
+    /// Show all about one thing.
+    #[command(subcommand)]
+    Describe(Described),
+    /// List the sidecars, and what they are connected to.
+    Sidecars(Output),
+    /// List the actor types, or find the pod of an actor.
+    Actors {
+        /// Show the pod in which this actor is or would be activated.
+        #[arg(long, value_name = "TYPE/ID", value_parser = actor)]
+        owner: Option<(String, String)>,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// List jobs and reminders, the latest ones first.
+    Jobs {
+        /// Only the jobs of this app, and the reminders of its actor types.
+        #[arg(long, value_name = "APP_ID")]
+        app: Option<String>,
+        /// Read at most this many jobs, and as many reminders.
+        #[arg(long, value_name = "NUMBER", default_value_t = crate::jobs::LIMIT, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Save all jobs and the certificate authority, with its private key.
+    Backup {
+        /// A folder that does not exist yet.
+        folder: PathBuf,
+        /// Save only this part.
+        #[arg(long, value_name = "PART")]
+        only: Option<Part>,
+    },
+    /// Restore a backup. No job is replaced or deleted.
+    Restore {
+        /// A folder that `backup` has written.
+        folder: PathBuf,
+        /// Restore only this part.
+        #[arg(long, value_name = "PART")]
+        only: Option<Part>,
+        /// Replace a different CA of the cluster. Sidecars that trust only that one must be restarted.
+        #[arg(long)]
+        replace_ca: bool,
+    },
+    /// Serve all this as read-only web pages on this machine.
+    Ui {
+        /// The port on 127.0.0.1; by default a free one.
+        #[arg(long, default_value_t = 0, hide_default_value = true)]
+        port: u16,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum Described {
+    /// Its pods, what it gets and does not get, its actor types, jobs and findings.
+    App {
+        /// As in the annotation dapr.io/app-id.
+        app_id: String,
+        #[command(flatten)]
+        output: Output,
+    },
+}
+
+#[derive(clap::Args, Clone, Copy)]
+pub struct Output {
+    /// The format.
+    #[arg(short = 'o', long = "output", default_value = "text")]
+    pub format: Format,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    Text,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Part {
+    Jobs,
+    Ca,
+}
+
+/// The name of a namespace, which becomes a part of paths.
+pub fn name(text: &str) -> Result<String, &'static str> {
+    let is_valid =
+        (1..=63).contains(&text.len()) && text.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    if is_valid { Ok(text.into()) } else { Err("allowed are 1 to 63 lower-case letters, digits and `-`") }
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let parsed = text.parse::<jiff::SignedDuration>().or_else(|_| format!("{text}s").parse()).ok();
+    let allowed = parsed.filter(|time| time.is_positive() && time.as_hours() < 24);
+    allowed.map(jiff::SignedDuration::unsigned_abs).ok_or("allowed is a time above 0s and below 24h, such as 30s or 2m")
+}
+
+fn actor(text: &str) -> Result<(String, String), &'static str> {
+    let parts = text.split_once('/').filter(|(kind, id)| !kind.is_empty() && !id.is_empty());
+    parts.map(|(kind, id)| (kind.into(), id.into())).ok_or("expected the actor's type, a slash and its ID")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn the_flags_of_the_commands_do_not_collide() {
+        Args::command().debug_assert();
+    }
+
+    #[test]
+    fn a_timeout_has_a_unit_or_is_in_seconds() {
+        assert_eq!(["90", "1m30s"].map(duration), [Ok(Duration::from_secs(90)); 2]);
+        assert!(["0", "-1s", "soon", "24h"].map(duration).iter().all(Result::is_err));
+    }
+}

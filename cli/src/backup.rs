@@ -1,0 +1,202 @@
+//! `backup` and `restore`: a folder with the jobs, the CA, and their checksums.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use aws_lc_rs::digest;
+use http::Method;
+use proto::jobs::v1::backups_client::BackupsClient;
+use proto::jobs::v1::{BackupChunk, SaveBackup};
+use serde_json::Value;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use crate::args::Part;
+use crate::cluster::{Cluster, collection};
+use crate::core::backup::{CA, CaStep, JOBS, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums};
+use crate::core::seen::optional;
+use crate::jobs;
+
+const CHUNK: usize = 64 << 10;
+/// A transfer may take any time, but not stall for longer. Also the time for a request after a transfer.
+const STALL: Duration = Duration::from_mins(1);
+
+fn refused(status: &Status) -> anyhow::Error {
+    if status.code() == Code::Unimplemented {
+        return anyhow!(
+            "this scheduler has no backups, because it is upstream's or of an earlier release: \
+             use --only ca, and `dapr scheduler export` for the jobs"
+        );
+    }
+    anyhow!(jobs::explained(status))
+}
+
+/// A new file that only its owner may read.
+fn create(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create_new(true).open(path)
+}
+
+fn write(path: &Path, text: &str) -> Result<()> {
+    let written = create(path).and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
+    written.with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// The next bytes of a file; `None` at its end.
+fn next_chunk(file: &mut File) -> io::Result<Option<Vec<u8>>> {
+    let mut chunk = vec![0; CHUNK];
+    let length = file.read(&mut chunk)?;
+    chunk.truncate(length);
+    Ok((length > 0).then_some(chunk))
+}
+
+fn sum(path: &Path) -> Result<String> {
+    let mut hash = digest::Context::new(&digest::SHA256);
+    let mut file = File::open(path).with_context(|| path.display().to_string())?;
+    while let Some(chunk) = next_chunk(&mut file).with_context(|| path.display().to_string())? {
+        hash.update(&chunk);
+    }
+    Ok(hex::encode(hash.finish()))
+}
+
+async fn stored_ca(cluster: &Cluster) -> Result<Option<Value>> {
+    let secret = optional(cluster.own_object("v1", "secrets", SECRET).await);
+    secret.with_context(|| format!("cannot read the Secret {SECRET}"))
+}
+
+/// The scheduler ends the stream without an error only after the whole file.
+async fn save_jobs(cluster: &Cluster, mut file: File) -> Result<()> {
+    let stalled = "the scheduler has sent nothing for a minute";
+    let mut client = BackupsClient::new(jobs::scheduler(cluster).await.context("cannot reach the scheduler")?);
+    let answer = timeout(STALL, client.save(SaveBackup {})).await.context(stalled)?;
+    let mut chunks = answer.map_err(|status| refused(&status))?.into_inner();
+    while let Some(chunk) =
+        timeout(STALL, chunks.message()).await.context(stalled)?.map_err(|status| refused(&status))?
+    {
+        file.write_all(&chunk.data).context("cannot write the jobs")?;
+    }
+    Ok(file.sync_all()?)
+}
+
+/// The folder gets its name only when it is complete.
+pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Result<()> {
+    ensure!(folder.symlink_metadata().is_err(), "{} exists, and is not overwritten", folder.display());
+    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let draft = tempfile::Builder::new().prefix("dapr-backup-").suffix(".unfinished").tempdir_in(parent);
+    let draft = draft.map_err(|error| anyhow!("cannot create a folder in {}: {}", parent.display(), error.kind()))?;
+    let mut files = Vec::new();
+    if only != Some(Part::Jobs) {
+        let absent = || format!("there is no Secret {SECRET} in the namespace {}", cluster.dapr_namespace());
+        write(&draft.path().join(CA), &format!("{:#}\n", saved_ca(&stored_ca(cluster).await?.with_context(absent)?)?))?;
+        files.push(CA);
+    }
+    if only != Some(Part::Ca) {
+        save_jobs(cluster, create(&draft.path().join(JOBS))?).await?;
+        files.push(JOBS);
+    }
+    let sums: Result<BTreeMap<_, _>> = files.iter().map(|file| Ok((*file, sum(&draft.path().join(file))?))).collect();
+    write(&draft.path().join(SUMS), &write_sums(&sums?))?;
+    fs::rename(draft.path(), folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    for file in files {
+        let what = if file == CA { "the CA, with its private key" } else { "the jobs, with their data" };
+        eprintln!("saved {what}: {}", folder.join(file).display());
+    }
+    Ok(())
+}
+
+/// A backup whose wanted files are intact.
+pub struct Verified<'a> {
+    folder: &'a Path,
+    has_jobs: bool,
+    ca: Option<Value>,
+}
+
+impl<'a> Verified<'a> {
+    pub fn open(folder: &'a Path, only: Option<Part>) -> Result<Self> {
+        let sums = fs::read_to_string(folder.join(SUMS));
+        let sums =
+            sums.with_context(|| format!("{} is no folder of `kubectl dapr backup`: {SUMS}", folder.display()))?;
+        let mut sums = read_sums(&sums)?;
+        let wanted = only.map(|part| if part == Part::Ca { CA } else { JOBS });
+        sums.retain(|file, _| wanted.is_none_or(|wanted| wanted == *file));
+        ensure!(!sums.is_empty(), "the backup has no {}", wanted.unwrap_or("files"));
+        for (file, expected) in &sums {
+            let path = folder.join(file);
+            ensure!(sum(&path)? == *expected, "{} does not match {SUMS}; nothing was restored", path.display());
+        }
+        let ca = sums.contains_key(CA).then(|| anyhow::Ok(serde_json::from_slice(&fs::read(folder.join(CA))?)?));
+        Ok(Self { folder, has_jobs: sums.contains_key(JOBS), ca: ca.transpose().context(CA)? })
+    }
+
+    /// `may_replace`: whether another CA may be replaced. A refusal comes before any change.
+    pub async fn restore(&self, cluster: &Cluster, may_replace: bool) -> Result<()> {
+        let mut ca = None;
+        if let Some(saved) = &self.ca {
+            let stored = stored_ca(cluster).await?;
+            let step = ca_step(saved, stored.as_ref(), jiff::Timestamp::now())?;
+            if step == CaStep::Replace && !may_replace {
+                bail!(
+                    "the cluster has another CA, so nothing was restored: keep it with --only jobs, or replace it with \
+                     --replace-ca and then restart the sidecars that trust only that one"
+                );
+            }
+            ca = Some((saved, stored.unwrap_or_default(), step));
+        }
+        // A new CA may disturb the scheduler's replicas, and a cluster without one has no scheduler that runs.
+        let ca_first = ca.take_if(|(_, _, step)| *step != CaStep::Replace);
+        if let Some((saved, stored, step)) = ca_first {
+            self.restore_ca(cluster, saved, stored, step).await?;
+        }
+        if self.has_jobs {
+            self.restore_jobs(cluster).await.context("the jobs are not restored; the command can be repeated")?;
+        }
+        if let Some((saved, stored, step)) = ca {
+            self.restore_ca(&cluster.within(STALL), saved, stored, step).await?;
+        }
+        Ok(())
+    }
+
+    async fn restore_ca(&self, cluster: &Cluster, saved: &Value, mut stored: Value, step: CaStep) -> Result<()> {
+        let secrets = collection("v1", "secrets", Some(cluster.dapr_namespace()));
+        if step == CaStep::Replace {
+            let path =
+                self.folder.join(jiff::Timestamp::now().strftime("replaced-ca-%Y-%m-%dT%H-%M-%SZ.json").to_string());
+            write(&path, &format!("{:#}\n", portable(&stored))).context("the CA of the cluster stays")?;
+            eprintln!("saved the CA of the cluster: {}", path.display());
+        }
+        let written = match step {
+            CaStep::Keep => {
+                eprintln!("the cluster has this CA already");
+                return Ok(());
+            }
+            CaStep::Create => cluster.send(Method::POST, &secrets, Some(saved)).await,
+            // The resource version refuses the write if the Secret has changed since the decision.
+            CaStep::Fill | CaStep::Replace => {
+                stored["data"] = saved["data"].clone();
+                cluster.send(Method::PUT, &format!("{secrets}/{SECRET}"), Some(&stored)).await
+            }
+        };
+        written.with_context(|| {
+            format!("cannot write the Secret {SECRET} in the namespace {}", cluster.dapr_namespace())
+        })?;
+        eprintln!("restored the CA; `kubectl dapr check` names the sidecars that need a restart");
+        Ok(())
+    }
+
+    async fn restore_jobs(&self, cluster: &Cluster) -> Result<()> {
+        let mut file = File::open(self.folder.join(JOBS))?;
+        // After a failed read the file ends early, which the scheduler reports.
+        let chunks = std::iter::from_fn(move || next_chunk(&mut file).ok().flatten().map(|data| BackupChunk { data }));
+        let mut client = BackupsClient::new(jobs::scheduler(cluster).await?);
+        let restored =
+            client.restore(futures::stream::iter(chunks)).await.map_err(|status| refused(&status))?.into_inner();
+        eprintln!("jobs stored: {}, existing: {}", restored.stored, restored.existing);
+        Ok(())
+    }
+}

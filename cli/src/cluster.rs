@@ -1,0 +1,196 @@
+//! Requests to the API server, with the user's rights and a deadline.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use http::{Method, Request};
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::{Client, Config};
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use crate::args::Connection;
+use crate::core::pod::{Pod, last_words};
+use crate::core::seen::{Seen, Unseen};
+use crate::core::words::text;
+
+const DEFAULT_DAPR_NAMESPACE: &str = "dapr-system";
+/// Objects in one answer to a list.
+const PAGE: usize = 500;
+
+#[derive(Clone)]
+pub struct Cluster {
+    pub client: Client,
+    /// The address of the API server.
+    pub server: String,
+    /// The namespace of the flag or the context.
+    pub namespace: String,
+    dapr_namespace: Option<String>,
+    deadline: Instant,
+}
+
+/// The path of the objects of a kind, in one namespace or in all.
+pub fn collection(api_version: &str, plural: &str, namespace: Option<&str>) -> String {
+    let root = if api_version.contains('/') { "apis" } else { "api" };
+    let namespace = namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
+    format!("/{root}/{api_version}{namespace}/{plural}")
+}
+
+/// The innermost cause, which the libraries wrap in texts about themselves.
+pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error).to_string()
+}
+
+fn unseen(error: &kube::Error) -> Unseen {
+    let kube::Error::Api(status) = error else { return Unseen::Failed(root_cause(error)) };
+    match (status.code, status.message.split_once(" cannot ")) {
+        (404, _) => Unseen::Absent,
+        (401, _) => Unseen::Failed("the API server does not accept your credentials".into()),
+        (403, Some((who, what))) if who.contains("User \"") => {
+            let what = what.replace(" resource ", " ").replace(" in API group \"\"", "");
+            Unseen::Forbidden(what.replace('"', ""))
+        }
+        _ => Unseen::Failed(status.message.clone()),
+    }
+}
+
+/// For a part of a URL.
+pub fn escaped(text: &str) -> String {
+    let byte = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || byte == b'-' { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    text.bytes().map(byte).collect()
+}
+
+async fn configuration(flags: &Connection) -> Result<Config> {
+    let options =
+        KubeConfigOptions { context: flags.context.clone(), cluster: flags.cluster.clone(), user: flags.user.clone() };
+    let file = match flags.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from) {
+        Ok(file) => file,
+        Err(error) => {
+            let is_chosen =
+                flags.kubeconfig.is_some() || flags.context.is_some() || std::env::var_os("KUBECONFIG").is_some();
+            let in_pod = (!is_chosen).then(Config::incluster).and_then(Result::ok);
+            return in_pod.with_context(|| error.to_string());
+        }
+    };
+    Config::from_custom_kubeconfig(file, &options).await.map_err(|error| anyhow::anyhow!("kubeconfig: {error}"))
+}
+
+impl Cluster {
+    /// Sends no request yet.
+    pub async fn new(flags: &Connection, timeout: Duration) -> Result<Self> {
+        let mut config = configuration(flags).await?;
+        if flags.as_user.is_some() {
+            config.auth_info.impersonate.clone_from(&flags.as_user);
+            config.auth_info.impersonate_groups = Some(flags.as_group.clone());
+        } else if !flags.as_group.is_empty() {
+            bail!("--as-group needs --as");
+        }
+        // A repeated request would turn the reason of a failure into a timeout.
+        config.default_retry = false;
+        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
+        let namespace = flags.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
+        let client = Client::try_from(config).map_err(|error| anyhow::anyhow!("kubeconfig: {error}"))?;
+        let deadline = Instant::now() + timeout;
+        Ok(Self { client, server, namespace, dapr_namespace: flags.dapr_namespace.clone(), deadline })
+    }
+
+    /// The same cluster with another deadline.
+    pub fn within(&self, timeout: Duration) -> Self {
+        Self { deadline: Instant::now() + timeout, ..self.clone() }
+    }
+
+    /// The same for a step after which something remains to be done.
+    pub fn within_part(&self, part: f32) -> Self {
+        self.within(self.deadline.saturating_duration_since(Instant::now()).mul_f32(part))
+    }
+
+    pub async fn in_time<T>(&self, work: impl Future<Output = Seen<T>>) -> Seen<T> {
+        timeout_at(self.deadline, Box::pin(work)).await.unwrap_or(Err(Unseen::Late))
+    }
+
+    /// Finds the control plane, and returns the version of Kubernetes. Fails if the API server does not answer.
+    pub async fn greet(&mut self) -> Result<String> {
+        let (version, operators) = tokio::join!(self.get("/version"), self.operator_namespaces());
+        let version = version.with_context(|| format!("cannot use the API server at {}", self.server))?;
+        match operators.unwrap_or_default().as_slice() {
+            [] => {}
+            [only] => self.dapr_namespace = Some(only.clone()),
+            several => bail!("there are control planes in {}: choose one with --dapr-namespace", several.join(" and ")),
+        }
+        Ok(text(&version["gitVersion"]).into())
+    }
+
+    async fn operator_namespaces(&self) -> Seen<Vec<String>> {
+        if self.dapr_namespace.is_some() {
+            return Ok(Vec::new());
+        }
+        let path = collection("apps/v1", "deployments", None) + "?fieldSelector=metadata.name%3Ddapr-operator";
+        self.within_part(0.5).list(&path, |found| Some(text(&found["metadata"]["namespace"]).into())).await
+    }
+
+    pub fn dapr_namespace(&self) -> &str {
+        self.dapr_namespace.as_deref().unwrap_or(DEFAULT_DAPR_NAMESPACE)
+    }
+
+    async fn request_text(&self, method: Method, path: &str, body: Vec<u8>) -> Seen<String> {
+        let request = Request::builder().method(method).uri(path).header("content-type", "application/json").body(body);
+        let request = request.map_err(|error| Unseen::Failed(error.to_string()))?;
+        self.in_time(async { self.client.request_text(request).await.map_err(|error| unseen(&error)) }).await
+    }
+
+    pub async fn send(&self, method: Method, path: &str, object: Option<&Value>) -> Seen<Value> {
+        let answer = self.request_text(method, path, object.map(Value::to_string).unwrap_or_default().into()).await?;
+        serde_json::from_str(&answer).map_err(|error| Unseen::Failed(format!("the answer is no JSON: {error}")))
+    }
+
+    pub async fn get(&self, path: &str) -> Seen<Value> {
+        self.send(Method::GET, path, None).await
+    }
+
+    /// One object by its name.
+    pub async fn object(&self, collection: &str, name: &str) -> Seen<Value> {
+        self.get(&format!("{collection}/{}", escaped(name))).await
+    }
+
+    /// An object in the namespace of the control plane.
+    pub async fn own_object(&self, api_version: &str, plural: &str, name: &str) -> Seen<Value> {
+        self.object(&collection(api_version, plural, Some(self.dapr_namespace())), name).await
+    }
+
+    /// Lists in pages, and keeps only what `keep` makes of each object.
+    pub async fn list<T>(&self, path: &str, keep: impl Fn(Value) -> Option<T>) -> Seen<Vec<T>> {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let (mut kept, mut next) = (Vec::new(), String::new());
+        loop {
+            let mut page = self.get(&format!("{path}{separator}limit={PAGE}&continue={next}")).await?;
+            next = escaped(text(&page["metadata"]["continue"]));
+            if let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) {
+                kept.extend(items.into_iter().filter_map(&keep));
+            }
+            if next.is_empty() {
+                return Ok(kept);
+            }
+        }
+    }
+
+    /// The pods that use Dapr, by namespace and app.
+    pub async fn app_pods(&self, namespace: Option<&str>) -> Seen<Vec<Pod>> {
+        let mut pods = self.list(&collection("v1", "pods", namespace), |pod| Pod::of_app(&pod)).await?;
+        pods.sort_by(|a, b| (&a.namespace, &a.app_id, &a.name).cmp(&(&b.namespace, &b.app_id, &b.name)));
+        Ok(pods)
+    }
+
+    /// Adds to the trouble of a pod what its container of Dapr said before it exited, if the user may read logs.
+    pub async fn explain_exit(&self, pod: &mut Pod) {
+        let Some(container) = pod.container.as_ref().filter(|container| container.has_exited) else { return };
+        let path = collection("v1", "pods", Some(&pod.namespace));
+        let query =
+            format!("container={}&previous={}&tailLines=20&limitBytes=65536", container.name, container.is_running);
+        let log = self.request_text(Method::GET, &format!("{path}/{}/log?{query}", pod.name), Vec::new()).await;
+        if let Some((trouble, words)) = pod.trouble.as_mut().zip(log.ok().and_then(|log| last_words(&log))) {
+            *trouble = format!("{trouble}: {words}");
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Runs a command, and prints its result.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use jiff::Timestamp;
+use rules::Kind;
+use serde::Serialize;
+
+use crate::args::{Args, Command, Connection, Described, Format, Output};
+use crate::cluster::Cluster;
+use crate::core::actors::REPLICATION_FACTOR;
+use crate::core::check::{Report, Status};
+use crate::core::resource::Gap;
+use crate::core::view::{self, Block, Colours};
+use crate::core::words::printable;
+use crate::core::{self, sidecar};
+use crate::{analyze, apps, backup, check, inventory, jobs, ui};
+
+/// Leaves a second of five for the start and the output.
+pub const CHECK_TIME: Duration = Duration::from_secs(4);
+pub const TIME: Duration = Duration::from_secs(30);
+
+fn colours() -> Colours {
+    let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    if io::stdout().is_terminal() && !is_refused { Colours::On } else { Colours::Off }
+}
+
+fn print(output: Output, result: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
+    let text = if output.format == Format::Json { serde_json::to_string_pretty(result)? + "\n" } else { text() };
+    match io::stdout().write_all(text.as_bytes()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    }
+}
+
+fn show(output: Output, result: &impl Serialize, blocks: &[Block]) -> Result<u8> {
+    print(output, result, || view::text(blocks, colours())).map(|()| 0)
+}
+
+async fn connect(flags: &Connection) -> Result<Cluster> {
+    let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(TIME)).await?;
+    cluster.greet().await?;
+    Ok(cluster)
+}
+
+/// The namespace of a list; `None` for all.
+fn scope<'a>(flags: &Connection, cluster: &'a Cluster) -> Option<&'a str> {
+    (!flags.all_namespaces).then_some(&cluster.namespace)
+}
+
+/// For a command about one thing.
+async fn connect_to_namespace(flags: &Connection, what: &str) -> Result<Cluster> {
+    ensure!(!flags.all_namespaces, "{what} belongs to one namespace: use --namespace instead of --all-namespaces");
+    connect(flags).await
+}
+
+/// Returns the exit code.
+pub async fn run(Args { command, connection: flags }: Args) -> Result<u8> {
+    match command {
+        Command::Check { pre, strict, output } => {
+            let report = Box::pin(check(&flags, pre)).await?;
+            print(output, &report, || report.text(colours()))?;
+            ensure!(!report.is_blind(), "the control plane could not be checked");
+            let passed = if strict {
+                report.count(Status::Ok) == report.checks.len()
+            } else {
+                report.count(Status::Failed) == 0
+            };
+            Ok(u8::from(!passed))
+        }
+        Command::Analyze(args) => analyze(&flags, &args).await,
+        Command::Describe(Described::App { app_id, output }) => describe(&flags, &app_id, output).await,
+        Command::Sidecars(output) => {
+            let cluster = connect(&flags).await?;
+            let sidecars = apps::sidecars(&cluster, scope(&flags, &cluster)).await?;
+            show(output, &serde_json::json!({ "sidecars": sidecars }), &sidecar::view(&sidecars))
+        }
+        Command::Actors { owner: Some((kind, id)), output } => owner(&flags, (&kind, &id), output).await,
+        Command::Actors { owner: None, output } => {
+            let cluster = connect(&flags).await?;
+            let (actors, _) = apps::actors(&cluster, scope(&flags, &cluster)).await?;
+            show(output, &actors, &actors.view())
+        }
+        Command::Jobs { app, limit, output } => list_jobs(&flags, app.as_deref(), limit, output).await,
+        Command::Backup { folder, only } => {
+            let cluster = connect(&flags).await?;
+            // Dropping the work removes the unfinished folder, which has the CA's key.
+            tokio::select! {
+                _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+                saved = backup::save(&cluster, &folder, only) => saved.map(|()| 0),
+            }
+        }
+        Command::Restore { folder, only, replace_ca } => {
+            let backup = backup::Verified::open(&folder, only)?;
+            backup.restore(&connect(&flags).await?, replace_ca).await.map(|()| 0)
+        }
+        Command::Ui { port } => ui::serve(connect(&flags).await?, &flags, port).await.map(|()| 0),
+    }
+}
+
+/// Looks at the apps of all namespaces, unless the flag names one.
+async fn check(flags: &Connection, is_pre: bool) -> Result<Report> {
+    let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(CHECK_TIME)).await?;
+    let kubernetes = cluster.greet().await?;
+    let facts = check::facts(&cluster, kubernetes, flags.namespace.as_deref().filter(|_| !flags.all_namespaces));
+    if !is_pre {
+        return Ok(Report::health(&facts.await));
+    }
+    let (facts, prerequisites) = tokio::join!(facts, check::prerequisites(&cluster));
+    Ok(Report::readiness(&facts, &prerequisites))
+}
+
+async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
+    let cluster = if args.wants_cluster() { Some(connect(flags).await?) } else { None };
+    let namespace = flags.namespace.as_ref().or(cluster.as_ref().map(|cluster| &cluster.namespace));
+    let mut objects =
+        analyze::read(args, namespace.map_or("default", String::as_str)).map_err(|error| anyhow!("{error}"))?;
+    if let Some(cluster) = &cluster {
+        let cluster = cluster.within(flags.timeout.unwrap_or(TIME));
+        let mut named = objects.namespaces();
+        named.retain(|name| crate::args::name(name).is_ok());
+        let namespaces: Vec<_> = match scope(flags, &cluster) {
+            Some(_) if !named.is_empty() => named.iter().map(|name| Some(name.as_str())).collect(),
+            scope => vec![scope],
+        };
+        let gaps = inventory::read(&cluster, &mut objects, &namespaces).await;
+        let gap_of = |kind: &Kind| gaps.iter().find(|gap| gap.plural == kind.plural());
+        if let Some(all) = Kind::LISTED.iter().filter(|kind| kind.is_dapr()).map(gap_of).collect::<Option<Vec<_>>>() {
+            bail!("no resource of Dapr could be read: {}", all[0]);
+        }
+        for gap in &gaps {
+            eprintln!("warning: {}", printable(&gap.to_string()));
+        }
+        ensure!(gaps.iter().all(Gap::is_forbidden), "the cluster could not be read completely");
+    }
+    Ok(analyze::report(args, &objects, &mut io::stdout().lock())?)
+}
+
+async fn describe(flags: &Connection, app_id: &str, output: Output) -> Result<u8> {
+    let cluster = connect_to_namespace(flags, "an app").await?;
+    let survey = inventory::survey(&cluster.within_part(0.5), Some(&cluster.namespace)).await;
+    let app = apps::describe(&cluster, &survey, (&cluster.namespace, app_id)).await?;
+    let mut findings = Vec::new();
+    analyze::write_findings(&app.findings, &mut findings)?;
+    let findings = if app.findings.is_empty() { "None.".into() } else { String::from_utf8_lossy(&findings) };
+    let findings: String =
+        findings.trim_end().lines().map(|line| format!("  {line}").trim_end().to_owned() + "\n").collect();
+    let text = || view::text(&app.view(Timestamp::now()), colours()) + "\nFindings:\n" + &findings;
+    print(output, &app, text).map(|()| 0)
+}
+
+async fn owner(flags: &Connection, actor: (&str, &str), output: Output) -> Result<u8> {
+    let cluster = connect_to_namespace(flags, "an actor").await?;
+    let (actors, factor) = apps::actors(&cluster, Some(&cluster.namespace)).await?;
+    let factor = factor.unwrap_or_else(|reason| {
+        eprintln!("warning: placement's replicationFactor is taken to be {REPLICATION_FACTOR}: {reason}");
+        REPLICATION_FACTOR
+    });
+    let host = actors.owner(actor, factor).map_err(anyhow::Error::msg)?;
+    show(output, host, &host.view())
+}
+
+async fn list_jobs(flags: &Connection, app_id: Option<&str>, limit: u32, output: Output) -> Result<u8> {
+    let cluster = if app_id.is_some() { connect_to_namespace(flags, "an app").await? } else { connect(flags).await? };
+    let prefixes = match app_id {
+        Some(app_id) => apps::jobs_of(&cluster, app_id).await?,
+        None => core::jobs::in_namespace(scope(flags, &cluster)),
+    };
+    let jobs = jobs::read(&cluster, &prefixes, limit).await.context("cannot read the jobs")?;
+    show(output, &jobs, &jobs.view(usize::MAX, Timestamp::now()))
+}

@@ -1,0 +1,206 @@
+//! Actor types, their hosts, and the owner of an actor.
+
+use std::collections::{BTreeMap, HashMap};
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::sidecar::Sidecar;
+use super::view::{Block, Cell};
+use super::words::{count, items, nearest, some, text};
+
+/// Default of placement's `--replicationFactor`.
+pub const REPLICATION_FACTOR: u32 = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Source {
+    /// Its table.
+    Placement,
+    /// Each tells its own types.
+    Sidecars,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Actors {
+    pub source: Source,
+    pub types: Vec<ActorType>,
+    /// Running sidecars that did not report.
+    pub silent_pods: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct ActorType {
+    pub namespace: String,
+    #[serde(rename = "type")]
+    pub name: String,
+    pub hosts: Vec<Host>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Host {
+    pub address: String,
+    pub app_id: String,
+    pub pod: Option<String>,
+    /// Its active actors of the type, if it reports.
+    pub active: Option<u64>,
+}
+
+impl ActorType {
+    pub fn active(&self) -> Cell {
+        Cell::or_none(self.hosts.iter().map(|host| host.active).sum::<Option<u64>>().map(|sum| sum.to_string()))
+    }
+}
+
+impl Actors {
+    fn new<'a>(source: Source, hosts: impl Iterator<Item = ((&'a str, &'a str), Host)>, sidecars: &[Sidecar]) -> Self {
+        let mut types = BTreeMap::<_, Vec<_>>::new();
+        for (key, host) in hosts {
+            types.entry(key).or_default().push(host);
+        }
+        let types = types.into_iter();
+        let silent = sidecars.iter().filter(|sidecar| sidecar.is_running && sidecar.reported.is_err());
+        Self {
+            source,
+            types: types
+                .map(|((namespace, name), hosts)| ActorType { namespace: namespace.into(), name: name.into(), hosts })
+                .collect(),
+            silent_pods: silent.map(|sidecar| sidecar.pod.clone()).collect(),
+        }
+    }
+
+    /// A sidecar hosts its types while it is connected to placement.
+    pub fn reported_by(sidecars: &[Sidecar]) -> Self {
+        let hosts = sidecars.iter().flat_map(|sidecar| {
+            let placed = sidecar.reported.iter().filter(|reported| reported.is_placed());
+            placed.flat_map(|reported| &reported.actor_runtime.active_actors).map(|actors| {
+                let host = Host {
+                    address: sidecar.host.clone().unwrap_or_default(),
+                    app_id: sidecar.app_id.clone(),
+                    pod: Some(sidecar.pod.clone()),
+                    active: Some(actors.count),
+                };
+                ((sidecar.namespace.as_str(), actors.actor_type.as_str()), host)
+            })
+        });
+        Self::new(Source::Sidecars, hosts, sidecars)
+    }
+
+    /// From the field `tables` of `/placement/state`, for one namespace or all.
+    pub fn placed(tables: &Value, namespace: Option<&str>, sidecars: &[Sidecar]) -> Self {
+        let by_host: HashMap<_, _> = sidecars.iter().filter_map(|one| Some((one.host.as_deref()?, one))).collect();
+        let tables =
+            tables.as_object().into_iter().flatten().filter(|(name, _)| namespace.is_none_or(|one| one == *name));
+        let mut hosts = Vec::new();
+        for (namespace, table) in tables {
+            for host in items(&table["hosts"]) {
+                let sidecar = by_host.get(text(&host["name"]));
+                let reported = sidecar.and_then(|sidecar| sidecar.reported.as_ref().ok());
+                for name in items(&host["entities"]).iter().map(text) {
+                    let actors = reported
+                        .and_then(|one| one.actor_runtime.active_actors.iter().find(|of| of.actor_type == name));
+                    let host = Host {
+                        address: text(&host["name"]).into(),
+                        app_id: text(&host["id"]).into(),
+                        pod: sidecar.map(|sidecar| sidecar.pod.clone()),
+                        active: actors.map(|actors| actors.count),
+                    };
+                    hosts.push(((namespace.as_str(), name), host));
+                }
+            }
+        }
+        Self::new(Source::Placement, hosts.into_iter(), sidecars)
+    }
+
+    /// The host at which an actor is or would be activated, in the only namespace that was read.
+    pub fn owner(&self, (actor_type, id): (&str, &str), replication_factor: u32) -> Result<&Host, String> {
+        if self.source == Source::Sidecars && !self.silent_pods.is_empty() {
+            return Err(format!(
+                "the owner depends on all hosts, and these sidecars do not report: {}; `kubectl dapr sidecars` tells why",
+                some(&self.silent_pods)
+            ));
+        }
+        let names = || self.types.iter().map(|one| one.name.as_str());
+        let found = self.types.iter().find(|one| one.name == actor_type);
+        let hosts = found.map_or(&[][..], |found| &found.hosts);
+        let actor = hash(id);
+        // The next virtual node on the ring, as daprd finds it (docs/compatibility/placement.md#the-hash-ring).
+        let distance = |host: &&Host| {
+            (0..replication_factor).map(|node| hash(&format!("{}{node}", host.address)).wrapping_sub(actor)).min()
+        };
+        hosts.iter().min_by_key(distance).ok_or_else(|| {
+            let same = names().find(|name| name.eq_ignore_ascii_case(actor_type));
+            let hint = match same.or_else(|| nearest(actor_type, names())) {
+                Some(near) => format!("did you mean {near}?"),
+                None if self.types.is_empty() => "it has no actor types".into(),
+                None => format!("it has {}", some(names())),
+            };
+            format!("no sidecar of the namespace hosts the actor type {actor_type}; {hint}")
+        })
+    }
+
+    pub fn view(&self) -> Vec<Block> {
+        let rows = self.types.iter().map(|one| {
+            let mut apps: Vec<_> = one.hosts.iter().map(|host| host.app_id.as_str()).collect();
+            apps.sort_unstable();
+            apps.dedup();
+            let apps = if let [app] = apps[..] { Cell::app(&one.namespace, app) } else { some(apps).into() };
+            vec![(&one.namespace).into(), (&one.name).into(), apps, one.hosts.len().to_string().into(), one.active()]
+        });
+        let mut blocks =
+            vec![Block::table(&["namespace", "type", "app", "hosts", "active"], rows, "No actor type is known.")];
+        if !self.silent_pods.is_empty() {
+            let silent = count(self.silent_pods.len(), "sidecar");
+            blocks.push(Block::warning(format!("Incomplete: no report from {silent} ({}).", some(&self.silent_pods))));
+        }
+        blocks
+    }
+}
+
+impl Host {
+    pub fn view(&self) -> Vec<Block> {
+        let row = vec![Cell::or_none(self.pod.as_ref()), (&self.app_id).into(), (&self.address).into()];
+        vec![Block::Table { columns: &["pod", "app", "address"], rows: vec![row] }]
+    }
+}
+
+fn hash(text: &str) -> u64 {
+    let digest = blake2b_simd::blake2b(text.as_bytes());
+    u64::from_le_bytes(*digest.as_array().first_chunk().expect("BLAKE2b has 64 bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::core::sample;
+    use crate::core::seen::Unseen;
+
+    fn tables() -> Value {
+        let host = |last: u8| json!({"name": format!("10.244.0.{last}:50002"), "id": "cart", "entities": ["Cart"]});
+        json!({"shop": {"hosts": [host(5), host(6), host(7)]}, "other": {"hosts": [host(8)]}})
+    }
+
+    /// The last two IDs lie before the first virtual node and after the last.
+    #[test]
+    fn the_owner_is_the_one_that_daprd_finds() {
+        let actors = Actors::placed(&tables(), Some("shop"), &[]);
+        let owner = |id| actors.owner(("Cart", id), REPLICATION_FACTOR).unwrap().address.as_bytes()[9];
+        assert_eq!(["1", "5", "17", "abc", "order-42", "low-773", "wrap-83"].map(owner), *b"6575677");
+        assert!(actors.owner(("cart", "1"), REPLICATION_FACTOR).unwrap_err().ends_with("did you mean Cart?"));
+    }
+
+    #[test]
+    fn no_owner_is_guessed_while_a_sidecar_is_silent_unless_placement_tells() {
+        let runtime = json!({"placement": "placement: connected", "activeActors": [{"type": "Cart", "count": 2}]});
+        let told = sample::sidecar("cart-0", "cart", Ok(json!({"actorRuntime": runtime})));
+        let sidecars = [told, sample::sidecar("cart-1", "cart", Err(Unseen::Late))];
+        let owner = |actors: Actors| actors.owner(("Cart", "1"), 1).map(|host| host.pod.clone());
+        assert_eq!(owner(Actors::reported_by(&sidecars[..1])), Ok(Some("cart-0".into())));
+        assert!(owner(Actors::reported_by(&sidecars)).unwrap_err().contains("do not report: cart-1"));
+        assert!(owner(Actors::placed(&tables(), Some("shop"), &sidecars)).is_ok());
+    }
+}

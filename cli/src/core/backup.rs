@@ -1,0 +1,120 @@
+//! The files of a backup, and whether its CA may be restored.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::certificate::{Certificate, issuer_chain};
+use super::words::when;
+
+/// As `scheduler backup` writes it.
+pub const JOBS: &str = "jobs.backup";
+/// The Secret, which `kubectl create` accepts.
+pub const CA: &str = "ca.json";
+/// In the format of `sha256sum`.
+pub const SUMS: &str = "SHA256SUMS";
+pub const SECRET: &str = "dapr-trust-bundle";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CaStep {
+    /// The cluster has it.
+    Keep,
+    Create,
+    /// The Secret exists without a CA.
+    Fill,
+    /// The cluster has another one.
+    Replace,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("{SUMS}, line {0}: expected a SHA-256 sum, two spaces, and {JOBS} or {CA}")]
+    Sums(usize),
+    #[error("the Secret {SECRET} has no issuer's certificate that can be read")]
+    NoIssuer,
+    #[error("the issuer in the backup expired {0}, so sentry would not use it")]
+    Expired(String),
+}
+
+pub fn write_sums(sums: &BTreeMap<&str, String>) -> String {
+    sums.iter().map(|(file, sum)| [sum, "  ", file, "\n"].concat()).collect()
+}
+
+pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, Refusal> {
+    let line = |line: &str| {
+        let (sum, file) = line.split_once(' ')?;
+        let file = [JOBS, CA].into_iter().find(|known| *known == file.trim_start_matches([' ', '*']).trim_end())?;
+        (sum.len() == 64).then(|| (file, sum.to_lowercase()))
+    };
+    let lines = text.trim_start_matches('\u{feff}').lines().enumerate().filter(|(_, text)| !text.trim().is_empty());
+    lines.map(|(at, text)| line(text).ok_or(Refusal::Sums(at + 1))).collect()
+}
+
+fn issuer(secret: &Value) -> Option<Certificate> {
+    issuer_chain(secret)?.into_iter().min_by_key(|link| link.not_after)
+}
+
+/// The Secret without what ties it to a cluster, and without commands for sentry. Helm's marks stay, so that a release
+/// of the same name adopts it.
+pub fn saved_ca(secret: &Value) -> Result<Value, Refusal> {
+    issuer(secret).ok_or(Refusal::NoIssuer)?;
+    Ok(portable(secret))
+}
+
+pub fn portable(secret: &Value) -> Value {
+    let mut annotations = secret["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    annotations.retain(|key, _| key.starts_with("meta.helm.sh/") || key.starts_with("helm.sh/"));
+    let metadata = json!({"name": SECRET, "labels": secret["metadata"]["labels"], "annotations": annotations});
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": secret["type"], "data": secret["data"]})
+}
+
+pub fn ca_step(saved: &Value, stored: Option<&Value>, now: Timestamp) -> Result<CaStep, Refusal> {
+    let end = issuer(saved).ok_or(Refusal::NoIssuer)?.not_after;
+    match stored.map(|secret| &secret["data"]) {
+        Some(data) if *data == saved["data"] => Ok(CaStep::Keep),
+        _ if end <= now => Err(Refusal::Expired(when(end, now))),
+        None => Ok(CaStep::Create),
+        Some(data) if data.as_object().is_none_or(serde_json::Map::is_empty) => Ok(CaStep::Fill),
+        Some(_) => Ok(CaStep::Replace),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine as _;
+    use base64::prelude::BASE64_STANDARD;
+
+    use super::*;
+    use crate::core::sample::{now, root};
+
+    fn secret(days: i64) -> Value {
+        let annotations = json!({"dapr.io/ca-reset": "true", "meta.helm.sh/release-name": "dapr"});
+        json!({"metadata": {"uid": "1", "annotations": annotations}, "data": {"issuer.crt": BASE64_STANDARD.encode(root(days))}})
+    }
+
+    #[test]
+    fn another_ca_is_never_taken_for_a_missing_one() {
+        let saved = saved_ca(&secret(100)).unwrap();
+        let partial = json!({"data": {"issuer.key": "a2V5"}});
+        let steps = [Some(&saved), None, Some(&json!({})), Some(&secret(100)), Some(&partial)];
+        let steps = steps.map(|stored| ca_step(&saved, stored, now()).unwrap());
+        assert_eq!(steps, [CaStep::Keep, CaStep::Create, CaStep::Fill, CaStep::Replace, CaStep::Replace]);
+        assert_eq!(ca_step(&secret(-3), None, now()), Err(Refusal::Expired("3d ago".into())));
+    }
+
+    #[test]
+    fn a_saved_ca_has_no_command_for_sentry_and_an_empty_one_is_not_saved() {
+        let metadata = &saved_ca(&secret(100)).unwrap()["metadata"];
+        assert_eq!(metadata["annotations"], json!({"meta.helm.sh/release-name": "dapr"}));
+        assert!(metadata["uid"].is_null());
+        assert_eq!(saved_ca(&json!({"data": {}})), Err(Refusal::NoIssuer));
+    }
+
+    #[test]
+    fn sums_name_only_the_files_of_a_backup() {
+        let sums = BTreeMap::from([(CA, "a".repeat(64)), (JOBS, "b".repeat(64))]);
+        assert_eq!(read_sums(&write_sums(&sums).replace('\n', "\r\n")), Ok(sums));
+        assert_eq!(read_sums(&format!("\n{}  ../ca.json", "a".repeat(64))), Err(Refusal::Sums(2)));
+    }
+}

@@ -1,0 +1,172 @@
+//! The public facts of certificates.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use jiff::{SignedDuration, Timestamp};
+use serde::Serialize;
+use serde_json::Value;
+use x509_parser::extensions::GeneralName;
+
+use super::pod::Pod;
+use super::seen::{Seen, Unseen};
+use super::view::{Block, Cell, Tone};
+use super::words::{self, text};
+
+/// An authority that expires within this time needs attention.
+pub const RENEWAL_TIME: SignedDuration = SignedDuration::from_hours(30 * 24);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Certificate {
+    /// The SPIFFE ID, or else the subject.
+    pub name: String,
+    pub not_after: Timestamp,
+    pub sha256: String,
+    /// Hash of the public key. A root that is issued again with its key stays the same authority.
+    #[serde(skip)]
+    pub key: String,
+}
+
+/// How the trust anchors of a sidecar relate to those that sentry publishes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Trust {
+    Current,
+    /// It lacks one, and works until those that it has are removed or expire.
+    Old,
+    /// It has none of them.
+    Foreign,
+}
+
+impl Certificate {
+    pub fn from_der(der: &[u8]) -> Option<Self> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+        let names = parsed.subject_alternative_name().ok().flatten();
+        let uri = names.iter().flat_map(|names| &names.value.general_names).find_map(|name| match name {
+            GeneralName::URI(uri) => Some((*uri).to_owned()),
+            _ => None,
+        });
+        Some(Self {
+            name: uri.unwrap_or_else(|| parsed.subject().to_string()),
+            not_after: Timestamp::from_second(parsed.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX),
+            sha256: hex::encode(digest(&SHA256, der)),
+            key: hex::encode(digest(&SHA256, parsed.public_key().raw)),
+        })
+    }
+
+    /// Those that can be read.
+    pub fn from_pem(pem: &[u8]) -> Vec<Self> {
+        let blocks = pem::parse_many(pem).unwrap_or_default();
+        blocks.iter().filter_map(|block| Self::from_der(block.contents())).collect()
+    }
+
+    /// From a field of bytes in an object, such as a `caBundle`.
+    pub fn from_base64(field: &Value) -> Vec<Self> {
+        Self::from_pem(&BASE64_STANDARD.decode(text(field)).unwrap_or_default())
+    }
+
+    /// `warning`: how long before its end it needs attention.
+    pub fn expiry(&self, warning: SignedDuration, now: Timestamp) -> Cell {
+        let left = self.not_after.duration_since(now);
+        let tone = match left {
+            _ if !left.is_positive() => Tone::Bad,
+            _ if left < warning => Tone::Warning,
+            _ => Tone::Plain,
+        };
+        let verb = if left.is_positive() { "expires" } else { "expired" };
+        Cell::toned(format!("{verb} {}", words::when(self.not_after, now)), tone)
+    }
+}
+
+/// The trust anchors in the ConfigMap `dapr-trust-bundle`, whose keys can be renamed.
+pub fn published(config_map: &Value) -> Vec<Certificate> {
+    let values = config_map["data"].as_object().into_iter().flat_map(serde_json::Map::values);
+    values.flat_map(|value| Certificate::from_pem(text(value).as_bytes())).collect()
+}
+
+/// The issuer's chain in the Secret `dapr-trust-bundle`, under sentry's name or cert-manager's.
+pub fn issuer_chain(secret: &Value) -> Option<Vec<Certificate>> {
+    ["issuer.crt", "tls.crt"].iter().find_map(|key| secret["data"].get(key)).map(Certificate::from_base64)
+}
+
+impl Trust {
+    /// `None` if either has no anchors.
+    pub fn of(held: &[Certificate], published: &[Certificate]) -> Option<Self> {
+        if held.is_empty() || published.is_empty() {
+            None
+        } else if published.iter().all(|anchor| held.contains(anchor)) {
+            Some(Self::Current)
+        } else if published.iter().any(|anchor| held.iter().any(|held| held.key == anchor.key)) {
+            Some(Self::Old)
+        } else {
+            Some(Self::Foreign)
+        }
+    }
+
+    pub fn cell(trust: Option<Self>) -> Cell {
+        match trust {
+            Some(Self::Current) => "current".into(),
+            Some(Self::Old) => Cell::toned("old", Tone::Warning),
+            Some(Self::Foreign) => Cell::toned("foreign", Tone::Bad),
+            None => Cell::none(),
+        }
+    }
+}
+
+/// The authorities, and the sidecars that lack one of the roots.
+pub fn view(
+    anchors: &Seen<Vec<Certificate>>,
+    chain: &Seen<Vec<Certificate>>,
+    pods: &Seen<Vec<Pod>>,
+    now: Timestamp,
+) -> Vec<Block> {
+    let unknown = |reason: &Unseen| Block::warning(format!("Not known: {reason}."));
+    let authorities = |certificates: &Vec<Certificate>| {
+        let rows = certificates.iter().map(|one| {
+            let end = one.not_after.strftime("%Y-%m-%d %H:%M UTC").to_string();
+            vec![(&one.name).into(), one.expiry(RENEWAL_TIME, now), end.into(), (&one.sha256).into()]
+        });
+        Block::table(&["name", "validity", "until", "SHA-256"], rows, "None.")
+    };
+    let behind = |(anchors, pods): (&Vec<Certificate>, &Vec<Pod>)| {
+        let rows = pods.iter().filter_map(|pod| {
+            let trust =
+                Trust::of(&pod.container.as_ref()?.anchors, anchors).filter(|trust| *trust != Trust::Current)?;
+            let app = Cell::app(&pod.namespace, pod.app_id.as_ref()?);
+            Some(vec![(&pod.namespace).into(), app, (&pod.name).into(), Trust::cell(Some(trust))])
+        });
+        Block::table(
+            &["namespace", "app", "pod", "roots"],
+            rows,
+            "None. The page of an app has the certificates of its pods.",
+        )
+    };
+    vec![
+        Block::Heading("Roots".into()),
+        anchors.as_ref().map_or_else(unknown, authorities),
+        Block::Heading("Issuer".into()),
+        chain.as_ref().map_or_else(unknown, authorities),
+        Block::Heading("Sidecars that lack a root".into()),
+        anchors.as_ref().and_then(|anchors| Ok((anchors, pods.as_ref()?))).map_or_else(unknown, behind),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::sample;
+
+    #[test]
+    fn a_root_that_is_issued_again_with_its_key_is_old_and_not_foreign() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let [first, renewed] = [10, 400].map(|days| Certificate::from_pem(sample::root_with(&key, days).as_bytes()));
+        let other = Certificate::from_pem(sample::root(400).as_bytes());
+        let both = [first.clone(), other.clone()].concat();
+        assert_eq!(Trust::of(&both, &first), Some(Trust::Current));
+        assert_eq!(Trust::of(&first, &renewed), Some(Trust::Old));
+        assert_eq!(Trust::of(&first, &both), Some(Trust::Old));
+        assert_eq!(Trust::of(&first, &other), Some(Trust::Foreign));
+        assert_eq!(Trust::of(&[], &other), None);
+    }
+}

@@ -1,0 +1,103 @@
+//! Compares the CRDs of the cluster with those of this release.
+
+use serde_json::Value;
+
+use super::{Facts, Verdict};
+use crate::core::seen::{Seen, Unseen};
+use crate::core::service::{Role, Service};
+use crate::core::words::{count, items, some, text};
+
+const APPLY: &str = "kubectl apply --server-side --force-conflicts --filename crds.yaml, with the file of the release";
+const UPGRADE: &str = "docs/upgrade.md#to-a-newer-release";
+/// Sidecars of every supported release list these at their start.
+const ESSENTIAL: [&str; 5] = ["Component", "Configuration", "HTTPEndpoint", "Resiliency", "Subscription"];
+
+#[derive(Clone, Debug)]
+pub struct Definition {
+    pub released: Value,
+    pub installed: Seen<Value>,
+}
+
+impl Definition {
+    fn kind(&self) -> &str {
+        text(&self.released["spec"]["names"]["kind"])
+    }
+
+    fn is_absent(&self) -> bool {
+        self.installed.as_ref().err() == Some(&Unseen::Absent)
+    }
+
+    /// The versions and fields of the release that the cluster lacks.
+    fn lacking(&self) -> Vec<String> {
+        let Ok(installed) = &self.installed else { return vec![self.kind().into()] };
+        let mut lacking = Vec::new();
+        for version in items(&self.released["spec"]["versions"]) {
+            let is_same = |other: &&Value| other["name"] == version["name"] && other["served"] == true;
+            match items(&installed["spec"]["versions"]).iter().find(is_same) {
+                None => lacking.push(format!("{} {}", self.kind(), text(&version["name"]))),
+                Some(other) => {
+                    let [released, installed] = [version, other].map(|version| &version["schema"]["openAPIV3Schema"]);
+                    compare(released, installed, self.kind(), &mut lacking);
+                }
+            }
+        }
+        lacking
+    }
+}
+
+fn compare(released: &Value, installed: &Value, path: &str, lacking: &mut Vec<String>) {
+    if installed["x-kubernetes-preserve-unknown-fields"] == true {
+        return;
+    }
+    for (name, schema) in released["properties"].as_object().into_iter().flatten() {
+        let path = format!("{path}.{name}");
+        match installed["properties"].get(name) {
+            Some(other) => compare(schema, other, &path, lacking),
+            None => lacking.push(path),
+        }
+    }
+    for inner in ["items", "additionalProperties"].into_iter().filter(|inner| released[inner].is_object()) {
+        compare(&released[inner], &installed[inner], path, lacking);
+    }
+}
+
+fn unreadable(facts: &Facts) -> Option<Verdict> {
+    let mut present = facts.definitions.iter().filter(|definition| !definition.is_absent());
+    present.find_map(|definition| definition.installed.as_ref().err()).map(Verdict::unknown)
+}
+
+fn lacking(facts: &Facts) -> Vec<String> {
+    facts.definitions.iter().flat_map(Definition::lacking).collect()
+}
+
+pub fn installed(facts: &Facts) -> Verdict {
+    if let Some(verdict) = unreadable(facts) {
+        return verdict;
+    }
+    let absent: Vec<_> = facts.definitions.iter().filter(|crd| crd.is_absent()).map(Definition::kind).collect();
+    if absent.iter().any(|kind| ESSENTIAL.contains(kind)) {
+        return Verdict::failed(format!("there is no CRD for {}", absent.join(", ")), APPLY, UPGRADE);
+    }
+    let lacking = lacking(facts);
+    // Upstream's CRDs fit upstream's operator.
+    if !lacking.is_empty() && facts.service(Role::Operator).is_some_and(Service::is_ours) {
+        let message = format!("the CRDs are older than this release, and lack {}", some(lacking));
+        return Verdict::warning(message, APPLY, UPGRADE);
+    }
+    Verdict::ok(format!("{} installed", count(facts.definitions.len() - absent.len(), "CRD")))
+}
+
+pub fn before_upgrade(facts: &Facts) -> Verdict {
+    if let Some(verdict) = unreadable(facts) {
+        return verdict;
+    }
+    if facts.lacks_control_plane() && facts.definitions.iter().all(Definition::is_absent) {
+        return Verdict::ok("none is installed; Helm will install them");
+    }
+    match lacking(facts).as_slice() {
+        [] => Verdict::ok("the CRDs have all fields of this release"),
+        lacking => {
+            Verdict::warning(format!("Helm does not upgrade CRDs, and these lack {}", some(lacking)), APPLY, UPGRADE)
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! `check`: one row for each thing that must hold, with the cause and the fix if it does not.
+
+mod certificates;
+mod cluster;
+mod crds;
+mod services;
+mod sidecars;
+mod stores;
+#[cfg(test)]
+mod tests;
+mod webhooks;
+
+use std::fmt::Write as _;
+
+use jiff::Timestamp;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::certificate::Certificate;
+use super::pod::Pod;
+use super::seen::Seen;
+use super::service::{Role, Service};
+use super::view::{Block, Cell, Colours, Tone};
+use super::words::printable;
+pub use cluster::{Prerequisites, RIGHTS, Right};
+pub use crds::Definition;
+pub use webhooks::Probe;
+
+/// All that `check` has asked the cluster.
+#[derive(Clone, Debug)]
+pub struct Facts {
+    pub now: Timestamp,
+    /// The namespace of the control plane.
+    pub namespace: String,
+    pub kubernetes: String,
+    pub definitions: Vec<Definition>,
+    /// One for each role.
+    pub services: Seen<Vec<Service>>,
+    /// The MutatingWebhookConfiguration.
+    pub injector_webhook: Seen<Value>,
+    pub injection: Probe,
+    /// A dry run of a Subscription in the version in which it is not stored.
+    pub conversion: Seen<()>,
+    pub anchors: Seen<Vec<Certificate>>,
+    pub issuer_chain: Seen<Vec<Certificate>>,
+    /// The CronJob.
+    pub backups: Seen<Value>,
+    /// The pods of all apps.
+    pub pods: Seen<Vec<Pod>>,
+    /// The objects for which `analyze` finds an error.
+    pub faulty_objects: Seen<Vec<String>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Status {
+    Ok,
+    /// It could not be checked.
+    Unknown,
+    Warning,
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Verdict {
+    pub status: Status,
+    pub message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fix: Option<String>,
+    /// A page of the manual.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<&'static str>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Row {
+    /// Stays the same in later releases.
+    pub id: String,
+    #[serde(flatten)]
+    pub verdict: Verdict,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Report {
+    pub checks: Vec<Row>,
+}
+
+impl Verdict {
+    fn ok(message: impl Into<String>) -> Self {
+        Self { status: Status::Ok, message: message.into(), fix: None, link: None }
+    }
+
+    fn unknown(reason: &impl ToString) -> Self {
+        Self { status: Status::Unknown, ..Self::ok(format!("not checked: {}", reason.to_string())) }
+    }
+
+    fn warning(message: impl Into<String>, fix: impl Into<String>, link: &'static str) -> Self {
+        Self { status: Status::Warning, message: message.into(), fix: Some(fix.into()), link: Some(link) }
+    }
+
+    fn failed(message: impl Into<String>, fix: impl Into<String>, link: &'static str) -> Self {
+        Self { status: Status::Failed, ..Self::warning(message, fix, link) }
+    }
+
+    /// Judges a fact, if it is known.
+    fn of<T>(seen: &Seen<T>, judge: impl FnOnce(&T) -> Self) -> Self {
+        seen.as_ref().map_or_else(Self::unknown, judge)
+    }
+}
+
+impl Facts {
+    fn service(&self, role: Role) -> Option<&Service> {
+        self.services.as_ref().ok()?.iter().find(|service| service.role == role)
+    }
+
+    /// Judges a service; `None` if it is not installed.
+    fn of_service(&self, role: Role, judge: impl FnOnce(&Service) -> Option<Verdict>) -> Option<Verdict> {
+        match &self.services {
+            Err(reason) => Some(Verdict::unknown(reason)),
+            Ok(_) => self.service(role).filter(|service| service.wanted.is_some()).and_then(judge),
+        }
+    }
+
+    fn lacks_control_plane(&self) -> bool {
+        self.services.as_ref().is_ok_and(|services| services.iter().all(|service| service.wanted.is_none()))
+    }
+}
+
+impl Status {
+    fn cell(self) -> Cell {
+        match self {
+            Self::Ok => Cell::toned("ok", Tone::Good),
+            Self::Unknown => Cell::toned("?", Tone::Muted),
+            Self::Warning => Cell::toned("warn", Tone::Warning),
+            Self::Failed => Cell::toned("FAIL", Tone::Bad),
+        }
+    }
+}
+
+impl Report {
+    /// Whether an installed control plane is healthy.
+    pub fn health(facts: &Facts) -> Self {
+        let mut report = Self::default();
+        report.add("kubernetes", cluster::version(&facts.kubernetes));
+        if facts.lacks_control_plane() {
+            let message = format!("there is no control plane in the namespace {}", facts.namespace);
+            let fix = "install it, or name its namespace with --dapr-namespace";
+            report.add("control-plane", Verdict::failed(message, fix, "docs/install.md"));
+            return report;
+        }
+        report.add("crds", crds::installed(facts));
+        report.add_installation(facts);
+        report
+    }
+
+    /// Whether this release can be installed, or replace the installed one.
+    pub fn readiness(facts: &Facts, prerequisites: &Prerequisites) -> Self {
+        let mut report = Self::default();
+        report.add("kubernetes", cluster::version(&facts.kubernetes));
+        report.add("rights", cluster::rights(prerequisites));
+        report.add("nodes", cluster::nodes(prerequisites));
+        report.add("crds", crds::before_upgrade(facts));
+        if facts.lacks_control_plane() {
+            report.add("control-plane", webhooks::other_control_plane(facts));
+            report.add("storage", cluster::storage(prerequisites));
+        } else {
+            report.add("upgrade", services::upgrade(facts));
+            report.add_installation(facts);
+        }
+        report
+    }
+
+    fn add_installation(&mut self, facts: &Facts) {
+        for role in Role::ALL {
+            self.add(role.name(), services::replicas(facts, role));
+        }
+        self.add("versions", services::versions(facts));
+        self.add("watches", facts.of_service(Role::Operator, services::watches));
+        self.add("injector-webhook", facts.of_service(Role::Injector, |_| Some(webhooks::injection(facts))));
+        self.add("conversion-webhook", webhooks::conversion(facts));
+        self.add("root", certificates::root(facts));
+        self.add("issuer", certificates::issuer(facts));
+        self.add("placement-quorum", facts.of_service(Role::Placement, |service| Some(stores::quorum(service))));
+        self.add("scheduler-quorum", facts.of_service(Role::Scheduler, |service| Some(stores::quorum(service))));
+        self.add("room-for-jobs", facts.of_service(Role::Scheduler, |service| Some(stores::room(service))));
+        self.add("backup", facts.of_service(Role::Scheduler, |_| Some(stores::backup(facts))));
+        self.add("sidecars-injected", Verdict::of(&facts.pods, |pods| sidecars::injected(pods)));
+        self.add("sidecars-running", Verdict::of(&facts.pods, |pods| sidecars::running(pods)));
+        self.add("sidecar-versions", Verdict::of(&facts.pods, |pods| sidecars::versions(pods, facts)));
+        self.add("sidecar-roots", Verdict::of(&facts.pods, |pods| sidecars::roots(pods, facts)));
+        self.add("resources", Verdict::of(&facts.faulty_objects, |objects| sidecars::resources(objects)));
+    }
+
+    fn add(&mut self, id: &str, verdict: impl Into<Option<Verdict>>) {
+        self.checks.extend(verdict.into().map(|verdict| Row { id: id.into(), verdict }));
+    }
+
+    /// Whether even the control plane was not seen, so that the lack of failures means nothing.
+    pub fn is_blind(&self) -> bool {
+        self.checks.iter().any(|row| row.id == Role::Operator.name() && row.verdict.status == Status::Unknown)
+    }
+
+    pub fn count(&self, status: Status) -> usize {
+        self.checks.iter().filter(|row| row.verdict.status == status).count()
+    }
+
+    /// "20 ok, 1 failed".
+    pub fn summary(&self) -> Cell {
+        let kinds = [
+            (Status::Failed, "failed"),
+            (Status::Warning, "with a warning"),
+            (Status::Unknown, "not checked"),
+            (Status::Ok, "ok"),
+        ];
+        let present: Vec<_> = kinds.into_iter().filter(|(status, _)| self.count(*status) > 0).collect();
+        let parts: Vec<_> = present.iter().map(|(status, word)| format!("{} {word}", self.count(*status))).collect();
+        Cell::toned(parts.join(", "), present.first().map_or(Tone::Plain, |(status, _)| status.cell().tone))
+    }
+
+    pub fn text(&self, colours: Colours) -> String {
+        let width = self.checks.iter().map(|row| row.id.len()).max().unwrap_or_default();
+        let mut out = String::new();
+        for Row { id, verdict } in &self.checks {
+            let status = verdict.status.cell();
+            let status = colours.paint(&format!("{:4}", status.text), status.tone);
+            let _ = writeln!(out, "{status}  {id:width$}  {}", printable(&verdict.message));
+            for (word, advice) in [("fix", verdict.fix.as_deref()), ("see", verdict.link)] {
+                if let Some(advice) = advice {
+                    let _ = writeln!(out, "      {:width$}  {word}: {}", "", printable(advice));
+                }
+            }
+        }
+        let summary = self.summary();
+        out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
+    }
+
+    /// What needs attention comes first.
+    pub fn view(&self) -> Vec<Block> {
+        let (good, others): (Vec<_>, Vec<_>) = self.checks.iter().partition(|row| row.verdict.status == Status::Ok);
+        let cells = |row: &Row| vec![row.verdict.status.cell(), (&row.id).into(), (&row.verdict.message).into()];
+        let advised = others.into_iter().map(|row| {
+            let advice = row.verdict.fix.as_ref().zip(row.verdict.link).map(|(fix, link)| format!("{fix} ({link})"));
+            [cells(row), vec![Cell::or_none(advice)]].concat()
+        });
+        vec![
+            Block::Note(self.summary()),
+            Block::Heading("Needs attention".into()),
+            Block::table(&["status", "check", "cause", "fix"], advised, "Nothing."),
+            Block::Heading("In order".into()),
+            Block::table(&["status", "check", "result"], good.into_iter().map(cells), "Nothing."),
+        ]
+    }
+}

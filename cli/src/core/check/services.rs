@@ -1,0 +1,145 @@
+//! The pods of the control plane.
+
+use std::collections::BTreeSet;
+
+use super::{Facts, Verdict};
+use crate::core::service::{Replica, Role, Service};
+use crate::core::words::{count, minor_version, some};
+
+const SYMPTOMS: &str = "docs/troubleshooting.md#symptoms";
+/// As in the alert `DaprOperatorCannotWatch`.
+const STALE_SECONDS: f64 = 300.0;
+/// The oldest release of Dapr that can be upgraded, and whose sidecars are served.
+pub const OLDEST: (u32, u32) = (1, 16);
+
+/// What stops without the service.
+fn effect(role: Role) -> &'static str {
+    match role {
+        Role::Operator => "sidecars cannot start, and get no changes",
+        Role::Sentry => "sidecars cannot start, and certificates are not renewed",
+        Role::Injector => "new pods get no sidecar",
+        Role::Placement => "actors stop",
+        Role::Scheduler => "jobs, reminders and workflows wait",
+    }
+}
+
+fn trouble(replica: &Replica) -> Option<String> {
+    let left = replica.metrics.as_ref().ok().and_then(|metrics| metrics.sum("dapr_certificate_expiry_seconds"));
+    let expired = left.is_some_and(|seconds| seconds < 0.0).then_some("its certificate has expired");
+    expired.or(replica.pod.trouble.as_deref()).map(|trouble| format!("{}: {trouble}", replica.pod.name))
+}
+
+pub fn replicas(facts: &Facts, role: Role) -> Verdict {
+    let Some(service) = facts.service(role) else { return Verdict::of(&facts.services, |_| Verdict::ok("")) };
+    let (namespace, name, effect) = (&facts.namespace, role.workload(), effect(role));
+    let workload = format!("{}/{name}", if role.has_raft() { "statefulset" } else { "deployment" });
+    let wanted = match service.wanted {
+        None if matches!(role, Role::Operator | Role::Sentry) => {
+            return Verdict::failed(
+                format!("{workload} does not exist: {effect}"),
+                "run helm upgrade",
+                "docs/upgrade.md",
+            );
+        }
+        None => return Verdict::ok("not installed"),
+        Some(0) => {
+            let fix = format!("kubectl scale --namespace {namespace} {workload} --replicas=NUMBER, as in your values");
+            return Verdict::failed(format!("scaled to 0: {effect}"), fix, SYMPTOMS);
+        }
+        Some(wanted) => wanted,
+    };
+    let (ready, trouble) = (service.ready(), service.replicas.iter().find_map(trouble));
+    let counted = format!("{ready} of {} ready", count(wanted, "replica"));
+    let fix = match &trouble {
+        Some(_) => format!("kubectl describe pods --namespace {namespace} --selector app={name}, and read their logs"),
+        None if ready >= wanted => return Verdict::ok(counted),
+        None => format!("kubectl events --namespace {namespace} --types Warning tells why pods are not created"),
+    };
+    let cause = trouble.unwrap_or_else(|| "pods are missing or being replaced".into());
+    if ready == 0 {
+        Verdict::failed(format!("{counted}, so {effect}; {cause}"), fix, SYMPTOMS)
+    } else {
+        Verdict::warning(format!("{counted}; {cause}"), fix, SYMPTOMS)
+    }
+}
+
+fn release(replica: &Replica) -> String {
+    let whose = if replica.pod.is_ours { "" } else { "upstream's " };
+    format!("{whose}{}", replica.pod.version().unwrap_or("an image without a tag"))
+}
+
+pub fn versions(facts: &Facts) -> Verdict {
+    Verdict::of(&facts.services, |services| {
+        let releases = |service: &Service| service.replicas.iter().map(release).collect::<BTreeSet<_>>();
+        let running = || services.iter().filter(|service| !service.replicas.is_empty());
+        let all: BTreeSet<_> = running().flat_map(releases).collect();
+        let each = running()
+            .map(|service| format!("{} {}", service.role.name(), Vec::from_iter(releases(service)).join(" and ")));
+        let each = each.collect::<Vec<_>>().join(", ");
+        let minors =
+            running().flat_map(|service| &service.replicas).filter_map(|one| minor_version(one.pod.version()?));
+        match all.first() {
+            None => Verdict::unknown(&"no pod exists"),
+            Some(only) if all.len() == 1 => Verdict::ok(format!("all services run {only}")),
+            _ if minors.collect::<BTreeSet<_>>().len() > 1 || running().any(|service| releases(service).len() > 1) => {
+                Verdict::warning(
+                    format!("releases are mixed: {each}"),
+                    "finish the upgrade, or roll it back",
+                    "docs/upgrade.md",
+                )
+            }
+            _ => Verdict::ok(each),
+        }
+    })
+}
+
+/// `None` for upstream's operator, which does not tell.
+pub fn watches(operator: &Service) -> Option<Verdict> {
+    if !operator.is_ours() {
+        return None;
+    }
+    let stale = operator.metrics().find_map(|(pod, metrics)| {
+        let kinds = metrics.above("dapr_operator_watch_stale_seconds", "kind", STALE_SECONDS);
+        (!kinds.is_empty()).then(|| format!("{} has heard nothing of {} for over 5 minutes", pod.name, some(kinds)))
+    });
+    Some(match stale {
+        Some(message) => Verdict::failed(
+            message,
+            "look for `cannot list or watch` in its log: the API server does not answer, or a right is missing",
+            "docs/operator.md#when-a-change-does-not-arrive",
+        ),
+        None if operator.metrics().next().is_none() => Verdict::unknown(&operator.silence()),
+        None => Verdict::ok("the operator follows the changes of resources"),
+    })
+}
+
+pub fn upgrade(facts: &Facts) -> Verdict {
+    const FROM_UPSTREAM: &str = "docs/upgrade.md#from-upstreams-chart";
+    let this = env!("CARGO_PKG_VERSION");
+    let Some(operator) = facts.service(Role::Operator).and_then(|operator| operator.replicas.first()) else {
+        return Verdict::unknown(&"the operator has no pod that tells its version");
+    };
+    let installed = release(operator);
+    let scheduler = facts.service(Role::Scheduler).filter(|scheduler| !scheduler.is_ours());
+    match operator.pod.version().and_then(minor_version) {
+        None => Verdict::unknown(&format!("the operator runs {installed}")),
+        Some(found) if found < OLDEST => Verdict::failed(
+            format!("{installed} is too old for an upgrade to {this}"),
+            format!("upgrade to upstream's {}.{} first", OLDEST.0, OLDEST.1),
+            FROM_UPSTREAM,
+        ),
+        Some(found) if Some(found) > minor_version(this) => Verdict::failed(
+            format!("{installed} is newer than {this}"),
+            "use the kubectl-dapr of the release that you want to install",
+            "docs/support.md",
+        ),
+        Some(_) if scheduler.is_some_and(|scheduler| !scheduler.replicas.is_empty() && scheduler.wanted != Some(3)) => {
+            Verdict::warning(
+                "the jobs of upstream's scheduler are taken over only from three replicas",
+                "keep upstream's scheduler with dapr_scheduler.implementation=upstream, or export the jobs",
+                "docs/scheduler.md#coming-from-upstreams-scheduler",
+            )
+        }
+        Some(_) => Verdict::ok(format!("{installed} can be replaced by {this}")),
+    }
+}

@@ -1,0 +1,95 @@
+//! The pods of the apps, and their resources.
+
+use std::collections::BTreeMap;
+
+use super::services::OLDEST;
+use super::{Facts, Verdict};
+use crate::core::certificate::Trust;
+use crate::core::pod::Pod;
+use crate::core::service::Role;
+use crate::core::words::{count, minor_version, some};
+
+const RESTART: &str = "restart them, for example with kubectl rollout restart";
+const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
+
+/// "2 pods (a/b, a/c)".
+fn listed(pods: &[&Pod]) -> String {
+    format!("{} ({})", count(pods.len(), "pod"), some(pods.iter().map(|pod| pod.path())))
+}
+
+pub fn injected(pods: &[Pod]) -> Verdict {
+    let lacking: Vec<_> = pods.iter().filter(|pod| pod.container.is_none()).collect();
+    if lacking.is_empty() {
+        return Verdict::ok(format!("every pod that asks for a sidecar has one ({})", pods.len()));
+    }
+    let reason = lacking.iter().find_map(|pod| Some(format!("{}: {}", pod.name, pod.skipped.as_ref()?)));
+    let reason =
+        reason.unwrap_or_else(|| "the injector was not asked, did not answer, or did not allow the creator".into());
+    let fix = format!("remove the cause, and {RESTART}");
+    Verdict::failed(
+        format!("no sidecar in {}; {reason}", listed(&lacking)),
+        fix,
+        "docs/injector.md#when-a-pod-gets-a-sidecar",
+    )
+}
+
+pub fn running(pods: &[Pod]) -> Verdict {
+    let exited: Vec<_> = pods.iter().filter(|pod| pod.container.as_ref().is_some_and(|one| one.has_exited)).collect();
+    match exited.first() {
+        None => Verdict::ok("no sidecar is down after an exit"),
+        Some(Pod { namespace, app_id, .. }) => Verdict::warning(
+            format!("the sidecar has exited in {}", listed(&exited)),
+            format!("kubectl dapr describe app {} --namespace {namespace}", app_id.as_deref().unwrap_or_default()),
+            "docs/troubleshooting.md#symptoms",
+        ),
+    }
+}
+
+pub fn versions(pods: &[Pod], facts: &Facts) -> Verdict {
+    let operator = facts.service(Role::Operator).and_then(|operator| operator.replicas.first());
+    let newest = operator.and_then(|operator| minor_version(operator.pod.version()?));
+    let is_unsupported = |version| version < OLDEST || newest.is_some_and(|newest| version > newest);
+    let unsupported = pods.iter().filter(|pod| pod.version().and_then(minor_version).is_some_and(is_unsupported));
+    let unsupported: Vec<_> = unsupported.collect();
+    if !unsupported.is_empty() {
+        let message = format!("daprd is older than 1.16 or newer than the control plane in {}", listed(&unsupported));
+        return Verdict::warning(
+            message,
+            format!("correct dapr.io/sidecar-image if it is set, and {RESTART}"),
+            "docs/support.md",
+        );
+    }
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for pod in pods.iter().filter(|pod| pod.container.is_some()) {
+        *counts.entry(pod.version().unwrap_or("no tag")).or_default() += 1;
+    }
+    let parts: Vec<_> = counts.iter().map(|(version, pods)| format!("{version} in {}", count(*pods, "pod"))).collect();
+    Verdict::ok(if parts.is_empty() { "there are no sidecars".into() } else { parts.join(", ") })
+}
+
+pub fn roots(pods: &[Pod], facts: &Facts) -> Verdict {
+    Verdict::of(&facts.anchors, |published| {
+        let trust = |pod: &Pod| Trust::of(&pod.container.as_ref()?.anchors, published);
+        let with = |wanted| pods.iter().filter(|pod| trust(pod) == Some(wanted)).collect::<Vec<_>>();
+        let (foreign, old) = (with(Trust::Foreign), with(Trust::Old));
+        if published.is_empty() {
+            Verdict::unknown(&"no root is published")
+        } else if !foreign.is_empty() {
+            let message = format!("sidecars trust another CA, and can connect to nothing new, in {}", listed(&foreign));
+            Verdict::failed(message, format!("{RESTART}; or restore the former CA"), ROTATION)
+        } else if !old.is_empty() {
+            let message = format!("sidecars have only the old root in {}", listed(&old));
+            Verdict::warning(message, format!("before it expires, {RESTART}"), ROTATION)
+        } else {
+            Verdict::ok("no sidecar lacks a current root")
+        }
+    })
+}
+
+pub fn resources(faulty: &[String]) -> Verdict {
+    if faulty.is_empty() {
+        return Verdict::ok("`analyze` finds no error");
+    }
+    let message = format!("errors in {} ({})", count(faulty.len(), "object"), some(faulty));
+    Verdict::warning(message, "kubectl dapr analyze --all-namespaces", "docs/kubectl-dapr.md#analyze")
+}

@@ -1,0 +1,130 @@
+//! Placement and the scheduler: their majorities, the room for jobs, and backups.
+
+use jiff::SignedDuration;
+
+use super::{Facts, Verdict};
+use crate::core::metrics::Metrics;
+use crate::core::seen::Unseen;
+use crate::core::service::{Raft, Role, Service};
+use crate::core::words::{count, items, size, time, when};
+
+const LOST: &str = "docs/placement.md#lost-replicas";
+const LIMITS: &str = "docs/scheduler.md#size-limits";
+const SCHEDULED: &str = "docs/backup.md#on-a-schedule";
+/// As in the alert `DaprSchedulerAlmostFull`.
+const ALMOST_FULL: f64 = 0.8;
+/// A job is refused if it does not fit, so a full store stays below its limit.
+const FULL: f64 = 0.95;
+/// Upstream's chart sets a limit of 9.2 EB, and its scheduler does not tell the size of its volume.
+const UNLIMITED: f64 = 1e18;
+/// A backup that runs longer is probably stuck.
+const LONG_BACKUP: SignedDuration = SignedDuration::from_mins(30);
+
+fn no_leader(service: &Service) -> Verdict {
+    let running = service.replicas.iter().filter(|replica| replica.pod.running().is_some()).count();
+    let voters = service.replicas.iter().filter_map(|replica| replica.raft.as_ref().ok()).map(|raft| raft.voters).max();
+    let members = voters.filter(|voters| *voters > 0).or(service.wanted).unwrap_or_default();
+    let (effect, port) = if service.role == Role::Placement { ("actors stop", 8201) } else { ("jobs wait", 2380) };
+    let fix = if running > members / 2 {
+        format!("let the replicas reach each other on port {port}, and read their logs")
+    } else {
+        format!("bring back a majority: {} must run", count(members / 2 + 1, "replica"))
+    };
+    Verdict::failed(format!("no quorum, so {effect}: {running} of {} running", count(members, "member")), fix, LOST)
+}
+
+pub fn quorum(service: &Service) -> Verdict {
+    let states: Vec<&Raft> = service.replicas.iter().filter_map(|replica| replica.raft.as_ref().ok()).collect();
+    let running = || service.replicas.iter().filter(|replica| replica.pod.running().is_some());
+    if running().next().is_none() {
+        return no_leader(service);
+    }
+    if states.is_empty() {
+        return quorum_by_metrics(service);
+    }
+    let Some(state) = states.iter().filter(|state| state.quorum).max_by_key(|state| state.missing.len()) else {
+        return no_leader(service);
+    };
+    let led = format!("{} leads, {}", state.leader.as_deref().unwrap_or("a replica"), count(state.voters, "voter"));
+    if states.iter().all(|state| state.complete == Some(false)) {
+        let message = "jobs wait, because those of upstream's scheduler are not taken over yet";
+        let fix = "let the rollout finish; if it has, the leader's log says why";
+        return Verdict::failed(message, fix, "docs/scheduler.md#coming-from-upstreams-scheduler");
+    }
+    if !state.missing.is_empty() {
+        let message = format!("{led}; without a vote or silent: {}", state.missing.join(", "));
+        return Verdict::warning(message, "look at their pods and logs, before another replica is lost", LOST);
+    }
+    Verdict::ok(led)
+}
+
+/// Upstream's services only tell who leads.
+fn quorum_by_metrics(service: &Service) -> Verdict {
+    let name = if service.role == Role::Placement { "dapr_placement_leader_status" } else { "etcd_server_is_leader" };
+    let told: Vec<_> = service.metrics().filter_map(|(pod, metrics)| Some((pod, metrics.sum(name)?))).collect();
+    let running = service.replicas.iter().filter(|replica| replica.pod.running().is_some()).count();
+    match told.iter().find(|(_, leads)| *leads > 0.0) {
+        Some((pod, _)) => Verdict::ok(format!("{} leads", pod.name)),
+        None if told.len() == running || running <= service.wanted.unwrap_or_default() / 2 => no_leader(service),
+        None => Verdict::unknown(&service.silence()),
+    }
+}
+
+pub fn room(scheduler: &Service) -> Verdict {
+    let usage = |metrics: &Metrics| {
+        let limit = metrics.sum("etcd_server_quota_backend_bytes").filter(|limit| *limit > 0.0)?;
+        Some((metrics.sum("etcd_mvcc_db_total_size_in_bytes")?, limit))
+    };
+    // The leader's limit applies.
+    let mut all: Vec<_> = scheduler.metrics().map(|(_, metrics)| metrics).collect();
+    all.sort_by_key(|metrics| metrics.sum("etcd_server_is_leader").is_none_or(|leads| leads < 1.0));
+    let Some((used, limit)) = all.iter().copied().find_map(usage) else {
+        return Verdict::unknown(&scheduler.silence());
+    };
+    if limit > UNLIMITED {
+        return Verdict::unknown(&format!("jobs take {}, and only the volumes limit them", size(used)));
+    }
+    let message = format!("jobs take {} of {} ({:.0} %)", size(used), size(limit), 100.0 * used / limit);
+    let fix = "delete jobs that nobody needs, or enlarge the volumes and dapr_scheduler.etcdSpaceQuota";
+    if used >= FULL * limit {
+        Verdict::failed(format!("the store is full, and new jobs are refused at its limit: {message}"), fix, LIMITS)
+    } else if used >= ALMOST_FULL * limit {
+        Verdict::warning(format!("the store is almost full: {message}"), fix, LIMITS)
+    } else if all.iter().any(|metrics| metrics.sum("dapr_scheduler_app_quotas_almost_used") > Some(0.0)) {
+        let fix = "the leader's log names it; delete its jobs, or raise dapr_scheduler.appSpaceQuota";
+        Verdict::warning(format!("an app or actor type has used 80 % of its quota; {message}"), fix, LIMITS)
+    } else {
+        Verdict::ok(message)
+    }
+}
+
+pub fn backup(facts: &Facts) -> Verdict {
+    let cron_job = match &facts.backups {
+        Ok(cron_job) => cron_job,
+        Err(Unseen::Absent) => return Verdict::ok("no backups are scheduled"),
+        Err(reason) => return Verdict::unknown(reason),
+    };
+    let status = &cron_job["status"];
+    let succeeded = time(&status["lastSuccessfulTime"]);
+    let last = succeeded
+        .map_or("no backup has been made yet".into(), |at| format!("the last backup was made {}", when(at, facts.now)));
+    let namespace = &facts.namespace;
+    if cron_job["spec"]["suspend"] == true {
+        let fix = format!(
+            r#"kubectl patch --namespace {namespace} cronjob/dapr-scheduler-backup --patch '{{"spec":{{"suspend":false}}}}'"#
+        );
+        return Verdict::warning(format!("backups are suspended; {last}"), fix, SCHEDULED);
+    }
+    let fix = format!(
+        "kubectl describe pods --namespace {namespace} --selector app=dapr-scheduler-backup, and read their logs"
+    );
+    match time(&status["lastScheduleTime"]).filter(|began| Some(*began) > succeeded) {
+        Some(began) if items(&status["active"]).is_empty() => {
+            Verdict::failed(format!("the backup of {} has failed; {last}", when(began, facts.now)), fix, SCHEDULED)
+        }
+        Some(began) if facts.now.duration_since(began) > LONG_BACKUP => {
+            Verdict::warning(format!("the backup of {} has not ended; {last}", when(began, facts.now)), fix, SCHEDULED)
+        }
+        _ => Verdict::ok(last),
+    }
+}

@@ -1,0 +1,278 @@
+//! Each fault is caused in the facts of a healthy cluster.
+
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::json;
+
+use super::*;
+use crate::core::metrics::Metrics;
+use crate::core::sample::{self, now, root};
+use crate::core::seen::Unseen;
+use crate::core::service::{Raft, Replica};
+
+const STORE: &str = "etcd_server_quota_backend_bytes 1000\netcd_mvcc_db_total_size_in_bytes ";
+
+fn certificates(days: i64) -> Vec<Certificate> {
+    Certificate::from_pem(root(days).as_bytes())
+}
+
+fn service(role: Role) -> Service {
+    let replica = |number| {
+        let mut pod = Pod::read(&sample::pod(&format!("{}-{number}", role.name()), "")).unwrap();
+        pod.is_ours = true;
+        let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, ..Raft::default() };
+        Replica { pod, metrics: Ok(Metrics(format!("{STORE}10\n"))), raft: Ok(raft) }
+    };
+    Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect() }
+}
+
+fn healthy() -> Facts {
+    let pem = root(300);
+    let anchors = Certificate::from_pem(pem.as_bytes());
+    let client = json!({"caBundle": BASE64_STANDARD.encode(&pem), "service": {"namespace": "dapr-system"}});
+    let schema = json!({"openAPIV3Schema": {"properties": {"spec": {"items": {"properties": {"route": {}}}}}}});
+    let crd = json!({"spec": {
+        "names": {"kind": "Subscription"},
+        "versions": [{"name": "v2alpha1", "served": true, "schema": schema}],
+        "conversion": {"strategy": "Webhook", "webhook": {"clientConfig": client}},
+    }});
+    let mut pod = Pod::read(&sample::pod("cart-0", "cart")).unwrap();
+    pod.container.as_mut().unwrap().anchors = anchors.clone();
+    Facts {
+        now: now(),
+        namespace: "dapr-system".into(),
+        kubernetes: "v1.30.0".into(),
+        definitions: vec![Definition { released: crd.clone(), installed: Ok(crd) }],
+        services: Ok(Role::ALL.map(service).into()),
+        injector_webhook: Ok(json!({"webhooks": [{"clientConfig": client, "namespaceSelector": {}}]})),
+        injection: Probe { namespace: "shop".into(), answer: Ok(()), was_counted: Ok(true) },
+        conversion: Ok(()),
+        anchors: Ok(anchors),
+        issuer_chain: Ok(certificates(300)),
+        backups: Err(Unseen::Absent),
+        pods: Ok(vec![pod]),
+        faulty_objects: Ok(Vec::new()),
+    }
+}
+
+fn of(facts: &mut Facts, role: Role) -> &mut Service {
+    facts.services.as_mut().unwrap().iter_mut().find(|service| service.role == role).unwrap()
+}
+
+fn each(facts: &mut Facts, role: Role, change: impl Fn(&mut Replica)) {
+    of(facts, role).replicas.iter_mut().for_each(change);
+}
+
+fn reports(facts: &mut Facts, role: Role, page: &str) {
+    each(facts, role, |replica| replica.metrics = Ok(Metrics(page.into())));
+}
+
+fn app(facts: &mut Facts) -> &mut Pod {
+    &mut facts.pods.as_mut().unwrap()[0]
+}
+
+fn crd(facts: &mut Facts) -> &mut Value {
+    &mut facts.definitions[0].installed.as_mut().unwrap()["spec"]
+}
+
+fn assert_link_exists(link: &str) {
+    let (page, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).expect(link);
+    let slug = |title: &str| {
+        title.trim().to_lowercase().replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && c != '-', "")
+    };
+    let mut titles = page.lines().filter(|line| line.starts_with('#')).map(|line| slug(line.trim_start_matches('#')));
+    assert!(anchor.is_empty() || titles.any(|title| title == anchor), "{link}");
+}
+
+/// Exactly these rows are not ok. Each is "id: status: a part of its message".
+#[track_caller]
+fn assert_rows(report: &Report, expected: &[&str]) {
+    let rows: Vec<_> = report.checks.iter().filter(|row| row.verdict.status != Status::Ok).collect();
+    assert_eq!(rows.len(), expected.len(), "{rows:#?}");
+    for (Row { id, verdict }, expected) in rows.into_iter().zip(expected) {
+        let part = expected.strip_prefix(&format!("{id}: {:?}: ", verdict.status));
+        assert!(part.is_some_and(|part| verdict.message.contains(part)), "{expected}\n{id}: {verdict:#?}");
+        verdict.link.into_iter().for_each(assert_link_exists);
+    }
+}
+
+#[track_caller]
+fn assert_named(fault: impl FnOnce(&mut Facts), expected: &[&str]) {
+    let mut facts = healthy();
+    fault(&mut facts);
+    assert_rows(&Report::health(&facts), expected);
+}
+
+#[test]
+fn a_healthy_cluster_has_only_good_rows() {
+    let text = Report::health(&healthy()).text(Colours::Off);
+    assert!(
+        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n22 ok\n"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_control_plane_that_is_not_seen_is_neither_good_nor_bad() {
+    let report = Report::health(&Facts { services: Err(Unseen::Late), conversion: Err(Unseen::Late), ..healthy() });
+    assert!(report.is_blind() && report.count(Status::Failed) == 0, "{report:#?}");
+    assert!(!Report::health(&healthy()).is_blind());
+}
+
+#[test]
+fn faults_of_the_cluster_and_its_crds_are_named() {
+    assert_named(|f| f.kubernetes = "v1.29.9".into(), &["kubernetes: Failed: 1.30 and newer"]);
+    assert_named(|f| f.definitions[0].installed = Err(Unseen::Absent), &["crds: Failed: no CRD for Subscription"]);
+    let older = |f: &mut Facts| crd(f)["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] = json!({});
+    assert_named(older, &["crds: Warning: lack Subscription.spec.route"]);
+    let upstream = |f: &mut Facts| {
+        older(f);
+        each(f, Role::Operator, |replica| replica.pod.is_ours = false);
+    };
+    assert_named(upstream, &[]);
+    let nothing = Role::ALL.map(|role| Service { role, wanted: None, replicas: Vec::new() });
+    assert_named(|f| f.services = Ok(nothing.into()), &["control-plane: Failed: namespace dapr-system"]);
+}
+
+#[test]
+fn faults_of_replicas_are_named() {
+    let stop = |replica: &mut Replica| (replica.pod.is_ready, replica.pod.trouble) = (false, Some("no node".into()));
+    assert_named(
+        |f| stop(&mut of(f, Role::Sentry).replicas[1]),
+        &["sentry: Warning: 2 of 3 replicas ready; sentry-1: no node"],
+    );
+    assert_named(|f| each(f, Role::Sentry, stop), &["sentry: Failed: sidecars cannot start"]);
+    assert_named(|f| of(f, Role::Sentry).wanted = Some(0), &["sentry: Failed: scaled to 0"]);
+    assert_named(|f| of(f, Role::Sentry).wanted = None, &["sentry: Failed: does not exist"]);
+    assert_named(|f| of(f, Role::Placement).wanted = None, &[]);
+    assert_named(|f| reports(f, Role::Sentry, "dapr_certificate_expiry_seconds -1"), &["sentry: Warning: has expired"]);
+    assert_named(
+        |f| of(f, Role::Sentry).replicas[0].pod.is_ours = false,
+        &["versions: Warning: and upstream's 1.18.3"],
+    );
+    let stale = "dapr_operator_watch_stale_seconds{kind=\"Component\"} 301";
+    assert_named(|f| reports(f, Role::Operator, stale), &["watches: Failed: nothing of Component"]);
+}
+
+#[test]
+fn a_webhook_that_fails_open_is_not_taken_for_reached() {
+    let unreached = |f: &mut Facts| f.injection.was_counted = Ok(false);
+    assert_named(unreached, &["injector-webhook: Failed: the way to it is blocked"]);
+    assert_named(|f| f.injection.answer = Err(Unseen::Late), &["injector-webhook: Failed: waits for the injector"]);
+    let with = |field: &'static str, value: Value| {
+        move |f: &mut Facts| {
+            unreached(f);
+            f.injector_webhook.as_mut().unwrap()["webhooks"][0][field] = value;
+        }
+    };
+    assert_named(with("clientConfig", json!({})), &["injector-webhook: Failed: caBundle lacks the root"]);
+    assert_named(with("objectSelector", json!({"matchLabels": {}})), &["injector-webhook: Unknown: selectors"]);
+    assert_named(|f| f.injector_webhook = Err(Unseen::Absent), &["injector-webhook: Failed: does not exist"]);
+    let refused = Err(Unseen::Failed("conversion webhook for dapr.io/v1alpha1 failed".into()));
+    assert_named(|f| f.conversion = refused, &["conversion-webhook: Failed: the operator is ready"]);
+    assert_named(
+        |f| crd(f)["conversion"] = json!({"strategy": "None"}),
+        &["conversion-webhook: Failed: has no conversion"],
+    );
+}
+
+#[test]
+fn faults_of_the_authority_are_named_also_without_the_secret() {
+    assert_named(|f| f.issuer_chain = Ok(certificates(-2)), &["issuer: Failed: expired 2d ago, on 2025-12-30"]);
+    assert_named(|f| f.issuer_chain = Ok(certificates(29)), &["issuer: Warning: expires in 29d"]);
+    assert_named(|f| f.issuer_chain = Ok(Vec::new()), &["issuer: Failed: cannot be read"]);
+    let told = |page: &'static str| {
+        move |f: &mut Facts| {
+            f.issuer_chain = Err(Unseen::Forbidden("get secrets".into()));
+            reports(f, Role::Sentry, page);
+        }
+    };
+    assert_named(told("dapr_sentry_bundle_problem{reason=\"expired\"} 1"), &["issuer: Failed: stored CA (expired)"]);
+    assert_named(told("dapr_sentry_issuercert_expiry_timestamp 1.7674e+09"), &["issuer: Warning: on 2026-01-03"]);
+    assert_named(told(""), &["issuer: Unknown: you may not get secrets"]);
+    assert_named(
+        |f| f.anchors = Ok(certificates(-2)),
+        &["root: Failed: expired", "sidecar-roots: Failed: shop/cart-0"],
+    );
+    assert_named(
+        |f| f.anchors.as_mut().unwrap().extend(certificates(600)),
+        &["sidecar-roots: Warning: only the old root"],
+    );
+}
+
+#[test]
+fn faults_of_the_majorities_are_named() {
+    let raft =
+        |change: fn(&mut Raft)| move |f: &mut Facts| each(f, Role::Scheduler, |one| change(one.raft.as_mut().unwrap()));
+    assert_named(raft(|raft| raft.quorum = false), &["scheduler-quorum: Failed: no quorum, so jobs wait: 3 of 3"]);
+    assert_named(raft(|raft| raft.missing = vec!["b".into()]), &["scheduler-quorum: Warning: silent: b"]);
+    assert_named(raft(|raft| raft.complete = Some(false)), &["scheduler-quorum: Failed: not taken over"]);
+    let upstream = |metrics: Seen<&'static str>| {
+        move |f: &mut Facts| {
+            let metrics = metrics.map(|page| Metrics(page.into()));
+            each(f, Role::Placement, |one| (one.raft, one.metrics) = (Err(Unseen::Absent), metrics.clone()));
+        }
+    };
+    assert_named(upstream(Ok("dapr_placement_leader_status 1")), &[]);
+    assert_named(upstream(Ok("dapr_placement_leader_status 0")), &["placement-quorum: Failed: actors stop"]);
+    assert_named(
+        upstream(Err(Unseen::Forbidden("forward".into()))),
+        &["placement-quorum: Unknown: you may not forward"],
+    );
+}
+
+#[test]
+fn faults_of_the_store_and_its_backups_are_named() {
+    assert_named(|f| reports(f, Role::Scheduler, &format!("{STORE}799")), &[]);
+    assert_named(
+        |f| reports(f, Role::Scheduler, &format!("{STORE}800")),
+        &["room-for-jobs: Warning: 800 B of 1000 B (80 %)"],
+    );
+    assert_named(|f| reports(f, Role::Scheduler, &format!("{STORE}950")), &["room-for-jobs: Failed: is full"]);
+    let unlimited = STORE.replace("1000", "9.2e+18") + "10";
+    assert_named(|f| reports(f, Role::Scheduler, &unlimited), &["room-for-jobs: Unknown: only the volumes"]);
+    let began = |time: &str, active: &[u8]| {
+        let status = json!({"lastSuccessfulTime": "2025-12-29T12:00:00Z", "lastScheduleTime": time, "active": active});
+        move |f: &mut Facts| f.backups = Ok(json!({"status": status}))
+    };
+    assert_named(began("2025-12-29T11:59:00Z", &[]), &[]);
+    assert_named(began("2026-01-01T11:59:00Z", &[1]), &[]);
+    assert_named(began("2026-01-01T09:00:00Z", &[1]), &["backup: Warning: has not ended"]);
+    assert_named(
+        began("2026-01-01T09:00:00Z", &[]),
+        &["backup: Failed: 3h ago has failed; the last backup was made 3d ago"],
+    );
+    assert_named(|f| f.backups = Ok(json!({"spec": {"suspend": true}})), &["backup: Warning: suspended"]);
+}
+
+#[test]
+fn faults_of_sidecars_are_named() {
+    assert_named(|f| app(f).container = None, &["sidecars-injected: Failed: 1 pod (shop/cart-0)"]);
+    assert_named(|f| app(f).container.as_mut().unwrap().has_exited = true, &["sidecars-running: Warning: cart-0"]);
+    for version in ["1.15.9", "1.19.0"] {
+        let unsupported = |f: &mut Facts| app(f).container.as_mut().unwrap().version = Some(version.into());
+        assert_named(unsupported, &["sidecar-versions: Warning: cart-0"]);
+    }
+    assert_named(|f| f.faulty_objects = sample::shop().faulty(), &["resources: Warning: Component shop/typo"]);
+}
+
+#[test]
+fn before_an_install_rights_nodes_and_storage_count_and_before_an_upgrade_the_version() {
+    let lacking =
+        Prerequisites { denied: Ok(vec!["secrets"]), nodes: Ok(vec![json!({})]), storage_classes: Ok(vec![]) };
+    let (rights, nodes) = ("rights: Failed: not create secrets", "nodes: Failed: no Linux node");
+    let mut facts = healthy();
+    each(&mut facts, Role::Operator, |replica| replica.pod.container.as_mut().unwrap().version = Some("1.15.0".into()));
+    let old =
+        [rights, nodes, "upgrade: Failed: too old", "versions: Warning: mixed", "sidecar-versions: Warning: newer"];
+    assert_rows(&Report::readiness(&facts, &lacking), &old);
+    facts.services.as_mut().unwrap().iter_mut().for_each(|service| service.wanted = None);
+    facts.definitions[0].installed = Err(Unseen::Absent);
+    let (other, storage) = ("control-plane: Failed: webhook exists", "storage: Warning: no default StorageClass");
+    assert_rows(&Report::readiness(&facts, &lacking), &[rights, nodes, other, storage]);
+    facts.injector_webhook = Err(Unseen::Absent);
+    assert_rows(&Report::readiness(&facts, &lacking), &[rights, nodes, storage]);
+}

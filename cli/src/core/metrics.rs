@@ -1,0 +1,43 @@
+//! A page in the text format of Prometheus.
+
+#[derive(Clone, Debug, Default)]
+pub struct Metrics(pub String);
+
+impl Metrics {
+    /// The text between the braces, and the value, of each series.
+    fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
+        self.0.lines().filter_map(move |line| {
+            let rest = line.strip_prefix(name)?;
+            let (labels, value) = match rest.strip_prefix('{') {
+                Some(rest) => rest.rsplit_once('}')?,
+                None => ("", rest.strip_prefix(' ')?),
+            };
+            Some((labels, value.split_whitespace().next()?.parse().ok()?))
+        })
+    }
+
+    /// `None` if there is no series of this name.
+    pub fn sum(&self, name: &str) -> Option<f64> {
+        self.series(name).map(|(_, value)| value).reduce(|a, b| a + b)
+    }
+
+    /// The values of a label, in those series that are above `limit`.
+    pub fn above<'a>(&'a self, name: &'a str, label: &str, limit: f64) -> Vec<&'a str> {
+        let of = |labels: &'a str| labels.split(',').find_map(|pair| pair.strip_prefix(label)?.strip_prefix('='));
+        let found = self.series(name).filter(|(_, value)| *value > limit).filter_map(|(labels, _)| of(labels));
+        found.map(|value| value.trim_matches('"')).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn series_are_found_by_their_whole_name() {
+        let page = "# TYPE a gauge\na{kind=\"x\",b=\"}\"} 1\na{kind=\"y\"} 2e+00 1700000000\na_total 40\nb 7\n";
+        let metrics = Metrics(page.into());
+        assert_eq!([metrics.sum("a"), metrics.sum("b"), metrics.sum("c")], [Some(3.0), Some(7.0), None]);
+        assert_eq!(metrics.above("a", "kind", 1.0), ["y"]);
+    }
+}

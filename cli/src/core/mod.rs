@@ -1,0 +1,19 @@
+//! Decisions: what the facts about a cluster mean, and how they are told. Nothing here does I/O or reads a clock.
+
+pub mod actors;
+pub mod app;
+pub mod backup;
+pub mod certificate;
+pub mod check;
+pub mod graph;
+pub mod jobs;
+pub mod metrics;
+pub mod pod;
+pub mod resource;
+#[cfg(test)]
+pub mod sample;
+pub mod seen;
+pub mod service;
+pub mod sidecar;
+pub mod view;
+pub mod words;

@@ -1,0 +1,221 @@
+//! Dapr's resources, the apps that use them, and their findings.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+
+use rules::{Finding, Inventory, Object, Severity};
+use serde::Serialize;
+
+use super::pod::Pod;
+use super::seen::{Seen, Unseen};
+use super::view::{Block, Cell, Tone};
+use super::words::{count, items, some, text};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Resource {
+    pub namespace: String,
+    pub kind: &'static str,
+    pub name: String,
+    /// Of a Component.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub component_type: Option<String>,
+    /// Of a Subscription.
+    #[serde(flatten)]
+    pub topic: Option<Topic>,
+    /// Empty: all apps of the namespace.
+    pub scopes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Topic {
+    pub pubsub: String,
+    pub topic: String,
+}
+
+/// The pods and resources of some namespaces, and what is wrong with them.
+#[derive(Debug, Default)]
+pub struct Survey {
+    pub pods: Vec<Pod>,
+    pub resources: Vec<Resource>,
+    pub findings: Vec<Finding>,
+    pub gaps: Vec<Gap>,
+}
+
+/// A kind of objects that could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    pub plural: &'static str,
+    pub reason: Unseen,
+}
+
+impl Gap {
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self.reason, Unseen::Forbidden(_))
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_forbidden() { self.reason.fmt(out) } else { write!(out, "{}: {}", self.plural, self.reason) }
+    }
+}
+
+/// One line for all of them.
+pub fn incomplete(gaps: &[Gap]) -> Option<Block> {
+    let first = gaps.first()?;
+    let kinds = some(gaps.iter().map(|gap| gap.plural));
+    Some(Block::warning(format!("Incomplete, without {kinds}: {}.", first.reason)))
+}
+
+impl Resource {
+    /// `None` for other objects than Dapr's.
+    pub fn read(object: &Object) -> Option<Self> {
+        let (json, kind) = (object.json(), object.kind().name());
+        let spec = &json["spec"];
+        let scopes = [&json["scopes"], &spec["scopes"]].map(items).into_iter().find(|scopes| !scopes.is_empty());
+        object.kind().api_version().starts_with("dapr.io/").then(|| Self {
+            namespace: object.namespace().into(),
+            kind,
+            name: object.name().into(),
+            component_type: (kind == "Component").then(|| text(&spec["type"]).into()),
+            topic: (kind == "Subscription")
+                .then(|| Topic { pubsub: text(&spec["pubsubname"]).into(), topic: text(&spec["topic"]).into() }),
+            scopes: scopes.unwrap_or_default().iter().map(|scope| text(scope).into()).collect(),
+        })
+    }
+
+    /// Whether its scopes allow this app of its namespace. A Configuration has none, and is chosen by the pod.
+    pub fn allows(&self, app_id: &str) -> bool {
+        self.scopes.is_empty() || self.scopes.iter().any(|scope| scope == app_id)
+    }
+
+    pub fn is_subject_of(&self, finding: &Finding) -> bool {
+        let object = &finding.object;
+        object.kind.name() == self.kind && object.namespace == self.namespace && object.name == self.name
+    }
+
+    pub fn detail(&self) -> Cell {
+        let topic = self.topic.as_ref().map(|Topic { pubsub, topic }| format!("{topic} of {pubsub}"));
+        Cell::or_none(self.component_type.clone().or(topic))
+    }
+}
+
+impl Survey {
+    pub fn new(inventory: &Inventory, gaps: Vec<Gap>) -> Self {
+        let pods = inventory.objects().filter(|object| object.kind().name() == "Pod");
+        let mut pods: Vec<_> = pods.filter_map(|pod| Pod::of_app(pod.json())).collect();
+        pods.sort_by_cached_key(|pod| (pod.namespace.clone(), pod.app_id.clone(), pod.name.clone()));
+        let mut resources: Vec<_> = inventory.objects().filter_map(Resource::read).collect();
+        resources.sort();
+        Self { pods, resources, findings: rules::analyze(inventory), gaps }
+    }
+
+    /// The pods by namespace and app ID.
+    pub fn apps(&self) -> BTreeMap<(&str, &str), Vec<&Pod>> {
+        let mut apps = BTreeMap::<_, Vec<_>>::new();
+        for pod in &self.pods {
+            apps.entry((pod.namespace.as_str(), pod.app_id.as_deref().unwrap_or_default())).or_default().push(pod);
+        }
+        apps
+    }
+
+    /// The objects that have an error. That there is none is known only without gaps.
+    pub fn faulty(&self) -> Seen<Vec<String>> {
+        let errors = self.findings.iter().filter(|finding| finding.severity == Severity::Error);
+        let mut objects: Vec<_> = errors.map(|finding| finding.object.to_string()).collect();
+        objects.sort();
+        objects.dedup();
+        self.gaps.first().filter(|_| objects.is_empty()).map_or(Ok(objects), |gap| Err(gap.reason.clone()))
+    }
+
+    pub fn listed_pods(self) -> Seen<Vec<Pod>> {
+        self.gaps.into_iter().find(|gap| gap.plural == "pods").map_or(Ok(self.pods), |gap| Err(gap.reason))
+    }
+
+    pub fn apps_view(&self) -> Vec<Block> {
+        let mut by_namespace = HashMap::<&str, Vec<&Finding>>::new();
+        for finding in &self.findings {
+            by_namespace.entry(&finding.object.namespace).or_default().push(finding);
+        }
+        let rows = self.apps().into_iter().map(|((namespace, app_id), pods)| {
+            let ready = pods.iter().filter(|pod| pod.is_ready && pod.container.is_some()).count();
+            let tone = if ready == pods.len() { Tone::Good } else { Tone::Bad };
+            let mut versions: Vec<_> = pods.iter().filter_map(|pod| pod.version()).collect();
+            versions.sort_unstable();
+            versions.dedup();
+            let findings = by_namespace.get(namespace).into_iter().flatten().copied();
+            vec![
+                namespace.into(),
+                Cell::app(namespace, app_id),
+                Cell::toned(format!("{ready} of {}", pods.len()), tone),
+                if versions.is_empty() { Cell::none() } else { versions.join(", ").into() },
+                tally(findings.filter(|finding| finding.concerns(namespace, app_id))),
+                Cell::or_none(pods.iter().find_map(|pod| pod.skipped.clone().or_else(|| pod.trouble.clone()))),
+            ]
+        });
+        let table =
+            Block::table(&["namespace", "app", "ready", "daprd", "findings", "problem"], rows, "No pod uses Dapr.");
+        incomplete(&self.gaps).into_iter().chain([table]).collect()
+    }
+
+    pub fn resources_view(&self) -> Vec<Block> {
+        let mut by_object = HashMap::<_, Vec<&Finding>>::new();
+        for finding in &self.findings {
+            let object = &finding.object;
+            by_object.entry((object.kind.name(), &*object.namespace, &*object.name)).or_default().push(finding);
+        }
+        let rows = self.resources.iter().map(|resource| {
+            let Resource { namespace, kind, name, scopes, .. } = resource;
+            let apps = match (*kind, scopes.is_empty()) {
+                ("Configuration", _) => Cell::toned("those that name it", Tone::Muted),
+                (_, true) => Cell::toned("all", Tone::Muted),
+                (_, false) => some(scopes).into(),
+            };
+            let findings = by_object.get(&(*kind, namespace.as_str(), name.as_str())).into_iter().flatten().copied();
+            vec![namespace.into(), (*kind).into(), name.into(), resource.detail(), apps, tally(findings)]
+        });
+        let columns = &["namespace", "kind", "name", "type or topic", "apps", "findings"];
+        let blocks = [
+            Block::Heading("Findings".into()),
+            findings_table(&self.findings),
+            Block::Heading("All resources".into()),
+            Block::table(columns, rows, "There are no resources of Dapr."),
+        ];
+        incomplete(&self.gaps).into_iter().chain(blocks).collect()
+    }
+}
+
+fn tone(severity: Severity) -> Tone {
+    match severity {
+        Severity::Error => Tone::Bad,
+        Severity::Warning => Tone::Warning,
+        Severity::Info => Tone::Muted,
+    }
+}
+
+/// "2 errors": the number of the worst ones.
+fn tally<'a>(findings: impl Iterator<Item = &'a Finding>) -> Cell {
+    let severities: Vec<_> = findings.map(|finding| finding.severity).collect();
+    severities.iter().max().map_or_else(Cell::none, |worst| {
+        let number = severities.iter().filter(|severity| *severity == worst).count();
+        Cell::toned(count(number, &worst.to_string()), tone(*worst))
+    })
+}
+
+/// The worst come first.
+pub fn findings_table(findings: &[Finding]) -> Block {
+    let mut findings: Vec<_> = findings.iter().collect();
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    let rows = findings.into_iter().map(|finding| {
+        vec![
+            Cell::toned(finding.severity.to_string(), tone(finding.severity)),
+            finding.rule.code.into(),
+            finding.object.to_string().into(),
+            (&finding.problem).into(),
+            (&finding.effect).into(),
+            (&finding.fix).into(),
+        ]
+    });
+    Block::table(&["severity", "code", "object", "problem", "effect", "fix"], rows, "None.")
+}

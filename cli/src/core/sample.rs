@@ -1,0 +1,79 @@
+//! Objects for tests.
+
+use jiff::Timestamp;
+use rules::{Inventory, Object};
+use serde_json::{Value, json};
+
+use super::pod::Pod;
+use super::resource::Survey;
+use super::seen::Seen;
+use super::sidecar::Sidecar;
+
+/// A full hour.
+pub fn now() -> Timestamp {
+    "2026-01-01T12:00:00Z".parse().unwrap()
+}
+
+/// A certificate in PEM that expires in this many days.
+pub fn root(days: i64) -> String {
+    root_with(&rcgen::KeyPair::generate().unwrap(), days)
+}
+
+pub fn root_with(key: &rcgen::KeyPair, days: i64) -> String {
+    let mut parameters = rcgen::CertificateParams::default();
+    parameters.not_after = time::OffsetDateTime::from_unix_timestamp(now().as_second() + days * 86_400).unwrap();
+    parameters.self_signed(key).unwrap().pem()
+}
+
+/// A ready pod of the namespace `shop` with a sidecar.
+pub fn pod(name: &str, app_id: &str) -> Value {
+    let annotations = json!({"dapr.io/enabled": "true", "dapr.io/app-id": app_id, "dapr.io/app-port": "8080"});
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"namespace": "shop", "name": name, "annotations": annotations},
+        "spec": {"containers": [{"name": "daprd", "image": "daprd:1.18.3"}]},
+        "status": {
+            "podIP": "10.0.0.1",
+            "conditions": [{"type": "Ready", "status": "True"}],
+            "containerStatuses": [{"name": "daprd", "ready": true, "state": {"running": {}}}],
+        },
+    })
+}
+
+pub fn sidecar(name: &str, app_id: &str, reported: Seen<Value>) -> Sidecar {
+    let reported = reported.map(|reported| serde_json::from_value(reported).unwrap());
+    Sidecar::new(&Pod::read(&pod(name, app_id)).unwrap(), reported, &[])
+}
+
+pub fn component(name: &str, kind: &str, scopes: &[&str]) -> Value {
+    let spec = json!({"type": kind, "version": "v1", "metadata": []});
+    json!({"apiVersion": "dapr.io/v1alpha1", "kind": "Component", "metadata": {"name": name}, "spec": spec, "scopes": scopes})
+}
+
+pub fn survey(objects: impl IntoIterator<Item = Value>) -> Survey {
+    let mut inventory = Inventory::default();
+    for object in objects {
+        inventory.add(Object::new(object, "shop").unwrap());
+    }
+    Survey::new(&inventory, Vec::new())
+}
+
+/// The apps `cart` and `billing` with their resources.
+pub fn shop() -> Survey {
+    let mut elsewhere = component("elsewhere", "state.in-memory", &[]);
+    elsewhere["metadata"]["namespace"] = json!("other");
+    let spec = json!({"pubsubname": "events", "topic": "paid", "routes": {"default": "/"}, "scopes": ["billing"]});
+    survey([
+        pod("cart-0", "cart"),
+        pod("billing-0", "billing"),
+        component("carts", "state.in-memory", &["cart"]),
+        component("orders", "state.in-memory", &["billing"]),
+        component("near", "state.in-memory", &["Carts"]),
+        component("typo", "state.reddis", &["cart"]),
+        component("events", "pubsub.in-memory", &[]),
+        elsewhere,
+        json!({"apiVersion": "dapr.io/v1alpha1", "kind": "Configuration", "metadata": {"name": "tracing"}, "spec": {}}),
+        json!({"apiVersion": "dapr.io/v2alpha1", "kind": "Subscription", "metadata": {"name": "paid"}, "spec": spec}),
+    ])
+}

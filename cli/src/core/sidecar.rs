@@ -1,0 +1,194 @@
+//! What a sidecar says about itself. Only this shows what it has loaded: it acknowledges nothing to the operator.
+
+use serde::{Deserialize, Serialize};
+
+use super::certificate::{Certificate, Trust};
+use super::pod::Pod;
+use super::resource::Resource;
+use super::seen::{self, Seen};
+use super::view::{Block, Cell, Tone};
+use super::words::minor_version;
+
+/// The answer to `/v1.0/metadata`, without the fields in which an app may have put values.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Metadata {
+    pub runtime_version: String,
+    pub enabled_features: Vec<String>,
+    pub components: Vec<Named>,
+    pub http_endpoints: Vec<Named>,
+    pub mcp_servers: Vec<Named>,
+    pub resiliencies: Vec<Named>,
+    pub workflow_access_policies: Vec<Named>,
+    pub subscriptions: Vec<Subscription>,
+    pub actor_runtime: ActorRuntime,
+    pub scheduler: SchedulerLink,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Named {
+    pub name: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Subscription {
+    pub pubsubname: String,
+    pub topic: String,
+    /// `DECLARATIVE`, `PROGRAMMATIC` or `STREAMING`.
+    #[serde(rename = "type")]
+    pub origin: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ActorRuntime {
+    pub runtime_status: String,
+    pub active_actors: Vec<ActiveActors>,
+    pub placement: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct ActiveActors {
+    #[serde(rename = "type")]
+    pub actor_type: String,
+    pub count: u64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct SchedulerLink {
+    #[serde(alias = "connected_addresses")]
+    pub connected_addresses: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Sidecar {
+    pub namespace: String,
+    pub app_id: String,
+    pub pod: String,
+    /// The address under which placement knows it.
+    pub host: Option<String>,
+    pub version: Option<String>,
+    pub is_running: bool,
+    pub ready: bool,
+    pub restarts: u64,
+    pub problem: Option<String>,
+    pub roots: Option<Trust>,
+    pub configuration: Option<String>,
+    #[serde(serialize_with = "seen::serialize")]
+    pub reported: Seen<Metadata>,
+}
+
+impl Metadata {
+    /// Whether it lists the resource; `None` if its release does not list this kind.
+    pub fn has(&self, resource: &Resource) -> Option<bool> {
+        let list = match resource.kind {
+            "Component" => &self.components,
+            "HTTPEndpoint" => &self.http_endpoints,
+            "MCPServer" if self.is_since_1_18() => &self.mcp_servers,
+            "Resiliency" if self.is_since_1_18() => &self.resiliencies,
+            "WorkflowAccessPolicy" if self.is_since_1_18() => &self.workflow_access_policies,
+            _ => {
+                let wanted = resource.topic.as_ref()?;
+                let is_it = |one: &Subscription| one.pubsubname == wanted.pubsub && one.topic == wanted.topic;
+                return Some(self.subscriptions.iter().any(|one| is_it(one) && one.origin == "DECLARATIVE"));
+            }
+        };
+        Some(list.iter().any(|named| named.name == resource.name))
+    }
+
+    /// A build without a number is taken for a new one.
+    fn is_since_1_18(&self) -> bool {
+        minor_version(&self.runtime_version).is_none_or(|version| version >= (1, 18))
+    }
+
+    /// Whether it loads resources that are created after its start.
+    pub fn reloads(&self) -> bool {
+        self.is_since_1_18() || self.enabled_features.iter().any(|feature| feature == "HotReload")
+    }
+
+    pub fn is_placed(&self) -> bool {
+        self.actor_runtime.placement == "placement: connected"
+    }
+}
+
+impl Sidecar {
+    pub fn new(pod: &Pod, reported: Seen<Metadata>, published: &[Certificate]) -> Self {
+        let container = pod.container.as_ref();
+        let host = pod.address.as_ref().zip(container).map(|(address, container)| {
+            let port = container.internal_port();
+            if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
+        });
+        let problem = match (container, &pod.skipped) {
+            (None, Some(reason)) => Some(format!("no sidecar: {reason}")),
+            (None, None) => Some("no sidecar was injected".into()),
+            (Some(_), _) => pod.trouble.clone(),
+        };
+        let configuration = container.and_then(|container| container.flag("--config")?.split(',').next());
+        Self {
+            namespace: pod.namespace.clone(),
+            app_id: pod.app_id.clone().unwrap_or_default(),
+            pod: pod.name.clone(),
+            host,
+            version: pod.version().map(Into::into),
+            is_running: pod.running().is_some(),
+            ready: pod.is_ready && container.is_some(),
+            restarts: container.map_or(0, |container| container.restarts),
+            problem,
+            roots: container.and_then(|container| Trust::of(&container.anchors, published)),
+            configuration: configuration.filter(|name| !name.is_empty()).map(Into::into),
+            reported,
+        }
+    }
+
+    pub fn readiness(&self) -> Cell {
+        if self.ready { Cell::toned("yes", Tone::Good) } else { Cell::toned("no", Tone::Bad) }
+    }
+
+    pub fn placement(&self) -> Cell {
+        match &self.reported {
+            Ok(reported) if reported.is_placed() => "connected".into(),
+            Ok(reported) if reported.actor_runtime.runtime_status == "DISABLED" => Cell::toned("off", Tone::Muted),
+            Ok(_) => Cell::toned("not connected", Tone::Warning),
+            Err(_) => Cell::none(),
+        }
+    }
+
+    /// The number of the scheduler's replicas that it knows.
+    pub fn schedulers(&self) -> Cell {
+        Cell::or_none(
+            self.reported.as_ref().ok().map(|reported| reported.scheduler.connected_addresses.len().to_string()),
+        )
+    }
+
+    /// What is wrong with it, or why it does not report.
+    pub fn complaint(&self) -> Option<Cell> {
+        let silence =
+            self.reported.as_ref().err().map(|reason| Cell::toned(format!("no report: {reason}"), Tone::Warning));
+        self.problem.as_ref().map(|problem| Cell::toned(problem, Tone::Bad)).or(silence)
+    }
+}
+
+pub fn view(sidecars: &[Sidecar]) -> Vec<Block> {
+    let rows = sidecars.iter().map(|sidecar| {
+        vec![
+            (&sidecar.namespace).into(),
+            Cell::app(&sidecar.namespace, &sidecar.app_id),
+            (&sidecar.pod).into(),
+            Cell::or_none(sidecar.version.as_ref()),
+            sidecar.readiness(),
+            Trust::cell(sidecar.roots),
+            Cell::or_none(sidecar.reported.as_ref().ok().map(|reported| reported.components.len().to_string())),
+            sidecar.placement(),
+            sidecar.schedulers(),
+            sidecar.complaint().unwrap_or_else(Cell::none),
+        ]
+    });
+    let columns =
+        &["namespace", "app", "pod", "daprd", "ready", "roots", "components", "placement", "schedulers", "problem"];
+    vec![Block::table(columns, rows, "No pod uses Dapr.")]
+}

@@ -1,0 +1,106 @@
+//! Numbers, times and lists as people read them.
+
+use std::borrow::Cow;
+
+use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
+
+/// Names in a list. Further ones are counted.
+const NAMED: usize = 3;
+
+/// The text of a field; empty if there is none.
+pub fn text(field: &Value) -> &str {
+    field.as_str().unwrap_or_default()
+}
+
+/// The items of a field; none if it is no list.
+pub fn items(field: &Value) -> &[Value] {
+    field.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub fn time(field: &Value) -> Option<Timestamp> {
+    field.as_str()?.parse().ok()
+}
+
+/// "1 pod", "2 pods".
+pub fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// "a, b, c and 4 more".
+pub fn some<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<String> = names.by_ref().take(NAMED).map(|name| name.as_ref().to_owned()).collect();
+    match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+/// The length in the largest unit of which there are two.
+pub fn span(duration: SignedDuration) -> String {
+    let seconds = duration.as_secs().unsigned_abs();
+    let unit = [(86_400, "d"), (3_600, "h"), (60, "m")].into_iter().find(|(length, _)| seconds >= 2 * length);
+    let (length, unit) = unit.unwrap_or((1, "s"));
+    format!("{}{unit}", seconds / length)
+}
+
+/// "in 3d", "5m ago".
+pub fn when(time: Timestamp, now: Timestamp) -> String {
+    let span = span(time.duration_since(now));
+    if time > now { format!("in {span}") } else { format!("{span} ago") }
+}
+
+pub fn size(bytes: f64) -> String {
+    let unit = [(30, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(power, _)| bytes >= 2_f64.powi(*power));
+    unit.map_or_else(|| format!("{bytes} B"), |(power, unit)| format!("{:.1} {unit}", bytes / 2_f64.powi(power)))
+}
+
+/// The most similar name, if it may be the one that was meant.
+pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let distances = known.into_iter().map(|known| (strsim::osa_distance(&name.to_lowercase(), known), known));
+    distances.min().filter(|(distance, _)| *distance <= (name.len() / 4).clamp(1, 3)).map(|(_, known)| known)
+}
+
+/// Text from the cluster cannot move the cursor of a terminal, begin a line, or reverse the writing direction.
+pub fn printable(text: &str) -> Cow<'_, str> {
+    let is_active = |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !text.contains(is_active) {
+        return text.into();
+    }
+    text.chars().map(|c| if is_active(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
+/// Major and minor number of `v1.18.3-rc.1` or `1.34+`.
+pub fn minor_version(version: &str) -> Option<(u32, u32)> {
+    let (major, rest) = version.trim_start_matches('v').split_once('.')?;
+    Some((major.parse().ok()?, rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_have_the_largest_unit_of_which_there_are_two() {
+        let spans = [0, 119, 120, 7_199, 7_200, 172_799, -172_800].map(SignedDuration::from_secs).map(span);
+        assert_eq!(spans, ["0s", "119s", "2m", "119m", "2h", "47h", "2d"]);
+    }
+
+    #[test]
+    fn long_lists_are_counted() {
+        assert_eq!(some(["a", "b", "c"]), "a, b, c");
+        assert_eq!(some(["a", "b", "c", "d", "e"]), "a, b, c and 2 more");
+    }
+
+    #[test]
+    fn control_characters_are_shown_and_letters_stay() {
+        assert_eq!(printable("é\u{1b}[2J\n\u{202e}"), "é\\u{1b}[2J\\n\\u{202e}");
+    }
+
+    #[test]
+    fn versions_of_vendors_are_read() {
+        let versions = ["v1.34.1-gke.2", "1.30+", "1.18.3", "latest", "1."].map(minor_version);
+        assert_eq!(versions, [Some((1, 34)), Some((1, 30)), Some((1, 18)), None, None]);
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads the objects of the cluster for the rules.
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use rules::{Inventory, Kind, Object};
+use serde_json::Value;
+
+use crate::cluster::{Cluster, collection};
+use crate::core::resource::{Gap, Survey};
+use crate::core::seen::{Seen, Unseen};
+
+/// Requests at a time.
+const CONCURRENT: usize = 16;
+
+/// Items of lists lack their kind.
+fn object(kind: Kind, mut json: Value) -> Option<Object> {
+    json.get_mut("metadata")?.as_object_mut()?.remove("managedFields");
+    json["apiVersion"] = kind.api_version().into();
+    json["kind"] = kind.name().into();
+    Object::new(json, "")
+}
+
+async fn list(cluster: &Cluster, kind: Kind, namespace: Option<&str>) -> Seen<Vec<Object>> {
+    match cluster.list(&collection(kind.api_version(), kind.plural(), namespace), |json| object(kind, json)).await {
+        // Without its CRD a kind has no objects.
+        Err(Unseen::Absent) => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
+async fn get(cluster: &Cluster, kind: Kind, namespace: Option<&str>, name: &str) -> Seen<Option<Object>> {
+    cluster.object(&collection(kind.api_version(), kind.plural(), namespace), name).await.map(|json| object(kind, json))
+}
+
+async fn add_namespace(cluster: &Cluster, inventory: &mut Inventory, namespace: Option<&str>) -> Vec<Gap> {
+    let lists = join_all(Kind::LISTED.iter().map(|kind| list(cluster, *kind, namespace)));
+    let itself = async {
+        match namespace {
+            Some(name) => get(cluster, Kind::Namespace, None, name).await.map(Vec::from_iter),
+            None => list(cluster, Kind::Namespace, None).await,
+        }
+    };
+    let (lists, itself) = tokio::join!(lists, itself);
+    let mut gaps = Vec::new();
+    for (kind, listed) in Kind::LISTED.iter().zip(lists) {
+        match listed {
+            Ok(objects) => {
+                inventory.mark_listed(*kind, namespace);
+                for object in objects {
+                    inventory.add(object);
+                }
+            }
+            Err(reason) => gaps.push(Gap { plural: kind.plural(), reason }),
+        }
+    }
+    for object in itself.unwrap_or_default() {
+        inventory.add(object);
+    }
+    gaps
+}
+
+/// Only the names of their keys are kept.
+async fn add_secrets(cluster: &Cluster, inventory: &mut Inventory) -> Option<Gap> {
+    let ask = |(namespace, name): (String, String)| async move {
+        let found = get(cluster, Kind::Secret, Some(&namespace), &name).await;
+        (namespace, name, found)
+    };
+    let mut answers = futures::stream::iter(inventory.wanted_secrets()).map(ask).buffer_unordered(CONCURRENT);
+    let mut gap = None;
+    while let Some((namespace, name, found)) = answers.next().await {
+        match found {
+            Ok(Some(secret)) => inventory.add(secret),
+            Ok(None) => {}
+            Err(Unseen::Absent) => inventory.mark_absent(Kind::Secret, &namespace, &name),
+            Err(reason) => gap = Some(Gap { plural: Kind::Secret.plural(), reason }),
+        }
+    }
+    gap
+}
+
+/// Adds the objects of these namespaces; `None` stands for all. Returns what could not be read.
+pub async fn read(cluster: &Cluster, inventory: &mut Inventory, namespaces: &[Option<&str>]) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    for namespace in namespaces {
+        gaps.extend(add_namespace(cluster, inventory, *namespace).await);
+    }
+    inventory.set_control_plane_namespace(cluster.dapr_namespace());
+    if let Ok(Some(system)) = get(cluster, Kind::Configuration, Some(cluster.dapr_namespace()), "daprsystem").await {
+        inventory.add(system);
+    }
+    gaps.extend(add_secrets(cluster, inventory).await);
+    gaps
+}
+
+pub async fn survey(cluster: &Cluster, namespace: Option<&str>) -> Survey {
+    let mut inventory = Inventory::default();
+    let gaps = read(cluster, &mut inventory, &[namespace]).await;
+    let mut survey = Survey::new(&inventory, gaps);
+    survey.resources.retain(|resource| namespace.is_none_or(|namespace| resource.namespace == namespace));
+    survey
+}

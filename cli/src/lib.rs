@@ -1,0 +1,43 @@
+//! `kubectl dapr`: whether Dapr is healthy, what is wrong, and why. `docs/kubectl-dapr.md` is for users.
+//!
+//! `commands` runs a command. The modules beside it gather facts through `cluster` and `forward`; `core` judges them
+//! and describes the result, which the terminal and `ui` render.
+
+pub mod analyze;
+mod apps;
+mod args;
+mod backup;
+mod check;
+mod cluster;
+mod commands;
+mod control_plane;
+mod core;
+mod forward;
+mod inventory;
+mod jobs;
+mod ui;
+
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, FromArgMatches as _};
+
+/// The command could not do its work. With 1 it did, and found a fault.
+const ERROR: u8 = 2;
+
+/// Runs the command of the process's arguments. `commit`: of this build, for `--version`.
+pub fn run(commit: Option<&str>) -> ExitCode {
+    let commit = commit.filter(|commit| !commit.is_empty()).unwrap_or("unknown");
+    let version = format!("{} (commit {commit})", env!("CARGO_PKG_VERSION"));
+    let matches = args::Args::command().version(version).get_matches();
+    let args = args::Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let outcome = tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| {
+        let outcome = runtime.block_on(commands::run(args));
+        // A look-up of a name may outlast the deadline.
+        runtime.shutdown_background();
+        outcome
+    });
+    ExitCode::from(outcome.unwrap_or_else(|error| {
+        eprintln!("error: {}", core::words::printable(&format!("{error:#}")));
+        ERROR
+    }))
+}

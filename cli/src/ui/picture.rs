@@ -1,0 +1,81 @@
+//! A graph as SVG in three columns: Components, apps and topics.
+
+use maud::{Markup, html};
+
+use super::html::app_link;
+use crate::core::graph::{Graph, Node};
+use crate::core::words::{count, printable};
+
+const WIDTH: usize = 230;
+const HEIGHT: usize = 42;
+const GAP: usize = 150;
+const ROW: usize = 52;
+const TOP: usize = 28;
+/// Characters that fit into a box.
+const LETTERS: usize = 28;
+
+/// The nodes of a column are spread over the whole height.
+#[derive(Clone, Copy)]
+struct Column {
+    left: usize,
+    nodes: usize,
+    height: usize,
+}
+
+impl Column {
+    fn middle(self, at: usize) -> usize {
+        TOP + self.height * (2 * at + 1) / (2 * self.nodes)
+    }
+
+    /// `detail` is the second line.
+    fn node(self, at: usize, name: &str, detail: Option<&str>) -> Markup {
+        let (x, y) = (self.left + 12, self.middle(at));
+        html! {
+            title { (printable(name)) }
+            rect x=(self.left) y=(y - HEIGHT / 2) width=(WIDTH) height=(HEIGHT) rx="7" {}
+            text x=(x) y=(if detail.is_some() { y - 3 } else { y + 5 }) { (short(name)) }
+            @if let Some(detail) = detail { text.detail x=(x) y=(y + 13) { (short(detail)) } }
+        }
+    }
+
+    fn resources(self, nodes: &[Node], apps: Self) -> Markup {
+        let (from, to) =
+            if self.left < apps.left { (self.left + WIDTH, apps.left) } else { (self.left, apps.left + WIDTH) };
+        let bend = from.midpoint(to);
+        let line = |a: usize, b: usize| format!("M{from} {a}C{bend} {a} {bend} {b} {to} {b}");
+        html! { @for (at, node) in nodes.iter().enumerate() {
+            @let detail = if node.has_error { format!("error · {}", node.detail) } else { node.detail.clone() };
+            g.resource.faulty[node.has_error].shared[node.is_for_all] {
+                (self.node(at, &node.name, Some(&detail)))
+                @for app in &node.apps { path d=(line(self.middle(at), apps.middle(*app))) {} }
+            }
+        } }
+    }
+}
+
+fn short(text: &str) -> String {
+    let text = printable(text);
+    if text.chars().count() > LETTERS { text.chars().take(LETTERS - 1).chain(['…']).collect() } else { text.into() }
+}
+
+/// `root`: the path of the overview.
+pub fn draw(graph: &Graph, namespace: &str, root: &str) -> Markup {
+    let sizes = [graph.components.len(), graph.apps.len(), graph.topics.len()];
+    let height = ROW * sizes.into_iter().max().unwrap_or_default();
+    let [components, apps, topics] =
+        [0, 1, 2].map(|at| Column { left: 1 + at * (WIDTH + GAP), nodes: sizes[at], height });
+    let width = topics.left + WIDTH + 1;
+    html! {
+        svg viewBox={ "0 0 " (width) " " (TOP + height) } width=(width) aria-label="Components, apps and topics" {
+            @for (column, title) in [(components, "Components"), (apps, "Apps"), (topics, "Subscribed topics")] {
+                @if column.nodes > 0 { text.detail x=(column.left) y="16" { (title) } }
+            }
+            (components.resources(&graph.components, apps))
+            (topics.resources(&graph.topics, apps))
+            @for (at, app_id) in graph.apps.iter().enumerate() {
+                a href=(app_link(root, namespace, app_id)) { (apps.node(at, app_id, None)) }
+            }
+        }
+        @if graph.more_apps > 0 { p.warning { "Not drawn: " (count(graph.more_apps, "more app")) ". Use the filter." } }
+    }
+}
