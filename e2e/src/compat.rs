@@ -6,6 +6,7 @@ pub mod bundle;
 pub mod interruptions;
 pub mod job_load;
 pub mod pages;
+pub mod placement_hosts;
 pub mod schedules;
 pub mod webhooks;
 
