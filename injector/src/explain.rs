@@ -152,7 +152,7 @@ impl Explain {
         let reviewed = examine(workload, context);
         let is_fault = |finding: &Finding| self.strict || finding.effect.is_fatal();
         report.is_fine &= !matches!(reviewed.outcome, Outcome::Denied(_)) && !reviewed.findings.iter().any(is_fault);
-        let patched = reviewed.answer.patch().map(|patch| workload.patched(patch));
+        let patched = reviewed.answer.patch().map(|patch| manifest::patched(workload, patch));
         report.text += "---\n";
         let mut comment = |line: &str| {
             let line = line.replace('\n', "\n#   ");

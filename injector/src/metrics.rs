@@ -177,10 +177,10 @@ impl Metrics {
     }
 
     pub fn advised(&self, reviewed: &Reviewed) {
-        let result = match (reviewed.answer.is_allowed(), reviewed.findings.is_empty()) {
+        let result = match (reviewed.answer.is_allowed(), reviewed.answer.has_warnings()) {
             (false, _) => "denied",
-            (true, false) => "warned",
-            (true, true) => "silent",
+            (true, true) => "warned",
+            (true, false) => "silent",
         };
         self.advice.get_or_create(&AdviceLabels { result }).inc();
     }

@@ -79,6 +79,11 @@ impl Schedule {
         Self::parse_in(zone, schedule)
     }
 
+    /// Like [`Self::parse`] without the prefix for a time zone, so that the caller does not link the database of zones.
+    pub fn parse_utc(text: &str) -> Result<Self, ScheduleError> {
+        Self::parse_in(TimeZone::UTC, text)
+    }
+
     fn parse_in(zone: TimeZone, text: &str) -> Result<Self, ScheduleError> {
         if let Some(interval) = text.strip_prefix("@every ") {
             return match interval.parse() {

@@ -2,7 +2,10 @@
 //!
 //! Warnings about a pod reach only its creator, usually a controller, which drops them. A workload is refused only if
 //! its pods would start without a working sidecar, and only if the installation is configured to do so.
+//!
+//! Dapr's own resources get the warnings of the rules that need no other object, and are never refused.
 
+use rules::{Object, Severity};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -10,7 +13,7 @@ use super::answer::{Answer, Response};
 use super::context::ReviewContext;
 use super::finding::{Effect, Finding, Problem};
 use super::outcome::{Denial, Outcome};
-use super::request::{Request, Review};
+use super::request::Review;
 use super::review::{Reviewed, review};
 use super::size;
 use super::workload::Workload;
@@ -27,13 +30,14 @@ pub enum Advice {
     Deny,
 }
 
-/// Answers the admission review of a workload. Accepts objects without pods, workloads that another workload created,
-/// and updates that do not change the pods, all without warnings.
+/// Answers the admission review of a workload or resource. Accepts workloads that another workload created, and
+/// updates that do not change the pods, without warnings.
 pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Reviewed {
     let Review { api_version, kind, request } = serde_json::from_slice(body).unwrap_or_default();
     let request = request.unwrap_or_default();
     let nothing = (Outcome::NotAsked, Vec::new(), String::new());
-    let examined = examine_request(&request, context);
+    let [new, old] = [request.object, request.old_object].map(parse);
+    let examined = examine_request(&new, &old, &request.namespace, context);
     let (outcome, mut findings, app_id) =
         examined.map_or(nothing, |found| (found.outcome, found.findings, found.app_id));
     if let Outcome::Denied(denial) = &outcome
@@ -45,6 +49,8 @@ pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Revie
     let fatal: Vec<String> = fatal.map(ToString::to_string).collect();
     let response = if advice == Advice::Deny && !fatal.is_empty() {
         Response::deny(fatal.join("; "))
+    } else if findings.is_empty() {
+        Response::warn(&resource_warnings(new, &old, &request.namespace))
     } else {
         Response::allow(None, &findings)
     };
@@ -66,15 +72,24 @@ pub fn examine(workload: &Workload<'_>, context: &ReviewContext<'_>) -> Reviewed
     reviewed
 }
 
+/// Null for a missing object, and for one that is too large to get advice.
+fn parse(object: Option<&RawValue>) -> Value {
+    let json = object.map(RawValue::get).filter(|json| size::is_advisable(json));
+    json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+}
+
+/// Empty for other objects, and for updates of metadata or status, which come from controllers.
+fn resource_warnings(new: Value, old: &Value, namespace: &str) -> Vec<String> {
+    let is_changed = ["spec", "scopes", "auth"].iter().any(|field| new[field] != old[field]);
+    let resource = Object::new(new, namespace).filter(|object| is_changed && object.kind().is_dapr());
+    let findings = resource.iter().flat_map(rules::check);
+    findings.filter(|finding| finding.severity >= Severity::Warning).map(|finding| finding.summary()).collect()
+}
+
 /// `None` for workloads that are accepted without a check, see [`advise`].
-fn examine_request(request: &Request<'_>, context: &ReviewContext<'_>) -> Option<Reviewed> {
-    let parse = |object: Option<&RawValue>| {
-        let json = object.map(RawValue::get).filter(|json| size::is_advisable(json))?;
-        serde_json::from_str::<Value>(json).ok()
-    };
-    let (new, old) = (parse(request.object)?, parse(request.old_object));
-    let workload = Workload::of(&new, &request.namespace)?;
-    let before = old.as_ref().and_then(|old| Workload::of(old, &request.namespace));
+fn examine_request(new: &Value, old: &Value, namespace: &str, context: &ReviewContext<'_>) -> Option<Reviewed> {
+    let workload = Workload::of(new, namespace)?;
+    let before = Workload::of(old, namespace);
     let is_same = before.is_some_and(|former| workload.has_same_pods(&former));
     // Advice does not depend on the trust anchors, so they may be missing.
     let context = ReviewContext { trust_anchors: context.trust_anchors.or(Some("")), ..*context };

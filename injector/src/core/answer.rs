@@ -54,6 +54,10 @@ impl Answer {
         self.response.allowed
     }
 
+    pub fn has_warnings(&self) -> bool {
+        !self.response.warnings.is_empty()
+    }
+
     /// `None` if the pod is not changed.
     pub fn patch(&self) -> Option<&Patch> {
         self.response.patch.as_ref()
@@ -71,6 +75,10 @@ impl Response {
         Self { allowed: true, patch, patch_type, warnings: warnings(findings), ..Self::default() }
     }
 
+    pub fn warn(texts: &[String]) -> Self {
+        Self { allowed: true, warnings: warnings(texts), ..Self::default() }
+    }
+
     pub fn deny(message: String) -> Self {
         Self { status: Some(Status { metadata: Empty {}, message }), ..Self::default() }
     }
@@ -82,7 +90,7 @@ fn base64<S: serde::Serializer>(patch: &Option<Patch>, to: S) -> Result<S::Ok, S
 }
 
 /// One line for each finding, truncated only if Kubernetes would do so.
-fn warnings(findings: &[Finding]) -> Vec<String> {
+fn warnings(findings: &[impl ToString]) -> Vec<String> {
     let texts: Vec<String> =
         findings.iter().map(|finding| finding.to_string().replace(char::is_control, " ")).collect();
     if texts.iter().map(String::len).sum::<usize>() <= MAX_WARNINGS {

@@ -3,16 +3,12 @@
 //! The `dapr` CLI searches for a flag and reads the next element, so flag and value are separate elements except where
 //! `=` is written. Optional flags are added only if they are needed, because older sidecars exit on unknown flags.
 
+use rules::sidecar::{HTTP_PORT, PUBLIC_PORT, SOCKETS_PATH};
+
 use super::app_id::SidecarAppId;
 use super::context::{Mtls, PodContext};
 use super::installation::Actors;
 use super::options::Options;
-
-pub const HTTP_PORT: i32 = 3500;
-/// Port for health and metadata, on all interfaces.
-pub const PUBLIC_PORT: i32 = 3501;
-/// Folder with the Unix sockets, in the sidecar's container.
-pub const SOCKETS_PATH: &str = "/var/run/dapr-sockets";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandLine {

@@ -9,38 +9,32 @@
 //! 4. [`patch`] converts the plan into a JSON patch, and [`answer`] has the format of the response.
 //!
 //! [`advice`] sends the pods of a workload the same way, without a patch.
+//!
+//! The modules that read and check a pod are in `crates/rules`, because `kubectl dapr analyze` uses them too.
 
 pub mod advice;
 pub mod allowed_users;
-pub mod annotations;
 pub mod answer;
-pub mod app_id;
-pub mod checks;
 pub mod components;
 pub mod context;
-pub mod defaults;
 pub mod env;
-pub mod env_list;
-pub mod finding;
 pub mod flags;
 pub mod glob;
 pub mod installation;
 pub mod notice;
-pub mod options;
 pub mod outcome;
-pub mod parse;
 pub mod patch;
 pub mod plan;
-pub mod pod;
-pub mod reader;
 pub mod request;
 pub mod resources;
 pub mod review;
 pub mod sidecar;
 pub mod size;
-pub mod value_type;
 pub mod volumes;
-pub mod workload;
+
+pub use rules::sidecar::{
+    annotations, app_id, checks, defaults, env_list, finding, options, parse, pod, reader, value_type, workload,
+};
 
 pub use advice::{Advice, advise};
 pub use context::{ClusterState, ReviewContext};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Container, EnvVar, Volume, VolumeMount};
+use rules::sidecar::{HTTP_PORT, SOCKETS_PATH, SOCKETS_VOLUME};
 
 use super::annotations::{self, COMPONENTS, NATIVE, SOCKETS_FOLDER};
 use super::app_id::SidecarAppId;
@@ -10,12 +11,11 @@ use super::components::{self, Additions};
 use super::context::{PodContext, TokenVolume};
 use super::env::{plain, sockets_folder};
 use super::finding::{Effect, Finding, Problem, quoted};
-use super::flags::{HTTP_PORT, SOCKETS_PATH};
 use super::installation::{Installation, NativeSidecars};
 use super::options::Options;
 use super::pod::Pod;
 use super::sidecar::{self, PlanParts};
-use super::volumes::{self, COMPONENT_SOCKETS_VOLUME, SOCKETS_VOLUME, mount};
+use super::volumes::{self, COMPONENT_SOCKETS_VOLUME, mount};
 
 /// The oldest supported release of daprd. A tag with a lower number does not name a release.
 const OLDEST_RELEASE: [u32; 3] = [1, 16, 0];

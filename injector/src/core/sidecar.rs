@@ -5,12 +5,13 @@ use k8s_openapi::api::core::v1::{
     TCPSocketAction, Toleration, VolumeMount, WindowsSecurityContextOptions,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use rules::sidecar::{HTTP_PORT, PUBLIC_PORT};
 
 use super::app_id::SidecarAppId;
 use super::context::PodContext;
 use super::env::{from_field, from_secret, plain, sockets_folder};
 use super::env_list;
-use super::flags::{self, CommandLine, HTTP_PORT, PUBLIC_PORT};
+use super::flags::{self, CommandLine};
 use super::installation::{Installation, Security};
 use super::options::{Options, ProbeTimes};
 use super::pod::{Os, Pod, SIDECAR_NAME};

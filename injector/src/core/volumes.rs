@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{
     EmptyDirVolumeSource, ProjectedVolumeSource, ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection,
 };
+use rules::sidecar::{SOCKETS_VOLUME, TOKEN_PATH};
 
 use super::env_list;
 use super::options::ContainerOptions;
@@ -10,13 +11,9 @@ use super::pod::Pod;
 
 /// Volume with the sidecar's token for sentry.
 pub const TOKEN_VOLUME: &str = "dapr-identity-token";
-/// Volume with the sidecar's own Unix sockets.
-pub const SOCKETS_VOLUME: &str = "dapr-unix-domain-socket";
 /// Volume with the sockets of pluggable components.
 pub const COMPONENT_SOCKETS_VOLUME: &str = "dapr-components-unix-domain-socket";
 
-/// Mount path of the token in the sidecar.
-pub const TOKEN_PATH: &str = "/var/run/secrets/dapr.io/sentrytoken";
 const TOKEN_SECONDS: i64 = 7200;
 const TOKEN_MODE: i32 = 0o644;
 

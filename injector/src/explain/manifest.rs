@@ -1,6 +1,9 @@
-//! Reads documents with several objects, and formats command lines.
+//! Reads documents with several objects, patches workloads, and formats command lines.
 
-use serde_json::Value;
+use serde_json::{Value, json};
+
+use crate::core::patch::Patch;
+use crate::core::workload::Workload;
 
 /// The objects of a document, which may be a list.
 pub fn objects(document: Value) -> Vec<Value> {
@@ -12,6 +15,24 @@ pub fn objects(document: Value) -> Vec<Value> {
             fields.remove("items").map(objects).unwrap_or_default()
         }
         object => vec![object],
+    }
+}
+
+/// The workload with `patch` applied to its pod template.
+pub fn patched(workload: &Workload<'_>, patch: &Patch) -> Value {
+    let mut object = workload.object.clone();
+    if let Some(template) = object.pointer_mut(workload.template) {
+        workload.add_claims(template);
+    }
+    let patch = json!(patch).as_array().cloned().unwrap_or_default();
+    let moved = patch.into_iter().map(|mut operation| {
+        operation["path"] = format!("{}{}", workload.template, operation["path"].as_str().unwrap_or_default()).into();
+        operation
+    });
+    let patch = serde_json::from_value::<json_patch::Patch>(moved.collect()).unwrap_or_default();
+    match json_patch::patch(&mut object, &patch) {
+        Ok(()) => object,
+        Err(error) => json!(format!("the patch does not fit: {error}")),
     }
 }
 

@@ -193,3 +193,29 @@ async fn a_malformed_review_is_allowed() {
         assert_eq!((status, &answer["response"]["allowed"]), (200, &json!(true)));
     }
 }
+
+#[tokio::test]
+async fn a_resource_of_dapr_gets_warnings_when_it_changes_and_is_never_refused() {
+    let component = |type_name: &str| {
+        let spec = json!({"type": type_name, "version": "v1", "metadata": [], "ignoreErrors": true});
+        json!({"apiVersion": "dapr.io/v1alpha1", "kind": "Component", "metadata": {"name": "carts"}, "spec": spec})
+    };
+    let (wrong, right) = (component("state.in-memroy"), component("state.in-memory"));
+    let wanted = "DAPR1003 spec.type: there is no component type \"state.in-memroy\"; write \"state.in-memory\" \
+                  (otherwise sidecars start without the component)";
+    for old in [&NEW, &right] {
+        let response = response("deny", &wrong, old).await;
+        assert_eq!((&response["allowed"], &response["warnings"]), (&json!(true), &json!([wanted])));
+    }
+    assert_eq!(response("warn", &wrong, &wrong).await["warnings"], Value::Null);
+    assert_eq!(warnings(&right).await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_workload_without_the_token_that_its_sidecar_needs_gets_a_warning() {
+    let mut deployment =
+        workload("Deployment", &json!({"dapr.io/enabled": "true", "dapr.io/app-id": "web", "a": null}));
+    deployment["spec"]["template"]["spec"]["automountServiceAccountToken"] = false.into();
+    let told = warnings(&deployment).await;
+    assert!(told.len() == 1 && told[0].contains("dapr.io/disable-builtin-k8s-secret-store"), "{told:?}");
+}

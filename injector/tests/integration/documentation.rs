@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use injector::core::annotations::{ALL, Annotation, RETIRED};
 
-const BEGIN: &str = "<!-- Generated from injector/src/core/annotations.rs by `make golden`. -->\n";
+const BEGIN: &str = "<!-- Generated from crates/rules/src/sidecar/annotations.rs by `make golden`. -->\n";
 const END: &str = "<!-- End of what is generated. -->\n";
 
 fn row(table: &mut String, annotation: &Annotation) {

@@ -42,7 +42,8 @@ metadata:
   labels:
     app: dapr-sidecar-injector
     {{- include "dapr.labels" . | nindent 4 }}
-# Checks workloads, and changes nothing. The injector writes the caBundle of the first webhook here, too.
+# Checks workloads and Dapr's resources, and changes nothing. The injector writes the caBundle of the first webhook
+# here, too.
 webhooks:
 - name: advice.sidecar-injector.dapr.io
   clientConfig:
@@ -59,14 +60,21 @@ webhooks:
     apiVersions: ["v1"]
     resources: ["jobs", "cronjobs"]
     operations: ["CREATE", "UPDATE"]
+  - apiGroups: ["dapr.io"]
+    apiVersions: ["*"]
+    resources:
+      ["components", "configurations", "httpendpoints", "mcpservers", "resiliencies", "subscriptions", "workflowaccesspolicies"]
+    operations: ["CREATE", "UPDATE"]
   failurePolicy: Ignore
   timeoutSeconds: 3
   sideEffects: None
   admissionReviewVersions: ["v1"]
-  # Workloads with any annotation of Dapr, on themselves or on their pod templates.
+  # Workloads with any annotation of Dapr, on themselves or on their pod templates. All resources but daprsystem,
+  # which the chart creates before an injector runs.
   matchConditions:
   - name: dapr-annotation
     expression: >-
+      request.resource.group == 'dapr.io' ? object.metadata.name != 'daprsystem' :
       [object, has(object.spec.jobTemplate) ? object.spec.jobTemplate.spec.template : object.spec.template]
       .exists(part, has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('dapr.io/')))
   {{- include "dapr.injectorSelectors" . | nindent 2 }}
