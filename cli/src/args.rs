@@ -80,7 +80,7 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
-    /// List jobs and reminders, the latest ones first.
+    /// List jobs and reminders, and how late they are.
     Jobs {
         /// Only the jobs of this app, and the reminders of its actor types.
         #[arg(long, value_name = "APP_ID")]

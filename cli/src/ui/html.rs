@@ -105,7 +105,7 @@ fn cell(cell: &Cell, root: &str) -> Markup {
     html! {
         td class=[class(cell.tone)] {
             @if let Some(namespace) = &cell.app_in { a href=(app_link(root, namespace, &cell.text)) { (text) } }
-            @else if text.len() > 40 { span.long { (text) } }
+            @else if text.len() > 40 || (text.len() > 24 && text.contains(' ')) { span.long { (text) } }
             @else { (text) }
         }
     }

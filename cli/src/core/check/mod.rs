@@ -246,7 +246,7 @@ impl Report {
             Block::Note(self.summary()),
             Block::Heading("Needs attention".into()),
             Block::table(&["status", "check", "cause", "fix"], advised, "Nothing."),
-            Block::Heading("In order".into()),
+            Block::Heading("Passed".into()),
             Block::table(&["status", "check", "result"], good.into_iter().map(cells), "Nothing."),
         ]
     }
