@@ -20,7 +20,7 @@ declare! {
     pub struct SecretKeyRef {
         /// Name of the secret.
         pub name: String = ("name", Zero),
-        /// Key within the secret; empty means the name of the property.
+        /// Key within the secret; empty means the name of the secret.
         pub key: Option<String> = ("key", Zero),
     }
 

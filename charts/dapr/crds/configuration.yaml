@@ -523,7 +523,7 @@ spec:
                               description: Secret that holds the value; it wins over `value`.
                               properties:
                                 key:
-                                  description: Key within the secret; empty means the name of the property.
+                                  description: Key within the secret; empty means the name of the secret.
                                   type: string
                                 name:
                                   description: Name of the secret.

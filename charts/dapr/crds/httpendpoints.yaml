@@ -58,7 +58,7 @@ spec:
                         description: Secret that holds the document.
                         properties:
                           key:
-                            description: Key within the secret; empty means the name of the property.
+                            description: Key within the secret; empty means the name of the secret.
                             type: string
                           name:
                             description: Name of the secret.
@@ -77,7 +77,7 @@ spec:
                         description: Secret that holds the document.
                         properties:
                           key:
-                            description: Key within the secret; empty means the name of the property.
+                            description: Key within the secret; empty means the name of the secret.
                             type: string
                           name:
                             description: Name of the secret.
@@ -104,7 +104,7 @@ spec:
                         description: Secret that holds the document.
                         properties:
                           key:
-                            description: Key within the secret; empty means the name of the property.
+                            description: Key within the secret; empty means the name of the secret.
                             type: string
                           name:
                             description: Name of the secret.
@@ -132,7 +132,7 @@ spec:
                       description: Secret that holds the value; it wins over `value`.
                       properties:
                         key:
-                          description: Key within the secret; empty means the name of the property.
+                          description: Key within the secret; empty means the name of the secret.
                           type: string
                         name:
                           description: Name of the secret.

@@ -97,7 +97,7 @@ spec:
                                 description: Secret of the client.
                                 properties:
                                   key:
-                                    description: Key within the secret; empty means the name of the property.
+                                    description: Key within the secret; empty means the name of the secret.
                                     type: string
                                   name:
                                     description: Name of the secret.
@@ -149,7 +149,7 @@ spec:
                               description: Secret that holds the value; it wins over `value`.
                               properties:
                                 key:
-                                  description: Key within the secret; empty means the name of the property.
+                                  description: Key within the secret; empty means the name of the secret.
                                   type: string
                                 name:
                                   description: Name of the secret.
@@ -204,7 +204,7 @@ spec:
                               description: Secret that holds the value; it wins over `value`.
                               properties:
                                 key:
-                                  description: Key within the secret; empty means the name of the property.
+                                  description: Key within the secret; empty means the name of the secret.
                                   type: string
                                 name:
                                   description: Name of the secret.
@@ -250,7 +250,7 @@ spec:
                                 description: Secret of the client.
                                 properties:
                                   key:
-                                    description: Key within the secret; empty means the name of the property.
+                                    description: Key within the secret; empty means the name of the secret.
                                     type: string
                                   name:
                                     description: Name of the secret.
@@ -302,7 +302,7 @@ spec:
                               description: Secret that holds the value; it wins over `value`.
                               properties:
                                 key:
-                                  description: Key within the secret; empty means the name of the property.
+                                  description: Key within the secret; empty means the name of the secret.
                                   type: string
                                 name:
                                   description: Name of the secret.
