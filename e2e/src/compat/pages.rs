@@ -91,7 +91,7 @@ mod tests {
     /// Names of all pages for users.
     fn pages() -> Vec<String> {
         let docs = std::fs::read_dir(workspace().join("docs")).unwrap().map(|entry| entry.unwrap());
-        let files = docs.filter(|entry| entry.file_type().unwrap().is_file());
+        let files = docs.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "md"));
         let others = [README, "charts/dapr/README.md"].map(str::to_owned);
         files.map(|file| format!("docs/{}", file.file_name().display())).chain(others).collect()
     }
