@@ -182,7 +182,7 @@ impl Release {
                 sleep(PROXY_DELAY).await;
             }
             // Together, because old and new replicas may be unable to form one cluster.
-            self.placement.delete_pods(&rollout.outdated).await?;
+            self.placement.replace_together(&rollout.outdated).await?;
         }
         self.placement.release().await
     }
@@ -194,10 +194,10 @@ impl Release {
         }
         let mut rollout = self.scheduler.rollout().await?;
         if rollout.current == 0 {
-            self.scheduler.delete_pods(rollout.outdated.pop().as_slice()).await?;
+            self.scheduler.replace_one(rollout.outdated.pop()).await?;
         }
         wait_until("a new scheduler is ready", async || Ok(self.scheduler.rollout().await?.ready > 0)).await?;
-        self.scheduler.delete_pods(&rollout.outdated).await?;
+        self.scheduler.replace_together(&rollout.outdated).await?;
         self.scheduler.release().await
     }
 }

@@ -13,6 +13,8 @@ use super::{deleted, wait_until};
 const STRATEGY: &str = "dapr.io/update-strategy";
 /// Label of a pod with the revision of its template.
 pub const REVISION: &str = "controller-revision-hash";
+/// Replicas that stop together would wait in vain to hand their leadership over. They lose nothing if they are killed.
+const GRACE_SECONDS: u32 = 2;
 
 pub struct Set {
     name: &'static str,
@@ -90,10 +92,20 @@ impl Set {
         wait_until("its pods have ended", async || Ok(self.list_pods().await?.is_empty())).await
     }
 
-    pub async fn delete_pods(&self, names: &[String]) -> Result<()> {
+    /// Replaces a pod while the others serve.
+    pub async fn replace_one(&self, name: Option<String>) -> Result<()> {
+        self.delete_pods(name.as_slice(), &DeleteParams::default()).await
+    }
+
+    /// Replaces all pods that still serve.
+    pub async fn replace_together(&self, names: &[String]) -> Result<()> {
+        self.delete_pods(names, &DeleteParams::default().grace_period(GRACE_SECONDS)).await
+    }
+
+    async fn delete_pods(&self, names: &[String], how: &DeleteParams) -> Result<()> {
         for name in names {
             println!("replacing {name}");
-            let answer = self.pods.delete(name, &DeleteParams::default()).await;
+            let answer = self.pods.delete(name, how).await;
             deleted(answer).with_context(|| format!("delete pod {name}"))?;
         }
         Ok(())
