@@ -41,7 +41,9 @@ control plane would be replaced by pods that never start.
 {{/* dict "root" . "v" values: the images of this control plane that have the registry `localhost`, one per line. */}}
 {{- define "dapr.localImages" -}}
 {{- $scope := dict "Values" (dict "global" .v.global) "Chart" .root.Chart -}}
-{{- $ours := dict "operator" .v.dapr_operator.image "sentry" .v.dapr_sentry.image "placement" .v.dapr_placement.image "injector" .v.dapr_sidecar_injector.injectorImage -}}
+{{- $ours := dict "operator" .v.dapr_operator.image "sentry" .v.dapr_sentry.image -}}
+{{- if include "dapr.placementEnabled" .v.global }}{{ $_ := set $ours "placement" .v.dapr_placement.image }}{{ end -}}
+{{- if .v.dapr_sidecar_injector.enabled }}{{ $_ := set $ours "injector" .v.dapr_sidecar_injector.injectorImage }}{{ end -}}
 {{- if include "dapr.ownScheduler" .v }}{{ $_ := set $ours "scheduler" .v.dapr_scheduler.image }}{{ end -}}
 {{- range $service, $image := $ours -}}
 {{- $reference := include "dapr.controlPlaneImage" (dict "scope" $scope "name" $image.name "default" $service) -}}

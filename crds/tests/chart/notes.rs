@@ -110,4 +110,6 @@ fn the_notes_name_values_that_may_pin_upstreams_images_and_list_no_image_that_is
     let listed: Vec<&str> = text.lines().filter(|line| line.starts_with("    ")).map(str::trim).collect();
     assert_eq!(listed, ["dapr_operator.image.name"]);
     assert!(!text.contains("placement"), "{text}");
+    let local = "global.controlPlane.registry=mine.example,dapr_placement.image.name=localhost/dapr/placement:1.19.0";
+    assert!(!notes(&["--set", local, "--set", "global.actors.enabled=false"]).contains("Warning"));
 }
