@@ -74,7 +74,7 @@ test-compat: prerequisites ## Older sidecars, IPv6, failures of nodes and servic
 	DAPRCP_PROFILE=release $(E2E) test --compat --skip matrix_ $(addprefix --only ,$(ONLY))
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Every upgrade from upstream's 1.17 to 1.19 and from the former release, and back (two hours)
+test-upgrades: prerequisites ## Every upgrade from upstream's 1.17 to 1.19 and back, and from the former release (two hours)
 	DAPRCP_PROFILE=release $(E2E) test --compat --only compat_upgrade
 
 .PHONY: bench-actors
