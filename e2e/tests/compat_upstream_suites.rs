@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use programs::cache::Cache;
 use programs::command::output;
 use programs::conda::HELM;
-use programs::modules::e2e_folder;
+use programs::modules::{e2e_folder, go_compiling};
 use programs::ours::{CONTROL_PLANE, build_ours, chart_folder, cluster_profile, target_folder, workspace};
 use programs::progress::{say, side_by_side};
 use programs::upstream::{Part, Release, V1_18_POLICY, V1_18_SQLITE, V1_19};
@@ -132,5 +132,8 @@ fn upstreams_cases_pass_except_for_the_listed_differences() -> Result<()> {
 #[test]
 #[ignore = "compiles packages of upstream 1.19: run `make test-compat`"]
 fn the_programs_around_upstreams_packages_pass_go_vet() -> Result<()> {
-    [V1_19, V1_18_POLICY, V1_18_SQLITE].iter().try_for_each(Release::vet)
+    [V1_19, V1_18_POLICY, V1_18_SQLITE].iter().try_for_each(Release::vet)?;
+    let mut vet = go_compiling("vet");
+    vet.arg(workspace().join("operator/tests/golden/record.go")).env("GOTOOLCHAIN", "auto");
+    output(vet.current_dir(e2e_folder().join("modules/upstream-1.19"))).map(drop)
 }
