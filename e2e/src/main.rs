@@ -34,7 +34,8 @@ fn run(command: Command) -> Result<bool> {
         }
         Command::Run(options) => {
             let cluster = up::up(&options)?;
-            quickstart::run(&cluster)
+            let works = quickstart::run(&cluster)?;
+            Ok(quickstart::check(&cluster)? && works)
         }
         Command::Test(options) => suite::run(&options),
         Command::Actors(options) => {

@@ -12,6 +12,7 @@ pub mod workflows;
 
 use std::fmt::Write;
 use std::ops::Add;
+use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use cluster::Cluster;
@@ -20,7 +21,7 @@ use cluster::control_plane::{self, ServicePod};
 use cluster::mode::Mode;
 use cluster::scrape::Scrape;
 use cluster::state::Record;
-use programs::ours::{DEBUG, cluster_profile};
+use programs::ours::{DEBUG, build_ours, cluster_profile};
 
 use self::building_blocks::Samples;
 use self::table::Row;
@@ -38,6 +39,17 @@ pub fn run(cluster: &Cluster) -> Result<bool> {
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
     runtime.block_on(deploy_and_test(cluster))
+}
+
+/// Runs `kubectl dapr check`, and tells how to open the web pages. Returns whether no check failed.
+pub fn check(cluster: &Cluster) -> Result<bool> {
+    let plugin = build_ours(&["cli"], DEBUG)?.join("kubectl-dapr");
+    let kubeconfig = cluster.kubeconfig();
+    println!("\nkubectl dapr check");
+    let status = Command::new(&plugin).args(["check", "--kubeconfig"]).arg(kubeconfig).status();
+    let status = status.with_context(|| format!("start {}", plugin.display()))?;
+    println!("\nTo see this cluster in a browser:\n  {} ui --kubeconfig {}", plugin.display(), kubeconfig.display());
+    Ok(status.success())
 }
 
 async fn deploy_and_test(cluster: &Cluster) -> Result<bool> {
