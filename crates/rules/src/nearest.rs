@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_name_is_found_among_thousands() {
-        let known: BTreeMap<String, ()> = (0..5000).map(|n| (format!("app-{n}-service"), ())).collect();
+        let known: BTreeMap<_, _> = (0..5000).map(|n| (format!("app-{n}-service"), n)).collect();
         assert_eq!(nearest_key("App-2500-servce", &known), Some("app-2500-service"));
     }
 }
