@@ -59,6 +59,8 @@ impl LocalStreams {
         if !self.lease.is_over(now) {
             return false;
         }
+        // First, so that a sidecar that reconnects at once is refused.
+        self.publish(now);
         let loses_streams = !self.outboxes.is_empty();
         self.end_all(&Ending::LostLeadership);
         loses_streams
