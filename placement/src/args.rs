@@ -42,6 +42,9 @@ pub struct Args {
     /// have moved.
     #[arg(long, value_name = "HOST:PORT", value_parser = ::raft::peer_address)]
     pub peer_service: Option<String>,
+    /// Accepted for compatibility, without effect. The leader removes the members that are gone.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    pub former_members: Vec<String>,
     /// Accepted for compatibility. Without --raft-logstore-path the Raft log is in memory.
     #[arg(long, default_value_t = true)]
     pub inmem_store_enabled: bool,
@@ -292,6 +295,9 @@ impl Args {
         }
         if self.max_api_level.is_some() || self.min_api_level.is_some() {
             tracing::warn!("--max-api-level and --min-api-level are deprecated and have no effect");
+        }
+        if !self.former_members.is_empty() {
+            tracing::warn!("--former-members has no effect: the leader removes the members that are gone");
         }
         if !self.inmem_store_enabled && self.raft_logstore_path.is_empty() {
             tracing::warn!("--inmem-store-enabled=false has no effect without --raft-logstore-path");
