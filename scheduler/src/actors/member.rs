@@ -59,10 +59,10 @@ impl LeadershipTask {
 
 /// Warns for as long as the format of the store keeps this cluster from placing actors.
 pub async fn report_old_format(replica: Replica, stop: CancellationToken) -> Result<(), BoxError> {
-    while stop.run_until_cancelled(tokio::time::sleep(WARNING_INTERVAL)).await.is_some() {
-        if replica.format() < FORMAT_2 {
-            tracing::warn!("no actors are placed until all replicas run this release and answer");
-        }
+    while stop.run_until_cancelled(tokio::time::sleep(WARNING_INTERVAL)).await.is_some() && replica.format() < FORMAT_2
+    {
+        tracing::warn!("no actors are placed until all replicas run this release and answer");
     }
+    stop.cancelled().await;
     Ok(())
 }
