@@ -1,75 +1,115 @@
 //! The kinds of objects that rules read.
 
-/// A kind of object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[expect(missing_docs, reason = "the names of Kubernetes")]
-pub enum Kind {
-    Component,
-    Configuration,
-    HttpEndpoint,
-    McpServer,
-    Resiliency,
-    Subscription,
-    WorkflowAccessPolicy,
-    Deployment,
-    StatefulSet,
-    DaemonSet,
-    CronJob,
-    Job,
-    HorizontalPodAutoscaler,
-    ServiceAccount,
-    Pod,
-    ReplicaSet,
-    Secret,
-    Namespace,
-    /// Another kind with a pod template, or an unknown kind in the group `dapr.io`.
-    Other,
+/// Declares [`Kind`] and [`DaprKind`] from the name, preferred version and plural of each kind.
+macro_rules! kinds {
+    (
+        dapr { $($dapr:ident $dapr_name:literal $version:literal $dapr_plural:literal;)* }
+        kubernetes { $($kind:ident $api_version:literal $plural:literal;)* }
+    ) => {
+        /// A kind of object.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[expect(missing_docs, reason = "the names of Kubernetes")]
+        pub enum Kind {
+            $($dapr,)*
+            $($kind,)*
+            /// Another kind with a pod template, or an unknown kind in the group `dapr.io`.
+            Other,
+        }
+
+        /// A kind of Dapr's resources.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[expect(missing_docs, reason = "the names of Dapr")]
+        pub enum DaprKind {
+            $($dapr,)*
+        }
+
+        const TABLE: &[(Kind, &str, &str, &str)] = &[
+            $((Kind::$dapr, $dapr_name, concat!("dapr.io/", $version), $dapr_plural),)*
+            $((Kind::$kind, stringify!($kind), $api_version, $plural),)*
+        ];
+
+        impl Kind {
+            /// The kinds to list in a cluster. Secrets are read one by one.
+            pub const LISTED: &[Self] = &[
+                $(Self::$dapr,)*
+                Self::Deployment,
+                Self::StatefulSet,
+                Self::DaemonSet,
+                Self::CronJob,
+                Self::Job,
+                Self::HorizontalPodAutoscaler,
+                Self::ServiceAccount,
+                Self::Pod,
+            ];
+        }
+
+        impl DaprKind {
+            /// All of them, by [`DaprKind::index`].
+            pub const ALL: [Self; [$($dapr_name),*].len()] = [$(Self::$dapr),*];
+
+            /// The version in which to read it, without the group.
+            pub const fn version(self) -> &'static str {
+                [$($version),*][self.index()]
+            }
+        }
+    };
 }
 
-/// Name, preferred version and plural of each kind.
-const TABLE: [(Kind, &str, &str, &str); 18] = [
-    (Kind::Component, "Component", "dapr.io/v1alpha1", "components"),
-    (Kind::Configuration, "Configuration", "dapr.io/v1alpha1", "configurations"),
-    (Kind::HttpEndpoint, "HTTPEndpoint", "dapr.io/v1alpha1", "httpendpoints"),
-    (Kind::McpServer, "MCPServer", "dapr.io/v1alpha1", "mcpservers"),
-    (Kind::Resiliency, "Resiliency", "dapr.io/v1alpha1", "resiliencies"),
-    (Kind::Subscription, "Subscription", "dapr.io/v2alpha1", "subscriptions"),
-    (Kind::WorkflowAccessPolicy, "WorkflowAccessPolicy", "dapr.io/v1alpha1", "workflowaccesspolicies"),
-    (Kind::Deployment, "Deployment", "apps/v1", "deployments"),
-    (Kind::StatefulSet, "StatefulSet", "apps/v1", "statefulsets"),
-    (Kind::DaemonSet, "DaemonSet", "apps/v1", "daemonsets"),
-    (Kind::CronJob, "CronJob", "batch/v1", "cronjobs"),
-    (Kind::Job, "Job", "batch/v1", "jobs"),
-    (Kind::HorizontalPodAutoscaler, "HorizontalPodAutoscaler", "autoscaling/v2", "horizontalpodautoscalers"),
-    (Kind::ServiceAccount, "ServiceAccount", "v1", "serviceaccounts"),
-    (Kind::Pod, "Pod", "v1", "pods"),
-    (Kind::ReplicaSet, "ReplicaSet", "apps/v1", "replicasets"),
-    (Kind::Secret, "Secret", "v1", "secrets"),
-    (Kind::Namespace, "Namespace", "v1", "namespaces"),
-];
+kinds! {
+    dapr {
+        Component "Component" "v1alpha1" "components";
+        Configuration "Configuration" "v1alpha1" "configurations";
+        HttpEndpoint "HTTPEndpoint" "v1alpha1" "httpendpoints";
+        McpServer "MCPServer" "v1alpha1" "mcpservers";
+        Resiliency "Resiliency" "v1alpha1" "resiliencies";
+        Subscription "Subscription" "v2alpha1" "subscriptions";
+        WorkflowAccessPolicy "WorkflowAccessPolicy" "v1alpha1" "workflowaccesspolicies";
+    }
+    kubernetes {
+        Deployment "apps/v1" "deployments";
+        StatefulSet "apps/v1" "statefulsets";
+        DaemonSet "apps/v1" "daemonsets";
+        CronJob "batch/v1" "cronjobs";
+        Job "batch/v1" "jobs";
+        HorizontalPodAutoscaler "autoscaling/v2" "horizontalpodautoscalers";
+        ServiceAccount "v1" "serviceaccounts";
+        Pod "v1" "pods";
+        ReplicaSet "apps/v1" "replicasets";
+        Secret "v1" "secrets";
+        Namespace "v1" "namespaces";
+    }
+}
 
 pub(crate) const DAPR_GROUP: &str = "dapr.io";
 
-impl Kind {
-    /// The kinds to list in a cluster. Secrets are read one by one.
-    pub const LISTED: &[Self] = &[
-        Self::Component,
-        Self::Configuration,
-        Self::HttpEndpoint,
-        Self::McpServer,
-        Self::Resiliency,
-        Self::Subscription,
-        Self::WorkflowAccessPolicy,
-        Self::Deployment,
-        Self::StatefulSet,
-        Self::DaemonSet,
-        Self::CronJob,
-        Self::Job,
-        Self::HorizontalPodAutoscaler,
-        Self::ServiceAccount,
-        Self::Pod,
-    ];
+impl DaprKind {
+    /// Its place in [`DaprKind::ALL`].
+    pub const fn index(self) -> usize {
+        self as usize
+    }
 
+    /// The same kind among all kinds.
+    pub const fn kind(self) -> Kind {
+        TABLE[self.index()].0
+    }
+
+    /// The value of `kind`.
+    pub const fn name(self) -> &'static str {
+        TABLE[self.index()].1
+    }
+
+    /// The value of `apiVersion` in which to read it.
+    pub const fn api_version(self) -> &'static str {
+        TABLE[self.index()].2
+    }
+
+    /// Its name in the paths of the API server.
+    pub const fn plural(self) -> &'static str {
+        TABLE[self.index()].3
+    }
+}
+
+impl Kind {
     /// All kinds but [`Kind::Other`].
     pub fn all() -> impl Iterator<Item = Self> {
         TABLE.iter().map(|(kind, ..)| *kind)
@@ -122,7 +162,7 @@ mod tests {
 
     #[test]
     fn each_kind_has_its_own_row_and_belongs_to_its_group() {
-        for (kind, name, api_version, _) in TABLE {
+        for &(kind, name, api_version, _) in TABLE {
             assert_eq!((kind.name(), Kind::of(api_version, name)), (name, kind));
         }
         assert_eq!(Kind::of("dapr.io/v1", "Component"), Kind::Component);
