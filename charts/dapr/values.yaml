@@ -62,6 +62,16 @@ global:
     alerts:
       enabled: false
       labels: {}
+      # Where the files of the repository can be read, for the links to runbooks.
+      runbookBaseUrl: ""
+    # added: ConfigMaps with dashboards, which Grafana's sidecar finds by their label.
+    dashboards:
+      enabled: false
+      # Empty: the namespace of the release.
+      namespace: ""
+      labels:
+        grafana_dashboard: "1"
+      annotations: {}
   mtls:
     enabled: true
     workloadCertTTL: 24h

@@ -1,6 +1,6 @@
 # Alerts for the services of this control plane, in the format of a Prometheus rule file.
-# `global.prometheus.alerts.enabled` installs them as a PrometheusRule. What to do about each
-# alert is in docs/troubleshooting.md of the repository.
+# `global.prometheus.alerts.enabled` installs them as a PrometheusRule. `runbook_url` is a path in the
+# repository; the chart puts `global.prometheus.alerts.runbookBaseUrl` before it.
 groups:
 - name: dapr-operator
   rules:
@@ -10,30 +10,35 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.pod }} cannot watch {{ $labels.kind }}, so its sidecars get no changes."
+      runbook_url: docs/monitoring.md#daproperatorcannotwatch
   - alert: DaprObjectUnreadable
     expr: max by (kind) (dapr_operator_objects_unreadable) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "A stored {{ $labels.kind }} cannot be read. An Event on it names the field."
+      runbook_url: docs/monitoring.md#daprobjectunreadable
   - alert: DaprSecretMissing
     expr: max(dapr_operator_secrets_missing) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "A Dapr resource refers to a Secret that does not exist or cannot be read. An Event on the resource names it."
+      runbook_url: docs/monitoring.md#daprsecretmissing
   - alert: DaprSidecarMissing
     expr: sum(dapr_operator_pods_without_sidecar) > 0
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} pods ask for a sidecar and run without one. Events with the reason DaprSidecarMissing name them."
+      runbook_url: docs/monitoring.md#daprsidecarmissing
   - alert: DaprSubscriptionsNotConverted
     expr: max by (state) (dapr_operator_crd_state{state!="in_place"}) == 1
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "Subscriptions that are stored in the other version cannot be read, because the conversion webhook in the CRD is not set up ({{ $labels.state }})."
+      runbook_url: docs/monitoring.md#daprsubscriptionsnotconverted
 - name: dapr-sentry
   rules:
   - alert: DaprCertificateAuthorityExpires
@@ -42,6 +47,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "The certificate authority expires in {{ $value | humanizeDuration }}. Then sidecars cannot connect to anything."
+      runbook_url: docs/monitoring.md#daprcertificateauthorityexpires
   - alert: DaprCertificateNotRenewed
     # Certificates are renewed after half of their life. This is the last third of a short life, and the last half hour
     # of a longer one.
@@ -50,24 +56,28 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.pod }} cannot renew its certificate. When the old one expires, no client can connect to this pod."
+      runbook_url: docs/monitoring.md#daprcertificatenotrenewed
   - alert: DaprRootRotationBlocked
     expr: max by (reason) (dapr_sentry_root_rotation_blocked) == 1
     for: 1h
     labels: {severity: warning}
     annotations:
       summary: "The certificate authority expires soon and is not replaced automatically ({{ $labels.reason }})."
+      runbook_url: docs/monitoring.md#daprrootrotationblocked
   - alert: DaprTrustBundleUnusable
     expr: max by (reason) (dapr_sentry_bundle_problem) == 1
     for: 5m
     labels: {severity: critical}
     annotations:
       summary: "Sentry cannot use the Secret dapr-trust-bundle ({{ $labels.reason }}). It signs with the last valid one, but would not start again."
+      runbook_url: docs/monitoring.md#daprtrustbundleunusable
   - alert: DaprSentryCannotIssueCertificates
     expr: sum(increase(dapr_sentry_sign_requests_total{reason=~"unavailable|internal"}[10m])) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "Sentry cannot issue certificates to sidecars, because of a fault of its own or of the API server."
+      runbook_url: docs/monitoring.md#daprsentrycannotissuecertificates
 - name: dapr-injector
   rules:
   - alert: DaprPodsWithoutSidecar
@@ -75,12 +85,14 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Pods asked for a sidecar and got none. Events on their controllers give the reason."
+      runbook_url: docs/monitoring.md#daprpodswithoutsidecar
   - alert: DaprInjectorCannotWatch
     expr: dapr_injector_cache_age_seconds > 300
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.pod }} cannot watch {{ $labels.kind }}, so new pods may get sidecars with old settings."
+      runbook_url: docs/monitoring.md#daprinjectorcannotwatch
 - name: dapr-placement
   rules:
   - alert: DaprPlacementHasNoLeader
@@ -89,59 +101,69 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "Placement has no leader, so calls of actors hang or fail."
+      runbook_url: docs/monitoring.md#daprplacementhasnoleader
   - alert: DaprPlacementReplicaCutOff
     expr: dapr_placement_raft_quorum < 1 or dapr_placement_raft_votes < 1
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.pod }} does not reach a majority of placement's replicas, or has no vote."
+      runbook_url: docs/monitoring.md#daprplacementreplicacutoff
   - alert: DaprPlacementVotersMissing
     expr: max(dapr_placement_raft_missing_voters) > 0
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} of placement's replicas have no vote or do not answer. Another loss may stop all actors."
+      runbook_url: docs/monitoring.md#daprplacementvotersmissing
   - alert: DaprPlacementReplicaDisconnected
     expr: dapr_placement_leader_status == 1 and dapr_placement_linked_replicas < dapr_placement_raft_voters - 1
     for: 1m
     labels: {severity: warning}
     annotations:
       summary: "A replica of placement has no connection to the leader {{ $labels.pod }}, and accepts no sidecars."
+      runbook_url: docs/monitoring.md#daprplacementreplicadisconnected
   - alert: DaprPlacementLeaseNotRenewed
     expr: dapr_placement_lease_age_seconds > 3
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.pod }} gets no lease from a placement leader, so it accepts no sidecars."
+      runbook_url: docs/monitoring.md#daprplacementleasenotrenewed
   - alert: DaprPlacementHostsWait
     expr: dapr_placement_waiting_namespaces > 0
     for: 2m
     labels: {severity: warning}
     annotations:
       summary: "New sidecars host no actors yet, because placement waits for the sidecars of a lost replica."
+      runbook_url: docs/monitoring.md#daprplacementhostswait
   - alert: DaprPlacementTableNotReplicated
     expr: dapr_placement_commit_wait_seconds > 2
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: "Raft does not commit a changed table of actor hosts, so new sidecars host no actors."
+      runbook_url: docs/monitoring.md#daprplacementtablenotreplicated
   - alert: DaprPlacementNamespaceFailed
     expr: increase(dapr_placement_failed_namespaces_total[10m]) > 0
     labels: {severity: warning}
     annotations:
       summary: "A bug in {{ $labels.pod }} ended all streams of a namespace. Its log names the namespace."
+      runbook_url: docs/monitoring.md#daprplacementnamespacefailed
   - alert: DaprPlacementDiskSlow
     expr: histogram_quantile(0.99, sum by (pod, le) (rate(dapr_placement_raft_append_seconds_bucket[5m]))) > 0.25
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "The disk of {{ $labels.pod }} is so slow that placement may lose its leader."
+      runbook_url: docs/monitoring.md#daprplacementdiskslow
   - alert: DaprPlacementLogGrows
     expr: dapr_placement_raft_log_entries > 10000 or dapr_placement_raft_log_bytes > 700e6
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "The Raft log of {{ $labels.pod }} is not shortened by snapshots, so its volume will fill up."
+      runbook_url: docs/monitoring.md#daprplacementloggrows
 - name: dapr-scheduler
   # Metrics `etcd_*` may also be those of the API server's etcd, which has no metric `dapr_scheduler_leader`.
   rules:
@@ -151,42 +173,50 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "The scheduler has no leader, so no jobs, reminders and workflows run."
+      runbook_url: docs/monitoring.md#daprschedulerhasnoleader
   - alert: DaprSchedulerTakeoverBlocked
     expr: max(dapr_scheduler_takeover_blocked) == 1
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: "The jobs of upstream's scheduler cannot be taken over, so no jobs, reminders and workflows run."
+      runbook_url: docs/monitoring.md#daprschedulertakeoverblocked
   - alert: DaprSchedulerTakeoverOmittedJobs
     expr: max(dapr_scheduler_takeover_omitted_jobs) > 0
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} jobs of upstream's scheduler could not be taken over, so they are not delivered."
+      runbook_url: docs/monitoring.md#daprschedulertakeoveromittedjobs
   - alert: DaprSchedulerVotersMissing
     expr: max(dapr_scheduler_raft_missing_voters) > 0
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} of the scheduler's replicas have no vote or do not answer. Another loss may stop all jobs."
+      runbook_url: docs/monitoring.md#daprschedulervotersmissing
   - alert: DaprSchedulerReplicaCutOff
-    expr: etcd_server_has_leader < 1 and on (pod) dapr_scheduler_leader
+    expr: etcd_server_has_leader < 1 and on (instance) dapr_scheduler_leader
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.pod }} does not reach a leader of the scheduler, so it delivers no jobs."
+      runbook_url: docs/monitoring.md#daprschedulerreplicacutoff
   - alert: DaprSchedulerAlmostFull
-    expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8 and on (pod) dapr_scheduler_leader == 1
+    expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8 and on (instance) dapr_scheduler_leader == 1
     for: 10m
     labels: {severity: warning}
     annotations:
       summary: "Stored jobs use {{ $value | humanizePercentage }} of their size limit, which is a third of the volume or etcdSpaceQuota. At the limit, new ones are refused."
+      runbook_url: docs/monitoring.md#daprscheduleralmostfull
   - alert: DaprSchedulerAppAlmostFull
     expr: max(dapr_scheduler_app_quotas_almost_used) > 0
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} apps or actor types use more than 80 % of appSpaceQuota. At the limit, their new jobs are refused."
+      runbook_url: docs/monitoring.md#daprschedulerappalmostfull
   - alert: DaprSchedulerJobSuspended
     expr: increase(dapr_scheduler_parked_jobs_total[10m]) > 0
     labels: {severity: warning}
     annotations:
       summary: "The schedule of a stored job cannot be read, so it is not delivered any more. The log of {{ $labels.pod }} names it."
+      runbook_url: docs/monitoring.md#daprschedulerjobsuspended

@@ -72,8 +72,8 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- end -}}
 
 {{- define "dapr.refuseSilentMetrics" -}}
-{{- if and (not .enabled) (or .podMonitor.enabled .alerts.enabled) -}}
-{{- fail "global.prometheus.podMonitor and global.prometheus.alerts need global.prometheus.enabled: without it there are no metrics" -}}
+{{- if and (not .enabled) (or .podMonitor.enabled .alerts.enabled .dashboards.enabled) -}}
+{{- fail "global.prometheus.podMonitor, alerts and dashboards need global.prometheus.enabled: without it there are no metrics" -}}
 {{- end -}}
 {{- end -}}
 

@@ -6,11 +6,13 @@
 #![allow(clippy::panic, clippy::unwrap_used, reason = "helpers of tests fail as the tests do")]
 
 mod acceptance;
+mod alerts;
 mod arguments;
 mod authority;
 mod backup;
 mod behaviours;
 mod cluster;
+mod dashboards;
 mod definitions;
 mod documents;
 mod generated;

@@ -1,9 +1,9 @@
-//! Objects of the Prometheus Operator: none by default, only metrics that exist, and an explanation of every alert.
+//! Objects of the Prometheus Operator: none by default, only metrics that exist, and a runbook for every alert.
 
 use std::collections::BTreeSet;
 use std::fs;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::render::{Objects, chart_folder, container, crate_folder, object, refusal, render};
 
@@ -58,7 +58,7 @@ fn services_that_are_off_have_no_alerts() {
 }
 
 /// Returns the rules of all alerts.
-fn alert_rules() -> Vec<Value> {
+pub fn alert_rules() -> Vec<Value> {
     let file = fs::read_to_string(chart_folder().join("files/alerts.yaml")).unwrap();
     let file: Value = serde_yaml::from_str(&file).unwrap();
     let groups = file["groups"].as_array().unwrap();
@@ -76,38 +76,61 @@ const NAMED: [&str; 7] = [
     "scheduler/tests/integration/metric_names.rs",
 ];
 
-#[test]
-fn alerts_ask_for_metrics_that_the_services_have() {
+/// Asserts that each query names a metric of the services, and only such ones.
+pub fn assert_metrics_exist<'a>(queries: impl Iterator<Item = &'a str>) {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let words = |text: &str| -> BTreeSet<String> {
         let words = text.split(|c| !is_name(c)).filter(|word| word.starts_with("dapr_") || word.starts_with("etcd_"));
-        words.map(str::to_owned).collect()
+        words.map(|word| word.trim_end_matches("_bucket").to_owned()).collect()
     };
     let existing: BTreeSet<String> = NAMED
         .iter()
         .flat_map(|file| words(&fs::read_to_string(crate_folder().join("..").join(file)).unwrap()))
         .collect();
-    let rules = alert_rules();
-    assert!(rules.len() > 10, "{}", rules.len());
-    for rule in rules {
-        let asked = words(rule["expr"].as_str().unwrap());
-        assert!(!asked.is_empty() && asked.is_subset(&existing), "{}: {asked:?}", rule["alert"]);
-        assert_ne!(rule["annotations"]["summary"], json!(null), "{}", rule["alert"]);
+    let queries: Vec<&str> = queries.collect();
+    assert!(queries.len() > 10, "{queries:?}");
+    for query in queries {
+        let asked = words(query);
+        assert!(!asked.is_empty() && asked.is_subset(&existing), "{query}");
     }
 }
 
 #[test]
-fn every_alert_has_a_row_in_the_documentation_with_its_severity() {
-    let page = fs::read_to_string(crate_folder().join("../docs/troubleshooting.md")).unwrap();
-    let section = page.split("\n## ").find(|section| section.starts_with("Alerts\n")).unwrap();
-    // A row explains one or more alerts. The first line is the head of the table.
-    let rows = section.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |")).skip(1);
-    let documented: BTreeSet<String> = rows.flat_map(|(alerts, _)| alerts.split(", ")).map(str::to_owned).collect();
-    let shown = |rule: &Value| {
-        let name = rule["alert"].as_str().unwrap();
-        // Critical alerts are in bold.
-        if rule["labels"]["severity"] == "critical" { format!("**`{name}`**") } else { format!("`{name}`") }
-    };
-    let existing: BTreeSet<String> = alert_rules().iter().map(shown).collect();
-    assert_eq!(documented, existing);
+fn alerts_ask_for_metrics_that_the_services_have() {
+    assert_metrics_exist(alert_rules().iter().map(|rule| rule["expr"].as_str().unwrap()));
+}
+
+#[test]
+fn every_alert_links_to_its_runbook_which_has_its_severity() {
+    let page = fs::read_to_string(crate_folder().join("../docs/monitoring.md")).unwrap();
+    let sections = page.split("\n### ").skip(1).map(|section| section.split_once("\n\n").unwrap());
+    let documented: BTreeSet<_> = sections
+        .map(|(name, text)| {
+            (name, format!("docs/monitoring.md#{}", name.to_lowercase()), text.starts_with("**Critical"))
+        })
+        .collect();
+    let rules = alert_rules();
+    let existing = rules.iter().map(|rule| {
+        let link = rule["annotations"]["runbook_url"].as_str().unwrap_or_default().to_owned();
+        (rule["alert"].as_str().unwrap(), link, rule["labels"]["severity"] == "critical")
+    });
+    let existing: BTreeSet<_> = existing.collect();
+    let different: Vec<_> = documented.symmetric_difference(&existing).collect();
+    assert!(different.is_empty(), "{different:#?}");
+}
+
+#[test]
+fn links_to_runbooks_begin_with_their_base() {
+    for (base, expected) in
+        [("", ""), ("https://git.example/dapr", "https://git.example/dapr/"), ("http://a/", "http://a/")]
+    {
+        let objects = render(&["--set", ON, "--set", &format!("global.prometheus.alerts.runbookBaseUrl={base}")]);
+        let groups = object(&objects, "PrometheusRule", "dapr-control-plane")["spec"]["groups"].as_array().unwrap();
+        for rule in groups.iter().flat_map(|group| group["rules"].as_array().unwrap()) {
+            let link = rule["annotations"]["runbook_url"].as_str().unwrap();
+            assert!(link.starts_with(&format!("{expected}docs/monitoring.md#")), "{link}");
+        }
+    }
+    let message = refusal(&["--set", "global.prometheus.alerts.runbookBaseUrl=git.example"]);
+    assert!(message.contains("runbookBaseUrl"), "{message}");
 }

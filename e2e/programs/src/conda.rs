@@ -28,6 +28,8 @@ pub const ETCD: Package = Package { name: "etcd", version: "3.4.16" };
 pub const COREDNS: Package = Package { name: "coredns", version: "1.8.4" };
 pub const MINIO: Package = Package { name: "minio-server", version: "2025.01.20.14.49.07" };
 pub const VALKEY: Package = Package { name: "valkey-server", version: "9.1.0" };
+/// Only the server: this package has no `promtool`.
+pub const PROMETHEUS: Package = Package { name: "prometheus", version: "2.34.0" };
 /// A registry and its client, for the test of pulling.
 pub const CRANE: Package = Package { name: "crane", version: "0.21.6" };
 

@@ -1,10 +1,12 @@
-//! Root file systems from the packages of Debian 13, for images that no registry provides.
+//! Root file systems from the packages of Debian 13, for images that no registry provides, and `promtool`.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
+use crate::cache::{Cache, Entry};
 use crate::command;
 
 /// Nothing in a container reads these.
@@ -38,4 +40,18 @@ pub fn pack(root: &Path, without: &[&str], to: &Path) -> Result<()> {
     tar.args(["--create", "--numeric-owner", "--exclude=./dev/*", "--file"]).arg(to);
     tar.args(without.iter().map(|pattern| format!("--exclude={pattern}")));
     command::output(tar.arg("--directory").arg(root).arg(".")).map(drop)
+}
+
+/// Returns the `promtool` on the path, or else Debian's from the cache. conda-forge has none.
+pub fn promtool(cache: &Cache) -> Result<PathBuf> {
+    if let Some(found) = command::find("promtool") {
+        return Ok(found);
+    }
+    let folder = cache.get(&Entry { name: "promtool", version: "2.53", recipe: b"trixie" }, |to, log| {
+        let root = to.join("root");
+        bootstrap(Variant::Extracted, &["promtool"], &root, log)?;
+        fs::copy(root.join("usr/bin/promtool"), to.join("promtool"))?;
+        Ok(fs::remove_dir_all(root)?)
+    });
+    Ok(folder.context("promtool, which is part of Prometheus, is not on the path")?.join("promtool"))
 }

@@ -6,7 +6,7 @@
 //! | | `former` | the services of a former release |
 //! | | `upstream` | Dapr's sidecar, scheduler and control plane; programs around packages of 1.19 |
 //! | | `samples`, `modules` | the sample applications; kind |
-//! | prebuilt | `conda`, `debian` | Kubernetes, Helm, etcd, CoreDNS, MinIO, Valkey; root file systems |
+//! | prebuilt | `conda`, `debian` | Kubernetes, Helm, etcd, CoreDNS, MinIO, Valkey, Prometheus; root file systems |
 //! | | `artifacts` | what an API server needs as a plain process |
 //! | images | `images`, `image_archives` | OCI images without Docker; those of the control plane for a registry |
 //! | | `node_image`, `backend_images` | a node of kind and the backends, if no registry provides them |

@@ -1,0 +1,190 @@
+# Cases for each alert; alerts.rs has the format. `0x4 1x9` is 0 in the minutes 0 to 4, and 1 in the minutes 5 to 14.
+# `5+2x9` begins with 5 and rises by 2 for nine minutes. An alert must not fire before the minute `fires`.
+
+DaprOperatorCannotWatch:
+- series: {'dapr_operator_watch_stale_seconds{pod="a",kind="Component"}': 0+60x20}
+  fires: 11
+  labels: {pod: a, kind: Component}
+- series: {'dapr_operator_watch_stale_seconds{pod="a",kind="Component"}': 0+60x5 0+60x5 300x20}
+DaprObjectUnreadable:
+- series:
+    dapr_operator_objects_unreadable{pod="a",kind="Component"}: 0 1x20
+    dapr_operator_objects_unreadable{pod="b",kind="Component"}: 0 1x20
+    dapr_operator_objects_unreadable{pod="a",kind="Resiliency"}: 0x20
+  fires: 11
+  labels: {kind: Component}
+- series: {'dapr_operator_objects_unreadable{kind="Component"}': 1x9 0x20}
+DaprSecretMissing:
+- {series: {'dapr_operator_secrets_missing{pod="a"}': 0 2x20, 'dapr_operator_secrets_missing{pod="b"}': 0x20}, fires: 11}
+- series: {dapr_operator_secrets_missing: 1x9 0x20}
+DaprSidecarMissing:
+- series:
+    dapr_operator_pods_without_sidecar{exported_pod="cart"}: _ 1x20
+    dapr_operator_pods_without_sidecar{exported_pod="_other"}: _ 2x20
+  fires: 6
+  value: '3'
+- series: {'dapr_operator_pods_without_sidecar{exported_pod="cart"}': 1x4 stale}
+DaprSubscriptionsNotConverted:
+- series: {'dapr_operator_crd_state{state="in_place"}': 1 0x20, 'dapr_operator_crd_state{state="undone"}': 0 1x20}
+  fires: 11
+  labels: {state: undone}
+- series: {'dapr_operator_crd_state{state="in_place"}': 1x30, 'dapr_operator_crd_state{state="undone"}': 0x30}
+
+DaprCertificateAuthorityExpires:
+- series: {dapr_sentry_issuer_expiry_seconds: 2592000 86400x20, dapr_sentry_root_expiry_seconds: 9000000x20}
+  fires: 11
+  value: 1d 0h 0m 0s
+- series: {dapr_sentry_issuer_expiry_seconds: 9000000x20, dapr_sentry_root_expiry_seconds: 2592000 3600x20}
+  fires: 11
+  value: 1h 0m 0s
+- series: {dapr_sentry_issuer_expiry_seconds: 2600000-60x30, dapr_sentry_root_expiry_seconds: 2600000-60x30}
+DaprCertificateNotRenewed:
+# The last half hour of a long life, the last third of a short one, and long after the end.
+- {series: {'dapr_certificate_expiry_seconds{pod="a"}': 5430-60x80}, fires: 66, labels: {pod: a}}
+- {series: {'dapr_certificate_expiry_seconds{pod="a"}': 1800-60x30}, fires: 26, labels: {pod: a}}
+- {series: {'dapr_certificate_expiry_seconds{pod="a"}': -9000-60x10}, fires: 5, labels: {pod: a}}
+- series: {dapr_certificate_expiry_seconds: 1800-60x15 1800-60x15}
+DaprRootRotationBlocked:
+- series:
+    dapr_sentry_root_rotation_blocked{reason="user_ca"}: 0 1x70
+    dapr_sentry_root_rotation_blocked{reason="path_length"}: 0x70
+  fires: 61
+  labels: {reason: user_ca}
+- series: {'dapr_sentry_root_rotation_blocked{reason="user_ca"}': 1x20 0x10}
+DaprTrustBundleUnusable:
+- series: {'dapr_sentry_bundle_problem{reason="partial"}': 0 1x9, 'dapr_sentry_bundle_problem{reason="expired"}': 0x9}
+  fires: 6
+  labels: {reason: partial}
+- series: {'dapr_sentry_bundle_problem{reason="unreachable"}': 1x4 0x25}
+DaprSentryCannotIssueCertificates:
+- {series: {'dapr_sentry_sign_requests_total{reason="unavailable"}': 0+1x20}, fires: 11}
+- {series: {'dapr_sentry_sign_requests_total{reason="internal"}': 0+1x20}, fires: 11}
+- series:
+    dapr_sentry_sign_requests_total{reason="issued"}: 0+9x30
+    dapr_sentry_sign_requests_total{reason="name"}: 0+1x30
+    dapr_sentry_sign_requests_total{reason="unavailable"}: 7x30
+
+DaprPodsWithoutSidecar:
+# A single burst.
+- {series: {'dapr_injector_reviews_total{outcome="denied"}': 0x2 12x9}, fires: 3}
+- {series: {'dapr_injector_reviews_total{outcome="unlisted"}': 0x2 1x9}, fires: 3}
+- {series: {'dapr_injector_reviews_total{outcome="almost_asked"}': 0x2 1x9}, fires: 3}
+- series:
+    dapr_injector_reviews_total{outcome="injected"}: 0+5x30
+    dapr_injector_reviews_total{outcome="not_asked"}: 0+5x30
+    # The injector restarts.
+    dapr_injector_reviews_total{outcome="denied"}: 12x9 0x20
+DaprInjectorCannotWatch:
+- series: {'dapr_injector_cache_age_seconds{pod="a",kind="Namespace"}': 0+60x20}
+  fires: 11
+  labels: {pod: a, kind: Namespace}
+- series: {'dapr_injector_cache_age_seconds{pod="a",kind="Namespace"}': 0+60x5 0+60x5 300x20}
+
+DaprPlacementHasNoLeader:
+- {series: {'dapr_placement_leader_status{pod="a"}': 1x2 0x9, 'dapr_placement_leader_status{pod="b"}': 0x12}, fires: 4}
+- {series: {dapr_placement_leader_status: 1x2 stale}, fires: 4}
+- series: {'dapr_placement_leader_status{pod="a"}': 1x2 0x30, 'dapr_placement_leader_status{pod="b"}': 0x3 1x30}
+DaprPlacementReplicaCutOff:
+- series: {'dapr_placement_raft_quorum{pod="a"}': 1 0x9, 'dapr_placement_raft_votes{pod="a"}': 1x9}
+  fires: 6
+  labels: {pod: a}
+- series: {'dapr_placement_raft_quorum{pod="a"}': 1x9, 'dapr_placement_raft_votes{pod="a"}': 1 0x9}
+  fires: 6
+  labels: {pod: a}
+- series: {dapr_placement_raft_quorum: 0x1 1x30, dapr_placement_raft_votes: 0x4 1x30}
+DaprPlacementVotersMissing:
+- series: {'dapr_placement_raft_missing_voters{pod="a"}': 0 1x9, 'dapr_placement_raft_missing_voters{pod="b"}': 0x9}
+  fires: 6
+  value: '1'
+- series: {dapr_placement_raft_missing_voters: 1x4 0x25}
+DaprPlacementReplicaDisconnected:
+- series:
+    dapr_placement_leader_status{pod="a"}: 1x9
+    dapr_placement_linked_replicas{pod="a"}: 2x2 1x9
+    dapr_placement_raft_voters{pod="a"}: 3x9
+  fires: 4
+  labels: {pod: a}
+# A follower has no links.
+- series: {dapr_placement_leader_status: 0x30, dapr_placement_linked_replicas: 0x30, dapr_placement_raft_voters: 3x30}
+- series: {dapr_placement_leader_status: 1x30, dapr_placement_linked_replicas: 0x30, dapr_placement_raft_voters: 1x30}
+DaprPlacementLeaseNotRenewed:
+- {series: {'dapr_placement_lease_age_seconds{pod="a"}': 1x2 4+60x9}, fires: 4, labels: {pod: a}}
+- series: {dapr_placement_lease_age_seconds: 1 5 3x28}
+DaprPlacementHostsWait:
+- {series: {'dapr_placement_waiting_namespaces{pod="a"}': 0 1x9}, fires: 3, labels: {pod: a}}
+- series: {dapr_placement_waiting_namespaces: 1x1 0x28}
+DaprPlacementTableNotReplicated:
+- {series: {'dapr_placement_commit_wait_seconds{pod="a"}': 0x2 3+60x9}, fires: 4, labels: {pod: a}}
+- series: {dapr_placement_commit_wait_seconds: 0 9 2x28}
+DaprPlacementNamespaceFailed:
+- {series: {'dapr_placement_failed_namespaces_total{pod="a"}': 0x2 1x9}, fires: 3, labels: {pod: a}}
+- series: {dapr_placement_failed_namespaces_total: 1x9 0x20}
+DaprPlacementDiskSlow:
+- series:
+    dapr_placement_raft_append_seconds_bucket{pod="a",le="0.256"}: 0+95x20
+    dapr_placement_raft_append_seconds_bucket{pod="a",le="0.512"}: 0+100x20
+    dapr_placement_raft_append_seconds_bucket{pod="a",le="+Inf"}: 0+100x20
+  fires: 11
+  labels: {pod: a}
+# A fast disk, and one without appends.
+- series:
+    dapr_placement_raft_append_seconds_bucket{pod="a",le="0.128"}: 0+995x30
+    dapr_placement_raft_append_seconds_bucket{pod="a",le="0.512"}: 0+1000x30
+    dapr_placement_raft_append_seconds_bucket{pod="a",le="+Inf"}: 0+1000x30
+    dapr_placement_raft_append_seconds_bucket{pod="b",le="0.512"}: 0x30
+    dapr_placement_raft_append_seconds_bucket{pod="b",le="+Inf"}: 3x30
+DaprPlacementLogGrows:
+- {series: {'dapr_placement_raft_log_entries{pod="a"}': 10000+100x20}, fires: 11, labels: {pod: a}}
+- {series: {'dapr_placement_raft_log_bytes{pod="a"}': 700000000+100x20}, fires: 11, labels: {pod: a}}
+- series: {dapr_placement_raft_log_entries: 2000x30, dapr_placement_raft_log_bytes: 9000000x30}
+
+DaprSchedulerHasNoLeader:
+- {series: {'dapr_scheduler_leader{pod="a"}': 1x2 0x9, 'dapr_scheduler_leader{pod="b"}': 0x12}, fires: 4}
+- {series: {dapr_scheduler_leader: 1x2 stale}, fires: 4}
+- series: {'dapr_scheduler_leader{pod="a"}': 1x2 0x30, 'dapr_scheduler_leader{pod="b"}': 0x3 1x30}
+DaprSchedulerTakeoverBlocked:
+- {series: {'dapr_scheduler_takeover_blocked{pod="a"}': 0 1x9, 'dapr_scheduler_takeover_blocked{pod="b"}': 0x9}, fires: 2}
+- series: {dapr_scheduler_takeover_blocked: 1 0x30}
+DaprSchedulerTakeoverOmittedJobs:
+- series: {'dapr_scheduler_takeover_omitted_jobs{pod="a"}': 0 4x9, 'dapr_scheduler_takeover_omitted_jobs{pod="b"}': 0 4x9}
+  fires: 1
+  value: '4'
+- series: {dapr_scheduler_takeover_omitted_jobs: 0x30}
+DaprSchedulerVotersMissing:
+- series: {'dapr_scheduler_raft_missing_voters{pod="a"}': 0 1x9, 'dapr_scheduler_raft_missing_voters{pod="b"}': 0x9}
+  fires: 6
+  value: '1'
+- series: {dapr_scheduler_raft_missing_voters: 1x4 0x25}
+DaprSchedulerReplicaCutOff:
+- series: {'etcd_server_has_leader{instance="i",pod="a"}': 1 0x9, 'dapr_scheduler_leader{instance="i",pod="a"}': 0x9}
+  fires: 6
+  labels: {instance: i, pod: a}
+# Another etcd, in a Prometheus that adds no label `pod`.
+- series:
+    etcd_server_has_leader{instance="i"}: 1x30
+    dapr_scheduler_leader{instance="i"}: 1x30
+    etcd_server_has_leader{instance="other"}: 0x30
+DaprSchedulerAlmostFull:
+- series:
+    etcd_mvcc_db_total_size_in_bytes{instance="i"}: 80 85x20
+    etcd_server_quota_backend_bytes{instance="i"}: 100x20
+    dapr_scheduler_leader{instance="i"}: 1x20
+  fires: 11
+  labels: {instance: i}
+  value: 85%
+# A follower with a smaller volume, and another etcd.
+- series:
+    etcd_mvcc_db_total_size_in_bytes{instance="i"}: 45x30
+    etcd_server_quota_backend_bytes{instance="i"}: 100x30
+    dapr_scheduler_leader{instance="i"}: 1x30
+    etcd_mvcc_db_total_size_in_bytes{instance="follower"}: 45x30
+    etcd_server_quota_backend_bytes{instance="follower"}: 50x30
+    dapr_scheduler_leader{instance="follower"}: 0x30
+    etcd_mvcc_db_total_size_in_bytes{instance="other"}: 99x30
+    etcd_server_quota_backend_bytes{instance="other"}: 100x30
+DaprSchedulerAppAlmostFull:
+- {series: {dapr_scheduler_app_quotas_almost_used: 0 2x9}, fires: 1, value: '2'}
+- series: {dapr_scheduler_app_quotas_almost_used: 0x30}
+DaprSchedulerJobSuspended:
+- {series: {'dapr_scheduler_parked_jobs_total{pod="a"}': 0x2 1x9}, fires: 3, labels: {pod: a}}
+- series: {dapr_scheduler_parked_jobs_total: 1x9 0x20}
