@@ -1,5 +1,5 @@
-//! The documentation: links lead to files and headings that exist, explained log messages are those of the code, and
-//! nothing is cited that a reader of the repository cannot open.
+//! The documentation: links lead to files and headings that exist, log messages and metrics are those of the code,
+//! figures agree with their source, and nothing is cited that a reader of the repository cannot open.
 
 use std::fs;
 use std::path::Path;
@@ -113,6 +113,47 @@ fn log_messages_in_the_documentation_are_those_of_the_code() {
         }
     }
     assert!(unknown.is_empty(), "no service logs this:\n{}", unknown.join("\n"));
+}
+
+fn read(file: &str) -> String {
+    fs::read_to_string(root().join(file)).expect("a file of the repository")
+}
+
+/// The rows of the first table after a heading, without its head.
+fn rows<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
+    let (_, section) = page.split_once(&format!("\n{heading}\n")).expect("the heading");
+    let is_row = |line: &&str| line.starts_with('|');
+    section.lines().skip_while(|line| !is_row(line)).take_while(is_row).skip(2).collect()
+}
+
+#[test]
+fn the_figures_of_the_readme_are_rows_of_the_benchmarks() {
+    let (readme, source) = (read("README.md"), read("docs/performance.md"));
+    let figures = rows(&readme, "## Performance");
+    assert_eq!(figures.len(), 3, "{figures:?}");
+    for figure in figures {
+        assert!(source.lines().any(|row| row == figure), "docs/performance.md has no row {figure}");
+    }
+}
+
+#[test]
+fn every_recorded_metric_is_documented() {
+    let page = read("docs/metrics.md");
+    let common = page.split("\n## ").next().unwrap_or_default();
+    let mut missing = Vec::new();
+    for service in ["operator", "sentry", "injector", "placement"] {
+        let prefix = format!("dapr_{service}_");
+        let own = rows(&page, &format!("## `{prefix}`")).concat();
+        let documented: Vec<&str> = own.split(['`', '{']).chain(common.split(['`', '{'])).collect();
+        let recorded = read(&format!("{service}/tests/golden/metrics.txt"));
+        let types = recorded.lines().filter_map(|line| line.trim_start_matches("# TYPE ").split_once(' '));
+        let names = types.filter(|(_, kind)| ["counter", "gauge", "histogram"].contains(kind)).map(|(name, _)| name);
+        let names: Vec<&str> = names.collect();
+        assert!(!names.is_empty(), "{service} has no recorded metric");
+        let unknown = names.into_iter().filter(|name| !documented.contains(&name.trim_start_matches(&prefix)));
+        missing.extend(unknown.map(str::to_owned));
+    }
+    assert!(missing.is_empty(), "docs/metrics.md lacks {missing:#?}");
 }
 
 #[test]
