@@ -44,7 +44,7 @@ static TYPES: LazyLock<BTreeMap<&str, Vec<ComponentType>>> = LazyLock::new(|| {
     types
 });
 
-/// One version of a component.
+/// The keys of a type differ between its versions, so each version has an entry.
 pub struct ComponentType {
     pub version: &'static str,
     pub stores_actors: bool,

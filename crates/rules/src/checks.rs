@@ -3,6 +3,7 @@
 pub mod component;
 mod configuration;
 mod fields;
+pub mod reload;
 pub mod resiliency;
 pub mod secrets;
 pub mod subscription;
@@ -67,6 +68,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &
     }
     if object.kind().is_dapr() {
         secrets::together(report, namespace);
+        reload::together(report, namespace);
     }
 }
 

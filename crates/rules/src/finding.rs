@@ -23,9 +23,9 @@ pub struct Finding {
     /// `None` for an object of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
-    /// What is wrong.
+    /// A clause without a full stop, as are `effect` and `fix`.
     pub problem: String,
-    /// What will happen.
+    /// What follows if nobody mends it.
     pub effect: String,
     /// What to do, with the nearest known name if there is one.
     pub fix: String,
@@ -34,7 +34,7 @@ pub struct Finding {
     pub apps: Vec<String>,
 }
 
-/// How bad a finding is.
+/// Ordered from the mildest to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -46,7 +46,7 @@ pub enum Severity {
     Error,
 }
 
-/// Names an object.
+/// The object of a finding, shown as `Component shop/carts`. Its texts are safe to print.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Reference {
     /// [`Kind::Other`] for kinds without rules of their own.
@@ -61,7 +61,7 @@ pub struct Reference {
     pub name: String,
 }
 
-/// A place in a file.
+/// Where the field of a finding begins, shown as `file:line:column`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Position {
     /// The path, as the user gave it.

@@ -6,15 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::checks::component::{is_actor_store, setting};
+use crate::checks::reload::OldestSidecars;
 use crate::checks::resiliency::Policies;
 use crate::checks::subscription::TopicRights;
 use crate::inventory::{Contents, Inventory};
-use crate::json::{scalar, text};
+use crate::json::{items, scalar, text};
 use crate::kind::Kind;
 use crate::nearest::nearest_key;
 use crate::object::Object;
 use crate::report::Absent;
 use crate::sidecar::annotations::{APP_ID, APP_PORT, Annotation, COMPONENTS, CONFIG, ENABLED};
+use crate::sidecar::pod::SIDECAR_NAME;
 use crate::sidecar::workload::Workload;
 
 pub struct Index<'a> {
@@ -40,6 +42,7 @@ pub struct Namespace<'a> {
     /// Subscriptions by pub/sub and topic.
     pub topics: BTreeMap<(&'a str, &'a str), Claims<'a>>,
     pub policies: Policies<'a>,
+    pub oldest_sidecars: OldestSidecars<'a>,
 }
 
 /// A workload or pod that asks for a sidecar.
@@ -116,12 +119,14 @@ impl<'a> Namespace<'a> {
             actor_stores: Claims::default(),
             topics: BTreeMap::new(),
             policies: Policies::default(),
+            oldest_sidecars: OldestSidecars::default(),
         };
         let defaults = namespace.get(Kind::Namespace, name);
-        objects
-            .iter()
-            .filter_map(|object| Member::of(object, defaults))
-            .for_each(|member| namespace.add_member(member));
+        let members: Vec<_> = objects.iter().filter_map(|object| Member::of(object, defaults)).collect();
+        for member in &members {
+            namespace.add_member(*member);
+        }
+        namespace.oldest_sidecars = OldestSidecars::of(&namespace, members.into_iter());
         let listening = namespace.apps.values().filter(|app| app.has_port);
         namespace.listening_pods = listening.map(App::pods).fold(0, u64::saturating_add);
         for object in &objects {
@@ -243,6 +248,17 @@ impl<'a> Member<'a> {
             "" if self.object.kind() == Kind::Pod => self.object.name(),
             id => id,
         }
+    }
+
+    /// With the init containers.
+    pub fn containers(self) -> impl Iterator<Item = &'a Value> {
+        let spec = &self.template["spec"];
+        items(&spec["containers"]).iter().chain(items(&spec["initContainers"]))
+    }
+
+    /// Only a pod that has passed the injector has one.
+    pub fn sidecar(self) -> Option<&'a Value> {
+        self.containers().find(|container| container["name"] == SIDECAR_NAME)
     }
 
     /// That of the pods, or else of the Namespace.

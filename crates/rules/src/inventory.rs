@@ -72,7 +72,7 @@ impl Inventory {
         self.contents(namespace).absent.entry(kind).or_default().insert(name.to_owned());
     }
 
-    /// Adds the actor types that an app has registered with placement.
+    /// Adds the actor types that an app's sidecars report. Placement does not know those of an app without a store.
     pub fn add_actor_types(&mut self, namespace: &str, app_id: &str, types: Vec<String>) {
         self.contents(namespace).actor_types.entry(app_id.to_owned()).or_default().extend(types);
     }
@@ -104,7 +104,7 @@ impl Inventory {
         self.namespaces.values().flat_map(Contents::objects)
     }
 
-    /// The object with this name.
+    /// `None` does not mean that it is absent. Of a file's object and the cluster's, this is the file's.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<&Object> {
         self.namespaces.get(namespace)?.entry(kind, name).map(|entry| &*entry.object)
     }

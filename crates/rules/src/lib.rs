@@ -20,9 +20,11 @@ pub mod rule;
 mod schema;
 pub mod sidecar;
 
+pub use checks::component::is_actor_store;
 pub use finding::{Finding, Position, Reference, Severity};
 pub use inventory::Inventory;
-pub use kind::Kind;
+pub use kind::{DaprKind, Kind};
+pub use nearest::nearest;
 pub use object::{Object, Origin, Positions};
 pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION};
 pub use rule::Rule;

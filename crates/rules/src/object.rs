@@ -19,7 +19,7 @@ pub struct Object {
     origin: Option<Origin>,
 }
 
-/// The place of an object in a file.
+/// Only objects of files have one, and it gives their findings a line.
 #[derive(Debug, Clone)]
 pub struct Origin {
     /// The path, as the user gave it.
@@ -79,7 +79,7 @@ impl Object {
         text(&self.json["metadata"]["name"])
     }
 
-    /// The whole object.
+    /// As it was given, except for a Secret.
     pub fn json(&self) -> &Value {
         &self.json
     }

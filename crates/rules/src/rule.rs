@@ -2,11 +2,13 @@
 
 use crate::finding::Severity::{self, Error, Info, Warning};
 
-/// A kind of mistake.
+/// What the findings with one code have in common. A finding may name a more exact effect and fix.
 #[derive(Debug)]
 pub struct Rule {
     /// Such as `DAPR1003`. In lower case it is the anchor in docs/rules.md.
     pub code: &'static str,
+    /// Such as `UNKNOWN_TYPE`. In camel case it is the reason of conditions and Events, so it never changes.
+    pub name: &'static str,
     /// The highest severity of its findings.
     pub severity: Severity,
     /// The mistake in a few words.
@@ -22,6 +24,11 @@ impl Rule {
     pub fn find(code: &str) -> Option<&'static Self> {
         ALL.iter().copied().find(|rule| rule.code.eq_ignore_ascii_case(code))
     }
+
+    /// Such as `UnknownType`, for conditions and Events.
+    pub fn reason(&self) -> String {
+        self.name.split('_').map(|word| word[..1].to_owned() + &word[1..].to_ascii_lowercase()).collect()
+    }
 }
 
 impl PartialEq for Rule {
@@ -36,8 +43,14 @@ macro_rules! rules {
     ($($number:literal $name:ident $severity:ident $title:literal, $effect:expr, $fix:literal;)*) => {
         $(
             #[doc = $title]
-            pub static $name: Rule =
-                Rule { code: concat!("DAPR", $number), severity: $severity, title: $title, effect: $effect, fix: $fix };
+            pub static $name: Rule = Rule {
+                code: concat!("DAPR", $number),
+                name: stringify!($name),
+                severity: $severity,
+                title: $title,
+                effect: $effect,
+                fix: $fix,
+            };
         )*
 
         /// All rules, by code.
@@ -77,10 +90,12 @@ rules! {
         "the app that was meant does not get the object", "write the value of the app's annotation dapr.io/app-id";
     1016 TWO_ACTOR_STORES Error "An app gets two actor state stores",
         "the app's sidecars exit at their start", "keep actorStateStore in one of them, or separate them by scopes";
-    1017 NO_ACTOR_STORE Error "An app hosts actors without an actor state store",
-        "new sidecars of the app host no actors and workflows", "give it a state store with actorStateStore: \"true\"";
+    1017 NO_ACTOR_STORE Error "An app has actors but no actor state store",
+        "daprd 1.18 hosts none of its actors and workflows, and older ones keep no state for them",
+        "give it a state store with actorStateStore: \"true\"";
     1018 UNFIT_ACTOR_STORE Error "A state store cannot hold the state of actors",
-        "actors and workflows do not work", "use a store with transactions, such as state.postgresql or state.redis";
+        "actors cannot read or save their state, and workflows do not work",
+        "use a store with transactions, such as state.postgresql or state.redis";
     1019 KEY_PREFIX Warning "keyPrefix is almost a strategy",
         "the text itself is the prefix, so all apps share their keys", "write appid, name, namespace or none";
     1020 BAD_SCHEDULE Error "A cron schedule is invalid", EXITS, "write a schedule such as \"0 3 * * *\" or \"@every 15m\"";
@@ -91,7 +106,8 @@ rules! {
     1023 SHARED_CONSUMER Warning "Apps share a consumer group",
         "each message reaches only one of the apps", "remove the key, so that each app has its own group";
     1024 CHANGING_CONSUMER Info "A consumer group changes at every start",
-        "each pod gets every message, and misses those sent while it restarts", "unless that is meant, remove the key";
+        "each pod gets every message; after a restart it misses some or gets old ones again, depending on the broker",
+        "unless that is meant, remove the key";
     1025 BROKEN_OUTBOX Error "An outbox is incomplete",
         "transactions on the store fail", "name a pub/sub that all apps of the store get";
     1026 IGNORED_ERRORS Info "Errors of a component are ignored",
@@ -170,6 +186,8 @@ rules! {
         "unless the app listens there, the sidecar waits for it and never becomes ready",
         "correct dapr.io/app-port, or declare the port";
 
+    6001 NOT_RELOADED Warning "A resource is newer than a sidecar that does not reload it",
+        "the sidecar goes on without the change", "restart the app's pods";
     6002 ENDPOINT_HIDES_APP Warning "An HTTPEndpoint has the name of an app",
         "calls go to the endpoint instead of the app", "rename the HTTPEndpoint";
 }

@@ -38,6 +38,7 @@ pub fn setting<'a>(component: &'a Object, name: &str) -> &'a Value {
     entries.find(|entry| text(&entry["name"]).eq_ignore_ascii_case(name)).unwrap_or(&Value::Null)
 }
 
+/// Whether the Component asks to keep the state of actors. Its type may be unfit for that.
 pub fn is_actor_store(component: &Object) -> bool {
     type_of(component).starts_with("state.") && is_truthy(&scalar(&setting(component, "actorStateStore")["value"]))
 }

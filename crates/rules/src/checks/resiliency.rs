@@ -20,7 +20,7 @@ use crate::report::Report;
 use crate::rule::{BAD_POLICY, ENDLESS_RETRIES, NOT_A_DEFAULT, SCOPED_TO_CALLEE, UNDEFINED_POLICY, UNKNOWN_TARGET};
 use crate::sidecar::finding::quoted;
 
-/// A kind of policy.
+/// Timeouts, retries or circuit breakers. Each has its own names.
 struct Family {
     /// Its field in `spec.policies`.
     list: &'static str,
@@ -48,7 +48,7 @@ const TRIP_VARIABLES: [&str; 5] =
 /// daprd defines retry policies with this prefix.
 const BUILT_IN: &str = "DaprBuiltIn";
 
-/// The policies of some Resiliencies.
+/// What one Resiliency defines and uses, or all those of a namespace together.
 #[derive(Default)]
 pub struct Policies<'a> {
     /// In the order of [`FAMILIES`].

@@ -99,6 +99,9 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
 /// Reports each Secret that is missing once, and each missing key.
 pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'static Rule, no_key: &'static Rule) {
     let mut missing = std::collections::BTreeSet::new();
+    // The operator does not send a Configuration that lacks a value.
+    let is_configuration = report.object.kind() == Kind::Configuration;
+    let effect = |rule: &Rule| if is_configuration { "sidecars that name it do not start" } else { rule.effect };
     for Reference { at, name, key } in kubernetes_references(report.object) {
         let Some(secret) = namespace.get(Kind::Secret, name) else {
             if missing.insert(name) {
@@ -106,7 +109,7 @@ pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'s
                 let absent = Absent { is_certain: absent.is_certain || !is_subdomain(name), ..absent };
                 let fix =
                     format!("create the Secret {} with the key {} in the same namespace", quoted(name), quoted(key));
-                report.add_absent(no_secret.reference(at).fix(fix), &absent);
+                report.add_absent(no_secret.reference(at).effect(effect(no_secret)).fix(fix), &absent);
             }
             continue;
         };
@@ -115,6 +118,7 @@ pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'s
             let keys: Vec<&str> = entries(data).map(|(key, _)| key).take(MAX_KEYS).collect();
             let others = if keys.is_empty() { String::new() } else { format!(", or use one of {}", keys.join(", ")) };
             let draft = no_key.at(at, format!("{} has no key {}", secret.title(), quoted(key)));
+            let draft = draft.effect(effect(no_key));
             report.add(draft.fix(format!("add the key to the Secret{others}")).nearest(nearest(key, keys)));
         }
     }

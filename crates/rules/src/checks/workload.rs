@@ -140,17 +140,12 @@ fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &Finding
     report.add(draft.severity(severity).effect(found.effect.to_string()));
 }
 
-fn containers(member: Member<'_>) -> impl Iterator<Item = &Value> {
-    let spec = &member.template["spec"];
-    items(&spec["containers"]).iter().chain(items(&spec["initContainers"]))
-}
-
 /// Containers need not declare their ports, so only a pod that declares others is reported.
 fn declared_port(report: &mut Report<'_>, member: Member<'_>) {
     let at = member.annotation(&key::APP_PORT);
-    let ports = containers(member).filter(|container| container["name"] != SIDECAR_NAME);
+    let ports = member.containers().filter(|container| container["name"] != SIDECAR_NAME);
     let ports = ports.flat_map(|container| items(&container["ports"]));
-    let declared: Vec<_> = ports.map(|port| scalar(&port["containerPort"])).collect();
+    let declared: Vec<_> = ports.filter_map(|port| Some(port["containerPort"].as_f64()?.to_string())).collect();
     let is_local = member.annotation(&key::APP_CHANNEL_ADDRESS).is_null();
     let port = scalar(at).parse::<u16>().ok().filter(|port| *port > 0 && is_local).map(|port| port.to_string());
     if let Some(port) = port.filter(|port| !declared.is_empty() && declared.iter().all(|other| other != port)) {
@@ -189,14 +184,14 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let actor_type = namespace.contents.actor_types.get(member.id()).and_then(|types| types.first());
     let has_no_store = namespace.is_listed(Kind::Component) && namespace.actor_stores.of(member.id()).is_none();
     if let Some(actor_type) = actor_type.filter(|_| is_first && has_no_store) {
-        report.add(NO_ACTOR_STORE.at(id, format!("it hosts the actor type {}, and gets no store", quoted(actor_type))));
+        report.add(NO_ACTOR_STORE.at(id, format!("it has the actor type {}, and gets no store", quoted(actor_type))));
     }
 }
 
 /// Versions of one app, as in a canary release, have the same repository.
 fn is_another_program(one: Member<'_>, other: Member<'_>) -> bool {
     fn programs(member: Member<'_>) -> impl Iterator<Item = &str> {
-        let apps = containers(member).filter(|container| container["name"] != SIDECAR_NAME);
+        let apps = member.containers().filter(|container| container["name"] != SIDECAR_NAME);
         let images = apps.filter_map(|container| container["image"].as_str()?.split('@').next()?.rsplit('/').next());
         images.filter_map(|image| image.split(':').next())
     }
@@ -207,7 +202,7 @@ fn is_another_program(one: Member<'_>, other: Member<'_>) -> bool {
 fn running_pod(report: &mut Report<'_>, member: Member<'_>) {
     let (object, json) = (member.object, member.object.json());
     let is_running = json["status"]["phase"] == "Running" && json["metadata"]["deletionTimestamp"].is_null();
-    if is_running && containers(member).all(|container| container["name"] != SIDECAR_NAME) {
+    if is_running && member.sidecar().is_none() {
         let problem = match object.annotation(key::SKIPPED).as_str() {
             Some(reason) => format!("the injector skipped the pod: {reason}"),
             None => format!("the pod has no container {SIDECAR_NAME}"),
@@ -225,7 +220,7 @@ pub fn autoscaler<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     report.apps.push(member.id());
     // A pod shows what the installation or a LimitRange adds.
     let pod = namespace.apps.get(member.id()).and_then(|app| app.pod);
-    let sidecar = pod.and_then(|pod| containers(pod).find(|container| container["name"] == SIDECAR_NAME));
+    let sidecar = pod.and_then(Member::sidecar);
     for at in items(&spec["metrics"]).iter().map(|metric| &metric["resource"]) {
         let (name, annotations) = match text(&at["name"]) {
             "cpu" => ("cpu", [&key::CPU_REQUEST, &key::CPU_LIMIT]),

@@ -8,7 +8,7 @@ use super::pod::Pod;
 
 const MAX_LABEL: usize = 63;
 
-/// A valid app id.
+/// With `-dapr` appended it is still a DNS label, as the name of its Service must be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SidecarAppId(String);
 

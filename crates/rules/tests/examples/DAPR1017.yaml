@@ -1,5 +1,4 @@
-## Only placement knows the actor types, so this rule needs the cluster. The sidecars that registered them started
-## before the store went away.
+## Only the sidecars know the actor types, so `kubectl dapr describe app` finds this, and `analyze` does not.
 # listed: Component
 # actors: cart Cart
 apiVersion: dapr.io/v1alpha1

@@ -241,3 +241,74 @@ fn a_finding_concerns_the_apps_that_get_its_object() {
     assert!(for_all.concerns(NAMESPACE, "orders") && !for_all.concerns("another", "orders"));
     assert!(scoped.concerns(NAMESPACE, "cart") && !scoped.concerns(NAMESPACE, "orders"));
 }
+
+#[test]
+fn a_port_is_a_number_however_it_is_written() {
+    let declaring = |port: Value| {
+        let containers = json!([{"name": "app", "ports": [{"containerPort": port}]}]);
+        let app =
+            with(deployment("a", &json!({"dapr.io/app-port": "80"})), "spec.template.spec.containers", containers);
+        lines(&rules::check(&object(app)))
+    };
+    assert_eq!([declaring(json!(80.0)), declaring(json!(null))].concat(), [""; 0]);
+    assert_one(&declaring(json!(8080)), "declare 8080, not 80");
+}
+
+#[test]
+fn a_missing_secret_keeps_a_configuration_from_its_sidecars() {
+    let header = json!({"name": "key", "secretKeyRef": {"name": "absent", "key": "a"}});
+    let otel = json!({"endpointAddress": "a:1", "protocol": "grpc", "isSecure": false, "headers": [header]});
+    let configuration = resource("Configuration", &json!({"tracing": {"samplingRate": "1", "otel": otel}}));
+    let app = deployment("cart", &json!({"dapr.io/config": "it"}));
+    assert_one(&in_cluster([configuration, app]), "sidecars that name it do not start");
+}
+
+/// A pod of the app `cart` that has been ready since ten o'clock, and its Configuration.
+fn running(version: &str, hot_reload: Option<bool>) -> [Value; 2] {
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "cart", "annotations": {"dapr.io/enabled": "true", "dapr.io/config": "it"}},
+        "spec": {"initContainers": [{"name": "daprd", "image": format!("host:5000/daprd:{version}")}]},
+        "status": {"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T10:00:00Z"}]},
+    });
+    let features: Value = hot_reload.iter().map(|enabled| json!({"name": "HotReload", "enabled": enabled})).collect();
+    [pod, resource("Configuration", &json!({ "features": features }))]
+}
+
+#[test]
+fn a_sidecar_misses_new_resources_of_the_kinds_that_it_does_not_reload() {
+    let both = ["Component", "Resiliency"];
+    for (version, hot_reload, missed) in [
+        ("1.17.5", None, &both[..]),
+        ("1.17.5", Some(true), &both[1..]),
+        ("1.18.0", None, &[]),
+        ("1.18.0", Some(false), &both),
+        ("edge", None, &[]),
+    ] {
+        let resiliency = resource("Resiliency", &json!({"policies": {}, "targets": {}}));
+        let new = [component("state.in-memory", &json!({})), resiliency]
+            .map(|json| with(json, "metadata.creationTimestamp", "2026-01-01T11:00:00Z".into()));
+        let found = in_cluster(running(version, hot_reload).into_iter().chain(new));
+        let kinds: Vec<_> = found.iter().filter_map(|line| line.strip_prefix("warning: ")?.split(' ').next()).collect();
+        assert_eq!(kinds, missed, "{version} {hot_reload:?}: {found:?}");
+    }
+}
+
+#[test]
+fn only_a_later_change_of_the_content_is_missed_and_only_in_the_scopes() {
+    let found = |generation: u8, field: &str, time: &str, app: &str| {
+        let written = json!([{"time": format!("2026-01-01T{time}:00Z"), "fieldsV1": {field: {}}}]);
+        let metadata = json!({"name": "it", "generation": generation, "managedFields": written});
+        let store = with(with(component("state.in-memory", &json!({})), "metadata", metadata), "scopes", json!([app]));
+        in_cluster(running("1.16.5", None).into_iter().chain([store, deployment("other", &json!({}))]))
+    };
+    assert_one(&found(2, "f:spec", "11:00", "cart"), "info: Component shop/it: DAPR6001 it was written after");
+    let unchanged = [
+        found(1, "f:spec", "11:00", "cart"),
+        found(2, "f:status", "11:00", "cart"),
+        found(2, "f:spec", "10:00", "cart"),
+        found(2, "f:spec", "11:00", "other"),
+    ];
+    assert_eq!(unchanged.concat(), [""; 0]);
+}
