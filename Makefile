@@ -70,6 +70,7 @@ e2e: prerequisites ## Tests against a real cluster, which this brings up
 
 .PHONY: test-compat
 test-compat: prerequisites ## Older sidecars, IPv6, failures of nodes and services, upgrades; with the services as released
+	cargo test --package cli --test cluster -- --ignored browser::
 	cargo test --package operator --test integration -- --ignored evaluators::
 	DAPRCP_PROFILE=release $(E2E) test --compat --skip matrix_ $(addprefix --only ,$(ONLY))
 

@@ -17,7 +17,7 @@ use rules::{Finding, Inventory, Kind, Rule, Severity};
 use serde_json::json;
 pub use text::write_findings;
 
-/// Arguments of `analyze`.
+/// What to analyze, and how to report it. The flags of the cluster are those of all commands.
 #[derive(Debug, clap::Args)]
 #[group(id = "analyze")]
 pub struct Args {
@@ -31,7 +31,7 @@ pub struct Args {
     #[arg(long, requires = "paths", conflicts_with = "live")]
     complete: bool,
     /// Format of the findings
-    #[arg(short, long, value_enum, default_value = "text")]
+    #[arg(short, long, value_name = "FORMAT", value_enum, default_value = "text")]
     output: Format,
     /// Codes of rules to leave out, such as DAPR1008
     #[arg(long, value_name = "CODE", value_delimiter = ',', value_parser = rule)]
@@ -60,9 +60,14 @@ fn rule(code: &str) -> Result<&'static Rule, &'static str> {
 }
 
 impl Args {
-    /// Whether the cluster must be read.
+    /// Standard input counts as a file.
+    pub fn has_files(&self) -> bool {
+        !self.paths.is_empty()
+    }
+
+    /// With `--live`, and without files.
     pub fn wants_cluster(&self) -> bool {
-        self.live || self.paths.is_empty()
+        self.live || !self.has_files()
     }
 }
 

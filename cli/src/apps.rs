@@ -1,21 +1,24 @@
-//! Asks sidecars and placement about apps and actors.
+//! Asks sidecars, the operator and placement about apps and actors.
+
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::Value;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, escaped};
 use crate::core::actors::{Actors, REPLICATION_FACTOR};
 use crate::core::app::{self, App, AppPod};
 use crate::core::certificate::Certificate;
+use crate::core::delivery::{Delivery, Page};
 use crate::core::pod::{Container, Pod};
 use crate::core::resource::Survey;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::service::Role;
 use crate::core::sidecar::Sidecar;
 use crate::forward::Port;
-use crate::{control_plane, jobs};
+use crate::{control_plane, inventory, jobs};
 
 /// Pods that are asked at a time.
 const CONCURRENT: usize = 32;
@@ -50,15 +53,11 @@ pub async fn sidecars(cluster: &Cluster, namespace: Option<&str>) -> Result<Vec<
     Ok(ask_all(cluster, pods(cluster, namespace).await?).await)
 }
 
-/// The beginnings of the keys of an app's jobs.
-fn job_prefixes(namespace: &str, app_id: &str, sidecars: &[Sidecar]) -> Vec<String> {
-    let reports = sidecars.iter().filter_map(|sidecar| sidecar.reported.as_ref().ok());
-    let types =
-        reports.flat_map(|reported| &reported.actor_runtime.active_actors).map(|actors| actors.actor_type.as_str());
-    crate::core::jobs::of_app(namespace, app_id, types.collect::<std::collections::BTreeSet<_>>().into_iter())
+fn actor_types(sidecars: &[Sidecar]) -> BTreeSet<&str> {
+    sidecars.iter().flat_map(Sidecar::actor_types).map(|actors| actors.actor_type.as_str()).collect()
 }
 
-/// The same by asking its sidecars.
+/// The beginnings of the keys of an app's jobs, and of the reminders of the types that its sidecars report.
 pub async fn jobs_of(cluster: &Cluster, app_id: &str) -> Result<Vec<String>> {
     let mut pods = pods(cluster, Some(&cluster.namespace)).await?;
     pods.retain(|pod| pod.app_id.as_deref() == Some(app_id));
@@ -66,10 +65,29 @@ pub async fn jobs_of(cluster: &Cluster, app_id: &str) -> Result<Vec<String>> {
     if sidecars.iter().all(|sidecar| sidecar.reported.is_err()) {
         eprintln!("warning: no sidecar of this app reports its actor types, so reminders are left out");
     }
-    Ok(job_prefixes(&cluster.namespace, app_id, &sidecars))
+    Ok(crate::core::jobs::of_app(&cluster.namespace, app_id, actor_types(&sidecars).into_iter()))
 }
 
-pub async fn describe(cluster: &Cluster, survey: &Survey, (namespace, app_id): (&str, &str)) -> Result<App> {
+/// Asks every replica of the operator what it has sent to the sidecars of an app.
+async fn deliveries(cluster: &Cluster, namespace: &str, app_id: &str) -> Seen<Vec<(String, Seen<Page>)>> {
+    let path = &format!("/sidecars.json?namespace={}&app={}", escaped(namespace), escaped(app_id));
+    let ask = |pod: Pod| async move {
+        let page = async {
+            pod.is_ours.then_some(()).ok_or_else(|| Unseen::Failed("upstream's operator does not tell".into()))?;
+            port(&pod, |operator| operator.port("--state-port", 8081))?.json(cluster, path).await
+        };
+        (pod.name.clone(), page.await)
+    };
+    let mut replicas = control_plane::pods(cluster, Role::Operator).await?;
+    replicas.retain(|pod| pod.running().is_some());
+    if replicas.is_empty() {
+        return Err(Unseen::Failed(format!("no operator runs in the namespace {}", cluster.dapr_namespace())));
+    }
+    Ok(join_all(replicas.into_iter().map(ask)).await)
+}
+
+/// Adds the app's actor types to the survey.
+pub async fn describe(cluster: &Cluster, survey: &mut Survey, (namespace, app_id): (&str, &str)) -> Result<App> {
     if let Some(reason) = app::unknown(survey, namespace, app_id) {
         bail!(reason);
     }
@@ -78,10 +96,18 @@ pub async fn describe(cluster: &Cluster, survey: &Survey, (namespace, app_id): (
         port(&pod, Container::internal_port)?.certificate(&cluster.within_part(PATIENCE)).await
     };
     let certificates = futures::stream::iter(pods.clone()).map(certificate).buffered(CONCURRENT).collect::<Vec<_>>();
-    let (sidecars, certificates) = tokio::join!(ask_all(cluster, pods), certificates);
-    let jobs =
-        jobs::read(&cluster.within_part(PATIENCE), &job_prefixes(namespace, app_id, &sidecars), jobs::LIMIT).await;
-    let pods = sidecars.into_iter().zip(certificates).map(|(sidecar, certificate)| AppPod { sidecar, certificate });
+    let brief = cluster.within_part(PATIENCE);
+    let (sidecars, certificates, replicas) =
+        tokio::join!(ask_all(cluster, pods.clone()), certificates, deliveries(&brief, namespace, app_id));
+    let types = actor_types(&sidecars);
+    survey.add_actor_types(namespace, app_id, types.iter().map(ToString::to_string).collect());
+    let prefixes = crate::core::jobs::of_app(namespace, app_id, types.into_iter());
+    let jobs = jobs::read(&cluster.within_part(PATIENCE), &prefixes, jobs::LIMIT).await;
+    let pods = pods.iter().zip(sidecars).zip(certificates).map(|((pod, sidecar), certificate)| {
+        let replicas = replicas.as_ref().map_err(Clone::clone);
+        let delivery = replicas.and_then(|replicas| Delivery::of(pod.address.as_deref(), replicas));
+        AppPod { sidecar, certificate, delivery }
+    });
     Ok(App::new(survey, (namespace, app_id), pods.collect(), jobs))
 }
 
@@ -99,11 +125,16 @@ async fn tables(cluster: &Cluster, placement: &[Pod]) -> Option<Value> {
 pub async fn actors(cluster: &Cluster, namespace: Option<&str>) -> Result<(Actors, Seen<u32>)> {
     let placement = control_plane::pods(cluster, Role::Placement).await;
     let brief = cluster.within_part(PATIENCE);
-    let (sidecars, tables) =
-        tokio::join!(sidecars(cluster, namespace), tables(&brief, placement.as_deref().unwrap_or_default()));
-    let sidecars = sidecars?;
-    let actors =
-        tables.map_or_else(|| Actors::reported_by(&sidecars), |tables| Actors::placed(&tables, namespace, &sidecars));
+    let (sidecars, tables, components) = tokio::join!(
+        sidecars(cluster, namespace),
+        tables(&brief, placement.as_deref().unwrap_or_default()),
+        inventory::components(&brief, namespace),
+    );
+    let (sidecars, components) = (sidecars?, components.as_deref().ok());
+    let actors = match tables {
+        Some(tables) => Actors::placed(&tables, namespace, &sidecars, components),
+        None => Actors::reported_by(&sidecars, components),
+    };
     let factor = |pod: &Pod| pod.container.as_ref()?.flag("--replicationFactor")?.parse().ok();
     Ok((actors, placement.map(|pods| pods.iter().find_map(factor).unwrap_or(REPLICATION_FACTOR))))
 }

@@ -7,9 +7,17 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::analyze;
 
+const EXAMPLES: &str = "\
+Examples:
+  kubectl dapr check
+  kubectl dapr analyze deploy/
+  kubectl dapr describe app cart --namespace shop
+
+The exit code is 1 if a check fails or analyze finds a mistake, and 2 if the command cannot do its work.";
+
 /// Tells whether Dapr is healthy, what is wrong, and why.
 #[derive(Parser)]
-#[command(name = "kubectl-dapr", bin_name = "kubectl dapr")]
+#[command(name = "kubectl-dapr", bin_name = "kubectl dapr", after_help = EXAMPLES)]
 pub struct Args {
     #[command(subcommand)]
     pub command: Command,
@@ -20,10 +28,10 @@ pub struct Args {
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "Cluster")]
 pub struct Connection {
-    /// The namespace of the apps; by default that of the context.
+    /// The namespace of the apps; by default that of the context, and all for check and ui.
     #[arg(short, long, global = true, value_parser = name)]
     pub namespace: Option<String>,
-    /// Show the apps of all namespaces.
+    /// Read all namespaces.
     #[arg(short = 'A', long, global = true)]
     pub all_namespaces: bool,
     /// The namespace of the control plane; by default that of the Deployment dapr-operator.
@@ -67,7 +75,7 @@ pub enum Command {
     },
     /// Find mistakes in manifests, or in the cluster.
     Analyze(analyze::Args),
-    /// Show all about one thing.
+    /// Show an app: what it gets, what it does not get, and why.
     #[command(subcommand)]
     Describe(Described),
     /// List the sidecars, and what they are connected to.
@@ -110,7 +118,7 @@ pub enum Command {
         #[arg(long)]
         replace_ca: bool,
     },
-    /// Serve all this as read-only web pages on this machine.
+    /// Serve checks, apps, resources, actors and jobs as read-only web pages on this machine.
     Ui {
         /// The port on 127.0.0.1; by default a free one.
         #[arg(long, default_value_t = 0, hide_default_value = true)]
@@ -120,7 +128,7 @@ pub enum Command {
 
 #[derive(Subcommand)]
 pub enum Described {
-    /// Its pods, what it gets and does not get, its actor types, jobs and findings.
+    /// Show its pods, what they were sent and have loaded, its actor types, jobs and findings.
     App {
         /// As in the annotation dapr.io/app-id.
         app_id: String,
@@ -131,7 +139,7 @@ pub enum Described {
 
 #[derive(clap::Args, Clone, Copy)]
 pub struct Output {
-    /// The format.
+    /// Tables for people, or the same facts as JSON.
     #[arg(short = 'o', long = "output", default_value = "text")]
     pub format: Format,
 }

@@ -11,14 +11,18 @@ use aws_lc_rs::digest;
 use http::Method;
 use proto::jobs::v1::backups_client::BackupsClient;
 use proto::jobs::v1::{BackupChunk, SaveBackup};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use crate::args::Part;
 use crate::cluster::{Cluster, collection};
-use crate::core::backup::{CA, CaStep, JOBS, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums};
+use crate::core::backup::{
+    CA, CaStep, JOBS, LAST_BACKUP, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums,
+};
 use crate::core::seen::optional;
+use crate::core::service::Role;
+use crate::core::words::printable;
 use crate::jobs;
 
 const CHUNK: usize = 64 << 10;
@@ -84,13 +88,23 @@ async fn save_jobs(cluster: &Cluster, mut file: File) -> Result<()> {
     Ok(file.sync_all()?)
 }
 
+/// For `check`. The backup is good also if the user may not write this.
+async fn record(cluster: &Cluster, time: jiff::Timestamp) {
+    let all = collection("apps/v1", "statefulsets", Some(cluster.dapr_namespace()));
+    let patch = json!({"metadata": {"annotations": {LAST_BACKUP: format!("{time:.0}")}}});
+    let path = format!("{all}/{}", Role::Scheduler.workload());
+    if let Err(reason) = cluster.send(Method::PATCH, &path, Some(&patch)).await {
+        eprintln!("warning: `check` will not know of this backup: {}", printable(&reason.to_string()));
+    }
+}
+
 /// The folder gets its name only when it is complete.
 pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Result<()> {
     ensure!(folder.symlink_metadata().is_err(), "{} exists, and is not overwritten", folder.display());
     let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let draft = tempfile::Builder::new().prefix("dapr-backup-").suffix(".unfinished").tempdir_in(parent);
     let draft = draft.map_err(|error| anyhow!("cannot create a folder in {}: {}", parent.display(), error.kind()))?;
-    let mut files = Vec::new();
+    let (mut files, began) = (Vec::new(), jiff::Timestamp::now());
     if only != Some(Part::Jobs) {
         let absent = || format!("there is no Secret {SECRET} in the namespace {}", cluster.dapr_namespace());
         write(&draft.path().join(CA), &format!("{:#}\n", saved_ca(&stored_ca(cluster).await?.with_context(absent)?)?))?;
@@ -106,6 +120,9 @@ pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Resul
     for file in files {
         let what = if file == CA { "the CA, with its private key" } else { "the jobs, with their data" };
         eprintln!("saved {what}: {}", folder.join(file).display());
+    }
+    if only != Some(Part::Ca) {
+        record(&cluster.within(STALL), began).await;
     }
     Ok(())
 }

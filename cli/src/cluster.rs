@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use http::{Method, Request};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::client::AuthError;
+use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
@@ -62,6 +63,37 @@ pub fn escaped(text: &str) -> String {
     text.bytes().map(byte).collect()
 }
 
+/// The parser's message goes on with lines of the file, which may have a token or a key.
+fn kubeconfig_error(error: &KubeconfigError) -> anyhow::Error {
+    const CHOOSE: &str = "name a kubeconfig with --kubeconfig or KUBECONFIG";
+    match error {
+        KubeconfigError::ReadConfig(cause, path) => {
+            anyhow!("cannot read {}: {}; {CHOOSE}", path.display(), cause.kind())
+        }
+        KubeconfigError::FindPath => anyhow!("there is no home folder; {CHOOSE}"),
+        KubeconfigError::CurrentContextNotSet => {
+            anyhow!("the kubeconfig has no current context; name one with --context")
+        }
+        KubeconfigError::LoadContext(name) => anyhow!("the kubeconfig has no context {name}"),
+        other => anyhow!("kubeconfig: {}", other.to_string().lines().next().unwrap_or_default()),
+    }
+}
+
+/// `command`: the one that prints the user's credentials. The library's messages would show its variables and output.
+fn client_error(error: &kube::Error, command: &str) -> anyhow::Error {
+    let problem = match error {
+        kube::Error::Auth(AuthError::AuthExecStart(cause)) => format!("cannot be started: {}", cause.kind()),
+        kube::Error::Auth(AuthError::AuthExecRun { out, .. }) => {
+            format!("has failed ({}) {}", out.status, String::from_utf8_lossy(&out.stderr))
+        }
+        kube::Error::Auth(AuthError::AuthExecParse(_) | AuthError::ExecPluginFailed) => {
+            "has printed no credentials".into()
+        }
+        other => return anyhow!("kubeconfig: {other}"),
+    };
+    anyhow!("the kubeconfig's command {command} {}", problem.trim_end())
+}
+
 async fn configuration(flags: &Connection) -> Result<Config> {
     let options =
         KubeConfigOptions { context: flags.context.clone(), cluster: flags.cluster.clone(), user: flags.user.clone() };
@@ -71,10 +103,10 @@ async fn configuration(flags: &Connection) -> Result<Config> {
             let is_chosen =
                 flags.kubeconfig.is_some() || flags.context.is_some() || std::env::var_os("KUBECONFIG").is_some();
             let in_pod = (!is_chosen).then(Config::incluster).and_then(Result::ok);
-            return in_pod.with_context(|| error.to_string());
+            return in_pod.ok_or_else(|| kubeconfig_error(&error));
         }
     };
-    Config::from_custom_kubeconfig(file, &options).await.map_err(|error| anyhow::anyhow!("kubeconfig: {error}"))
+    Config::from_custom_kubeconfig(file, &options).await.map_err(|error| kubeconfig_error(&error))
 }
 
 impl Cluster {
@@ -91,12 +123,13 @@ impl Cluster {
         config.default_retry = false;
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let namespace = flags.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config).map_err(|error| anyhow::anyhow!("kubeconfig: {error}"))?;
+        let command = config.auth_info.exec.as_ref().and_then(|exec| exec.command.clone()).unwrap_or_default();
+        let client = Client::try_from(config).map_err(|error| client_error(&error, &command))?;
         let deadline = Instant::now() + timeout;
         Ok(Self { client, server, namespace, dapr_namespace: flags.dapr_namespace.clone(), deadline })
     }
 
-    /// The same cluster with another deadline.
+    /// The same cluster with a new deadline.
     pub fn within(&self, timeout: Duration) -> Self {
         Self { deadline: Instant::now() + timeout, ..self.clone() }
     }
@@ -135,7 +168,8 @@ impl Cluster {
     }
 
     async fn request_text(&self, method: Method, path: &str, body: Vec<u8>) -> Seen<String> {
-        let request = Request::builder().method(method).uri(path).header("content-type", "application/json").body(body);
+        let format = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let request = Request::builder().method(method).uri(path).header("content-type", format).body(body);
         let request = request.map_err(|error| Unseen::Failed(error.to_string()))?;
         self.in_time(async { self.client.request_text(request).await.map_err(|error| unseen(&error)) }).await
     }
@@ -149,7 +183,6 @@ impl Cluster {
         self.send(Method::GET, path, None).await
     }
 
-    /// One object by its name.
     pub async fn object(&self, collection: &str, name: &str) -> Seen<Value> {
         self.get(&format!("{collection}/{}", escaped(name))).await
     }

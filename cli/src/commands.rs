@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
-use rules::Kind;
+use rules::{Kind, Object};
 use serde::Serialize;
 
 use crate::args::{Args, Command, Connection, Described, Format, Output};
@@ -50,6 +50,13 @@ fn scope<'a>(flags: &Connection, cluster: &'a Cluster) -> Option<&'a str> {
     (!flags.all_namespaces).then_some(&cluster.namespace)
 }
 
+/// An empty answer often means that the user's apps are in another namespace than that of the context.
+fn explain_emptiness(flags: &Connection, cluster: &Cluster, is_empty: bool) {
+    if let Some(namespace) = scope(flags, cluster).filter(|_| is_empty) {
+        eprintln!("note: only the namespace {} was read; --all-namespaces reads all", printable(namespace));
+    }
+}
+
 /// For a command about one thing.
 async fn connect_to_namespace(flags: &Connection, what: &str) -> Result<Cluster> {
     ensure!(!flags.all_namespaces, "{what} belongs to one namespace: use --namespace instead of --all-namespaces");
@@ -75,12 +82,14 @@ pub async fn run(Args { command, connection: flags }: Args) -> Result<u8> {
         Command::Sidecars(output) => {
             let cluster = connect(&flags).await?;
             let sidecars = apps::sidecars(&cluster, scope(&flags, &cluster)).await?;
+            explain_emptiness(&flags, &cluster, sidecars.is_empty());
             show(output, &serde_json::json!({ "sidecars": sidecars }), &sidecar::view(&sidecars))
         }
         Command::Actors { owner: Some((kind, id)), output } => owner(&flags, (&kind, &id), output).await,
         Command::Actors { owner: None, output } => {
             let cluster = connect(&flags).await?;
             let (actors, _) = apps::actors(&cluster, scope(&flags, &cluster)).await?;
+            explain_emptiness(&flags, &cluster, actors.types.is_empty());
             show(output, &actors, &actors.view())
         }
         Command::Jobs { app, limit, output } => list_jobs(&flags, app.as_deref(), limit, output).await,
@@ -113,7 +122,9 @@ async fn check(flags: &Connection, is_pre: bool) -> Result<Report> {
 }
 
 async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
-    let cluster = if args.wants_cluster() { Some(connect(flags).await?) } else { None };
+    let hint = if args.has_files() { "" } else { "; to analyze files instead, name them" };
+    let connected = async { connect(flags).await.map_err(|error| anyhow!("{error:#}{hint}")) };
+    let cluster = if args.wants_cluster() { Some(connected.await?) } else { None };
     let namespace = flags.namespace.as_ref().or(cluster.as_ref().map(|cluster| &cluster.namespace));
     let mut objects =
         analyze::read(args, namespace.map_or("default", String::as_str)).map_err(|error| anyhow!("{error}"))?;
@@ -134,14 +145,16 @@ async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
             eprintln!("warning: {}", printable(&gap.to_string()));
         }
         ensure!(gaps.iter().all(Gap::is_forbidden), "the cluster could not be read completely");
+        let is_there = |object: &Object| object.kind().is_dapr() && object.namespace() == cluster.namespace;
+        explain_emptiness(flags, &cluster, !args.has_files() && !objects.objects().any(is_there));
     }
     Ok(analyze::report(args, &objects, &mut io::stdout().lock())?)
 }
 
 async fn describe(flags: &Connection, app_id: &str, output: Output) -> Result<u8> {
     let cluster = connect_to_namespace(flags, "an app").await?;
-    let survey = inventory::survey(&cluster.within_part(0.5), Some(&cluster.namespace)).await;
-    let app = apps::describe(&cluster, &survey, (&cluster.namespace, app_id)).await?;
+    let mut survey = inventory::survey(&cluster.within_part(0.5), Some(&cluster.namespace)).await;
+    let app = apps::describe(&cluster, &mut survey, (&cluster.namespace, app_id)).await?;
     let mut findings = Vec::new();
     analyze::write_findings(&app.findings, &mut findings)?;
     let findings = if app.findings.is_empty() { "None.".into() } else { String::from_utf8_lossy(&findings) };
@@ -169,5 +182,6 @@ async fn list_jobs(flags: &Connection, app_id: Option<&str>, limit: u32, output:
         None => core::jobs::in_namespace(scope(flags, &cluster)),
     };
     let jobs = jobs::read(&cluster, &prefixes, limit).await.context("cannot read the jobs")?;
+    explain_emptiness(flags, &cluster, app_id.is_none() && jobs.total == 0);
     show(output, &jobs, &jobs.view(usize::MAX, Timestamp::now()))
 }

@@ -3,12 +3,13 @@
 use futures::future::{join_all, try_join_all};
 
 use crate::cluster::{Cluster, collection};
-use crate::core::backup::SECRET;
+use crate::core::backup::{LAST_BACKUP, SECRET};
 use crate::core::certificate::{self, Certificate};
 use crate::core::metrics::Metrics;
 use crate::core::pod::Pod;
 use crate::core::seen::{Seen, Unseen, optional};
 use crate::core::service::{Replica, Role, Service};
+use crate::core::words::time;
 use crate::forward::Port;
 
 /// The ready ones come first.
@@ -39,9 +40,11 @@ async fn replica(cluster: &Cluster, role: Role, mut pod: Pod) -> Replica {
 async fn service(cluster: &Cluster, role: Role) -> Seen<Service> {
     let plural = if role.has_raft() { "statefulsets" } else { "deployments" };
     let (workload, pods) = tokio::join!(cluster.own_object("apps/v1", plural, role.workload()), pods(cluster, role));
-    let wanted = optional(workload)?.map(|workload| workload["spec"]["replicas"].as_u64().unwrap_or(1));
+    let workload = optional(workload)?;
+    let backed_up = workload.as_ref().and_then(|workload| time(&workload["metadata"]["annotations"][LAST_BACKUP]));
+    let wanted = workload.map(|workload| workload["spec"]["replicas"].as_u64().unwrap_or(1));
     let replicas = join_all(pods?.into_iter().map(|pod| replica(cluster, role, pod))).await;
-    Ok(Service { role, wanted: wanted.and_then(|wanted| wanted.try_into().ok()), replicas })
+    Ok(Service { role, wanted: wanted.and_then(|wanted| wanted.try_into().ok()), replicas, backed_up })
 }
 
 pub async fn services(cluster: &Cluster) -> Seen<Vec<Service>> {

@@ -8,7 +8,6 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper_util::rt::TokioIo;
 use kube::Api;
-use kube::client::UpgradeConnectionError;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, SignatureScheme};
@@ -45,8 +44,11 @@ impl Port<'_> {
         let pods = Api::<k8s_openapi::api::core::v1::Pod>::namespaced(cluster.client.clone(), namespace);
         match pods.portforward(name, &[self.number]).await {
             Ok(mut forwarder) => Ok(forwarder.take_stream(self.number).expect("the port was asked for")),
-            Err(kube::Error::UpgradeConnection(UpgradeConnectionError::ProtocolSwitch(StatusCode::FORBIDDEN))) => {
+            Err(kube::Error::Api(status)) if status.code == StatusCode::FORBIDDEN => {
                 Err(Unseen::Forbidden(format!("forward ports in the namespace {namespace}")))
+            }
+            Err(kube::Error::Api(status)) => {
+                Err(Unseen::Failed(format!("cannot forward a port of {name}: {}", status.message)))
             }
             Err(error) => Err(self.failure(&error)),
         }

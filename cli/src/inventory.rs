@@ -6,15 +6,15 @@ use rules::{Inventory, Kind, Object};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, collection};
-use crate::core::resource::{Gap, Survey};
+use crate::core::resource::{Gap, Resource, Survey};
 use crate::core::seen::{Seen, Unseen};
 
-/// Requests at a time.
+/// Secrets that are asked for at a time.
 const CONCURRENT: usize = 16;
 
-/// Items of lists lack their kind.
+/// Items of lists lack their kind. `managedFields` is large, and read only of Dapr's resources.
 fn object(kind: Kind, mut json: Value) -> Option<Object> {
-    json.get_mut("metadata")?.as_object_mut()?.remove("managedFields");
+    json.get_mut("metadata")?.as_object_mut()?.retain(|field, _| field != "managedFields" || kind.is_dapr());
     json["apiVersion"] = kind.api_version().into();
     json["kind"] = kind.name().into();
     Object::new(json, "")
@@ -92,10 +92,14 @@ pub async fn read(cluster: &Cluster, inventory: &mut Inventory, namespaces: &[Op
     gaps
 }
 
+pub async fn components(cluster: &Cluster, namespace: Option<&str>) -> Seen<Vec<Resource>> {
+    Ok(list(cluster, Kind::Component, namespace).await?.iter().filter_map(Resource::read).collect())
+}
+
 pub async fn survey(cluster: &Cluster, namespace: Option<&str>) -> Survey {
     let mut inventory = Inventory::default();
     let gaps = read(cluster, &mut inventory, &[namespace]).await;
-    let mut survey = Survey::new(&inventory, gaps);
+    let mut survey = Survey::new(inventory, gaps);
     survey.resources.retain(|resource| namespace.is_none_or(|namespace| resource.namespace == namespace));
     survey
 }

@@ -269,7 +269,11 @@ async fn late_jobs_are_shown_and_restored(trial: &Trial, sidecar: &Sidecar) -> R
     ensure!(late("overdue")? && !late("tomorrow")? && !jobs.to_string().contains("private"), "{jobs:#}");
     let folder = tempfile::tempdir()?;
     let backup = folder.path().join("backup").display().to_string();
+    let began = time::OffsetDateTime::now_utc().unix_timestamp();
     messages(trial, &["backup", &backup], 0).await?;
+    let row = item(&json(trial, &["check"]).await?["checks"], "id", "backup")?["message"].to_string();
+    let age = row.split_once("was made ").and_then(|(_, rest)| rest.split_once("s ago")?.0.parse::<i64>().ok());
+    ensure!(age.is_some_and(|age| age <= time::OffsetDateTime::now_utc().unix_timestamp() - began), "{row}");
     job(sidecar, "DELETE", "tomorrow", None).await?;
     ensure!(job(sidecar, "GET", "tomorrow", None).await? >= 300);
     let restored = messages(trial, &["restore", &backup], 0).await?;
@@ -284,6 +288,18 @@ async fn late_jobs_are_shown_and_restored(trial: &Trial, sidecar: &Sidecar) -> R
     std::fs::write(folder.path().join("backup/jobs.backup"), "cut")?;
     ensure!(messages(trial, &["restore", &backup], 2).await?.contains("nothing was restored"));
     Ok(())
+}
+
+async fn the_operator_tells_what_it_withholds(trial: &Trial, pods: &Value) -> Result<()> {
+    let keys = json!([{ "name": "keyPrefix", "secretKeyRef": { "name": "absent", "key": "prefix" } }]);
+    trial.apply_dapr("Component", "locked", component("state.in-memory", keys)).await?;
+    wait_for("describe names the missing Secret", LIMIT, async || {
+        let app = json(trial, &["describe", "app", "cart", "--namespace", trial.namespace]).await?;
+        let locked = item(&app["doesNotGet"], "name", "locked")?;
+        ensure!(locked["pods"] == *pods && locked["reason"].to_string().contains("does not exist"), "{app:#}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 async fn commands(trial: &Trial) -> Result<()> {
@@ -301,6 +317,8 @@ async fn commands(trial: &Trial) -> Result<()> {
     ensure!(item(&app["doesNotGet"], "name", "other")?["reason"] == "its scopes are billing", "{app:#}");
     let identity = app["pods"][0]["certificate"]["name"].to_string();
     ensure!(identity.ends_with(&format!("/ns/{}/cart\"", trial.namespace)), "{app:#}");
+    ensure!(item(&app["pods"][0]["delivery"]["sent"], "name", "shared")?["generation"] == 1, "{app:#}");
+    the_operator_tells_what_it_withholds(trial, &pod).await?;
     late_jobs_are_shown_and_restored(trial, &sidecar).await?;
     owners_are_those_of_the_sidecars(trial, "sidecars").await
 }

@@ -10,14 +10,20 @@ use serde_json::Value;
 
 use super::yaml;
 
-/// Limit of one file.
+/// Limit of one file, checked before it is parsed.
 const MAX_MIB: u64 = 64;
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+/// Marks of a text that is not YAML, with what to do. The last two come with a copy from a web page.
+const CAUSES: [(&str, &str); 3] = [
+    ("{{", "if this is a template, render it first: helm template CHART | kubectl dapr analyze -"),
+    ("\u{a0}", "replace the no-break space (U+00A0) in this line or the one before"),
+    ("```", "remove the lines with ```"),
+];
 
-/// The manifests cannot be read.
+/// Ends the command with the exit code 2. Each begins with the name of its file.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system refuses.
+    /// A file or folder is missing or forbidden.
     #[error("{0}: {1}")]
     Unreadable(String, io::Error),
     /// Nothing of it was parsed.
@@ -29,9 +35,9 @@ pub enum Error {
     /// It is invalid, or exceeds a limit.
     #[error("{0}:{1}")]
     Yaml(String, yaml::Error),
-    /// It is invalid, and has the marks of a template.
-    #[error("{0}:{1}; if this is a template, render it first: helm template CHART | kubectl dapr analyze -")]
-    Template(String, yaml::Error),
+    /// It is invalid, and the text there shows a likely cause.
+    #[error("{0}:{1}; {2}")]
+    Explained(String, yaml::Error, &'static str),
     /// Without this error, a failed command before a pipe would pass.
     #[error("no object with apiVersion and kind was found")]
     NoObjects,
@@ -90,11 +96,12 @@ impl Reader<'_> {
     fn add_text(&mut self, name: &str, text: &str) -> Result<(), Error> {
         let file = Arc::from(name);
         yaml::documents(text, &mut |value, positions| self.add(&file, value, positions)).map_err(|error| {
-            let line = text.lines().nth(error.line.saturating_sub(1) as usize).unwrap_or_default();
-            if line.contains("{{") {
-                Error::Template(name.to_owned(), error)
-            } else {
-                Error::Yaml(name.to_owned(), error)
+            // The parser may notice a mistake only in the next line.
+            let lines: Vec<_> =
+                text.lines().take(error.line as usize).skip(error.line.saturating_sub(2) as usize).collect();
+            match CAUSES.iter().find(|(mark, _)| lines.iter().any(|line| line.contains(mark))) {
+                Some((_, advice)) => Error::Explained(name.to_owned(), error, advice),
+                None => Error::Yaml(name.to_owned(), error),
             }
         })
     }

@@ -47,8 +47,9 @@ fn result(finding: &Finding) -> Value {
             "region": {"startLine": position.line, "startColumn": position.column},
         });
     }
-    // Brackets would make a link of a user's text.
-    let text = format!("{object}: {problem}. Effect: {effect}. Fix: {fix}.").replace('[', "\\[").replace(']', "\\]");
+    // Brackets would make a link of a user's text, and braces a placeholder.
+    let text = format!("{object}: {problem}. Effect: {effect}. Fix: {fix}.");
+    let text = text.replace('[', "\\[").replace(']', "\\]").replace('{', "{{").replace('}', "}}");
     json!({
         "ruleId": finding.rule.code,
         "level": level(finding.severity),

@@ -47,7 +47,7 @@ enum Problem {
     Values,
 }
 
-/// A finished value.
+/// A value with the measures by which an alias of it counts against the limits.
 #[derive(Clone)]
 struct Node {
     value: Value,

@@ -1,21 +1,24 @@
 //! Actor types, their hosts, and the owner of an actor.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use rules::nearest;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::resource::Resource;
 use super::sidecar::Sidecar;
 use super::view::{Block, Cell};
-use super::words::{count, items, nearest, some, text};
+use super::words::{count, items, some, text};
 
 /// Default of placement's `--replicationFactor`.
 pub const REPLICATION_FACTOR: u32 = 100;
 
+/// Who has named the hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Source {
-    /// Its table.
+    /// It serves its table only with `metadataEnabled`.
     Placement,
     /// Each tells its own types.
     Sidecars,
@@ -28,6 +31,8 @@ pub struct Actors {
     pub types: Vec<ActorType>,
     /// Running sidecars that did not report.
     pub silent_pods: Vec<String>,
+    /// "namespace/ID" of the apps that have actor types, but get no actor state store.
+    pub apps_without_store: BTreeSet<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -55,27 +60,33 @@ impl ActorType {
 }
 
 impl Actors {
-    fn new<'a>(source: Source, hosts: impl Iterator<Item = ((&'a str, &'a str), Host)>, sidecars: &[Sidecar]) -> Self {
+    fn new<'a>(
+        source: Source,
+        hosts: impl Iterator<Item = ((&'a str, &'a str), Host)>,
+        sidecars: &[Sidecar],
+        components: Option<&[Resource]>,
+    ) -> Self {
         let mut types = BTreeMap::<_, Vec<_>>::new();
         for (key, host) in hosts {
             types.entry(key).or_default().push(host);
         }
         let types = types.into_iter();
         let silent = sidecars.iter().filter(|sidecar| sidecar.is_running && sidecar.reported.is_err());
+        let lacking = sidecars.iter().filter(|sidecar| components.is_some_and(|all| sidecar.lacks_actor_store(all)));
         Self {
             source,
             types: types
                 .map(|((namespace, name), hosts)| ActorType { namespace: namespace.into(), name: name.into(), hosts })
                 .collect(),
             silent_pods: silent.map(|sidecar| sidecar.pod.clone()).collect(),
+            apps_without_store: lacking.map(|sidecar| format!("{}/{}", sidecar.namespace, sidecar.app_id)).collect(),
         }
     }
 
-    /// A sidecar hosts its types while it is connected to placement.
-    pub fn reported_by(sidecars: &[Sidecar]) -> Self {
-        let hosts = sidecars.iter().flat_map(|sidecar| {
-            let placed = sidecar.reported.iter().filter(|reported| reported.is_placed());
-            placed.flat_map(|reported| &reported.actor_runtime.active_actors).map(|actors| {
+    /// `components`: those of the sidecars' namespaces, if they are known.
+    pub fn reported_by(sidecars: &[Sidecar], components: Option<&[Resource]>) -> Self {
+        let hosts = sidecars.iter().filter(|sidecar| sidecar.is_host(components)).flat_map(|sidecar| {
+            sidecar.actor_types().map(|actors| {
                 let host = Host {
                     address: sidecar.host.clone().unwrap_or_default(),
                     app_id: sidecar.app_id.clone(),
@@ -85,11 +96,16 @@ impl Actors {
                 ((sidecar.namespace.as_str(), actors.actor_type.as_str()), host)
             })
         });
-        Self::new(Source::Sidecars, hosts, sidecars)
+        Self::new(Source::Sidecars, hosts, sidecars, components)
     }
 
     /// From the field `tables` of `/placement/state`, for one namespace or all.
-    pub fn placed(tables: &Value, namespace: Option<&str>, sidecars: &[Sidecar]) -> Self {
+    pub fn placed(
+        tables: &Value,
+        namespace: Option<&str>,
+        sidecars: &[Sidecar],
+        components: Option<&[Resource]>,
+    ) -> Self {
         let by_host: HashMap<_, _> = sidecars.iter().filter_map(|one| Some((one.host.as_deref()?, one))).collect();
         let tables =
             tables.as_object().into_iter().flatten().filter(|(name, _)| namespace.is_none_or(|one| one == *name));
@@ -111,7 +127,7 @@ impl Actors {
                 }
             }
         }
-        Self::new(Source::Placement, hosts.into_iter(), sidecars)
+        Self::new(Source::Placement, hosts.into_iter(), sidecars, components)
     }
 
     /// The host at which an actor is or would be activated, in the only namespace that was read.
@@ -131,14 +147,18 @@ impl Actors {
             (0..replication_factor).map(|node| hash(&format!("{}{node}", host.address)).wrapping_sub(actor)).min()
         };
         hosts.iter().min_by_key(distance).ok_or_else(|| {
-            let same = names().find(|name| name.eq_ignore_ascii_case(actor_type));
-            let hint = match same.or_else(|| nearest(actor_type, names())) {
+            let hint = match nearest(actor_type, names()) {
                 Some(near) => format!("did you mean {near}?"),
+                None if !self.apps_without_store.is_empty() => self.lack_of_stores(),
                 None if self.types.is_empty() => "it has no actor types".into(),
                 None => format!("it has {}", some(names())),
             };
             format!("no sidecar of the namespace hosts the actor type {actor_type}; {hint}")
         })
+    }
+
+    fn lack_of_stores(&self) -> String {
+        format!("these apps have actor types, but no actor state store (DAPR1017): {}", some(&self.apps_without_store))
     }
 
     pub fn view(&self) -> Vec<Block> {
@@ -150,10 +170,13 @@ impl Actors {
             vec![(&one.namespace).into(), (&one.name).into(), apps, one.hosts.len().to_string().into(), one.active()]
         });
         let mut blocks =
-            vec![Block::table(&["namespace", "type", "app", "hosts", "active"], rows, "No actor type is known.")];
+            vec![Block::table(&["namespace", "type", "app", "hosts", "active"], rows, "No actor type has a host.")];
         if !self.silent_pods.is_empty() {
             let silent = count(self.silent_pods.len(), "sidecar");
             blocks.push(Block::warning(format!("Incomplete: no report from {silent} ({}).", some(&self.silent_pods))));
+        }
+        if !self.apps_without_store.is_empty() {
+            blocks.push(Block::warning(format!("Not working: {}.", self.lack_of_stores())));
         }
         blocks
     }
@@ -187,7 +210,7 @@ mod tests {
     /// The last two IDs lie before the first virtual node and after the last.
     #[test]
     fn the_owner_is_the_one_that_daprd_finds() {
-        let actors = Actors::placed(&tables(), Some("shop"), &[]);
+        let actors = Actors::placed(&tables(), Some("shop"), &[], None);
         let owner = |id| actors.owner(("Cart", id), REPLICATION_FACTOR).unwrap().address.as_bytes()[9];
         assert_eq!(["1", "5", "17", "abc", "order-42", "low-773", "wrap-83"].map(owner), *b"6575677");
         assert!(actors.owner(("cart", "1"), REPLICATION_FACTOR).unwrap_err().ends_with("did you mean Cart?"));
@@ -199,8 +222,26 @@ mod tests {
         let told = sample::sidecar("cart-0", "cart", Ok(json!({"actorRuntime": runtime})));
         let sidecars = [told, sample::sidecar("cart-1", "cart", Err(Unseen::Late))];
         let owner = |actors: Actors| actors.owner(("Cart", "1"), 1).map(|host| host.pod.clone());
-        assert_eq!(owner(Actors::reported_by(&sidecars[..1])), Ok(Some("cart-0".into())));
-        assert!(owner(Actors::reported_by(&sidecars)).unwrap_err().contains("do not report: cart-1"));
-        assert!(owner(Actors::placed(&tables(), Some("shop"), &sidecars)).is_ok());
+        assert_eq!(owner(Actors::reported_by(&sidecars[..1], None)), Ok(Some("cart-0".into())));
+        assert!(owner(Actors::reported_by(&sidecars, None)).unwrap_err().contains("do not report: cart-1"));
+        assert!(owner(Actors::placed(&tables(), Some("shop"), &sidecars, None)).is_ok());
+    }
+
+    #[test]
+    fn without_a_store_only_a_sidecar_before_1_18_is_a_host() {
+        let runtime = json!({"placement": "placement: connected", "activeActors": [{"type": "Cart"}]});
+        let sidecars = ["1.17.5", "1.18.3"].map(|version| {
+            sample::sidecar(version, "cart", Ok(json!({"runtimeVersion": version, "actorRuntime": runtime})))
+        });
+        let seen = |scope: &str| {
+            let mut store = sample::component("store", "state.in-memory", &[scope]);
+            store["spec"]["metadata"] = json!([{"name": "actorStateStore", "value": "true"}]);
+            let components = sample::survey([store, sample::component("plain", "state.in-memory", &[])]).resources;
+            let actors = Actors::reported_by(&sidecars, Some(&components));
+            let hosts: Vec<_> = actors.types[0].hosts.iter().filter_map(|host| host.pod.clone()).collect();
+            format!("{hosts:?} {:?}", actors.apps_without_store)
+        };
+        assert_eq!(seen("cart"), r#"["1.17.5", "1.18.3"] {}"#);
+        assert_eq!(seen("billing"), r#"["1.17.5"] {"shop/cart"}"#);
     }
 }

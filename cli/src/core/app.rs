@@ -1,22 +1,25 @@
 //! `describe app`: which resources an app gets, which it does not get, and why.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use rules::{Finding, Severity};
+use rules::{Finding, Severity, nearest};
 use serde::Serialize;
 
 use super::actors::Actors;
 use super::certificate::{Certificate, Trust};
+use super::delivery::{self, Delivery, Sent};
 use super::jobs::Jobs;
 use super::resource::{Gap, Resource, Survey, incomplete};
 use super::seen::{self, Seen};
 use super::sidecar::Sidecar;
 use super::view::{Block, Cell, Tone};
-use super::words::{count, nearest, some};
+use super::words::{count, some, span};
 
-/// Jobs that are shown.
+/// The text shows this many jobs; the JSON has all.
 const JOBS: usize = 10;
+/// The same for the resources that are meant for other apps.
+const FOREIGN: usize = 20;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -41,14 +44,19 @@ pub struct AppPod {
     /// The one that it shows to other sidecars.
     #[serde(serialize_with = "seen::serialize")]
     pub certificate: Seen<Certificate>,
+    #[serde(serialize_with = "seen::serialize")]
+    pub delivery: Seen<Delivery>,
 }
 
-/// A resource that is meant for the app. Pods that do not tell are in neither list.
+/// A resource that is meant for the app. Pods about which nothing is known are in none of the lists.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InScope {
     #[serde(flatten)]
     pub resource: Resource,
+    /// By pod, as the operator tells. Only the sidecar can tell that it has loaded it.
+    #[serde(skip)]
+    sent: BTreeMap<String, Sent>,
     pub loaded_by: Vec<String>,
     pub not_loaded_by: Vec<String>,
     /// Why a pod has not loaded it.
@@ -60,6 +68,11 @@ pub struct Withheld {
     #[serde(flatten)]
     pub resource: Resource,
     pub reason: String,
+    /// Those from which the operator withholds its last version. Empty if it is not meant for the app.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pods: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
 }
 
 /// Why there is nothing to describe; `None` if there is something.
@@ -80,6 +93,10 @@ pub fn unknown(survey: &Survey, namespace: &str, app_id: &str) -> Option<String>
     Some(format!("no pod in the namespace {namespace} has the app ID {app_id}; {hint}"))
 }
 
+fn near_scope<'a>(resource: &'a Resource, app_id: &str) -> Option<&'a str> {
+    nearest(app_id, resource.scopes.iter().map(String::as_str))
+}
+
 /// Why the operator does not send a resource of the app's namespace; `None` if it does.
 fn exclusion(resource: &Resource, app_id: &str, pods: &[AppPod]) -> Option<String> {
     if resource.kind == "Configuration" {
@@ -89,13 +106,37 @@ fn exclusion(resource: &Resource, app_id: &str, pods: &[AppPod]) -> Option<Strin
     if resource.allows(app_id) {
         return None;
     }
-    let lowered: Vec<_> = resource.scopes.iter().map(|scope| scope.to_lowercase()).collect();
-    let near = nearest(app_id, lowered.iter().map(String::as_str));
-    let near = resource.scopes.iter().zip(&lowered).find(|(_, lowered)| Some(lowered.as_str()) == near);
-    Some(match near {
-        Some((scope, _)) => format!("its scopes have {scope}, not {app_id}"),
+    Some(match near_scope(resource, app_id) {
+        Some(scope) => format!("its scopes have {scope}, not {app_id}"),
         None => format!("its scopes are {}", some(&resource.scopes)),
     })
+}
+
+fn deliveries(pods: &[AppPod]) -> impl Iterator<Item = (&String, &Delivery)> {
+    pods.iter().filter_map(|pod| Some((&pod.sidecar.pod, pod.delivery.as_ref().ok()?)))
+}
+
+impl Withheld {
+    /// One for each reason that the operator gives.
+    fn by_operator(resource: &Resource, pods: &[AppPod]) -> Vec<Self> {
+        let mut reasons = BTreeMap::new();
+        for (pod, held) in deliveries(pods).filter_map(|(pod, delivery)| Some((pod, delivery.held(resource)?))) {
+            let new =
+                || Self { resource: resource.clone(), reason: held.because().into(), pods: Vec::new(), since: None };
+            let one = reasons.entry(&held.reason).or_insert_with(new);
+            one.pods.push(pod.clone());
+            one.since = one.since.into_iter().chain(held.since).min();
+        }
+        reasons.into_values().collect()
+    }
+
+    fn because(&self, now: Timestamp) -> Cell {
+        if self.pods.is_empty() {
+            return (&self.reason).into();
+        }
+        let since = self.since.map(|since| format!(" for {}", span(now.duration_since(since)))).unwrap_or_default();
+        Cell::toned(format!("withheld from {}{since}: {}", some(&self.pods), self.reason), Tone::Bad)
+    }
 }
 
 impl InScope {
@@ -104,22 +145,29 @@ impl InScope {
         let those = |has| reports().filter(move |(_, reported)| reported.has(resource) == Some(has));
         let error =
             findings.iter().find(|finding| finding.severity == Severity::Error && resource.is_subject_of(finding));
-        let reason = those(false).next().map(|(_, reported)| match error {
-            Some(finding) => format!("{}: {}", finding.rule.code, finding.problem),
-            None if !reported.reloads() => "without HotReload, this daprd loads resources only at its start".into(),
-            None => "the log of daprd tells why".into(),
+        let held = |pod| deliveries(pods).find(|(other, _)| *other == pod)?.1.held(resource);
+        let reason = those(false).next().map(|(pod, reported)| match (error, held(pod)) {
+            (Some(finding), _) => format!("{}: {}", finding.rule.code, finding.problem),
+            (_, Some(held)) => held.because().into(),
+            _ if !reported.reloads() => "without HotReload, this daprd loads resources only at its start".into(),
+            _ => "the log of daprd tells why".into(),
         });
+        let sent = deliveries(pods).filter_map(|(pod, delivery)| Some((pod.clone(), delivery.sent(resource)?.clone())));
         let names = |has| those(has).map(|(pod, _)| pod.clone()).collect();
-        Self { resource: resource.clone(), loaded_by: names(true), not_loaded_by: names(false), reason }
+        Self {
+            resource: resource.clone(),
+            sent: sent.collect(),
+            loaded_by: names(true),
+            not_loaded_by: names(false),
+            reason,
+        }
     }
 
-    fn state(&self, pods: usize) -> Cell {
+    fn loaded(&self, pods: usize) -> Cell {
         match (&self.reason, self.loaded_by.len()) {
-            (Some(reason), _) => {
-                Cell::toned(format!("not loaded by {}; {reason}", some(&self.not_loaded_by)), Tone::Bad)
-            }
-            (None, 0) => Cell::toned("meant for it; no sidecar reports on it", Tone::Muted),
-            (None, loaded) => Cell::toned(format!("loaded by {loaded} of {}", count(pods, "pod")), Tone::Good),
+            (Some(reason), _) => Cell::toned(format!("not by {}; {reason}", some(&self.not_loaded_by)), Tone::Bad),
+            (None, 0) => Cell::toned("not reported", Tone::Muted),
+            (None, loaded) => Cell::toned(format!("by {loaded} of {}", count(pods, "pod")), Tone::Good),
         }
     }
 }
@@ -128,11 +176,21 @@ impl App {
     pub fn new(survey: &Survey, (namespace, app_id): (&str, &str), pods: Vec<AppPod>, jobs: Seen<Jobs>) -> Self {
         let (mut gets, mut does_not_get) = (Vec::new(), Vec::new());
         for resource in survey.resources.iter().filter(|resource| resource.namespace == namespace) {
-            match exclusion(resource, app_id, &pods) {
-                None => gets.push(InScope::new(resource, &pods, &survey.findings)),
-                Some(reason) => does_not_get.push(Withheld { resource: resource.clone(), reason }),
+            if let Some(reason) = exclusion(resource, app_id, &pods) {
+                does_not_get.push(Withheld { resource: resource.clone(), reason, pods: Vec::new(), since: None });
+                continue;
             }
+            let (one, withheld) =
+                (InScope::new(resource, &pods, &survey.findings), Withheld::by_operator(resource, &pods));
+            let reaches_none = withheld.iter().map(|one| one.pods.len()).sum::<usize>() == pods.len().max(1);
+            if !(reaches_none && one.sent.is_empty() && one.loaded_by.is_empty()) {
+                gets.push(one);
+            }
+            does_not_get.extend(withheld);
         }
+        // What is probably a fault comes first: what is withheld, and then what has a misspelt scope.
+        does_not_get.sort_by_cached_key(|one| (one.pods.is_empty(), near_scope(&one.resource, app_id).is_none()));
+        let components = survey.gaps.iter().all(|gap| gap.plural != "components").then_some(&survey.resources[..]);
         let sidecars: Vec<_> = pods.iter().map(|pod| pod.sidecar.clone()).collect();
         Self {
             namespace: namespace.into(),
@@ -140,7 +198,7 @@ impl App {
             pods,
             gets,
             does_not_get,
-            actors: Actors::reported_by(&sidecars),
+            actors: Actors::reported_by(&sidecars, components),
             jobs,
             findings: survey.findings.iter().filter(|finding| finding.concerns(namespace, app_id)).cloned().collect(),
             gaps: survey.gaps.clone(),
@@ -148,7 +206,7 @@ impl App {
     }
 
     fn pods_view(&self, now: Timestamp) -> Vec<Block> {
-        let rows = self.pods.iter().map(|AppPod { sidecar, certificate }| {
+        let rows = self.pods.iter().map(|AppPod { sidecar, certificate, .. }| {
             vec![
                 (&sidecar.pod).into(),
                 sidecar.readiness(),
@@ -173,12 +231,47 @@ impl App {
         blocks
     }
 
-    /// All but the findings.
+    fn resources_view(&self, now: Timestamp) -> Vec<Block> {
+        let row = |resource: &Resource, rest: &[Cell]| {
+            [&[resource.kind.into(), (&resource.name).into(), resource.detail()], rest].concat()
+        };
+        let pods = self.pods.len();
+        let gets = self
+            .gets
+            .iter()
+            .map(|one| row(&one.resource, &[delivery::summary(&one.resource, &one.sent, pods, now), one.loaded(pods)]));
+        let shown = self.does_not_get.iter().filter(|one| !one.pods.is_empty()).count() + FOREIGN;
+        let withheld = self.does_not_get.iter().take(shown).map(|one| row(&one.resource, &[one.because(now)]));
+        let mut untold = BTreeMap::<_, Vec<_>>::new();
+        for (pod, reason) in self.pods.iter().filter_map(|pod| Some((&pod.sidecar.pod, pod.delivery.as_ref().err()?))) {
+            untold.entry(reason.to_string()).or_default().push(pod);
+        }
+        let mut blocks = vec![
+            Block::Heading("Gets".into()),
+            Block::table(&["kind", "name", "type or topic", "sent", "loaded"], gets, "Nothing."),
+        ];
+        blocks.extend(
+            untold
+                .iter()
+                .map(|(reason, pods)| Block::note(format!("What was sent to {} is not known: {reason}.", some(pods)))),
+        );
+        blocks.extend([
+            Block::Heading("Does not get".into()),
+            Block::table(
+                &["kind", "name", "type or topic", "because"],
+                withheld,
+                "Only the resources of other namespaces.",
+            ),
+        ]);
+        if self.does_not_get.len() > shown {
+            let more = count(self.does_not_get.len() - shown, "more resource");
+            blocks.push(Block::note(format!("Not shown: {more} for other apps. --output json has all.")));
+        }
+        blocks
+    }
+
+    /// Without the findings, which the terminal and the pages show in different forms.
     pub fn view(&self, now: Timestamp) -> Vec<Block> {
-        let named =
-            |resource: &Resource, last| vec![resource.kind.into(), (&resource.name).into(), resource.detail(), last];
-        let gets = self.gets.iter().map(|one| named(&one.resource, one.state(self.pods.len())));
-        let withheld = self.does_not_get.iter().map(|one| named(&one.resource, (&one.reason).into()));
         let reports = self.pods.iter().filter_map(|pod| pod.sidecar.reported.as_ref().ok());
         let topics: BTreeSet<_> = reports.flat_map(|reported| &reported.subscriptions).collect();
         let topics = topics
@@ -191,19 +284,12 @@ impl App {
             .map(|one| vec![(&one.name).into(), one.hosts.len().to_string().into(), one.active()]);
         let mut blocks = Vec::from_iter(incomplete(&self.gaps));
         blocks.extend(self.pods_view(now));
+        blocks.extend(self.resources_view(now));
         blocks.extend([
-            Block::Heading("Gets".into()),
-            Block::table(&["kind", "name", "type or topic", "state"], gets, "Nothing."),
-            Block::Heading("Does not get".into()),
-            Block::table(
-                &["kind", "name", "type or topic", "because"],
-                withheld,
-                "Only the resources of other namespaces.",
-            ),
             Block::Heading("Subscribes to".into()),
             Block::table(&["pub/sub", "topic", "subscription"], topics, "No sidecar reports a topic."),
             Block::Heading("Actor types".into()),
-            Block::table(&["type", "hosts", "active"], actors, "No sidecar reports one."),
+            Block::table(&["type", "hosts", "active"], actors, "No sidecar hosts one."),
             Block::Heading("Jobs and reminders".into()),
         ]);
         match &self.jobs {
@@ -228,6 +314,7 @@ mod tests {
         let pod = |(at, report): (usize, Seen<_>)| AppPod {
             sidecar: sample::sidecar(&format!("cart-{at}"), "cart", report),
             certificate: Err(Unseen::Late),
+            delivery: Err(Unseen::Late),
         };
         let pods = reports.into_iter().enumerate().map(pod).collect();
         let app = App::new(&survey, ("shop", "cart"), pods, Ok(Jobs::default()));
@@ -241,18 +328,19 @@ mod tests {
     #[test]
     fn nothing_is_called_loaded_unless_a_sidecar_says_so() {
         let page = described(vec![Err(Unseen::Forbidden("forward ports".into()))]);
-        assert!(page.contains("Component carts state.in-memory meant for it; no sidecar reports on it"), "{page}");
-        assert!(page.contains("cart-0: no report: you may not forward ports") && !page.contains("loaded"), "{page}");
+        assert!(page.contains("Component carts state.in-memory - not reported"), "{page}");
+        assert!(page.contains("cart-0: no report: you may not forward ports") && !page.contains(" by "), "{page}");
+        assert!(page.contains("What was sent to cart-0 is not known: no answer"), "{page}");
     }
 
     #[test]
     fn a_pod_that_lacks_a_resource_is_named_with_the_reason() {
-        let new = json!({"runtimeVersion": "1.18.3", "components": [{"name": "carts"}, {"name": "events"}]});
+        let new = json!({"enabledFeatures": ["HotReload"], "components": [{"name": "carts"}, {"name": "events"}]});
         let old = json!({"runtimeVersion": "1.17.5", "components": [{"name": "events"}]});
         let page = described(vec![Ok(new), Ok(old)]);
-        assert!(page.contains("events pubsub.in-memory loaded by 2 of 2 pods"), "{page}");
-        assert!(page.contains("carts state.in-memory not loaded by cart-1; without HotReload"), "{page}");
-        assert!(page.contains("typo state.reddis not loaded by cart-0, cart-1; DAPR1003"), "{page}");
+        assert!(page.contains("events pubsub.in-memory - by 2 of 2 pods"), "{page}");
+        assert!(page.contains("carts state.in-memory - not by cart-1; without HotReload"), "{page}");
+        assert!(page.contains("typo state.reddis - not by cart-0, cart-1; DAPR1003"), "{page}");
     }
 
     #[test]

@@ -15,6 +15,8 @@ pub const CA: &str = "ca.json";
 /// In the format of `sha256sum`.
 pub const SUMS: &str = "SHA256SUMS";
 pub const SECRET: &str = "dapr-trust-bundle";
+/// Annotation of the scheduler's StatefulSet: when `backup` last saved the jobs. A change of it restarts no pod.
+pub const LAST_BACKUP: &str = "backup.dapr.io/last";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CaStep {

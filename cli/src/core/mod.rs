@@ -5,6 +5,7 @@ pub mod app;
 pub mod backup;
 pub mod certificate;
 pub mod check;
+pub mod delivery;
 pub mod graph;
 pub mod jobs;
 pub mod metrics;

@@ -17,6 +17,10 @@ pub struct Resource {
     pub namespace: String,
     pub kind: &'static str,
     pub name: String,
+    /// Kubernetes counts the changes of its content.
+    pub generation: Option<u64>,
+    #[serde(skip)]
+    pub is_actor_store: bool,
     /// Of a Component.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub component_type: Option<String>,
@@ -40,6 +44,7 @@ pub struct Survey {
     pub resources: Vec<Resource>,
     pub findings: Vec<Finding>,
     pub gaps: Vec<Gap>,
+    inventory: Inventory,
 }
 
 /// A kind of objects that could not be read.
@@ -78,6 +83,8 @@ impl Resource {
             namespace: object.namespace().into(),
             kind,
             name: object.name().into(),
+            generation: json["metadata"]["generation"].as_u64(),
+            is_actor_store: rules::is_actor_store(object),
             component_type: (kind == "Component").then(|| text(&spec["type"]).into()),
             topic: (kind == "Subscription")
                 .then(|| Topic { pubsub: text(&spec["pubsubname"]).into(), topic: text(&spec["topic"]).into() }),
@@ -102,13 +109,21 @@ impl Resource {
 }
 
 impl Survey {
-    pub fn new(inventory: &Inventory, gaps: Vec<Gap>) -> Self {
+    pub fn new(inventory: Inventory, gaps: Vec<Gap>) -> Self {
         let pods = inventory.objects().filter(|object| object.kind().name() == "Pod");
         let mut pods: Vec<_> = pods.filter_map(|pod| Pod::of_app(pod.json())).collect();
         pods.sort_by_cached_key(|pod| (pod.namespace.clone(), pod.app_id.clone(), pod.name.clone()));
         let mut resources: Vec<_> = inventory.objects().filter_map(Resource::read).collect();
         resources.sort();
-        Self { pods, resources, findings: rules::analyze(inventory), gaps }
+        Self { pods, resources, findings: rules::analyze(&inventory), gaps, inventory }
+    }
+
+    /// Judges anew with what only the app's sidecars know.
+    pub fn add_actor_types(&mut self, namespace: &str, app_id: &str, types: Vec<String>) {
+        if !types.is_empty() {
+            self.inventory.add_actor_types(namespace, app_id, types);
+            self.findings = rules::analyze(&self.inventory);
+        }
     }
 
     /// The pods by namespace and app ID.

@@ -9,7 +9,6 @@ use super::resource::Survey;
 use super::seen::Seen;
 use super::sidecar::Sidecar;
 
-/// A full hour.
 pub fn now() -> Timestamp {
     "2026-01-01T12:00:00Z".parse().unwrap()
 }
@@ -56,7 +55,7 @@ pub fn survey(objects: impl IntoIterator<Item = Value>) -> Survey {
     for object in objects {
         inventory.add(Object::new(object, "shop").unwrap());
     }
-    Survey::new(&inventory, Vec::new())
+    Survey::new(inventory, Vec::new())
 }
 
 /// The apps `cart` and `billing` with their resources.

@@ -1,5 +1,6 @@
 //! The services of the control plane, and what their replicas report.
 
+use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::metrics::Metrics;
@@ -21,6 +22,8 @@ pub struct Service {
     /// Replicas that its workload asks for; `None` without a workload.
     pub wanted: Option<usize>,
     pub replicas: Vec<Replica>,
+    /// When `kubectl dapr backup` last saved its store.
+    pub backed_up: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]

@@ -106,9 +106,9 @@ impl Metadata {
         minor_version(&self.runtime_version).is_none_or(|version| version >= (1, 18))
     }
 
-    /// Whether it loads resources that are created after its start.
+    /// Whether it loads resources that are created after its start. The list includes features that are on by default.
     pub fn reloads(&self) -> bool {
-        self.is_since_1_18() || self.enabled_features.iter().any(|feature| feature == "HotReload")
+        self.enabled_features.iter().any(|feature| feature == "HotReload")
     }
 
     pub fn is_placed(&self) -> bool {
@@ -143,6 +143,23 @@ impl Sidecar {
             configuration: configuration.filter(|name| !name.is_empty()).map(Into::into),
             reported,
         }
+    }
+
+    /// The types that its app has announced, also if it does not host them.
+    pub fn actor_types(&self) -> impl Iterator<Item = &ActiveActors> {
+        self.reported.iter().flat_map(|reported| &reported.actor_runtime.active_actors)
+    }
+
+    /// Whether it has actor types, but none of `components` is its actor state store.
+    pub fn lacks_actor_store(&self, components: &[Resource]) -> bool {
+        let is_its = |store: &Resource| store.namespace == self.namespace && store.allows(&self.app_id);
+        self.actor_types().next().is_some() && !components.iter().any(|one| one.is_actor_store && is_its(one))
+    }
+
+    /// Whether placement gives it actors. daprd 1.18 lists its types also while it takes none for lack of a store.
+    pub fn is_host(&self, components: Option<&[Resource]>) -> bool {
+        let has_no_store = || components.is_some_and(|components| self.lacks_actor_store(components));
+        self.reported.as_ref().is_ok_and(|it| it.is_placed() && !(it.is_since_1_18() && has_no_store()))
     }
 
     pub fn readiness(&self) -> Cell {

@@ -56,12 +56,6 @@ pub fn size(bytes: f64) -> String {
     unit.map_or_else(|| format!("{bytes} B"), |(power, unit)| format!("{:.1} {unit}", bytes / 2_f64.powi(power)))
 }
 
-/// The most similar name, if it may be the one that was meant.
-pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let distances = known.into_iter().map(|known| (strsim::osa_distance(&name.to_lowercase(), known), known));
-    distances.min().filter(|(distance, _)| *distance <= (name.len() / 4).clamp(1, 3)).map(|(_, known)| known)
-}
-
 /// Text from the cluster cannot move the cursor of a terminal, begin a line, or reverse the writing direction.
 pub fn printable(text: &str) -> Cow<'_, str> {
     let is_active = |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

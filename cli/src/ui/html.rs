@@ -10,7 +10,7 @@ use crate::core::words::printable;
 
 /// Rows of a table on one page.
 const ROWS: usize = 200;
-/// Paths and titles.
+/// The pages in the header, each with its path below the secret address.
 const MENU: [(&str, &str); 7] = [
     ("", "Overview"),
     ("apps", "Apps"),

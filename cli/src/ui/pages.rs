@@ -92,15 +92,15 @@ async fn app(State(site): Shared, Path((namespace, app_id)): Path<(String, Strin
         return (StatusCode::NOT_FOUND, "These pages do not show this namespace.\n").into_response();
     }
     let cluster = site.cluster();
-    let survey = inventory::survey(&cluster.within_part(0.5), Some(&namespace)).await;
+    let mut survey = inventory::survey(&cluster.within_part(0.5), Some(&namespace)).await;
     let title = format!("{namespace} / {app_id}");
     if let Some(reason) = core::app::unknown(&survey, &namespace, &app_id) {
         return (StatusCode::NOT_FOUND, site.page(&title, None, Ok(html! { p { (reason) } }))).into_response();
     }
-    let content = apps::describe(&cluster, &survey, (&namespace, &app_id)).await.map(|app| {
+    let content = apps::describe(&cluster, &mut survey, (&namespace, &app_id)).await.map(|app| {
         let graph = Graph::new(&survey, &namespace, |other| other == app_id, 1);
-        let mut blocks = app.view(Timestamp::now());
-        blocks.extend([Block::Heading("Findings".into()), findings_table(&app.findings)]);
+        let mut blocks = vec![Block::Heading("Findings".into()), findings_table(&app.findings)];
+        blocks.extend(app.view(Timestamp::now()));
         html! { (picture::draw(&graph, &namespace, &site.base)) (html::blocks(&blocks, None, &site.base)) }
     });
     site.page(&title, None, content)

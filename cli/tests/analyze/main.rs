@@ -100,6 +100,15 @@ fn sarif_has_a_rule_and_a_place_for_each_result() {
 }
 
 #[test]
+fn in_sarif_a_users_text_is_no_link_and_no_placeholder() {
+    let component = "{apiVersion: dapr.io/v1alpha1, kind: Component, metadata: {name: a}, \
+                     spec: {type: '[{0}](1)', version: v1, metadata: []}}";
+    let log = analyze(&["-", "-o", "sarif"], component.as_bytes()).json();
+    let text = log["runs"][0]["results"][0]["message"]["text"].as_str().unwrap();
+    assert!(text.contains(r"\[{{0}}\](1)"), "{text}");
+}
+
+#[test]
 fn no_output_shows_a_credential() {
     let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: valkey}\nstringData:\n  password: ";
     let component = "

@@ -49,6 +49,9 @@ pub const BOOTSTRAP: &[Need] = &[
     },
 ];
 
+/// For the pages of `kubectl dapr ui`.
+pub const BROWSER: &[Need] = &[Need { package: "chromium", is_there: || find("chromium").is_some() }];
+
 pub const MAVEN: &[Need] = &[Need { package: "maven", is_there: || find("mvn").is_some() }];
 
 pub const PIP: &[Need] = &[Need {

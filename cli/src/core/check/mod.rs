@@ -36,14 +36,14 @@ pub struct Facts {
     pub definitions: Vec<Definition>,
     /// One for each role.
     pub services: Seen<Vec<Service>>,
-    /// The MutatingWebhookConfiguration.
+    /// Its MutatingWebhookConfiguration, which explains a failed probe.
     pub injector_webhook: Seen<Value>,
     pub injection: Probe,
     /// A dry run of a Subscription in the version in which it is not stored.
     pub conversion: Seen<()>,
     pub anchors: Seen<Vec<Certificate>>,
     pub issuer_chain: Seen<Vec<Certificate>>,
-    /// The CronJob.
+    /// The CronJob that the chart has if backups are scheduled.
     pub backups: Seen<Value>,
     /// The pods of all apps.
     pub pods: Seen<Vec<Pod>>,
@@ -183,7 +183,7 @@ impl Report {
         self.add("placement-quorum", facts.of_service(Role::Placement, |service| Some(stores::quorum(service))));
         self.add("scheduler-quorum", facts.of_service(Role::Scheduler, |service| Some(stores::quorum(service))));
         self.add("room-for-jobs", facts.of_service(Role::Scheduler, |service| Some(stores::room(service))));
-        self.add("backup", facts.of_service(Role::Scheduler, |_| Some(stores::backup(facts))));
+        self.add("backup", facts.of_service(Role::Scheduler, |service| Some(stores::backup(facts, service))));
         self.add("sidecars-injected", Verdict::of(&facts.pods, |pods| sidecars::injected(pods)));
         self.add("sidecars-running", Verdict::of(&facts.pods, |pods| sidecars::running(pods)));
         self.add("sidecar-versions", Verdict::of(&facts.pods, |pods| sidecars::versions(pods, facts)));

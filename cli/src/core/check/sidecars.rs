@@ -91,5 +91,5 @@ pub fn resources(faulty: &[String]) -> Verdict {
         return Verdict::ok("`analyze` finds no error");
     }
     let message = format!("errors in {} ({})", count(faulty.len(), "object"), some(faulty));
-    Verdict::warning(message, "kubectl dapr analyze --all-namespaces", "docs/kubectl-dapr.md#analyze")
+    Verdict::warning(message, "kubectl dapr analyze --all-namespaces", "docs/analyze.md")
 }

@@ -98,16 +98,20 @@ pub fn room(scheduler: &Service) -> Verdict {
     }
 }
 
-pub fn backup(facts: &Facts) -> Verdict {
+/// Backups of the CronJob and of `kubectl dapr backup` count. Without a schedule, no age is too high.
+pub fn backup(facts: &Facts, scheduler: &Service) -> Verdict {
+    let age = |scheduled: Option<_>| {
+        let last = scheduled.max(scheduler.backed_up);
+        last.map_or("no backup is known".into(), |at| format!("the last backup was made {}", when(at, facts.now)))
+    };
     let cron_job = match &facts.backups {
         Ok(cron_job) => cron_job,
-        Err(Unseen::Absent) => return Verdict::ok("no backups are scheduled"),
+        Err(Unseen::Absent) => return Verdict::ok(format!("{}; none is scheduled", age(None))),
         Err(reason) => return Verdict::unknown(reason),
     };
     let status = &cron_job["status"];
     let succeeded = time(&status["lastSuccessfulTime"]);
-    let last = succeeded
-        .map_or("no backup has been made yet".into(), |at| format!("the last backup was made {}", when(at, facts.now)));
+    let last = age(succeeded);
     let namespace = &facts.namespace;
     if cron_job["spec"]["suspend"] == true {
         let fix = format!(
@@ -120,7 +124,12 @@ pub fn backup(facts: &Facts) -> Verdict {
     );
     match time(&status["lastScheduleTime"]).filter(|began| Some(*began) > succeeded) {
         Some(began) if items(&status["active"]).is_empty() => {
-            Verdict::failed(format!("the backup of {} has failed; {last}", when(began, facts.now)), fix, SCHEDULED)
+            let message = format!("the scheduled backup of {} has failed; {last}", when(began, facts.now));
+            if scheduler.backed_up > Some(began) {
+                Verdict::warning(message, fix, SCHEDULED)
+            } else {
+                Verdict::failed(message, fix, SCHEDULED)
+            }
         }
         Some(began) if facts.now.duration_since(began) > LONG_BACKUP => {
             Verdict::warning(format!("the backup of {} has not ended; {last}", when(began, facts.now)), fix, SCHEDULED)

@@ -25,7 +25,7 @@ fn service(role: Role) -> Service {
         let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, ..Raft::default() };
         Replica { pod, metrics: Ok(Metrics(format!("{STORE}10\n"))), raft: Ok(raft) }
     };
-    Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect() }
+    Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect(), backed_up: None }
 }
 
 fn healthy() -> Facts {
@@ -133,7 +133,7 @@ fn faults_of_the_cluster_and_its_crds_are_named() {
         each(f, Role::Operator, |replica| replica.pod.is_ours = false);
     };
     assert_named(upstream, &[]);
-    let nothing = Role::ALL.map(|role| Service { role, wanted: None, replicas: Vec::new() });
+    let nothing = Role::ALL.map(|role| Service { role, wanted: None, replicas: Vec::new(), backed_up: None });
     assert_named(|f| f.services = Ok(nothing.into()), &["control-plane: Failed: namespace dapr-system"]);
 }
 
@@ -246,6 +246,23 @@ fn faults_of_the_store_and_its_backups_are_named() {
         &["backup: Failed: 3h ago has failed; the last backup was made 3d ago"],
     );
     assert_named(|f| f.backups = Ok(json!({"spec": {"suspend": true}})), &["backup: Warning: suspended"]);
+}
+
+#[test]
+fn the_newer_of_a_scheduled_backup_and_one_by_hand_counts() {
+    let row = |by_hand: &str, cron_job: Seen<Value>| {
+        let mut facts = Facts { backups: cron_job, ..healthy() };
+        of(&mut facts, Role::Scheduler).backed_up = by_hand.parse().ok();
+        let verdict = Report::health(&facts).checks.into_iter().find(|row| row.id == "backup").unwrap().verdict;
+        format!("{:?}: {}", verdict.status, verdict.message)
+    };
+    let (hour, old) = ("2026-01-01T10:00:00Z", "2025-12-01T12:00:00Z");
+    assert_eq!(row("", Err(Unseen::Absent)), "Ok: no backup is known; none is scheduled");
+    assert_eq!(row(hour, Err(Unseen::Absent)), "Ok: the last backup was made 2h ago; none is scheduled");
+    let status = json!({"lastSuccessfulTime": "2025-12-29T12:00:00Z", "lastScheduleTime": "2026-01-01T09:00:00Z"});
+    let failed = "the scheduled backup of 3h ago has failed; the last backup was made";
+    assert_eq!(row(hour, Ok(json!({ "status": status }))), format!("Warning: {failed} 2h ago"));
+    assert_eq!(row(old, Ok(json!({ "status": status }))), format!("Failed: {failed} 3d ago"));
 }
 
 #[test]

@@ -1,0 +1,141 @@
+//! An API server on loopback that has fixed objects, and forwards ports to fixed pages of pods.
+
+use std::collections::HashMap;
+use std::process::Command;
+use std::sync::Arc;
+
+use axum::extract::{Query, Request, State};
+use axum::response::{IntoResponse as _, Response};
+use axum::{Json, Router};
+use futures::{SinkExt as _, StreamExt as _};
+use http::{StatusCode, header};
+use hyper_util::rt::TokioIo;
+use rules::Kind;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::Role;
+use tokio_tungstenite::tungstenite::{self, Message};
+
+#[derive(Default)]
+pub struct World {
+    pub objects: Vec<Value>,
+    /// By `POD:PORT/PATH?QUERY`. A request for another page ends the connection.
+    pub pages: HashMap<String, Value>,
+    /// Requests whose path contains one of these are refused.
+    pub forbidden: Vec<&'static str>,
+    /// Requests whose path contains one of these are never answered.
+    pub hanging: Vec<&'static str>,
+}
+
+pub struct ApiServer {
+    kubeconfig: NamedTempFile,
+    _runtime: Runtime,
+}
+
+/// The context has the namespace `shop`.
+pub fn kubeconfig(server: &str, user: &Value) -> NamedTempFile {
+    let content = json!({
+        "current-context": "test",
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": "shop"}}],
+        "clusters": [{"name": "test", "cluster": {"server": server}}],
+        "users": [{"name": "test", "user": user}],
+    });
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, content.to_string()).unwrap();
+    file
+}
+
+impl ApiServer {
+    pub fn start(world: World) -> Self {
+        let runtime = Runtime::new().unwrap();
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let kubeconfig = kubeconfig(&format!("http://{}", listener.local_addr().unwrap()), &json!({}));
+        let router = Router::new().fallback(answer).with_state(Arc::new(world));
+        runtime.spawn(async { axum::serve(listener, router).await });
+        Self { kubeconfig, _runtime: runtime }
+    }
+
+    /// `arguments` are separated by spaces.
+    pub fn dapr(&self, arguments: &str) -> Command {
+        let mut command = crate::dapr();
+        command.args(arguments.split(' ')).env("KUBECONFIG", self.kubeconfig.path());
+        command.env("DAPR_NAMESPACE", "dapr-system");
+        command
+    }
+}
+
+fn failure(code: StatusCode, message: &str) -> Response {
+    (code, Json(json!({"kind": "Status", "status": "Failure", "code": code.as_u16(), "message": message})))
+        .into_response()
+}
+
+async fn answer(State(world): State<Arc<World>>, query: Query<HashMap<String, String>>, request: Request) -> Response {
+    let path = request.uri().path().to_owned();
+    if world.hanging.iter().any(|part| path.contains(part)) {
+        return std::future::pending().await;
+    }
+    let parts: Vec<_> = path.split('/').skip(if path.starts_with("/apis/") { 4 } else { 3 }).collect();
+    let (namespace, plural, rest) = match parts.as_slice() {
+        [] => return Json(json!({"gitVersion": "v1.34.3"})).into_response(),
+        ["namespaces", namespace, plural, rest @ ..] => (Some(*namespace), *plural, rest),
+        [plural, rest @ ..] => (None, *plural, rest),
+    };
+    if world.forbidden.iter().any(|part| path.contains(part)) {
+        let message = format!("User \"test\" cannot list resource \"{plural}\" in API group \"\"");
+        return failure(StatusCode::FORBIDDEN, &message);
+    }
+    let kind = Kind::all().find(|kind| kind.plural() == plural).map_or("", Kind::name);
+    let label = query.get("labelSelector").and_then(|selector| selector.strip_prefix("app="));
+    let mut objects = world.objects.iter().filter(|object| {
+        object["kind"] == kind
+            && namespace.is_none_or(|namespace| object["metadata"]["namespace"] == namespace)
+            && label.is_none_or(|label| object["metadata"]["labels"]["app"] == label)
+    });
+    match rest {
+        [] => {
+            let number = |name: &str| query.get(name).and_then(|number| number.parse::<usize>().ok());
+            let (first, limit) = (number("continue").unwrap_or(0), number("limit").unwrap_or(usize::MAX));
+            let items: Vec<_> = objects.skip(first).take(limit).collect();
+            let next = (items.len() == limit).then(|| (first + limit).to_string());
+            Json(json!({"metadata": {"continue": next}, "items": items})).into_response()
+        }
+        [pod, "portforward"] => forward(world.clone(), (*pod).to_owned(), query["ports"].parse().unwrap(), request),
+        [name, ..] => match objects.find(|object| object["metadata"]["name"] == *name) {
+            Some(object) => Json(object).into_response(),
+            None => failure(StatusCode::NOT_FOUND, "not found"),
+        },
+    }
+}
+
+/// Each message begins with its channel: 0 for data, 1 for errors. The first one of a channel names the port.
+#[expect(clippy::disallowed_methods, reason = "the task ends with the runtime of the mock")]
+fn forward(world: Arc<World>, pod: String, port: u16, request: Request) -> Response {
+    let accept = derive_accept_key(request.headers()[header::SEC_WEBSOCKET_KEY].as_bytes());
+    tokio::spawn(async move {
+        let stream = TokioIo::new(hyper::upgrade::on(request).await.map_err(std::io::Error::other)?);
+        let mut socket = WebSocketStream::from_raw_socket(stream, Role::Server, None).await;
+        for channel in [0, 1] {
+            socket.send(Message::binary([&[channel][..], &port.to_le_bytes()].concat())).await?;
+        }
+        let asked = socket.next().await.transpose()?.map(Message::into_data).unwrap_or_default();
+        let page = format!("{pod}:{port}{}", String::from_utf8_lossy(&asked).split(' ').nth(1).unwrap_or_default());
+        if let Some(body) = world.pages.get(&page).map(Value::to_string) {
+            let response = format!("\0HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            socket.send(Message::binary(response)).await?;
+        }
+        socket.close(None).await?;
+        while socket.next().await.transpose()?.is_some() {}
+        Ok::<_, tungstenite::Error>(())
+    });
+    let headers = [
+        (header::UPGRADE, "websocket"),
+        (header::CONNECTION, "Upgrade"),
+        (header::SEC_WEBSOCKET_PROTOCOL, "v4.channel.k8s.io"),
+        (header::SEC_WEBSOCKET_ACCEPT, &accept),
+    ];
+    (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
+}

@@ -1,0 +1,145 @@
+//! The pages of `ui` in Chromium.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Stdio};
+
+use serde_json::json;
+
+use crate::api_server::{ApiServer, World};
+use crate::chromium::{Chromium, REBOUND};
+use crate::{assert_has, shop};
+
+/// The brightness of the background from 0 to 1, and the lowest contrast of a text to it, as WCAG defines both.
+const COLOURS: &str = r"{
+    const linear = part => part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4;
+    const light = colour => colour.match(/[\d.]+/g).slice(0, 3)
+        .reduce((sum, part, at) => sum + linear(part / 255) * [0.2126, 0.7152, 0.0722][at], 0);
+    const ground = light(getComputedStyle(document.body).backgroundColor);
+    const inks = [...document.querySelectorAll('a, td, th, p, h1, text')]
+        .map(element => light(getComputedStyle(element)[element.tagName == 'text' ? 'fill' : 'color']));
+    [ground, Math.min(...inks.map(ink => (Math.max(ink, ground) + 0.05) / (Math.min(ink, ground) + 0.05)))]
+}";
+
+struct Ui {
+    process: Child,
+    address: String,
+    _server: ApiServer,
+}
+
+impl Ui {
+    fn serve(world: World) -> Self {
+        let server = ApiServer::start(world);
+        let mut process = server.dapr("ui --timeout 10m").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let address = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        Self { process, address, _server: server }
+    }
+}
+
+impl Drop for Ui {
+    fn drop(&mut self) {
+        drop(self.process.kill());
+        drop(self.process.wait());
+    }
+}
+
+fn assert_readable(browser: &mut Chromium, page: &str) {
+    for (theme, brightness) in [("light", 0.8..1.0), ("dark", 0.0..0.1)] {
+        browser.prefer(theme);
+        let [ground, contrast]: [f64; 2] = serde_json::from_value(browser.evaluate(COLOURS)).unwrap();
+        assert!(brightness.contains(&ground) && contrast >= 4.5, "{page}, {theme}: {ground}, {contrast}");
+        browser.screenshot(&format!("{page}-{theme}"));
+    }
+    for width in [400, 1280] {
+        browser.resize(width);
+        assert_eq!(browser.evaluate("document.documentElement.scrollWidth <= innerWidth"), true, "{page}, {width}");
+    }
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn each_page_is_reached_by_its_link_is_readable_in_both_themes_and_loads_nothing_from_elsewhere() {
+    let (ui, mut browser) = (Ui::serve(shop::world()), Chromium::start());
+    browser.open(&ui.address);
+    for (link, status, part) in [
+        ("Overview", 200, "Kubernetes v1.34.3 answers"),
+        ("Apps", 200, "shop cart 2 of 2 1.18.3"),
+        ("cart", 200, "withheld from cart-0, cart-1"),
+        ("Resources", 200, "shop Component orders state.in-memory billing"),
+        ("Map", 200, "pubsub.in-memory"),
+        ("billing", 200, "its scopes are cart"),
+        ("Actors", 200, "no actor state store"),
+        ("Jobs", 502, "no scheduler runs"),
+        ("Certificates", 200, "Sidecars"),
+    ] {
+        assert_eq!(browser.follow(link), status, "{link}");
+        assert_has(&browser.text(), &[part]);
+        let requests = browser.requests();
+        let is_own = |url: &&str| url.starts_with(&ui.address) || url.starts_with("data:");
+        assert!(requests.iter().all(is_own) && requests.iter().any(|url| url.ends_with("/style.css")), "{requests:?}");
+        assert_readable(&mut browser, &link.to_lowercase());
+    }
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn the_text_of_users_stays_text() {
+    let text = "\"'><img src=x>&lt;";
+    let mut world = shop::world();
+    let spec = json!({"pubsubname": text, "topic": text, "routes": {"default": "/"}});
+    world.objects.push(shop::app_pod("odd-0", text, ""));
+    world.objects.extend([shop::component("odd", text, &[text]), shop::resource("Subscription", "odd", &spec, &[])]);
+    let (ui, mut browser) = (Ui::serve(world), Chromium::start());
+    browser.open(&ui.address);
+    for link in ["Resources", "Map", "Apps", text] {
+        assert_eq!(browser.follow(link), 200, "{link}");
+        assert_has(&browser.text(), &[text]);
+        assert_eq!(browser.count("img, script"), 0, "{link}");
+    }
+    browser.follow("Apps");
+    browser.enter(text);
+    assert_eq!((browser.count("img"), browser.count("tbody tr")), (0, 1));
+    assert_eq!(browser.evaluate("document.querySelector('input').value"), text);
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn another_name_for_loopback_and_an_address_without_the_secret_show_nothing() {
+    let (ui, mut browser) = (Ui::serve(shop::world()), Chromium::start());
+    let apps = format!("{}apps", ui.address);
+    let without_secret = format!("{}/apps", ui.address.rsplitn(3, '/').last().unwrap());
+    for (url, status) in [(apps.replace("127.0.0.1", REBOUND), 421), (without_secret, 403), (apps, 200)] {
+        assert_eq!((browser.open(&url), browser.text().contains("billing")), (status, status == 200), "{url}");
+    }
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn one_of_a_thousand_apps_is_found_by_pages_and_by_the_filter() {
+    let apps = (0..1000).map(|at| format!("app-{at:03}")).flat_map(|app| {
+        [
+            shop::app_pod(&format!("{app}-0"), &app, ""),
+            shop::component(&format!("{app}-state"), "state.in-memory", &[&app]),
+        ]
+    });
+    let objects = apps.chain([shop::component("events", "pubsub.in-memory", &[])]).collect();
+    let (ui, mut browser) = (Ui::serve(World { objects, ..World::default() }), Chromium::start());
+    browser.open(&format!("{}apps", ui.address));
+    for _ in 0..4 {
+        browser.follow("Next");
+    }
+    assert_has(&browser.text(), &["801 to 1000 of 1000", "app-999"]);
+    assert_eq!(browser.count("tbody tr"), 200);
+    browser.enter("app-77");
+    assert_eq!(browser.count("tbody tr"), 10);
+    browser.screenshot("thousand-apps");
+    browser.follow("app-777");
+    assert_has(&browser.text(), &["shop / app-777", "Component app-777-state"]);
+    assert!(browser.count("tbody tr") < 50, "the resources of other apps fill the page");
+    browser.screenshot("thousand-app");
+
+    browser.follow("Map");
+    assert_has(&browser.text(), &["Not drawn: 960 more apps"]);
+    browser.screenshot("thousand-map");
+    browser.enter("app-99");
+    assert_eq!((browser.count("svg a"), browser.count("svg .resource")), (10, 11));
+}
