@@ -29,6 +29,10 @@ use server::ServerMetrics;
 /// milliseconds, and a delayed call up to 2.9 s.
 const LATENCY_BOUNDS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 1.0, 2.5, 5.0];
 
+/// Values of the label `reason` of `dapr_sentry_bundle_problem`.
+const BUNDLE_PROBLEMS: [&str; 8] =
+    ["partial", "invalid", "expired", "partial_jwt", "invalid_jwt", "missing", "unreachable", "failed"];
+
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct Reason {
     pub reason: &'static str,
@@ -81,6 +85,7 @@ pub struct Metrics {
 struct Expiry {
     root: AtomicI64,
     issuer: AtomicI64,
+    serving: AtomicI64,
 }
 
 impl Metrics {
@@ -107,12 +112,7 @@ impl Metrics {
             server: ServerMetrics::default(),
             expiry: Arc::clone(&expiry),
         };
-        // `increase` in the alert would miss the requests before the first sample of a series.
-        for validator in ["kubernetes", "jwks", "insecure"] {
-            for reason in ["unavailable", "internal"] {
-                metrics.outcomes.get_or_create(&Outcome { validator, reason }).inc_by(0);
-            }
-        }
+        metrics.start_at_zero();
         metrics.register_upstream(registry);
         metrics.register_own(registry);
         metrics.register_rotation(registry);
@@ -121,6 +121,20 @@ impl Metrics {
         registry.register_collector(Box::new(metrics.freshness.clone()));
         registry.register_collector(Box::new(metrics.info.clone()));
         metrics
+    }
+
+    /// Creates the series of alerts and dashboards. `increase` and `rate` would miss the requests before the first
+    /// sample of a series.
+    fn start_at_zero(&self) {
+        for validator in ["kubernetes", "jwks", "insecure"] {
+            for reason in ["issued", "unavailable", "internal"] {
+                self.outcomes.get_or_create(&Outcome { validator, reason }).inc_by(0);
+            }
+            drop(self.latency.get_or_create(&Outcome { validator, reason: "issued" }));
+        }
+        for reason in BUNDLE_PROBLEMS {
+            self.bundle_problem.get_or_create(&Reason { reason }).set(0);
+        }
     }
 
     fn register_upstream(&self, registry: &mut Registry) {
@@ -203,6 +217,10 @@ impl Metrics {
         self.expiry.root.store(root, Ordering::Relaxed);
         self.expiry.issuer.store(issuer, Ordering::Relaxed);
     }
+
+    pub fn serving_expiry(&self, not_after: i64) {
+        self.expiry.serving.store(not_after, Ordering::Relaxed);
+    }
 }
 
 /// Seconds until the end, computed at each scrape.
@@ -215,6 +233,7 @@ impl Collector for SecondsToExpiry {
         for (name, help, not_after) in [
             ("dapr_sentry_root_expiry_seconds", "Seconds until the last root expires", &self.0.root),
             ("dapr_sentry_issuer_expiry_seconds", "Seconds until the issuer expires", &self.0.issuer),
+            ("dapr_sentry_serving_expiry_seconds", "Other name of dapr_certificate_expiry_seconds", &self.0.serving),
         ] {
             let not_after = not_after.load(Ordering::Relaxed);
             if not_after == 0 {

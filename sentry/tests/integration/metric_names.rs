@@ -28,6 +28,7 @@ fn metric_names_are_as_listed() {
     let bundle = X509Bundle::load(Ca::new(&rcgen::PKCS_ED25519).stored(), unix_now()).unwrap();
     metrics.show_bundle(&bundle);
     metrics.bundle_expiry(i64::MAX, 7);
+    metrics.serving_expiry(7);
     metrics.freshness.bundle_was_read();
     metrics.freshness.jwks_was_read();
     metrics.freshness.set_clock(ApiClock::default());
@@ -37,4 +38,21 @@ fn metric_names_are_as_listed() {
     testkit::golden(env!("CARGO_MANIFEST_DIR"), "tests/golden/metrics.txt", &format!("{}\n", lines.join("\n")));
     assert!(text.contains("\ndapr_sentry_issuercert_expiry_timestamp 7\n"), "no labels");
     assert!(text.contains("\ndapr_sentry_cert_sign_failure_total{reason=\"sign\"} 1\n"));
+}
+
+/// `increase` and `rate` do not see the events before the first sample of a series.
+#[test]
+fn the_series_of_alerts_and_dashboards_exist_before_the_first_request() {
+    let mut registry = Registry::default();
+    Metrics::register(&mut registry);
+    let text = runtime::metrics::exposition(&registry).unwrap();
+    for line in [
+        r#"dapr_sentry_sign_requests_total{validator="kubernetes",reason="issued"} 0"#,
+        r#"dapr_sentry_sign_requests_total{validator="kubernetes",reason="unavailable"} 0"#,
+        r#"dapr_sentry_sign_requests_total{validator="jwks",reason="internal"} 0"#,
+        r#"dapr_sentry_sign_duration_seconds_count{validator="kubernetes",reason="issued"} 0"#,
+        r#"dapr_sentry_bundle_problem{reason="expired"} 0"#,
+    ] {
+        assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
+    }
 }

@@ -38,7 +38,9 @@ async fn ports_accept_connections_once_started_and_sigterm_ends_with_code_0() {
     let mut sentry = Start::standalone().ready().await;
     assert_eq!(get(sentry.health, "/healthz?certificate", &[]).await.unwrap().0, 200);
     assert_eq!(get(sentry.metrics, "/any/path", &[]).await.unwrap().0, 200);
-    assert!(sentry.metric("dapr_certificate_expiry_seconds").await.unwrap() > 0.0);
+    for name in ["dapr_certificate_expiry_seconds", "dapr_sentry_serving_expiry_seconds"] {
+        assert!(sentry.metric(name).await.unwrap() > 0.0, "{name}");
+    }
     tokio::net::TcpStream::connect(("127.0.0.1", sentry.grpc)).await.unwrap();
     sentry.process.signal("TERM");
     assert!(sentry.end().await.success());

@@ -148,12 +148,12 @@ impl Sentry {
         stream.get_ref().1.peer_certificates().unwrap().iter().map(|der| der.to_vec()).collect()
     }
 
-    /// Value of the first series whose name starts with `name`.
+    /// Value of a series, or the sum of all series of a metric.
     pub async fn metric(&self, name: &str) -> Option<f64> {
         let (_, _, text) = get(self.metrics, "/", &[]).await.unwrap();
         let is_it = |line: &&str| line.split([' ', '{']).next() == Some(name) || line.starts_with(&format!("{name} "));
-        let line = text.lines().find(is_it)?;
-        line.rsplit(' ').next()?.parse().ok()
+        let values = text.lines().filter(is_it).filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
+        values.reduce(|sum, value| sum + value)
     }
 
     /// Waits until it ends by itself.
