@@ -1,7 +1,7 @@
 //! Kubernetes Events of a service.
 //!
 //! [`Events::report`] never waits: it checks the limits and queues the Event. The task [`Recorder`] sends it. An
-//! Event may be lost.
+//! Event may be lost. Replicas give the same Event the same name, so the API server stores it once.
 //!
 //! Only `create` in the core API is used, because upstream's roles grant nothing else. The recorder of `kube`
 //! writes to `events.k8s.io`, needs `patch`, and repeats the old note if only the note of an Event changed.
@@ -9,6 +9,7 @@
 mod limits;
 
 use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::BoxError;
-use limits::{Admitted, SentEvents};
+use limits::{Admitted, SentEvents, WINDOW};
 
 /// Queued Events. One namespace cannot fill the queue.
 const QUEUE: usize = 1024;
@@ -36,6 +37,8 @@ const QUEUE: usize = 1024;
 const CALL_LIMIT: Duration = Duration::from_secs(3);
 /// The API server's limit for a message.
 const MAX_MESSAGE: usize = 1024;
+/// Bytes of the object's name in the name of an Event, which may have 253.
+const MAX_OBJECT_NAME: usize = 200;
 /// Namespace of Events about cluster-scoped objects.
 const CLUSTER_SCOPED: &str = "default";
 
@@ -64,6 +67,14 @@ pub struct Report {
 impl Report {
     fn namespace(&self) -> &str {
         self.about.namespace.as_deref().filter(|namespace| !namespace.is_empty()).unwrap_or(CLUSTER_SCOPED)
+    }
+
+    /// The same for all replicas of a release within one [`WINDOW`] of the clock.
+    fn name(&self, object: &str, now: Timestamp) -> String {
+        let window = now.as_second().unsigned_abs() / WINDOW.as_secs();
+        let content = (&self.about.kind, object, &self.about.uid, self.reason, &self.note, window);
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(content);
+        format!("{}.{hash:016x}", cut(object, MAX_OBJECT_NAME).trim_end_matches(['.', '-']))
     }
 }
 
@@ -189,6 +200,7 @@ impl Recorder {
         let event = self.event(report);
         let error = match timeout(CALL_LIMIT, api.create(&PostParams::default(), &event)).await {
             Ok(Ok(_)) => return,
+            Ok(Err(kube::Error::Api(status))) if status.is_already_exists() => return,
             Ok(Err(kube::Error::Api(status))) if is_missing_right(&status) => return self.forbidden(report, &status),
             Ok(Err(error)) => error.to_string(),
             Err(_elapsed) => format!("no answer within {CALL_LIMIT:?}"),
@@ -213,7 +225,7 @@ impl Recorder {
         let instance = Some(crate::hostname()).filter(|host| !host.is_empty()).unwrap_or_else(|| component.clone());
         Event {
             metadata: ObjectMeta {
-                generate_name: Some(format!("{object}.")),
+                name: Some(report.name(object, now)),
                 namespace: Some(report.namespace().to_owned()),
                 ..ObjectMeta::default()
             },
@@ -319,13 +331,25 @@ mod tests {
         let (path, event) = seen.recv().await.expect("an Event");
         assert_eq!(path, "/api/v1/namespaces/shop/events");
         assert_eq!(event["involvedObject"]["name"], "a");
-        assert_eq!(event["metadata"]["generateName"], "a.");
+        assert!(event["metadata"]["name"].as_str().is_some_and(|name| name.starts_with("a.")), "{event}");
         assert_eq!(
             (&event["type"], &event["reason"], &event["message"]),
             (&"Warning".into(), &"Unreadable".into(), &"x".into())
         );
         assert_eq!(event["reportingComponent"], "dapr.io/operator");
         assert_eq!(seen.recv().await.expect("an Event").0, "/api/v1/namespaces/default/events");
+    }
+
+    #[tokio::test]
+    async fn replicas_give_an_event_the_same_name_and_the_second_does_not_fail() {
+        let name = |note, second| about("shop", "a", note).name("a", Timestamp::from_second(second).expect("a time"));
+        assert_eq!(name("x", 600), name("x", 1199));
+        assert_ne!(name("x", 600), name("y", 600));
+        assert_ne!(name("x", 600), name("x", 1200));
+        let exists = r#"{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"AlreadyExists","code":409}"#;
+        let (client, _seen) = server(409, exists);
+        let events = send_all(client, [about("shop", "a", "x")]).await;
+        assert_eq!(events.shared.unsent.get_or_create(&Cause { cause: "failed" }).get(), 0);
     }
 
     #[tokio::test]
