@@ -10,7 +10,7 @@
 //! A field is required unless it is an `Option`. After `=` stand its key, and [what Go writes](crate::go::Unset) if it
 //! is unset. Fields are declared in the order of upstream's Go type, which is their order on the wire.
 
-/// Declares structs.
+/// Gives each struct its derives and its Go type.
 macro_rules! declare {
     ($($(#[$attribute:meta])* pub struct $name:ident { $($fields:tt)* })+) => {
         $($crate::declare::declare!(@struct $(#[$attribute])* $name {} $($fields)*);)+

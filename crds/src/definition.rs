@@ -12,9 +12,9 @@ use crate::configuration::Configuration;
 use crate::http_endpoint::HttpEndpoint;
 use crate::mcp_server::McpServer;
 use crate::resiliency::Resiliency;
-use crate::schema;
 use crate::subscription::{v1alpha1, v2alpha1};
 use crate::workflow_access_policy::WorkflowAccessPolicy;
+use crate::{schema, status};
 
 /// The first lines of every file. `helm show crds` prints the files one after the other and adds no separator.
 const HEADER: &str = "---\n# Generated from the types in crds/src by `cargo run -p crds --bin crdgen`; do not edit.\n";
@@ -75,10 +75,12 @@ where
     T: Resource<DynamicType = ()> + JsonSchema,
 {
     json!({
+        "additionalPrinterColumns": status::columns(&T::kind(&())),
         "name": T::version(&()),
         "schema": { "openAPIV3Schema": schema::root::<T>() },
         "served": true,
         "storage": storage == Storage::Stored,
+        "subresources": { "status": {} },
     })
 }
 

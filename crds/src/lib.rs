@@ -14,6 +14,7 @@ pub mod mcp_server;
 pub mod name_value_pair;
 pub mod resiliency;
 mod schema;
+mod status;
 pub mod subscription;
 pub mod values;
 pub mod workflow_access_policy;

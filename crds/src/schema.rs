@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-/// Schema of a root type with `apiVersion`, `kind` and `metadata`.
+/// Schema of a root type with `apiVersion`, `kind`, `metadata` and `status`.
 pub(crate) fn root<T: JsonSchema>() -> Value {
     let settings = SchemaSettings::openapi3().with(|settings| {
         settings.inline_subschemas = true;
@@ -16,6 +16,7 @@ pub(crate) fn root<T: JsonSchema>() -> Value {
     let mut schema = structural(settings.into_generator().into_root_schema_for::<T>().to_value());
     if let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) {
         properties.insert("metadata".into(), json!({ "type": "object" }));
+        properties.insert("status".into(), crate::status::schema());
     }
     sorted(schema)
 }

@@ -62,6 +62,9 @@ pub struct Args {
     /// Serve `/sidecars` on the health port: a list of all connected sidecars, with app ids and addresses.
     #[arg(long)]
     pub enable_sidecar_page: bool,
+    /// TCP port on 127.0.0.1 of `/sidecars.json`, which tells `kubectl dapr` what each sidecar was sent.
+    #[arg(long, value_name = "PORT", default_value_t = 8081)]
+    pub state_port: u16,
     #[command(flatten)]
     pub(crate) health: HealthArgs,
     #[command(flatten)]

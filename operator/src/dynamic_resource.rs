@@ -1,14 +1,28 @@
 //! Requests for Kubernetes objects of a kind that is only known at run time.
 
+use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::ApiResource;
 use kube::core::{DynamicResourceScope, GroupVersionKind};
 use kube::{Api, Client, Resource};
 
 use crate::core::api_kind::ApiKind;
+use crate::core::object::ObjectKey;
 
 pub fn resource_of(kind: ApiKind) -> ApiResource {
     let gvk = GroupVersionKind::gvk("dapr.io", kind.version(), kind.name());
     ApiResource::from_gvk_with_plural(&gvk, kind.plural())
+}
+
+/// For Events. `uid` may be empty.
+pub fn reference_to(kind: ApiKind, key: &ObjectKey, uid: &str) -> ObjectReference {
+    ObjectReference {
+        api_version: Some(kind.api_version().to_owned()),
+        kind: Some(kind.name().to_owned()),
+        namespace: Some(key.namespace.to_string()),
+        name: Some(key.name.clone()),
+        uid: (!uid.is_empty()).then(|| uid.to_owned()),
+        ..ObjectReference::default()
+    }
 }
 
 /// `namespace`: `None` for all.

@@ -2,17 +2,19 @@
 //! Dapr-enabled workloads.
 //!
 //! Watches of the API server feed one index ([`resource_store`], decisions in [`core`]). Lists and streams read it.
-//! Every replica serves sidecars; only the leader changes Services and pods.
+//! Every replica serves sidecars; only the leader changes Services, pods and the status of resources.
 //!
 //! | task | owns | receives from | sends to | ends |
 //! |---|---|---|---|---|
-//! | operator.health, operator.metrics | listeners | HTTP | HTTP | stop |
+//! | operator.health, operator.metrics, operator.state | listeners | HTTP | HTTP | stop |
 //! | operator.identity | SVID, trust anchors | sentry, anchor file | watch channel | stop, or refused first SVID |
-//! | operator.watch.* (one per kind, and pods, of each watched namespace) | a watch | API server | store | stop |
+//! | operator.watch.* (one per kind, pods and Services, of each watched namespace) | a watch | API server | store | stop |
 //! | operator.secrets | requests and watches of Secrets | store, API server | store | stop |
 //! | operator.api | connections of sidecars | gRPC | store | at most 5 s after stop |
 //! | operator.webhook | connections of the API server | HTTPS | HTTPS | at most 20 s after stop |
 //! | operator.crd | – | trust anchors, API server | the CRD | stop |
+//! | operator.registration | token of the webhooks | trust anchors, lease, API server | their configuration, operator.webhook | stop |
+//! | operator.conditions | unwritten statuses | lease, store | API server, operator.events | stop |
 //! | operator.lease | the Lease | API server | watch channel | stop |
 //! | operator.services | workloads and due Services | lease, API server | API server | stop |
 //! | operator.uninjected-pods | – | lease, operator.watch.pods, API server | operator.events, metrics | stop |
@@ -37,6 +39,7 @@ pub mod report;
 pub mod resource_store;
 pub mod secrets;
 pub mod sidecar_page;
+pub mod sidecar_state;
 pub mod status;
 pub mod system_configuration;
 pub mod uninjected_pods;
@@ -67,6 +70,7 @@ use crate::core::service::{Mtls, WorkloadKind};
 use crate::grpc::Api;
 use crate::metrics::Metrics;
 use crate::pod_reader::PodReader;
+use crate::reconcile::conditions::Conditions;
 use crate::reconcile::services::Reconciler;
 use crate::reconcile::watchdog::Watchdog;
 use crate::reconcile::while_leading;
@@ -75,7 +79,9 @@ use crate::secrets::Secrets;
 use crate::sidecar_page::ImageTags;
 use crate::system_configuration::SystemConfiguration;
 use crate::watches::Watches;
+use crate::webhook::advice::Advisor;
 use crate::webhook::crd::Patcher;
+use crate::webhook::registration::Registration;
 
 /// Upstream's limit. Streams need at most 5 s of it, conversions 20 s.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(30);
@@ -170,19 +176,33 @@ impl Operator {
         Ok(())
     }
 
+    /// The port may be taken, because upstream's operator does not use it. Those of other flags are open by now.
+    async fn serve_state(&mut self) {
+        match admin::listen("127.0.0.1", self.config.args.state_port).await {
+            Ok(listener) => {
+                let router = sidecar_state::router(Arc::clone(&self.store));
+                self.tasks.spawn("operator.state", |stop| admin::serve_http(listener, router, stop));
+            }
+            Err(error) => tracing::warn!(%error, "`kubectl dapr` cannot ask this replica what sidecars were sent"),
+        }
+    }
+
     async fn start(&mut self, system: SystemConfiguration, targets: Targets) -> anyhow::Result<()> {
         let mtls = system.mtls;
         let workload = self.start_identity(system)?;
         let api = admin::listen(&self.config.args.listen_address, self.config.args.port).await?;
         self.start_watches();
         self.start_api(Incoming::new(api, Some(workload.server_mtls())));
+        let leading = self.start_lease();
         if self.config.webhooks {
-            self.start_webhook(&workload, targets.webhook).await?;
+            self.start_webhook(&workload, targets.webhook, leading.clone()).await?;
         } else {
             targets.webhook.ready();
             self.tasks.spawn("operator.webhook", |stop| hold(targets.webhook, stop));
         }
-        self.start_leader_work(mtls);
+        self.start_conditions(leading.clone());
+        self.start_leader_work(mtls, leading);
+        self.serve_state().await;
         let store = Arc::clone(&self.store);
         self.tasks.spawn("operator.ready", |stop| async move {
             let become_ready = async {
@@ -242,6 +262,9 @@ impl Operator {
                 let watches = watches.clone();
                 self.tasks.spawn(watch_name(kind), |stop| watches.watch_kind(kind, stop));
             }
+            if !self.config.args.disable_service_reconciler {
+                self.tasks.spawn("operator.watch.services", |stop| watches.clone().watch_services(stop));
+            }
             self.tasks.spawn("operator.watch.pods", |stop| watches.watch_pods(stop));
         }
         let secrets =
@@ -271,12 +294,22 @@ impl Operator {
         });
     }
 
-    async fn start_webhook(&mut self, workload: &Workload, target: runtime::health::Target) -> anyhow::Result<()> {
+    async fn start_webhook(
+        &mut self,
+        workload: &Workload,
+        target: runtime::health::Target,
+        leading: watch::Receiver<bool>,
+    ) -> anyhow::Result<()> {
         let args = &self.config.args;
         let listener = admin::listen(&args.webhook_server_listen_address, args.webhook_server_port).await?;
         let (tls, metrics) = (workload.server_auth_only(Alpn::Http11), self.metrics.webhook.clone());
-        self.tasks.spawn("operator.webhook", |stop| webhook::serve(listener, tls, metrics.clone(), stop));
+        let (token, token_rx) = watch::channel(None);
+        let advisor = Advisor::new(self.client.clone(), Arc::clone(&self.store), token_rx);
+        self.tasks.spawn("operator.webhook", |stop| webhook::serve(listener, tls, metrics.clone(), advisor, stop));
         let anchors = workload.trust_anchors_rx();
+        let (client, namespace) = (self.client.clone(), self.config.namespace.clone());
+        let registration = Registration { client, namespace, anchors: anchors.clone(), leading, token };
+        self.tasks.spawn("operator.registration", |stop| registration.run(stop));
         let events = self.events.clone();
         let patcher = Patcher::new(self.client.clone(), self.config.namespace.clone(), anchors, metrics)
             .on_contest(move |contest| events.report(contest.event()));
@@ -284,8 +317,16 @@ impl Operator {
         Ok(())
     }
 
-    fn start_leader_work(&mut self, mtls: Mtls) {
-        let leading = self.start_lease();
+    fn start_conditions(&mut self, leading: watch::Receiver<bool>) {
+        let (client, namespace) = (self.client.clone(), self.config.namespace.clone());
+        let (store, events) = (Arc::clone(&self.store), self.events.clone());
+        self.tasks.spawn("operator.conditions", |stop| async move {
+            let conditions = || Conditions::new(client.clone(), &namespace, Arc::clone(&store), events.clone());
+            while_leading(leading, stop, |term| conditions().run(term)).await
+        });
+    }
+
+    fn start_leader_work(&mut self, mtls: Mtls, leading: watch::Receiver<bool>) {
         let scopes = self.config.scopes().into_iter().map(|scope| scope.map(|namespace| namespace.to_string()));
         let scopes: Vec<Option<String>> = scopes.collect();
         if !self.config.args.disable_service_reconciler {

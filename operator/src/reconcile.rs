@@ -1,6 +1,7 @@
-//! The work of the leader: Services and the watchdog. Losing the Lease stops only this and the reports about pods
-//! without their sidecar; the API keeps running.
+//! The work of the leader: conditions of resources, Services and the watchdog. Losing the Lease stops only this and the
+//! reports about pods without their sidecar; the API keeps running.
 
+pub mod conditions;
 pub mod services;
 pub mod watchdog;
 mod workload;

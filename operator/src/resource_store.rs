@@ -5,6 +5,7 @@
 //! answered yet waits for a change of its namespace and kind.
 
 mod event_stream;
+mod manifests;
 mod secret_work;
 mod send_tracker;
 mod sizes;
@@ -26,17 +27,20 @@ use self::secret_work::{SecretWork, SecretWorkQueue};
 use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
 use crate::core::app_configuration::{Assignment, DaprPod};
+use crate::core::apps::Apps;
 use crate::core::index::{Caller, Effects, Found, Index, Listing, Phase, Stored, Synced};
 use crate::core::object::{Object, ObjectKey};
 use crate::core::object_problem::ProblemReport;
 use crate::core::object_version::ObjectVersion;
 use crate::core::old_versions::{Limits, Memory, Unsent};
+use crate::core::review::{Name, Resource, Snapshot};
 use crate::core::secret_index::SecretState;
 use crate::core::sidecars::StreamId;
 use crate::log_limit::limited_log;
 use crate::metrics::Metrics;
 
-pub use event_stream::EventStream;
+pub use event_stream::{EventStream, Queues};
+pub use manifests::Manifests;
 pub use send_tracker::SendTracker;
 pub use sizes::Sizes;
 
@@ -112,6 +116,7 @@ pub struct ResourceStore {
     metrics: Metrics,
     /// Limits log lines about requests, by namespace of the caller. Callers without identity share the key "".
     pub request_log: LogLimiter<String>,
+    pub manifests: Manifests,
 }
 
 impl ResourceStore {
@@ -127,11 +132,12 @@ impl ResourceStore {
             reports,
             metrics,
             request_log: limited_log(),
+            manifests: Manifests::default(),
         };
         (Arc::new(store), reported)
     }
 
-    fn now(&self) -> Uptime {
+    pub fn now(&self) -> Uptime {
         self.started.elapsed()
     }
 
@@ -164,6 +170,10 @@ impl ResourceStore {
         drop(state);
         for queue in woken {
             queue.wake();
+        }
+        // First lists, changed pods and answers about Secrets are among the reasons to wake calls.
+        if !effects.wakes.is_empty() || !effects.reports.is_empty() {
+            self.manifests.changed(namespace);
         }
         for kind in effects.wakes {
             shard.answers[kind.index()].notify_waiters();
@@ -437,16 +447,45 @@ impl ResourceStore {
         });
     }
 
-    /// Calls `visit` for each namespace with its index and a function that returns the queue length of a stream.
-    pub fn visit<T>(&self, mut visit: impl FnMut(&Namespace, &Index, &dyn Fn(StreamId) -> usize) -> T) -> Vec<T> {
+    pub fn read<T>(&self, namespace: &Namespace, read: impl FnOnce(&Index) -> T) -> T {
+        read(&self.shard(namespace).state.lock().index)
+    }
+
+    /// `None` until the pods are listed.
+    pub fn apps(&self, namespace: &Namespace) -> Option<Apps> {
+        Some(Apps {
+            pods: self.read(namespace, Index::pods)?,
+            with_service: self.manifests.apps_with_service(namespace),
+        })
+    }
+
+    /// Begins the review of a namespace. `None` until everything to which a resource can refer is listed.
+    pub fn snapshot(&self, namespace: &Namespace) -> Option<Snapshot> {
+        let manifests = self.manifests.begin_review(namespace);
+        let apps = self.apps(namespace)?;
+        self.read(namespace, |index| {
+            let resource = |(name, manifest): (Name, _)| Resource {
+                object: index.stored(name.0, &name.1).cloned(),
+                problem: index.problem(name.0, &name.1),
+                is_waiting: index.is_waiting(name.0, &name.1),
+                name,
+                manifest,
+            };
+            let is_listed = ApiKind::ALL.into_iter().all(|kind| kind == ApiKind::Subscription || index.is_synced(kind));
+            let resources = is_listed.then(|| manifests.into_iter().map(resource).collect())?;
+            Some(Snapshot { namespace: namespace.clone(), apps, resources })
+        })
+    }
+
+    /// Calls `visit` for each namespace.
+    pub fn visit<T>(&self, mut visit: impl FnMut(&Namespace, &Index, Queues<'_>) -> T) -> Vec<T> {
         let shards: Vec<_> = {
             let shards = self.shards.read();
             shards.by_namespace.iter().map(|(namespace, shard)| (namespace.clone(), Arc::clone(shard))).collect()
         };
         let visits = shards.into_iter().map(|(namespace, shard)| {
             let state = shard.state.lock();
-            let waiting = |stream| state.stream_queues.get(&stream).map_or(0, |queue| queue.length());
-            visit(&namespace, &state.index, &waiting)
+            visit(&namespace, &state.index, Queues(&state.stream_queues))
         });
         visits.collect()
     }

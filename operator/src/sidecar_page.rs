@@ -86,20 +86,14 @@ pub fn router(store: Arc<ResourceStore>, tags: ImageTags) -> Router {
 fn page(store: &ResourceStore, tags: &HashMap<Caller, String>) -> String {
     let mut text = "namespace\tapp id\taddress\tversion\tconfiguration\tstreams\twaiting\tbehind\n".to_owned();
     let mut lines = 0;
-    store.visit(|namespace, index, waiting| {
+    store.visit(|namespace, index, queues| {
         for (id, sidecar) in index.sidecars().iter() {
             if lines == LINES {
                 return;
             }
             lines += 1;
-            let (mut streams, mut queued) = (Vec::new(), 0);
-            for kind in ApiKind::ALL {
-                let of_kind: Vec<_> = sidecar.streams(kind).collect();
-                queued += of_kind.iter().map(|stream| waiting(*stream)).sum::<usize>();
-                if !of_kind.is_empty() {
-                    streams.push(kind.name());
-                }
-            }
+            let streams = ApiKind::ALL.into_iter().filter(|kind| sidecar.has_stream(*kind));
+            let (streams, queued) = (streams.map(ApiKind::name).collect::<Vec<_>>(), queues.waiting(sidecar));
             let address = id.address.map_or_else(|| "-".to_owned(), |address| address.to_string());
             let caller = Caller { namespace: namespace.clone(), sidecar: id.clone() };
             let version = tags.get(&caller).map_or("-", String::as_str);

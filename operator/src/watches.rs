@@ -1,4 +1,4 @@
-//! Watches the served kinds and pods, and passes changes to the store.
+//! Watches the served kinds, pods and the Services of apps, and passes changes to the store.
 //!
 //! [`informer`] handles failures. A kind counts as missing only after discovery confirmed it.
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use identity::Namespace;
 use informer::{Collection, Event, Informer, Key, Object};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::Client;
 use kube::api::ApiResource;
 use runtime::{BoxError, CancellationToken};
@@ -16,7 +16,9 @@ use serde::Deserialize;
 use crate::core::api_kind::ApiKind;
 use crate::core::app_configuration::{self, DaprPod};
 use crate::core::index::Stored;
+use crate::core::manifest::Manifest;
 use crate::core::object::ObjectKey;
+use crate::core::service;
 use crate::dynamic_resource::resource_of;
 use crate::metrics::Metrics;
 use crate::raw_object::RawObject;
@@ -43,18 +45,30 @@ impl Watches {
     pub async fn watch_kind(self, kind: ApiKind, stop: CancellationToken) -> Result<(), BoxError> {
         let informer = self.informer(kind.name(), Collection::new(&resource_of(kind)));
         let (store, namespace) = (self.store, self.namespace);
-        let reset = |stored| match &namespace {
-            Some(namespace) => store.reset_in(namespace, kind, stored),
-            None => store.reset(kind, stored),
+        let reset = |listed: Vec<(Stored, Manifest)>| {
+            let keyed = listed.into_iter().map(|(stored, manifest)| ((stored.key.clone(), manifest), stored));
+            let (manifests, stored) = keyed.unzip();
+            store.manifests.reset(namespace.as_ref(), kind, manifests);
+            match &namespace {
+                Some(namespace) => store.reset_in(namespace, kind, stored),
+                None => store.reset(kind, stored),
+            }
+            // A review in between has seen only the manifests.
+            store.manifests.all_changed();
         };
-        let on_event = |event: Event<Stored>| match event {
-            Event::Apply(stored) => store.apply(kind, stored),
+        let on_event = |event: Event<(Stored, Manifest)>| match event {
+            Event::Apply((stored, manifest)) => {
+                let key = stored.key.clone();
+                store.apply(kind, stored);
+                store.manifests.apply(kind, key, manifest);
+            }
             Event::Delete(key) => {
                 if let Some(key) = object_key(&key) {
                     store.delete(kind, &key);
+                    store.manifests.delete(kind, &key);
                 }
             }
-            Event::Reset(stored) => reset(stored),
+            Event::Reset(listed) => reset(listed),
             Event::Absent => {
                 tracing::warn!(
                     api_version = kind.api_version(),
@@ -64,7 +78,28 @@ impl Watches {
                 reset(Vec::new());
             }
         };
-        informer.run(|object| RawObject::from(object).stored(kind), on_event, stop).await;
+        let read = |object: &Object<'_>| {
+            Some((RawObject::from(object).stored(kind)?, Manifest::read(kind, object.json().get())))
+        };
+        informer.run(read, on_event, stop).await;
+        Ok(())
+    }
+
+    /// The Services of apps tell which apps exist, also while they have no pod.
+    pub async fn watch_services(self, stop: CancellationToken) -> Result<(), BoxError> {
+        let services = Collection::new(&ApiResource::erase::<Service>(&())).metadata_only();
+        let informer = self.informer("Service", services.with_labels(&format!("{}=true", service::LABEL)));
+        let (manifests, namespace) = (&self.store.manifests, self.namespace.as_ref());
+        let app_of = |key: &Key| {
+            Some(ObjectKey { name: key.name.strip_suffix(service::NAME_SUFFIX)?.to_owned(), ..object_key(key)? })
+        };
+        let on_event = |event| match event {
+            Event::Apply(app) => manifests.apply_service(app),
+            Event::Delete(key) => app_of(&key).iter().for_each(|app| manifests.delete_service(app)),
+            Event::Reset(apps) => manifests.reset_services(namespace, apps),
+            Event::Absent => {}
+        };
+        informer.run(|service| app_of(&service.key), on_event, stop).await;
         Ok(())
     }
 
@@ -134,7 +169,8 @@ struct EnabledPod {
 fn enabled_pod(object: &Object<'_>) -> Option<EnabledPod> {
     let key = object_key(&object.key)?;
     let PodHead { metadata } = serde_json::from_str(object.json().get()).ok()?;
-    let dapr_pod = app_configuration::dapr_pod(&key.name, &metadata.annotations)?;
+    let mut dapr_pod = app_configuration::dapr_pod(&key.name, &metadata.annotations)?;
     let uninjected = UninjectedPod::of(metadata.uid, &metadata.annotations, &metadata.labels);
+    dapr_pod.is_injected = uninjected.is_none();
     Some(EnabledPod { key, dapr_pod, uninjected })
 }

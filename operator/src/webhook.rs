@@ -1,10 +1,13 @@
-//! The conversion webhook for Subscriptions. Only the API server calls it.
+//! The conversion webhook for Subscriptions, and on the same port the webhooks of [`advice`]. Only the API server calls
+//! them.
 //!
-//! Every replica serves it with the operator's SVID. Objects that are converted only in part are logged and
+//! Every replica serves them with the operator's SVID. Objects that are converted only in part are logged and
 //! counted.
 
+pub mod advice;
 pub mod crd;
 pub mod metrics;
+pub mod registration;
 
 use std::sync::Arc;
 
@@ -18,6 +21,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use webhook_server::{Call, Handler, Limits, Received, Server, text};
 
+use self::advice::Advisor;
 use self::metrics::WebhookMetrics;
 use crate::core::conversion::{self, Answer, NoReview, PartialConversion};
 use crate::log_limit::limited_log;
@@ -36,10 +40,12 @@ pub async fn serve(
     listener: TcpListener,
     tls: Arc<ServerConfig>,
     metrics: WebhookMetrics,
+    advisor: Advisor,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
     let counters = metrics.server.clone();
-    let server = Server::new(Conversions::new(metrics), Limits::new(BODY_LIMIT, BODIES_LIMIT), counters);
+    let webhooks = Webhooks { conversions: Conversions::new(metrics), advisor };
+    let server = Server::new(webhooks, Limits::new(BODY_LIMIT, BODIES_LIMIT), counters);
     let shutdown = server.graceful_shutdown();
     let quiet = async {
         stop.cancelled().await;
@@ -49,7 +55,12 @@ pub async fn serve(
     Ok(())
 }
 
-pub struct Conversions {
+struct Webhooks {
+    conversions: Conversions,
+    advisor: Advisor,
+}
+
+struct Conversions {
     metrics: WebhookMetrics,
     /// Limits the conversions of large reviews.
     large: Semaphore,
@@ -58,7 +69,7 @@ pub struct Conversions {
 }
 
 impl Conversions {
-    pub fn new(metrics: WebhookMetrics) -> Self {
+    fn new(metrics: WebhookMetrics) -> Self {
         Self { metrics, large: Semaphore::new(CONVERSIONS_AT_ONCE), log: limited_log() }
     }
 
@@ -107,8 +118,11 @@ fn answer(body: &[u8]) -> Result<Answer, NoReview> {
     std::str::from_utf8(body).map_err(|_| NoReview).and_then(conversion::answer)
 }
 
-impl Handler for Conversions {
+impl Handler for Webhooks {
     async fn handle(&self, call: Call) -> Response<Bytes> {
+        if let Some(topic) = self.advisor.topic(call.head.uri.path()) {
+            return self.advisor.answer(topic, call).await;
+        }
         if call.head.uri.path() != "/convert" {
             return text(StatusCode::NOT_FOUND, "404 page not found");
         }
@@ -116,7 +130,7 @@ impl Handler for Conversions {
             return text(StatusCode::METHOD_NOT_ALLOWED, "reviews are posted");
         }
         match call.read().await {
-            Ok(body) => self.convert(body).await,
+            Ok(body) => self.conversions.convert(body).await,
             Err(error) => error.response(),
         }
     }

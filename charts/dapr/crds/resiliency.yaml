@@ -15,7 +15,24 @@ spec:
     singular: resiliency
   scope: Namespaced
   versions:
-  - name: v1alpha1
+  - additionalPrinterColumns:
+    - jsonPath: .status.conditions[0].status
+      name: Ready
+      type: string
+    - jsonPath: .status.sidecarsInScope
+      name: Sidecars-in-scope
+      type: integer
+    - jsonPath: .status.conditions[0].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.conditions[0].message
+      name: Message
+      type: string
+      priority: 1
+    name: v1alpha1
     schema:
       openAPIV3Schema:
         description: Policies for calls that fail, and the targets that use them.
@@ -178,6 +195,39 @@ spec:
             - policies
             - targets
             type: object
+          status:
+            description: Written by the operator, and not sent to sidecars.
+            properties:
+              conditions:
+                description: What the operator has found. Sidecars do not report whether they could load the resource.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      type: string
+                    message:
+                      description: The problems, each with its fix.
+                      type: string
+                    observedGeneration:
+                      description: The generation that was checked.
+                      type: integer
+                    reason:
+                      description: The worst problem, or `Valid`.
+                      type: string
+                    status:
+                      description: '`False` if the resource does not work as it is written.'
+                      type: string
+                    type:
+                      description: Always `Ready`.
+                      type: string
+                  type: object
+                type: array
+              sidecarsInScope:
+                description: Number of pods with an injected sidecar for which the resource is meant.
+                type: integer
+            type: object
         type: object
     served: true
     storage: true
+    subresources:
+      status: {}

@@ -15,7 +15,30 @@ spec:
     singular: subscription
   scope: Namespaced
   versions:
-  - name: v1alpha1
+  - additionalPrinterColumns:
+    - jsonPath: .spec.pubsubname
+      name: Pubsub
+      type: string
+    - jsonPath: .spec.topic
+      name: Topic
+      type: string
+    - jsonPath: .status.conditions[0].status
+      name: Ready
+      type: string
+    - jsonPath: .status.sidecarsInScope
+      name: Sidecars-in-scope
+      type: integer
+    - jsonPath: .status.conditions[0].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.conditions[0].message
+      name: Message
+      type: string
+      priority: 1
+    name: v1alpha1
     schema:
       openAPIV3Schema:
         description: A topic and the path that receives its events.
@@ -75,10 +98,66 @@ spec:
             - route
             - topic
             type: object
+          status:
+            description: Written by the operator, and not sent to sidecars.
+            properties:
+              conditions:
+                description: What the operator has found. Sidecars do not report whether they could load the resource.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      type: string
+                    message:
+                      description: The problems, each with its fix.
+                      type: string
+                    observedGeneration:
+                      description: The generation that was checked.
+                      type: integer
+                    reason:
+                      description: The worst problem, or `Valid`.
+                      type: string
+                    status:
+                      description: '`False` if the resource does not work as it is written.'
+                      type: string
+                    type:
+                      description: Always `Ready`.
+                      type: string
+                  type: object
+                type: array
+              sidecarsInScope:
+                description: Number of pods with an injected sidecar for which the resource is meant.
+                type: integer
+            type: object
         type: object
     served: true
     storage: false
-  - name: v2alpha1
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .spec.pubsubname
+      name: Pubsub
+      type: string
+    - jsonPath: .spec.topic
+      name: Topic
+      type: string
+    - jsonPath: .status.conditions[0].status
+      name: Ready
+      type: string
+    - jsonPath: .status.sidecarsInScope
+      name: Sidecars-in-scope
+      type: integer
+    - jsonPath: .status.conditions[0].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .status.conditions[0].message
+      name: Message
+      type: string
+      priority: 1
+    name: v2alpha1
     schema:
       openAPIV3Schema:
         description: A topic and the paths that receive its events.
@@ -170,12 +249,45 @@ spec:
               rule: has(self.routes) || has(self.route)
             - message: 'route and routes.default differ: they mean the same, so set one of them'
               rule: '!has(self.route) || !has(self.routes) || !has(self.routes.default) || self.route == self.routes.default'
+          status:
+            description: Written by the operator, and not sent to sidecars.
+            properties:
+              conditions:
+                description: What the operator has found. Sidecars do not report whether they could load the resource.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      type: string
+                    message:
+                      description: The problems, each with its fix.
+                      type: string
+                    observedGeneration:
+                      description: The generation that was checked.
+                      type: integer
+                    reason:
+                      description: The worst problem, or `Valid`.
+                      type: string
+                    status:
+                      description: '`False` if the resource does not work as it is written.'
+                      type: string
+                    type:
+                      description: Always `Ready`.
+                      type: string
+                  type: object
+                type: array
+              sidecarsInScope:
+                description: Number of pods with an injected sidecar for which the resource is meant.
+                type: integer
+            type: object
         type: object
         x-kubernetes-validations:
         - message: 'spec.scopes and scopes differ: they mean the same, so set one of them'
           rule: '!has(self.spec) || !has(self.spec.scopes) || !has(self.scopes) || self.spec.scopes == self.scopes'
     served: true
     storage: true
+    subresources:
+      status: {}
   conversion:
     strategy: Webhook
     webhook:

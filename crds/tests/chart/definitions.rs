@@ -1,5 +1,6 @@
 //! Compares our definitions with upstream's in the Go module of 1.19.0. `tests/differences.yaml` lists
-//! all deliberate differences. Descriptions are not compared, because ours are written anew.
+//! all deliberate differences but the status and its columns, which only ours have. Descriptions are not compared,
+//! because ours are written anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -20,6 +21,9 @@ struct Reviewed {
 
 static UPSTREAM: LazyLock<PathBuf> = LazyLock::new(|| programs::upstream::V1_19.crds().unwrap());
 
+const OF_THE_STATUS: [&str; 3] =
+    ["/additionalPrinterColumns/", "/subresources/status", "/openAPIV3Schema/properties/status/"];
+
 type Found = BTreeMap<(String, String), (Option<Value>, Option<Value>)>;
 
 #[test]
@@ -27,7 +31,8 @@ fn definitions_differ_from_upstreams_only_as_reviewed() {
     let mut found = Found::new();
     for definition in crds::definitions() {
         let upstream = flatten(&of_upstream(definition.file));
-        let ours = flatten(&definition.object);
+        let mut ours = flatten(&definition.object);
+        ours.retain(|path, _| !OF_THE_STATUS.iter().any(|part| path.contains(part)));
         let paths: BTreeSet<_> = upstream.keys().chain(ours.keys()).collect();
         for path in paths {
             let pair = (upstream.get(path).cloned(), ours.get(path).cloned());

@@ -138,8 +138,16 @@
 - object: Deployment/dapr-sidecar-injector
   path: /spec/template/spec/containers/dapr-sidecar-injector/env/DAPRCP_INJECTOR_ADVICE/*
   why: as the ValidatingWebhookConfiguration
+- object: ValidatingWebhookConfiguration/dapr-operator
+  why: the user who applies a resource gets warnings about the objects that it names and that do not exist
 
 # Rights that were added.
+- object: ClusterRole/dapr-operator-admin
+  path: /rules/admissionregistration.k8s.io/validatingwebhookconfigurations/dapr-operator/*
+  why: the operator writes the CA bundle and the paths of its own webhooks
+- object: "*Role/dapr-operator*"
+  path: /rules/dapr.io/*/status/*/patch
+  why: the operator writes the condition of each resource
 - object: "*Role/dapr-operator*"
   path: /rules//events/*/create
   why: the operator reports problems of an object as an Event

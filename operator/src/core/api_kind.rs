@@ -1,36 +1,30 @@
 //! The seven kinds that sidecars list and watch.
 
 use crds::go::Root;
+pub use rules::DaprKind as ApiKind;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ApiKind {
-    Component,
-    Configuration,
-    HttpEndpoint,
-    McpServer,
-    Resiliency,
-    /// Read as v2alpha1: the API server converts what is stored in v1alpha1.
-    Subscription,
-    WorkflowAccessPolicy,
-}
+/// How a kind is served to sidecars.
+pub trait Served: Copy {
+    /// The declaration of the kind.
+    fn root(self) -> &'static Root;
 
-impl ApiKind {
-    pub const ALL: [Self; 7] = [
-        Self::Component,
-        Self::Configuration,
-        Self::HttpEndpoint,
-        Self::McpServer,
-        Self::Resiliency,
-        Self::Subscription,
-        Self::WorkflowAccessPolicy,
-    ];
-
-    pub const fn index(self) -> usize {
-        self as usize
+    /// The beginning of an object in lists. Stream events leave it out.
+    fn type_prefix(self) -> String {
+        format!(r#"{{"kind":"{}","apiVersion":"{}","#, self.root().kind, self.root().api_version)
     }
 
-    /// The declaration of the kind.
-    pub const fn root(self) -> &'static Root {
+    /// Whether the operator must remember what each sidecar has of this kind. Sidecars neither poll these kinds nor
+    /// list them after a lost stream, and restart their runtime at every difference
+    /// (docs/compatibility/operator.md#remembered-kinds).
+    fn is_remembered(self) -> bool;
+
+    /// Whether streams get an event when a Secret is rotated. An HTTPEndpoint or Configuration would restart the
+    /// sidecar's runtime, so it gets the new value at its next start (docs/compatibility/operator.md#rotated-secrets).
+    fn pushes_rotated_secrets(self) -> bool;
+}
+
+impl Served for ApiKind {
+    fn root(self) -> &'static Root {
         match self {
             Self::Component => &crds::Component::ROOT,
             Self::Configuration => &crds::Configuration::ROOT,
@@ -42,37 +36,11 @@ impl ApiKind {
         }
     }
 
-    pub const fn name(self) -> &'static str {
-        self.root().kind
-    }
-
-    pub const fn plural(self) -> &'static str {
-        self.root().plural
-    }
-
-    pub const fn version(self) -> &'static str {
-        self.root().version
-    }
-
-    pub const fn api_version(self) -> &'static str {
-        self.root().api_version
-    }
-
-    /// The beginning of an object in lists. Stream events leave it out.
-    pub fn type_prefix(self) -> String {
-        format!(r#"{{"kind":"{}","apiVersion":"{}","#, self.name(), self.api_version())
-    }
-
-    /// Whether the operator must remember what each sidecar has of this kind. Sidecars neither poll these kinds nor
-    /// list them after a lost stream, and restart their runtime at every difference
-    /// (docs/compatibility/operator.md#remembered-kinds).
-    pub const fn is_remembered(self) -> bool {
+    fn is_remembered(self) -> bool {
         matches!(self, Self::Configuration | Self::HttpEndpoint | Self::Resiliency)
     }
 
-    /// Whether streams get an event when a Secret is rotated. An HTTPEndpoint or Configuration would restart the
-    /// sidecar's runtime, so it gets the new value at its next start (docs/compatibility/operator.md#rotated-secrets).
-    pub const fn pushes_rotated_secrets(self) -> bool {
+    fn pushes_rotated_secrets(self) -> bool {
         matches!(self, Self::Component | Self::McpServer)
     }
 }
@@ -82,9 +50,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_index_of_a_kind_is_its_place_in_the_list_of_all() {
-        for (place, kind) in ApiKind::ALL.into_iter().enumerate() {
-            assert_eq!(kind.index(), place);
+    fn each_kind_has_the_names_of_its_declaration() {
+        for kind in ApiKind::ALL {
+            let Root { kind: name, version, api_version, plural, .. } = *kind.root();
+            let names = (kind.name(), kind.version(), kind.api_version(), kind.plural());
+            assert_eq!(names, (name, version, api_version, plural));
         }
     }
 }

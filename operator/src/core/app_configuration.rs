@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use identity::AppId;
+use rules::sidecar::annotations::COMPONENTS;
 use runtime::is_truthy;
 
 /// The annotations of a Dapr-enabled pod that matter here.
@@ -14,11 +15,19 @@ use runtime::is_truthy;
 pub struct DaprPod {
     app_id: String,
     configuration: Option<String>,
+    /// Whether it brings pluggable components.
+    pub has_components: bool,
+    /// False if the pod asked for a sidecar and the injector added none.
+    pub is_injected: bool,
 }
 
 impl DaprPod {
     pub fn app_id(&self) -> &str {
         &self.app_id
+    }
+
+    pub fn configuration(&self) -> Option<&str> {
+        self.configuration.as_deref()
     }
 }
 
@@ -31,6 +40,8 @@ pub fn dapr_pod(pod: &str, annotations: &BTreeMap<String, String>) -> Option<Dap
     Some(DaprPod {
         app_id: get("dapr.io/app-id").unwrap_or(pod).to_owned(),
         configuration: get("dapr.io/config").and_then(first_name).map(ToOwned::to_owned),
+        has_components: get(COMPONENTS.key).is_some(),
+        is_injected: true,
     })
 }
 
@@ -117,6 +128,10 @@ impl AppConfigurations {
         } else {
             Assignment::NoPod
         }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &DaprPod> {
+        self.pods.values()
     }
 
     pub fn is_empty(&self) -> bool {

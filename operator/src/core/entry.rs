@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use identity::AppId;
 
-use super::api_kind::ApiKind;
+use super::Uptime;
+use super::api_kind::{ApiKind, Served as _};
 use super::object::{Object, Unreadable};
 use super::object_problem::{ObjectProblem, ProblemReport};
 use super::object_version::ObjectVersion;
@@ -58,6 +59,9 @@ pub struct Entry {
     missing_value: Option<MissingValue>,
     /// The last reported problem.
     reported: Option<ObjectProblem>,
+    pub reported_at: Uptime,
+    /// When streams were last sent a new version; zero if it is older than the first list.
+    pub changed_at: Uptime,
     /// `resourceVersion` of the stored object, also if that cannot be read.
     pub resource_version: String,
     /// Counts all versions of the namespace.
@@ -94,6 +98,8 @@ impl Entry {
             unreadable,
             missing_value: None,
             reported: None,
+            reported_at: Uptime::ZERO,
+            changed_at: Uptime::ZERO,
             memory: memory.clone(),
         }
     }
@@ -246,7 +252,7 @@ impl Entry {
         self.object.scopes.include(app)
     }
 
-    fn problem(&self) -> Option<ObjectProblem> {
+    pub fn problem(&self) -> Option<ObjectProblem> {
         let unreadable = self.unreadable.as_ref().map(|reason| ObjectProblem::Unreadable(Arc::clone(reason)));
         let invalid = || self.object.form(SidecarVersion::V1_19)?.withheld.clone().map(ObjectProblem::InvalidPolicy);
         unreadable.or_else(|| self.missing_value.clone().map(ObjectProblem::Unresolved)).or_else(invalid)
@@ -254,12 +260,13 @@ impl Entry {
 
     /// The current problem if it differs from the last reported one. Reports nothing while a Secret is being looked
     /// up.
-    pub fn report(&mut self, kind: ApiKind) -> Option<ProblemReport> {
+    pub fn report(&mut self, kind: ApiKind, now: Uptime) -> Option<ProblemReport> {
         let problem = self.problem();
         if problem == self.reported || (problem.is_none() && self.state == State::Waiting) {
             return None;
         }
         self.reported.clone_from(&problem);
+        self.reported_at = now;
         Some(ProblemReport { kind, key: self.object.key.clone(), uid: self.object.uid.clone(), problem })
     }
 }

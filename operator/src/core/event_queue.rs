@@ -64,6 +64,11 @@ impl EventQueue {
         Some(event)
     }
 
+    /// Names of the objects that the events are about.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.events.iter().map(|event| event.version.name())
+    }
+
     pub fn len(&self) -> usize {
         self.events.len()
     }

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::api_kind::ApiKind;
+use super::api_kind::{ApiKind, Served as _};
 use super::object_version::{Change, Event};
 use super::old_versions::Memory;
 use super::raw_json::raw_text;

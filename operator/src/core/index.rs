@@ -12,6 +12,7 @@
 mod delivery;
 mod objects;
 mod queries;
+mod receipts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,7 +22,7 @@ use identity::Namespace;
 
 use self::objects::Objects;
 use super::Uptime;
-use super::api_kind::ApiKind;
+use super::api_kind::{ApiKind, Served as _};
 use super::app_configuration::{AppConfigurations, DaprPod};
 use super::object::{AppIdentity, ObjectKey};
 use super::object_problem::ProblemReport;
@@ -30,6 +31,7 @@ use super::secret_index::SecretState;
 use super::sidecars::{SidecarId, Sidecars, StreamId};
 
 pub use objects::Stored;
+pub use receipts::Receipt;
 
 /// A sidecar that calls the API.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

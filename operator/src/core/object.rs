@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crds::go::{Field, GoType, METADATA, Unset};
+use crds::go::METADATA;
 use identity::{AppId, Namespace, SpiffeId};
 use serde_json::value::{RawValue, to_raw_value};
 
 use self::long_forms::LongForms;
 use self::references::resolve_rule;
-use super::api_kind::ApiKind;
+use super::api_kind::{ApiKind, Served as _};
 use super::go_encoder::{BadDuration, Encoder, LeftOut};
 use super::policy;
 use super::raw_json::{self, FieldError, RawMap, read_map, read_text, read_texts};
@@ -31,8 +31,6 @@ const GENERATION: LeftOut = (".metadata", "generation");
 /// Sidecars of 1.16 exit on a list of headers and on a textual timeout
 /// (docs/compatibility/operator.md#configurations-for-116).
 const UNREADABLE_FOR_1_16: [LeftOut; 2] = [(".spec.tracing.otel", "headers"), (".spec.tracing.otel", "timeout")];
-/// No kind has a status yet. Like metadata it is passed on, and its change is no event.
-const STATUS: Field = Field { key: "status", go_type: GoType::Raw, unset: Unset::Omit };
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectKey {
@@ -98,6 +96,7 @@ pub struct Object {
     pub resource_version: String,
     /// For Events about the object.
     pub uid: String,
+    pub generation: i64,
     pub scopes: Scopes,
     pub template: Template,
     /// For sidecars that cannot use `template`. Usually there are none.
@@ -166,7 +165,7 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
         expected: "JSON",
     })?;
     let mut members = read_map(raw, "(root)")?;
-    let Head { namespace, name, resource_version, uid } = read_head(&members)?;
+    let Head { namespace, name, resource_version, uid, generation } = read_head(&members)?;
     let namespace = Namespace::parse(&namespace).map_err(|_| FieldError {
         path: "metadata.namespace".to_owned(),
         found: format!("{namespace:?}"),
@@ -202,7 +201,7 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
         ApiKind::Component | ApiKind::McpServer | ApiKind::Subscription | ApiKind::WorkflowAccessPolicy => false,
     };
     let (key, scopes) = (ObjectKey { namespace, name }, Scopes::new(scopes));
-    Ok(Object { key, resource_version, uid, scopes, template, forms, is_repeatable })
+    Ok(Object { key, resource_version, uid, generation, scopes, template, forms, is_repeatable })
 }
 
 fn policy_forms(members: &RawMap<'_>) -> Result<Vec<Form>, FieldError> {
@@ -229,6 +228,7 @@ struct Head {
     name: String,
     resource_version: String,
     uid: String,
+    generation: i64,
 }
 
 fn read_head(members: &RawMap<'_>) -> Result<Head, FieldError> {
@@ -242,6 +242,7 @@ fn read_head(members: &RawMap<'_>) -> Result<Head, FieldError> {
         name: text("name")?,
         resource_version: text("resourceVersion")?,
         uid: text("uid")?,
+        generation: metadata.get("generation").and_then(|raw| raw.get().parse().ok()).unwrap_or_default(),
     })
 }
 
@@ -258,10 +259,9 @@ const fn left_out(kind: ApiKind) -> &'static [LeftOut] {
 /// Also returns whether the object refers to Secrets or to variables of the sidecar.
 fn encode(kind: ApiKind, mut members: RawMap<'_>, encoder: Encoder) -> Result<(Template, bool), FieldError> {
     let mut encoder = encoder.leave_out(&UNREAD).leave_out(left_out(kind));
-    members.retain(|key, _| key != "kind" && key != "apiVersion");
+    members.retain(|key, _| !["kind", "apiVersion", "status"].contains(&key.as_str()));
     encoder.literal(&kind.type_prefix());
     encoder.field("", members.remove(METADATA.key), &METADATA)?;
-    encoder.field(",", members.remove(STATUS.key), &STATUS)?;
     encoder.begin_body();
     encoder.members(",", &members, kind.root().fields)?;
     encoder.literal("}");

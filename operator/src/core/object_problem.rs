@@ -5,9 +5,13 @@ use std::sync::Arc;
 use identity::AppId;
 
 use super::api_kind::ApiKind;
+use super::condition::Problem;
 use super::object::ObjectKey;
 use super::sidecar_version::SidecarVersion;
-use super::template::MissingValue;
+use super::template::{Absence, MissingValue};
+
+/// Characters of a note. The name in a reference may have a megabyte.
+const LONGEST_NOTE: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ObjectProblem {
@@ -19,6 +23,53 @@ pub enum ObjectProblem {
     InvalidPolicy(Arc<str>),
     /// A sidecar was sent a WorkflowAccessPolicy without some grants. `reason` concerns the first of them.
     Withheld { app_id: AppId, version: SidecarVersion, reason: Arc<str> },
+}
+
+impl ObjectProblem {
+    /// For conditions and Events.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Unreadable(_) => "Unreadable",
+            Self::Unresolved(missing_value) => match missing_value.absence {
+                Absence::Secret | Absence::Late => "SecretMissing",
+                Absence::Key => "SecretKeyMissing",
+                Absence::Refused(_) => "SecretRefused",
+                Absence::Name => "SecretNameInvalid",
+                Absence::TooLarge => "SecretTooLarge",
+            },
+            Self::InvalidPolicy(_) => "InvalidPolicy",
+            Self::Withheld { .. } => "GrantWithheld",
+        }
+    }
+
+    pub fn to_problem(&self) -> Problem {
+        let note = match self {
+            Self::Unreadable(reason) => {
+                format!("{reason}. Sidecars keep the last version that could be read; new ones go without the field")
+            }
+            Self::Unresolved(missing_value) => {
+                let fix = match missing_value.absence {
+                    Absence::Secret => format!("; create it in this namespace with the key {:?}", missing_value.key),
+                    Absence::Key => "; add the key, or correct secretKeyRef.key".to_owned(),
+                    Absence::Late | Absence::Refused(_) | Absence::Name | Absence::TooLarge => String::new(),
+                };
+                format!("{missing_value}{fix}. The last known value, if any, is served")
+            }
+            Self::InvalidPolicy(reason) => format!(
+                "{reason}. daprd 1.19 would skip the whole policy, so it gets only the valid grants within the limits \
+                 and denies other calls. Correct or split the policy"
+            ),
+            Self::Withheld { app_id, version, reason } => {
+                let cause = if *version == SidecarVersion::Unknown {
+                    "The version of the sidecar is unknown: give the daprd image its version as tag"
+                } else {
+                    "The sidecar is too old for this policy"
+                };
+                format!("{reason}. A sidecar of {app_id} does not get such grants and denies their calls. {cause}")
+            }
+        };
+        Problem { is_error: true, reason: self.reason(), note: note.chars().take(LONGEST_NOTE).collect() }
+    }
 }
 
 /// A new problem with an object, or the end of one.

@@ -16,7 +16,7 @@ const METRICS_PORT: i32 = 9090;
 const GRPC_PORT: i32 = 50001;
 const INTERNAL_GRPC_PORT: i32 = 50002;
 const HTTP_PORT: i32 = 3500;
-const NAME_SUFFIX: &str = "-dapr";
+pub const NAME_SUFFIX: &str = "-dapr";
 
 /// Label of every such Service.
 pub const LABEL: &str = "dapr.io/enabled";

@@ -6,6 +6,7 @@
 //! received once the connection outlived it by a minute. If the connection breaks earlier, the event is sent again.
 
 mod sidecar;
+mod timeline;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -73,7 +74,11 @@ impl Sidecars {
     }
 
     pub fn open(&mut self, id: &SidecarId, kind: ApiKind, stream: StreamId, now: Uptime) {
-        self.get_or_add(id, now).open_stream(kind, stream);
+        let sidecar = self.get_or_add(id, now);
+        if !sidecar.has_stream(kind) {
+            sidecar.timeline_mut(kind).connected(now);
+        }
+        sidecar.open_stream(kind, stream);
     }
 
     pub fn close(&mut self, id: &SidecarId, kind: ApiKind, stream: StreamId, now: Uptime) {
@@ -81,6 +86,9 @@ impl Sidecars {
             return;
         };
         sidecar.close_stream(kind, stream, now);
+        if !sidecar.has_stream(kind) {
+            sidecar.timeline_mut(kind).disconnected(now);
+        }
         if sidecar.is_idle() {
             self.idle.push_back((now, id.clone()));
         }

@@ -1,5 +1,6 @@
 //! The events of one stream, from the index to the connection of the sidecar.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -8,11 +9,11 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use super::{ResourceStore, Shard};
-use crate::core::api_kind::ApiKind;
+use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::event_queue::EventQueue;
 use crate::core::index::{Caller, Sent};
 use crate::core::object_version::Event;
-use crate::core::sidecars::StreamId;
+use crate::core::sidecars::{Sidecar, StreamId};
 
 /// Events that wait until the connection takes them.
 #[derive(Debug)]
@@ -35,9 +36,26 @@ impl StreamQueue {
     pub fn wake(&self) {
         self.waker.wake();
     }
+}
 
-    pub fn length(&self) -> usize {
-        self.events.lock().len()
+/// The queues of the streams of a namespace.
+#[derive(Clone, Copy)]
+pub struct Queues<'a>(pub(super) &'a HashMap<StreamId, Arc<StreamQueue>>);
+
+impl Queues<'_> {
+    /// Number of the events that the sidecar has not read.
+    pub fn waiting(self, sidecar: &Sidecar) -> usize {
+        let streams = ApiKind::ALL.into_iter().flat_map(|kind| sidecar.streams(kind));
+        streams.filter_map(|stream| self.0.get(&stream)).map(|queue| queue.events.lock().len()).sum()
+    }
+
+    /// Names of the objects that those of a kind are about.
+    pub fn names(self, sidecar: &Sidecar, kind: ApiKind) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for queue in sidecar.streams(kind).filter_map(|stream| self.0.get(&stream)) {
+            names.extend(queue.events.lock().names().map(ToOwned::to_owned));
+        }
+        names
     }
 }
 

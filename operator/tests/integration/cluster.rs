@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use kube::client::Body;
+use operator::core::api_kind::ApiKind;
 use operator::metrics::Metrics;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
@@ -221,9 +222,9 @@ impl Cluster {
     /// The answer of discovery for every group: all resources that exist.
     fn discovery(&self) -> String {
         let world = self.world.lock();
-        let served = ["deployments", "statefulsets", "rollouts", "services", "pods"].iter();
-        let resources =
-            served.filter(|plural| !world.absent.contains(**plural)).map(|plural| json!({ "name": plural }));
+        let served = ["deployments", "statefulsets", "rollouts", "services", "pods"].into_iter().map(str::to_owned);
+        let served = served.chain(ApiKind::ALL.map(|kind| format!("{}/status", kind.plural())));
+        let resources = served.filter(|plural| !world.absent.contains(plural)).map(|plural| json!({ "name": plural }));
         json!({ "kind": "APIResourceList", "resources": resources.collect::<Vec<_>>() }).to_string()
     }
 
@@ -267,7 +268,7 @@ impl Cluster {
                         (200, body.to_string())
                     }
                     "PATCH" => {
-                        let patched = with_labels(present, &body["metadata"]["labels"]);
+                        let patched = patched(present, &body);
                         self.put(&key.0, patched.clone());
                         (200, patched.to_string())
                     }
@@ -343,8 +344,12 @@ fn key_of(plural: &str, object: &Value) -> Key {
     (plural.to_owned(), text("namespace"), text("name"))
 }
 
-fn with_labels(mut object: Value, labels: &Value) -> Value {
-    for (label, value) in labels.as_object().unwrap() {
+/// Takes only labels and the status from the patch.
+fn patched(mut object: Value, patch: &Value) -> Value {
+    if let Some(status) = patch.get("status") {
+        object["status"] = status.clone();
+    }
+    for (label, value) in patch["metadata"]["labels"].as_object().into_iter().flatten() {
         object["metadata"]["labels"][label] = value.clone();
     }
     object

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crds::go::{Field, GoType};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta, OwnerReference, Time};
-use operator::core::api_kind::ApiKind;
+use operator::core::api_kind::{ApiKind, Served as _};
 use operator::core::object;
 use operator::core::sidecar_version::SidecarVersion;
 use proptest::prelude::*;
@@ -37,7 +37,10 @@ fn schema_of(kind: ApiKind) -> Value {
     let definition = definitions.iter().find(|definition| definition.object["spec"]["names"]["kind"] == kind.name());
     let versions = definition.expect("every kind has a definition").object["spec"]["versions"].as_array().unwrap();
     let version = versions.iter().find(|candidate| candidate["name"] == kind.version());
-    version.expect("the version is declared")["schema"]["openAPIV3Schema"].clone()
+    let mut schema = version.expect("the version is declared")["schema"]["openAPIV3Schema"].clone();
+    // Sidecars do not get it.
+    schema["properties"].as_object_mut().unwrap().remove("status");
+    schema
 }
 
 fn schema_type(schema: &Value) -> &str {

@@ -1,9 +1,13 @@
-//! The conversion webhook over real TLS, as the API server calls it.
+//! The webhooks over real TLS, as the API server calls them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use operator::core::api_kind::ApiKind;
+use operator::metrics::Metrics;
+use operator::resource_store::ResourceStore;
+use operator::webhook::advice::Advisor;
 use operator::webhook::metrics::WebhookMetrics;
 use operator::webhook::serve;
 use prometheus_client::registry::Registry;
@@ -11,9 +15,11 @@ use runtime::CancellationToken;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
+use testkit::api_server::ApiServer;
 use testkit::ca::TestCa;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -36,7 +42,12 @@ impl Rig {
         let (mut registry, metrics) = (Registry::default(), WebhookMetrics::default());
         metrics.register(&mut registry);
         let mut task = JoinSet::new();
-        let serving = serve(listener, Arc::new(server), metrics, CancellationToken::new());
+        let (cluster, (store, _reports)) = (ApiServer::new(), ResourceStore::new(Metrics::default()));
+        cluster.serve("/api/v1", "secrets");
+        cluster.put("secrets", "shop", "present", &json!({}));
+        store.reset(ApiKind::Component, Vec::new());
+        let advisor = Advisor::new(cluster.client(), store, watch::channel(Some("token".to_owned())).1);
+        let serving = serve(listener, Arc::new(server), metrics, advisor, CancellationToken::new());
         task.spawn(async move { serving.await.unwrap() });
         Self { address, tls: Arc::new(client), registry, _task: task }
     }
@@ -100,5 +111,21 @@ async fn a_request_without_a_review_gets_an_http_error() {
         ("POST", "/other", b"", "HTTP/1.1 404 Not Found"),
     ] {
         assert_eq!(rig.send(method, path, body).await.0, status);
+    }
+}
+
+#[tokio::test]
+async fn only_a_review_with_the_token_learns_which_secrets_are_missing() {
+    let rig = Rig::start().await;
+    let settings =
+        ["present", "absent"].map(|name| json!({ "name": name, "secretKeyRef": { "name": name, "key": "k" } }));
+    let object = json!({ "apiVersion": "dapr.io/v1alpha1", "kind": "Component", "spec": { "metadata": settings } });
+    let review = json!({ "request": { "uid": "u", "namespace": "shop", "object": object } }).to_string();
+    let answer: Value = serde_json::from_str(&rig.send("POST", "/secrets/token", review.as_bytes()).await.1).unwrap();
+    let [warning] = &answer["response"]["warnings"].as_array().unwrap()[..] else { panic!("{answer}") };
+    assert!(warning.as_str().unwrap().contains("no Secret \"absent\" in namespace \"shop\" yet; unless"), "{warning}");
+    assert_eq!((&answer["response"]["uid"], &answer["response"]["allowed"]), (&json!("u"), &json!(true)));
+    for path in ["/secrets/tokem", "/secrets/toke", "/secrets/", "/secrets", "/references/x"] {
+        assert_eq!(rig.send("POST", path, b"").await.0, "HTTP/1.1 404 Not Found", "{path}");
     }
 }

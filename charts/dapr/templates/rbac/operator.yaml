@@ -15,6 +15,13 @@ rules:
   resources: ["customresourcedefinitions"]
   verbs: ["get", "patch"]
   resourceNames: ["subscriptions.dapr.io"]
+{{- if ne $.V.dapr_sidecar_injector.advice "none" }}
+# It writes the paths and the CA bundle of its validating webhooks, too.
+- apiGroups: ["admissionregistration.k8s.io"]
+  resources: ["validatingwebhookconfigurations"]
+  verbs: ["get", "patch"]
+  resourceNames: ["dapr-operator"]
+{{- end }}
 {{- if $watchdog }}
 # The watchdog evicts only pods that the injector's webhook selects. Others would come back without a sidecar.
 - apiGroups: ["admissionregistration.k8s.io"]
@@ -72,6 +79,10 @@ dict "global" . "secrets" bool "watchdog" bool "reconciler" bool "upstreams" tex
 - apiGroups: ["dapr.io"]
   resources: ["components", "configurations", "subscriptions", "resiliencies", "httpendpoints", "mcpservers", "workflowaccesspolicies"]
   verbs: ["list", "watch"]
+- apiGroups: ["dapr.io"]
+  resources:
+    ["components/status", "configurations/status", "subscriptions/status", "resiliencies/status", "httpendpoints/status", "mcpservers/status", "workflowaccesspolicies/status"]
+  verbs: ["patch"]
 - apiGroups: [""]
   resources: ["pods"]
   verbs: ["get", "list", "watch"{{ if .global.operator.watchdogCanPatchPodLabels }}, "patch"{{ end }}]

@@ -8,7 +8,7 @@ use identity::AppId;
 use super::objects::ObjectChange;
 use super::{Effects, Index};
 use crate::core::Uptime;
-use crate::core::api_kind::ApiKind;
+use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::entry::{State, Transition};
 use crate::core::object_version::{Change, Event, ObjectVersion};
 use crate::core::sidecars::{SidecarCopy, SidecarId};

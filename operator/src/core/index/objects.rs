@@ -78,6 +78,12 @@ impl Objects {
         objects.unreadable.len() + objects.entries.values().filter(|entry| entry.is_unreadable()).count()
     }
 
+    pub fn problem(&self, kind: ApiKind, name: &str) -> Option<ObjectProblem> {
+        let objects = &self.kinds[kind.index()];
+        let unreadable = || objects.unreadable.get(name).cloned().map(ObjectProblem::Unreadable);
+        objects.entries.get(name).map_or_else(unreadable, Entry::problem)
+    }
+
     /// Names of the known objects that a list lacks.
     pub fn unlisted(&self, kind: ApiKind, listed: &[Stored]) -> Vec<String> {
         let objects = &self.kinds[kind.index()];
@@ -194,10 +200,13 @@ impl Objects {
         let (was_waiting, was_complete) = (entry.state == State::Waiting, entry.is_complete());
         let rendered = entry.object.template.render(|secret, key| secrets.look_up(secret, key));
         let transition = entry.set_rendered(kind, rendered);
+        if transition.as_ref().is_some_and(|transition| !transition.withdraws_only) {
+            entry.changed_at = effects.now;
+        }
         if was_waiting && entry.state != State::Waiting {
             effects.wakes.insert(kind);
         }
-        effects.reports.extend(entry.report(kind));
+        effects.reports.extend(entry.report(kind, effects.now));
         let ends_unresolved = !was_complete && entry.is_complete();
         Some(ObjectChange { name, transition, ends_unresolved, was_unreadable: false })
     }

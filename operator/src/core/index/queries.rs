@@ -6,10 +6,11 @@ use identity::AppId;
 
 use super::{Found, Index, Listing, Phase};
 use crate::core::Uptime;
-use crate::core::api_kind::ApiKind;
-use crate::core::app_configuration::Assignment;
+use crate::core::api_kind::{ApiKind, Served as _};
+use crate::core::app_configuration::{Assignment, DaprPod};
 use crate::core::entry::State;
 use crate::core::object::Object;
+use crate::core::object_problem::ObjectProblem;
 use crate::core::object_version::ObjectVersion;
 use crate::core::old_versions::Memory;
 use crate::core::sidecars::{SidecarCopy, SidecarId, Sidecars};
@@ -47,6 +48,9 @@ impl Index {
         let sidecar = self.sidecars.get_or_add(id, now);
         if phase == Phase::Start {
             sidecar.set_unresolved(kind, unresolved);
+            sidecar.timeline_mut(kind).started(now);
+        } else if !kind.is_remembered() {
+            sidecar.timeline_mut(kind).listed(now);
         }
         match (kind.is_remembered(), phase) {
             (true, Phase::Start) => sidecar.receive_first_list(kind, &shown),
@@ -98,12 +102,31 @@ impl Index {
         self.objects.entries(kind).get(name).map(|entry| &entry.object)
     }
 
+    pub fn names(&self, kind: ApiKind) -> impl Iterator<Item = &str> {
+        self.objects.entries(kind).keys().map(|name| &**name)
+    }
+
+    pub fn problem(&self, kind: ApiKind, name: &str) -> Option<ObjectProblem> {
+        self.objects.problem(kind, name)
+    }
+
+    /// Whether a Secret of the object is being looked up.
+    pub fn is_waiting(&self, kind: ApiKind, name: &str) -> bool {
+        self.objects.entries(kind).get(name).is_some_and(|entry| entry.state == State::Waiting)
+    }
+
+    /// `None` until the pods are listed.
+    pub fn pods(&self) -> Option<Vec<DaprPod>> {
+        self.pods_synced.then(|| self.pods.iter().cloned().collect())
+    }
+
     /// To be called when a sidecar got its Configuration at its start.
     pub fn configured(&mut self, id: &SidecarId, name: &str, given: Option<&Arc<ObjectVersion>>, now: Uptime) {
         let sidecar = self.sidecars.get_or_add(id, now);
         sidecar.request_configuration(name);
         if let Some(version) = given {
             sidecar.receive(ApiKind::Configuration, version);
+            sidecar.timeline_mut(ApiKind::Configuration).started(now);
         }
     }
 

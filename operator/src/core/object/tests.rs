@@ -82,7 +82,7 @@ fn fields_of_a_newer_definition_arrive_at_every_level_and_in_every_form() {
     let object = stored(1, 1);
     for sent in [text(&object).into(), object.form(SidecarVersion::V1_16).unwrap().json.clone()] {
         let sent = std::str::from_utf8(&sent).unwrap();
-        assert!(sent.contains(r#""shard":1},"status":{"seen":1},"spec":"#), "{sent}");
+        assert!(sent.contains(r#""shard":1},"spec":"#) && !sent.contains("status"), "{sent}");
         assert!(sent.ends_with(r#","retry":[null]}},"later":1.0},"tier":"\u003c"}"#), "{sent}");
     }
     assert!(object.has_same_spec(&stored(2, 1)) && !object.has_same_spec(&stored(1, 2)));

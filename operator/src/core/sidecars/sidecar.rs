@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use identity::AppId;
 
+use super::timeline::Timeline;
 use crate::core::Uptime;
-use crate::core::api_kind::ApiKind;
+use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::object_version::{Change, Event, ObjectVersion};
 
 /// Longest time until a broken connection is noticed: HTTP/2 pings every 30 s, 20 s to answer.
@@ -124,6 +125,8 @@ pub struct Sidecar {
     is_inherited: bool,
     /// Since when there is no stream; without meaning while there is one.
     idle_since: Uptime,
+    /// In the order of [`ApiKind::ALL`].
+    timelines: Box<[Timeline; ApiKind::ALL.len()]>,
 }
 
 impl Sidecar {
@@ -139,6 +142,22 @@ impl Sidecar {
 
     pub fn has_stream(&self, kind: ApiKind) -> bool {
         self.streams(kind).next().is_some()
+    }
+
+    pub fn timeline(&self, kind: ApiKind) -> &Timeline {
+        &self.timelines[kind.index()]
+    }
+
+    pub fn timeline_mut(&mut self, kind: ApiKind) -> &mut Timeline {
+        &mut self.timelines[kind.index()]
+    }
+
+    /// When the last event about an object of a remembered kind was handed to a connection.
+    pub fn event_sent_at(&self, kind: ApiKind, name: &str) -> Option<Uptime> {
+        let Certainty::InFlight(deliveries) = &self.known.get(&kind)?.get(name)?.certainty else {
+            return None;
+        };
+        deliveries.iter().filter_map(|delivery| delivery.sent_at).min()
     }
 
     /// Name of the Configuration that the sidecar requested from this replica.

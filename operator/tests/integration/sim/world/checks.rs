@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use identity::AppId;
-use operator::core::api_kind::ApiKind;
+use operator::core::api_kind::{ApiKind, Served as _};
 use operator::core::index::{Index, Listing, Phase, Synced};
 use operator::core::secret_index::SecretState;
 use operator::core::sidecars::SidecarId;

@@ -1,0 +1,214 @@
+//! Reports the problems of resources on them: in their status, and by Events.
+//!
+//! A namespace is reviewed as a whole, soon after one of its resources, Secrets or apps has changed. Only a status that
+//! differs is written. With CRDs that have no status, or without the right to write it, there are only the Events.
+
+mod rollout;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use identity::Namespace;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use kube::api::{Patch, PatchParams};
+use runtime::CancellationToken;
+use runtime::events::{Events, Report, Severity};
+use runtime::log_limiter::LogLimiter;
+use serde_json::json;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout};
+
+use self::rollout::Rollout;
+use crate::core::api_kind::ApiKind;
+use crate::core::object::ObjectKey;
+use crate::core::problem_events::{News, ProblemEvents};
+use crate::core::review::{Name, review};
+use crate::core::status_queue::{StatusQueue, Write};
+use crate::dynamic_resource::{dynamic_api, reference_to, resource_of};
+use crate::log_limit::limited_log;
+use crate::raw_object::RawObject;
+use crate::resource_store::ResourceStore;
+
+/// Pause between two writes.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Pause while there is nothing to write.
+const IDLE: Duration = Duration::from_millis(250);
+/// Writes under way. A webhook may hold up those of some resources.
+const AT_ONCE: usize = 16;
+/// Limit of one API call.
+const CALL_LIMIT: Duration = Duration::from_secs(5);
+/// How often discovery is asked which kinds have a status.
+const DISCOVER_EVERY: Duration = Duration::from_secs(30);
+/// The pause after the review of a namespace is this many times as long as the review.
+const REST: u32 = 20;
+const MANAGER: &str = "dapr-operator";
+
+pub struct Conditions {
+    client: Client,
+    store: Arc<ResourceStore>,
+    events: Events,
+    rollout: Rollout,
+    /// The kinds whose CRD has a status.
+    kinds: BTreeSet<ApiKind>,
+    queue: StatusQueue,
+    reported: ProblemEvents,
+    writes: JoinSet<(Namespace, Name, Result<(), WriteError>)>,
+    is_forbidden: bool,
+    log: LogLimiter<Namespace>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum WriteError {
+    #[error("no answer within {CALL_LIMIT:?}")]
+    Timeout,
+    #[error(transparent)]
+    Api(#[from] kube::Error),
+}
+
+impl Conditions {
+    /// `namespace`: that of the operator.
+    pub fn new(client: Client, namespace: &Namespace, store: Arc<ResourceStore>, events: Events) -> Self {
+        Self {
+            rollout: Rollout::new(client.clone(), namespace),
+            client,
+            store,
+            events,
+            kinds: BTreeSet::new(),
+            queue: StatusQueue::default(),
+            reported: ProblemEvents::default(),
+            writes: JoinSet::new(),
+            is_forbidden: false,
+            log: limited_log(),
+        }
+    }
+
+    pub async fn run(mut self, stop: CancellationToken) {
+        let work = async {
+            self.store.manifests.all_changed();
+            loop {
+                self.discover().await;
+                let until = Instant::now() + DISCOVER_EVERY;
+                while Instant::now() < until {
+                    self.review_due().await;
+                    sleep(if self.write_next().await { PAUSE } else { IDLE }).await;
+                }
+                self.queue.sweep(self.store.now());
+                self.reported.sweep(self.store.now());
+            }
+        };
+        stop.run_until_cancelled(work).await;
+    }
+
+    /// Keeps what is known if discovery fails.
+    async fn discover(&mut self) {
+        let before = self.kinds.clone();
+        for api_version in BTreeSet::from(ApiKind::ALL.map(ApiKind::api_version)) {
+            let Ok(Ok(list)) = timeout(CALL_LIMIT, self.client.list_api_group_resources(api_version)).await else {
+                continue;
+            };
+            let with_status: Vec<_> = list.resources.iter().filter_map(|it| it.name.strip_suffix("/status")).collect();
+            self.kinds.retain(|kind| kind.api_version() != api_version);
+            let of_version = ApiKind::ALL.into_iter().filter(|kind| kind.api_version() == api_version);
+            self.kinds.extend(of_version.filter(|kind| with_status.contains(&kind.plural())));
+        }
+        if self.kinds != before {
+            self.store.manifests.all_changed();
+        }
+    }
+
+    /// Returns when it is time for the next write.
+    async fn review_due(&mut self) {
+        let begun = Instant::now();
+        for namespace in self.store.manifests.due() {
+            self.review(&namespace).await;
+            if begun.elapsed() >= IDLE {
+                return;
+            }
+        }
+    }
+
+    async fn review(&mut self, namespace: &Namespace) {
+        let begun = Instant::now();
+        let Some(snapshot) = self.store.snapshot(namespace) else { return };
+        let verdicts = match spawn_blocking(|| review(snapshot)).await {
+            Ok(verdicts) => verdicts,
+            Err(error) => return tracing::error!(%error, %namespace, "review of resources panicked"),
+        };
+        let now = self.store.now();
+        let (news, again) = self.reported.news(namespace, &verdicts, now);
+        for news in news {
+            self.events.report(event(namespace, news));
+        }
+        self.queue.set(namespace, verdicts.into_iter().filter(|verdict| self.kinds.contains(&verdict.name.0)));
+        self.store.manifests.end_review(namespace, begun.elapsed() * REST, again.map(|at| at.saturating_sub(now)));
+    }
+
+    /// Returns whether a write was due.
+    async fn write_next(&mut self) -> bool {
+        while let Some(ended) = self.writes.try_join_next() {
+            if let Ok((namespace, name, Err(error))) = ended {
+                self.failed(&namespace, &name, &error);
+            }
+        }
+        if self.writes.len() >= AT_ONCE || !self.queue.has_due(self.store.now()) || self.rollout.is_under_way().await {
+            return false;
+        }
+        if let Some((namespace, next)) = self.queue.next(self.store.now())
+            && self.store.manifests.begin_write(&namespace, &next.name, next.status.digest())
+        {
+            let client = self.client.clone();
+            self.writes.spawn(async move {
+                let written = write(client, &namespace, &next).await;
+                (namespace, next.name, written)
+            });
+        }
+        true
+    }
+
+    fn failed(&mut self, namespace: &Namespace, (kind, name): &Name, error: &WriteError) {
+        // The review puts the write back into the queue, unless the resource is gone.
+        self.store.manifests.changed(namespace);
+        match error {
+            // Admission control may answer 403 too, for a single resource.
+            WriteError::Api(kube::Error::Api(status))
+                if status.code == 403 && status.message.contains("cannot patch") =>
+            {
+                self.queue.forbid(namespace, self.store.now());
+                if !std::mem::replace(&mut self.is_forbidden, true) {
+                    tracing::info!(%namespace, "permission to write the status of resources is missing, creating only Events");
+                }
+            }
+            // The resource was deleted or created again.
+            WriteError::Api(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
+            _ => {
+                if let Some(left_out) = self.log.next(namespace.clone()) {
+                    let (kind, name) = (kind.name(), &**name);
+                    tracing::warn!(%error, %namespace, kind, name, left_out, "status of a resource cannot be written, retrying");
+                }
+            }
+        }
+    }
+}
+
+async fn write(client: Client, namespace: &Namespace, write: &Write) -> Result<(), WriteError> {
+    let Write { name: (kind, name), manifest, status, .. } = write;
+    let status = status.to_json(manifest.status.as_ref(), &format!("{:.0}", Timestamp::now()));
+    // With the UID, a new resource of the same name does not get it.
+    let patch = Patch::Merge(json!({ "metadata": { "uid": manifest.uid }, "status": status }));
+    let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    let api = dynamic_api::<RawObject>(client, &resource_of(*kind), Some(namespace.as_str()));
+    timeout(CALL_LIMIT, api.patch_status(name, &params, &patch)).await.map_err(|_elapsed| WriteError::Timeout)??;
+    Ok(())
+}
+
+fn event(namespace: &Namespace, (verdict, problem): News<'_>) -> Report {
+    let (kind, name) = &verdict.name;
+    let key = ObjectKey { namespace: namespace.clone(), name: name.to_string() };
+    let (severity, reason, note) = match problem {
+        Some(problem) => (Severity::Warning, problem.reason, problem.note.clone()),
+        None => (Severity::Normal, "Resolved", "What was reported before is in order again".to_owned()),
+    };
+    Report { about: reference_to(*kind, &key, &verdict.manifest.uid), severity, reason, note }
+}

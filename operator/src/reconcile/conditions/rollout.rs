@@ -1,0 +1,57 @@
+//! Finds out whether replicas of another release of the operator are running.
+//!
+//! Upstream's operator sends every write of a resource to its sidecars, also that of a status, and some of them then
+//! reopen a Subscription or restart. So no status is written during an upgrade or a rollback.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use identity::Namespace;
+use informer::{Collection, Object, list};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use kube::api::ApiResource;
+use tokio::time::{Instant, timeout};
+
+use super::CALL_LIMIT;
+
+/// How long an answer holds. A new replica needs longer to get its first sidecar.
+const HOLDS_FOR: Duration = Duration::from_secs(2);
+
+pub struct Rollout {
+    client: Client,
+    replicas: Collection,
+    checked_at: Option<Instant>,
+    is_under_way: bool,
+}
+
+impl Rollout {
+    pub fn new(client: Client, namespace: &Namespace) -> Self {
+        let pods = Collection::new(&ApiResource::erase::<Pod>(&())).in_namespace(Some(namespace.as_str()));
+        let replicas = pods.with_labels("app=dapr-operator").with_fields("status.phase=Running").metadata_only();
+        Self { client, replicas, checked_at: None, is_under_way: false }
+    }
+
+    /// If the pods cannot be listed, the last answer holds.
+    pub async fn is_under_way(&mut self) -> bool {
+        if self.checked_at.is_none_or(|at| at.elapsed() >= HOLDS_FOR) {
+            if let Ok(Ok(templates)) = timeout(CALL_LIMIT, list(&self.client, &self.replicas, template)).await {
+                let is_under_way = BTreeSet::from_iter(templates).len() > 1;
+                if is_under_way && !self.is_under_way {
+                    tracing::info!("the operator is being replaced, writing no status of resources until that is done");
+                }
+                self.is_under_way = is_under_way;
+            }
+            self.checked_at = Some(Instant::now());
+        }
+        self.is_under_way
+    }
+}
+
+/// The hash of the pod's template. `None` for a pod that should have ended, as one on a lost node.
+fn template(pod: &Object<'_>) -> Option<String> {
+    let Pod { metadata, .. } = serde_json::from_str(pod.json().get()).ok()?;
+    let is_running = metadata.deletion_timestamp.is_none_or(|end| end.0 > Timestamp::now());
+    metadata.labels?.remove("pod-template-hash").filter(|_| is_running)
+}

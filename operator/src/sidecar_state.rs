@@ -1,0 +1,138 @@
+//! The route `/sidecars.json`: what each sidecar was sent and when, and what it does not get and why.
+//!
+//! It has no authentication, so it listens on loopback only. It tells names, and no value of any object.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::{Query, State};
+use axum::routing::get;
+use axum::{Json, Router};
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::core::Uptime;
+use crate::core::api_kind::ApiKind;
+use crate::core::index::{Index, Receipt};
+use crate::core::sidecars::{Sidecar, SidecarId};
+use crate::resource_store::{Queues, ResourceStore};
+
+/// Sidecars and receipts in an answer. Further sidecars are left out.
+const ITEMS: usize = 50_000;
+
+#[derive(Deserialize)]
+struct Selection {
+    namespace: Option<String>,
+    app: Option<String>,
+}
+
+#[derive(Default, Serialize)]
+struct Answer {
+    sidecars: Vec<Row>,
+    truncated: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Row {
+    namespace: String,
+    app_id: String,
+    address: Option<IpAddr>,
+    configuration: Option<String>,
+    streams: Vec<&'static str>,
+    waiting: usize,
+    /// Only if an app is selected.
+    #[serde(flatten)]
+    receipts: Option<Receipts>,
+}
+
+#[derive(Default, Serialize)]
+struct Receipts {
+    sent: Vec<Sent>,
+    withheld: Vec<Withheld>,
+    unknown: Vec<Named>,
+}
+
+#[derive(Serialize)]
+struct Named {
+    kind: &'static str,
+    name: String,
+}
+
+#[derive(Serialize)]
+struct Sent {
+    #[serde(flatten)]
+    object: Named,
+    generation: i64,
+    at: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Withheld {
+    #[serde(flatten)]
+    object: Named,
+    reason: &'static str,
+    since: Option<String>,
+}
+
+pub fn router(store: Arc<ResourceStore>) -> Router {
+    let answer = async |State(store): State<Arc<ResourceStore>>, Query(selection)| Json(answer(&store, &selection));
+    Router::new().route("/sidecars.json", get(answer)).with_state(store)
+}
+
+fn answer(store: &ResourceStore, selection: &Selection) -> Answer {
+    let is_selected = |wanted: Option<&String>, found: &str| wanted.is_none_or(|wanted| wanted == found);
+    let started = Timestamp::now() - store.now();
+    let (mut answer, mut items) = (Answer::default(), 0);
+    store.visit(|namespace, index, queues| {
+        if !is_selected(selection.namespace.as_ref(), namespace.as_str()) {
+            return;
+        }
+        let sidecars =
+            index.sidecars().iter().filter(|(id, _)| is_selected(selection.app.as_ref(), id.app_id.as_str()));
+        for (id, sidecar) in sidecars {
+            if items >= ITEMS {
+                answer.truncated = true;
+                return;
+            }
+            let receipts = selection.app.is_some().then(|| Receipts::of(index, id, sidecar, queues, started));
+            items += 1 + receipts.as_ref().map_or(0, Receipts::count);
+            let streams = ApiKind::ALL.into_iter().filter(|kind| sidecar.has_stream(*kind));
+            answer.sidecars.push(Row {
+                namespace: namespace.to_string(),
+                app_id: id.app_id.to_string(),
+                address: id.address,
+                configuration: sidecar.configuration().map(ToOwned::to_owned),
+                streams: streams.map(ApiKind::name).collect(),
+                waiting: queues.waiting(sidecar),
+                receipts,
+            });
+        }
+    });
+    answer
+}
+
+impl Receipts {
+    /// `started`: when the process started.
+    fn of(index: &Index, id: &SidecarId, sidecar: &Sidecar, queues: Queues<'_>, started: Timestamp) -> Self {
+        let time = |uptime: Option<Uptime>| uptime.map(|uptime| format!("{:.0}", started + uptime));
+        let mut receipts = Self::default();
+        for kind in ApiKind::ALL {
+            for (name, receipt) in index.receipts(kind, id, &queues.names(sidecar, kind)) {
+                let object = Named { kind: kind.name(), name: name.to_string() };
+                match receipt {
+                    Receipt::Sent { generation, at } => receipts.sent.push(Sent { object, generation, at: time(at) }),
+                    Receipt::Withheld { reason, since } => {
+                        receipts.withheld.push(Withheld { object, reason, since: time(since) });
+                    }
+                    Receipt::Unknown => receipts.unknown.push(object),
+                }
+            }
+        }
+        receipts
+    }
+
+    fn count(&self) -> usize {
+        self.sent.len() + self.withheld.len() + self.unknown.len()
+    }
+}

@@ -1,0 +1,119 @@
+//! The validating webhooks, which warn about missing apps, pub/subs and Secrets, and accept every resource.
+//!
+//! Their answers tell what exists in a namespace. So the API server calls each only for users who may read that
+//! anyway, and only a request with the token in its path is answered: any pod can reach the port.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use http::{HeaderValue, Response, StatusCode, header};
+use informer::is_missing;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, Client};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use webhook_server::{Call, text};
+
+use crate::core::advice::{self, Applied};
+use crate::core::api_kind::ApiKind;
+use crate::resource_store::ResourceStore;
+
+/// Larger reviews get no warnings. Parsing one takes up to forty times its size.
+const LARGEST: usize = 512 << 10;
+/// Limit for looking up a Secret. The API server waits 3 s.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+/// Components among which a similar name is sought.
+const COMPONENTS: usize = 500;
+
+/// What a webhook warns about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Topic {
+    /// Apps and Components.
+    References,
+    Secrets,
+}
+
+impl Topic {
+    pub const ALL: [Self; 2] = [Self::References, Self::Secrets];
+
+    /// The beginning of its path, and of the name of its webhook.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::References => "references",
+            Self::Secrets => "secrets",
+        }
+    }
+
+    /// Returns the topic and the token in a path.
+    pub fn of(path: &str) -> Option<(Self, &str)> {
+        let (name, token) = path.strip_prefix('/')?.split_once('/')?;
+        Self::ALL.into_iter().find(|topic| topic.name() == name && !token.is_empty()).map(|topic| (topic, token))
+    }
+}
+
+pub struct Advisor {
+    client: Client,
+    store: Arc<ResourceStore>,
+    /// `None` until it was read.
+    token: watch::Receiver<Option<String>>,
+}
+
+impl Advisor {
+    pub fn new(client: Client, store: Arc<ResourceStore>, token: watch::Receiver<Option<String>>) -> Self {
+        Self { client, store, token }
+    }
+
+    /// `None` for a path without the right token.
+    pub fn topic(&self, path: &str) -> Option<Topic> {
+        let (topic, given) = Topic::of(path)?;
+        // Takes the same time wherever the tokens differ.
+        let is_same = |token: &String| {
+            token.len() == given.len() && token.bytes().zip(given.bytes()).fold(0, |all, (a, b)| all | (a ^ b)) == 0
+        };
+        self.token.borrow().as_ref().is_some_and(is_same).then_some(topic)
+    }
+
+    pub async fn answer(&self, topic: Topic, call: Call) -> Response<Bytes> {
+        let (uid, applied) = match call.read().await {
+            Ok(body) if body.len() <= LARGEST => advice::read(&body),
+            Ok(body) => (advice::uid(&body), None),
+            Err(error) => return error.response(),
+        };
+        if uid.is_empty() {
+            return text(StatusCode::BAD_REQUEST, "this is no AdmissionReview");
+        }
+        let warnings = match (applied, topic) {
+            (Some(applied), Topic::References) => self.about_references(&applied),
+            (Some(applied), Topic::Secrets) => self.about_secrets(&applied).await,
+            (None, _) => Vec::new(),
+        };
+        let mut response = Response::new(Bytes::from(advice::answer(&uid, &warnings)));
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        response
+    }
+
+    fn about_references(&self, applied: &Applied) -> Vec<String> {
+        let apps = self.store.apps(&applied.namespace);
+        let mut warnings = apps.map(|apps| applied.about_scopes(&apps)).unwrap_or_default();
+        let others = self.store.read(&applied.namespace, |index| {
+            let kind = ApiKind::Component;
+            let is_missing = index.is_synced(kind) && index.stored(kind, applied.pubsub()?).is_none();
+            is_missing.then(|| index.names(kind).take(COMPONENTS).map(ToOwned::to_owned).collect::<Vec<_>>())
+        });
+        warnings.extend(others.iter().flat_map(|others| applied.about_missing_pubsub(others)));
+        warnings
+    }
+
+    /// Reads no value. A Secret that the operator may not read gets no warning.
+    async fn about_secrets(&self, applied: &Applied) -> Vec<String> {
+        let is_served = self.store.read(&applied.namespace, |index| index.is_synced(ApiKind::Component));
+        let api = &Api::<Secret>::namespaced(self.client.clone(), applied.namespace.as_str());
+        let lookups = applied.secrets().into_iter().filter(|_| is_served).map(|name| async move {
+            let found = timeout(LOOKUP_LIMIT, api.get_metadata(&name)).await;
+            matches!(found, Ok(Err(kube::Error::Api(status))) if is_missing(&status, &name)).then_some(name)
+        });
+        applied.about_secrets(&join_all(lookups).await.into_iter().flatten().collect::<Vec<_>>())
+    }
+}
