@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn metric_names_are_the_golden_list() {
-        let text = text(|_| {});
+        let text = text(|metrics| metrics.ca_bundle_written(true));
         let names = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
         let names = names.collect::<Vec<_>>().join("\n") + "\n";
         testkit::golden(env!("CARGO_MANIFEST_DIR"), "tests/golden/metrics.txt", &names);
