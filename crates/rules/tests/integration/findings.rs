@@ -1,6 +1,6 @@
 //! What the examples do not show: partial views, the other cases of a rule, and what must not be reported.
 
-use rules::{Finding, Inventory, Kind, Severity};
+use rules::{Finding, Inventory, Kind, Origin, Positions, Severity};
 use serde_json::{Value, json};
 
 use crate::{NAMESPACE, inventory, object};
@@ -311,4 +311,68 @@ fn only_a_later_change_of_the_content_is_missed_and_only_in_the_scopes() {
         found(2, "f:spec", "11:00", "other"),
     ];
     assert_eq!(unchanged.concat(), [""; 0]);
+}
+
+#[test]
+fn rarer_mistakes_of_one_object_are_found_too() {
+    let configuration = |spec: Value| resource("Configuration", &spec);
+    let policy = |verb| json!({"appId": "a", "namespace": "b", "trustDomain": "c", "operations": [{"name": "/", "action": "allow", "httpVerb": [verb]}]});
+    let access = |policies: &[Value]| configuration(json!({"accessControl": {"policies": policies}}));
+    let scope = |scope: Value| configuration(json!({"secrets": {"scopes": [scope]}}));
+    let otel = json!({"endpointAddress": "a:1", "protocol": "otlp", "isSecure": false});
+    let breaker = json!({"policies": {"circuitBreakers": {"a": {"trip": "requests >"}}}, "targets": {}});
+    let first_version = json!({
+        "apiVersion": "dapr.io/v1alpha1",
+        "kind": "Subscription",
+        "metadata": {"name": "it", "annotations": {"dapr.io/v2alpha1-form": r#"{"rules": [{"match": "true"}]}"#}},
+        "spec": {"pubsubname": "a", "topic": "b", "route": "/"},
+    });
+    for (json, wanted) in [
+        (configuration(json!({"tracing": {"samplingRate": "1", "otel": otel}})), "write http or grpc"),
+        (access(&[policy("GET"), policy("PUT")]), "\"a\" has two policies"),
+        (access(&[policy("get")]), "write \"GET\""),
+        (scope(json!({"storeName": "a", "defaultAccess": "none"})), "\"none\" is no access"),
+        (scope(json!({"storeName": "a", "allowedSecrets": ["b"], "deniedSecrets": ["c"]})), "deniedSecrets is ignored"),
+        (with(configuration(json!({})), "metadata", json!({})), "the object has no name"),
+        (resource("Resiliency", &breaker), "this is not CEL"),
+        (first_version, "the stored Subscription has routing rules"),
+    ] {
+        assert_one(&lines(&rules::check(&object(json))), wanted);
+    }
+}
+
+#[test]
+fn rarer_mistakes_between_objects_are_found_too() {
+    let app = || with(deployment("cart", &json!({"dapr.io/config": "it"})), "spec.replicas", 2.into());
+    let configuration = |spec: Value| resource("Configuration", &spec);
+    let pipeline =
+        || configuration(json!({"httpPipeline": {"handlers": [{"name": "it", "type": "middleware.http.uppercase"}]}}));
+    let for_another = with(component("middleware.http.uppercase", &json!({})), "scopes", json!(["other"]));
+    let caller =
+        json!({"accessControl": {"policies": [{"appId": "carts", "namespace": NAMESPACE, "trustDomain": "public"}]}});
+    let target = resource("Resiliency", &json!({"policies": {}, "targets": {"components": {"absent": {}}}}));
+    let store = component("state.in-memory", &json!({"actorStateStore": "true"}));
+    for (objects, wanted) in [
+        (vec![pipeline()], "DAPR4003 spec.httpPipeline.handlers[0].name: there is no Component \"it\""),
+        (vec![pipeline(), for_another, deployment("other", &json!({}))], "app \"cart\" is not in the scopes"),
+        (vec![configuration(caller)], "there is no app \"carts\" in namespace \"shop\"; write \"cart\""),
+        (vec![configuration(json!({})), target], "DAPR3001 spec.targets.components.absent"),
+        (vec![configuration(json!({})), store], "each of the 2 pods of app \"cart\" has its own store"),
+    ] {
+        assert_one(&in_cluster(objects.into_iter().chain([app()])), wanted);
+    }
+}
+
+#[test]
+fn an_object_in_two_files_is_a_mistake_only_if_they_differ() {
+    let found = |second: &str| {
+        let mut inventory = Inventory::default();
+        for (file, type_name) in [("a.yaml", "state.in-memory"), ("b.yaml", second)] {
+            let origin = Origin { file: file.into(), positions: Positions::default() };
+            inventory.add(object(component(type_name, &json!({}))).with_origin(origin));
+        }
+        lines(&rules::analyze(&inventory))
+    };
+    assert_one(&found("pubsub.in-memory"), "another Component \"it\" is defined in a.yaml");
+    assert_eq!(found("state.in-memory"), [""; 0]);
 }
