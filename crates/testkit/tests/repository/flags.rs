@@ -36,16 +36,19 @@ fn possible_values(arg: &Arg) -> String {
     if names.is_empty() || is_boolean { String::new() } else { format!(" Possible values: {}.", names.join(", ")) }
 }
 
-#[test]
-fn the_page_lists_every_flag() {
-    let services = [
+pub fn services() -> [Command; 5] {
+    [
         command::<operator::args::Args>("operator"),
         command::<sentry::args::Args>("sentry"),
         command::<placement::args::Args>("placement"),
         command::<injector::args::Args>("injector"),
         command::<scheduler::args::Args>("scheduler"),
-    ];
-    let tables: String = services.iter().map(table).collect();
+    ]
+}
+
+#[test]
+fn the_page_lists_every_flag() {
+    let tables: String = services().iter().map(table).collect();
     let page = fs::read_to_string(root().join("docs/flags.md")).expect("the page");
     let (before, rest) = page.split_once(BEGIN).expect("the mark before the tables");
     let (_, after) = rest.split_once(END).expect("the mark after the tables");

@@ -4,6 +4,7 @@ mod behaviours;
 mod flags;
 mod modules;
 mod references;
+mod released;
 mod services;
 
 use std::fs;
