@@ -129,7 +129,17 @@ impl Metrics {
         );
         let help = "Apps and actor types that have used 80 % of their quota";
         r.register("app_quotas_almost_used", help, metrics.almost_full.clone());
+        metrics.start_at_zero();
         metrics
+    }
+
+    /// `rate` would miss the jobs before the first sample of a series.
+    fn start_at_zero(&self) {
+        for family in [&self.created, &self.not_created, &self.triggered, &self.failed, &self.undelivered] {
+            for r#type in ["job", "actor"] {
+                family.get_or_create(&Kind { r#type }).inc_by(0);
+            }
+        }
     }
 
     pub fn set_leader(&self, leads: bool) {

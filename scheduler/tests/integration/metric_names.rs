@@ -98,6 +98,7 @@ fn metrics_for_alerts_exist_from_the_start() {
         "dapr_scheduler_leader 0",
         "dapr_scheduler_takeover_blocked 0",
         "dapr_scheduler_parked_jobs_total 0",
+        r#"dapr_scheduler_jobs_undelivered_total{type="actor"} 0"#,
         "etcd_server_quota_backend_bytes 0",
     ] {
         assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
