@@ -102,8 +102,17 @@ impl<'a> Stored<'a> {
         Ok(serde_json::from_str(&answer.body)?)
     }
 
+    /// Tries again if the operator has written the status meanwhile.
     async fn write(&self, object: &Value) -> Result<Answer> {
-        self.access.raw("PUT", &format!("{COLLECTION_V1}/{}", self.name), &[], Some(object)).await
+        let mut object = object.clone();
+        loop {
+            let answer = self.access.raw("PUT", &format!("{COLLECTION_V1}/{}", self.name), &[], Some(&object)).await?;
+            let current = self.get(COLLECTION).await?["metadata"]["resourceVersion"].take();
+            if answer.status != 409 || object["metadata"]["resourceVersion"] == current {
+                return Ok(answer);
+            }
+            object["metadata"]["resourceVersion"] = current;
+        }
     }
 
     async fn delete(&self) -> Result<()> {
