@@ -24,8 +24,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 const RATE: u32 = 5;
 const LIMIT: Duration = Duration::from_mins(5);
-/// How long a worker is away: longer than the 50 s after which Kubernetes takes its pods out of their Services.
-const AWAY: Duration = Duration::from_secs(70);
+/// How long a worker is away: longer than any pause that is allowed, so that its return ends none.
+const AWAY: Duration = Duration::from_secs(100);
 /// Time within which actors work again while a worker is silent: placement holds the actors of its sidecars for 30 s,
 /// and a sidecar waits up to 20 s for an address that does not answer.
 const ACTORS_RETURN: Duration = Duration::from_secs(55);
@@ -34,6 +34,12 @@ const ACTORS_MOVE: Duration = Duration::from_secs(10);
 /// Longest time in which a sidecar gets no answer from a silent replica, in milliseconds: it closes the connection
 /// after 15 s, and then waits up to 20 s for a new one.
 const UNANSWERED: i64 = 15_000 + 20_000;
+/// Longest time in which Services, DNS among them, lead to a silent node: Kubernetes waits 50 s for it and looks every
+/// 5 s. The last attempt to connect then takes 20 s, and the next one follows after a second.
+const STILL_IN_SERVICES: i64 = 50_000 + 5_000 + 20_000 + 1_000;
+/// Time within which invocations work again if the silent worker has a DNS server. Sidecars look the other application
+/// up every 20 s. The acceptance manifests end such a call after 30 s, and then open their circuit breaker for 60 s.
+const INVOCATIONS_RETURN: Duration = Duration::from_secs(55 + 30 + 60);
 
 static TURN: Mutex<()> = Mutex::const_new(());
 
@@ -74,12 +80,11 @@ impl Fault {
     }
 
     fn loss(self, at: i64) -> Loss {
+        let silent = |event| Loss { event, at, deliveries: LEADER_LOST, answers: UNANSWERED, lists: STILL_IN_SERVICES };
         match self {
-            Self::Drain => Loss { event: "a worker was drained", at, deliveries: FOLLOWER_LOST, answers: 0 },
-            Self::PowerFailure => {
-                Loss { event: "a worker lost power", at, deliveries: LEADER_LOST, answers: UNANSWERED }
-            }
-            Self::Partition => Loss { event: "a worker was cut off", at, deliveries: LEADER_LOST, answers: UNANSWERED },
+            Self::Drain => Loss { event: "a worker was drained", at, deliveries: FOLLOWER_LOST, answers: 0, lists: 0 },
+            Self::PowerFailure => silent("a worker lost power"),
+            Self::Partition => silent("a worker was cut off"),
         }
     }
 }
@@ -102,7 +107,11 @@ async fn spread_applications(access: &Access, cluster: &Cluster) -> Result<Load>
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": { "matchLabels": { "app": "order-processor" } }, "matchLabelKeys": ["pod-template-hash"],
     });
-    let processor = json!({ "replicas": 3, "template": { "spec": { "topologySpreadConstraints": [spread] } } });
+    // From docs/production.md#hosts-of-actors. Without them, the test fails if the caller's replica is on the worker.
+    let sysctls = [("time", "10"), ("intvl", "3"), ("probes", "3")]
+        .map(|(name, value)| json!({ "name": format!("net.ipv4.tcp_keepalive_{name}"), "value": value }));
+    let pod = json!({ "topologySpreadConstraints": [spread], "securityContext": { "sysctls": sysctls } });
+    let processor = json!({ "replicas": 3, "template": { "spec": pod } });
     let payment = json!({ "template": { "spec": { "nodeSelector": { "kubernetes.io/hostname": CONTROL_PLANE } } } });
     for (app, spec) in [("order-processor", processor), ("payment-service", payment)] {
         let patch = json!({ "spec": spec }).to_string();
@@ -120,6 +129,12 @@ fn applications_are_rolled_out(cluster: &Cluster) -> Result<()> {
     cluster.kubectl(&["rollout", "status", "deploy", "--namespace", NAMESPACE, "--timeout=5m"]).map(drop)
 }
 
+fn has_dns_server(cluster: &Cluster, node: &str) -> Result<bool> {
+    let here = format!("--field-selector=spec.nodeName={node}");
+    let servers = ["get", "pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns", &here, "--output=name"];
+    Ok(!cluster.kubectl(&servers)?.trim().is_empty())
+}
+
 /// Waits until all nodes and pods of the control plane are ready.
 async fn has_recovered(access: &Access, cluster: &Cluster) -> Result<()> {
     wait_for("nodes and control plane are ready", LIMIT, async || {
@@ -134,12 +149,13 @@ async fn has_recovered(access: &Access, cluster: &Cluster) -> Result<()> {
     applications_are_rolled_out(cluster)
 }
 
-/// Nothing is lost, and only calls to actors fail, for a limited time.
+/// Nothing is lost, and only calls that need the worker's actors or its DNS server fail, for a limited time.
 async fn survives(trial: &Trial, fault: Fault, worker: &str) -> Result<()> {
     let (access, cluster) = (&trial.access, &trial.cluster);
     let load = spread_applications(access, cluster).await?;
     load.start_without_failures(RATE).await?;
     let applications = schedules::start(trial).await?;
+    let loses_dns = fault != Fault::Drain && has_dns_server(cluster, worker)?;
     let (loss, began, clock) = (fault.loss(now()), OffsetDateTime::now_utc(), Instant::now());
     say(format!("{fault:?} of {worker}"));
     fault.strike(cluster, worker).await?;
@@ -155,7 +171,12 @@ async fn survives(trial: &Trial, fault: Fault, worker: &str) -> Result<()> {
         Fault::PowerFailure | Fault::Partition => began..=began + ACTORS_RETURN,
     };
     for (kind, tally) in load.tallies().await? {
-        tally.check(&kind, expected, if kind == "actor" { std::slice::from_ref(&actors) } else { &[] })?;
+        let allowed = match kind.as_str() {
+            "actor" => Some(actors.clone()),
+            "invoke" if loses_dns => Some(began..=began + INVOCATIONS_RETURN),
+            _ => None,
+        };
+        tally.check(&kind, expected, allowed.as_slice())?;
     }
     arrived
 }

@@ -152,10 +152,28 @@ impl Stage {
         sleep(OBSERVED).await;
         say(format!("{} leads", self.leader().await?));
         Ok([
-            Loss { event: "the leader stopped in order", at: leader_stopped, deliveries: FOLLOWER_LOST, answers: 0 },
-            Loss { event: "a follower was killed", at: follower_killed, deliveries: FOLLOWER_LOST, answers: 0 },
-            Loss { event: "the leader was killed", at: leader_killed, deliveries: LEADER_LOST, answers: 0 },
-            Loss { event: "the leader was cut off", at: leader_cut_off, deliveries: LEADER_LOST, answers: UNANSWERED },
+            Loss {
+                event: "the leader stopped in order",
+                at: leader_stopped,
+                deliveries: FOLLOWER_LOST,
+                answers: 0,
+                lists: 0,
+            },
+            Loss {
+                event: "a follower was killed",
+                at: follower_killed,
+                deliveries: FOLLOWER_LOST,
+                answers: 0,
+                lists: 0,
+            },
+            Loss { event: "the leader was killed", at: leader_killed, deliveries: LEADER_LOST, answers: 0, lists: 0 },
+            Loss {
+                event: "the leader was cut off",
+                at: leader_cut_off,
+                deliveries: LEADER_LOST,
+                answers: UNANSWERED,
+                lists: UNANSWERED,
+            },
         ])
     }
 

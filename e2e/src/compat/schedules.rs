@@ -67,13 +67,15 @@ pub struct Loss {
     pub deliveries: i64,
     /// Longest time in which calls to the replica get no answer, not even an error.
     pub answers: i64,
+    /// Longest time in which a sidecar gets no new list of replicas, because it asks the lost one.
+    pub lists: i64,
 }
 
 impl Series {
     /// Returns the longest allowed time between two arrivals after a loss, in milliseconds.
     fn limit(&self, loss: &Loss, version: &str) -> i64 {
         let waits = match self.calls {
-            _ if version == ENDS_ALL_STREAMS => loss.answers + loss.deliveries,
+            _ if version == ENDS_ALL_STREAMS => loss.lists + loss.deliveries,
             0 => loss.deliveries,
             _ => loss.deliveries.max(loss.answers),
         };
@@ -275,8 +277,8 @@ mod tests {
 
     #[test]
     fn only_workflows_and_the_oldest_sidecar_wait_for_answers() {
-        let loss = Loss { event: "a test", at: 0, deliveries: 4_000, answers: 10_000 };
+        let loss = Loss { event: "a test", at: 0, deliveries: 4_000, answers: 10_000, lists: 12_000 };
         assert_eq!(ALL.map(|series| series.limit(&loss, "1.17.5")), [8_000, 9_000, 20_000]);
-        assert_eq!(JOB.limit(&loss, ENDS_ALL_STREAMS), 18_000);
+        assert_eq!(JOB.limit(&loss, ENDS_ALL_STREAMS), 20_000);
     }
 }
