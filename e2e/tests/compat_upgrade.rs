@@ -38,7 +38,7 @@ const RATE: u32 = 20;
 const ACTORS_WAIT: Duration = Duration::from_secs(10);
 /// Sidecars of 1.17 finish their turns once more whenever another sidecar returns.
 const LONGER_WITH_1_17: Duration = Duration::from_secs(5);
-/// Members of upstream's etcd find each other only by DNS, which has the addresses of the former pods for this time.
+/// DNS has the addresses of former pods for this time. Members of upstream's etcd find each other only by it.
 const DNS_CACHE: Duration = Duration::from_secs(30);
 /// Sidecars compare their resources with those of the operator once a minute.
 const OBSERVED: Duration = Duration::from_secs(70);
@@ -279,6 +279,8 @@ impl Installed {
         let access = &trial.access;
         if change == Change::Values {
             compat::restart_applications(access, &trial.cluster).await?;
+            // Calls to a former pod would hang, and open the circuit breaker during the change.
+            sleep(DNS_CACHE).await;
         }
         let load = Load::of(access.clone()).await?;
         let sidecars = sidecars(trial).await?;
