@@ -345,6 +345,9 @@ dapr_sidecar_injector:
   # added: true: native sidecars start before the init containers of the pod, which can
   # then use them.
   nativeSidecarFirst: false
+  # added: true: pods get sysctls for short TCP keepalives, so that their sidecars notice
+  # within 20 s that the node of a placement replica has failed.
+  tcpKeepalive: false
   hostNetwork: false
   healthzPort: 8080
   objectSelector: {}

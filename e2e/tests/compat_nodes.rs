@@ -11,7 +11,7 @@ use cluster::access::Access;
 use cluster::nodes::{self, CONTROL_PLANE, WORKERS};
 use cluster::{Cluster, control_plane, wait_for};
 use e2e::compat::schedules::{self, FOLLOWER_LOST, LEADER_LOST, Loss, now};
-use e2e::compat::{control_plane_is_rolled_out, print_failure};
+use e2e::compat::{change_values, control_plane_is_rolled_out, print_failure};
 use e2e::quickstart::applications::{NAMESPACE, port_of};
 use e2e::quickstart::load::Load;
 use e2e::quickstart::{jobs, workflows};
@@ -107,16 +107,17 @@ async fn spread_applications(access: &Access, cluster: &Cluster) -> Result<Load>
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": { "matchLabels": { "app": "order-processor" } }, "matchLabelKeys": ["pod-template-hash"],
     });
-    // From docs/production.md#hosts-of-actors. Without them, the test fails if the caller's replica is on the worker.
-    let sysctls = [("time", "10"), ("intvl", "3"), ("probes", "3")]
-        .map(|(name, value)| json!({ "name": format!("net.ipv4.tcp_keepalive_{name}"), "value": value }));
-    let pod = json!({ "topologySpreadConstraints": [spread], "securityContext": { "sysctls": sysctls } });
+    // Without it, the test fails if the caller's replica of placement is on the worker.
+    change_values(&json!({ "dapr_sidecar_injector": { "tcpKeepalive": true } })).await?;
+    let pod = json!({ "topologySpreadConstraints": [spread] });
     let processor = json!({ "replicas": 3, "template": { "spec": pod } });
     let payment = json!({ "template": { "spec": { "nodeSelector": { "kubernetes.io/hostname": CONTROL_PLANE } } } });
     for (app, spec) in [("order-processor", processor), ("payment-service", payment)] {
         let patch = json!({ "spec": spec }).to_string();
         cluster.kubectl(&["patch", "deploy", app, "--namespace", NAMESPACE, "--type=merge", "--patch", &patch])?;
     }
+    // Pods from an earlier run may have the same template, but lack the sysctls.
+    cluster.kubectl(&["rollout", "restart", "deploy/order-processor", "--namespace", NAMESPACE])?;
     applications_are_rolled_out(cluster)?;
     let pods = access.pods(NAMESPACE, "order-processor").await?.into_iter();
     let mut here =

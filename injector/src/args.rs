@@ -44,6 +44,10 @@ pub struct Args {
     /// Start native sidecars before the pod's init containers, which then can use them, instead of after them.
     #[arg(long)]
     pub native_sidecar_first: bool,
+    /// Give pods sysctls for short TCP keepalives, so that sidecars notice within 20 s that a replica of placement has
+    /// gone silent.
+    #[arg(long)]
+    pub tcp_keepalive: bool,
     /// Default resources of sidecars as JSON: {"requests":{"cpu":"100m"},"limits":{"memory":"256Mi"}}; empty means
     /// none.
     #[arg(long, value_name = "JSON", default_value = "")]
@@ -175,6 +179,7 @@ fn installation(
         downward_apis: flag("ENABLE_K8S_DOWNWARD_APIS"),
         native_sidecars: native_sidecars(&environment.get("NATIVE_SIDECAR_ENABLED").unwrap_or_default(), warnings),
         native_sidecar_first: args.native_sidecar_first,
+        tcp_keepalive: args.tcp_keepalive,
         entrypoint_tolerations: parse_tolerations(
             &environment.get("IGNORE_ENTRYPOINT_TOLERATIONS").unwrap_or_default(),
             warnings,

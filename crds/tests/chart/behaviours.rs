@@ -367,3 +367,11 @@ fn native_sidecar_and_scheduler_enabled_reach_the_injector() {
     assert_eq!(variable(injector, place), None);
     assert_eq!(variable(container(&first, "dapr-sidecar-injector"), place), Some("true"));
 }
+
+#[test]
+fn short_keepalives_are_off_unless_they_are_asked_for() {
+    for (flags, expected) in [(&[][..], None), (&["--set", "dapr_sidecar_injector.tcpKeepalive=true"], Some("true"))] {
+        let objects = render(flags);
+        assert_eq!(variable(container(&objects, "dapr-sidecar-injector"), "DAPRCP_INJECTOR_TCP_KEEPALIVE"), expected);
+    }
+}

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Installation {
     /// Namespace of the control plane.
     pub namespace: String,
@@ -28,6 +29,8 @@ pub struct Installation {
     pub native_sidecars: NativeSidecars,
     /// Whether native sidecars start before the pod's init containers.
     pub native_sidecar_first: bool,
+    /// Whether pods get sysctls for short TCP keepalives.
+    pub tcp_keepalive: bool,
     /// If a pod has one of these tolerations, the sidecar's `command` is set.
     pub entrypoint_tolerations: Vec<Toleration>,
     pub default_resources: Option<ResourceRequirements>,

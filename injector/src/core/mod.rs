@@ -21,6 +21,7 @@ pub mod env;
 pub mod flags;
 pub mod glob;
 pub mod installation;
+pub mod keepalive;
 pub mod notice;
 pub mod outcome;
 pub mod patch;

@@ -6,7 +6,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use k8s_openapi::api::core::v1::{EnvVar, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{EnvVar, Sysctl, Volume, VolumeMount};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
@@ -16,6 +16,7 @@ use super::pod::{Container, Pod};
 
 const LABELS: &str = "/metadata/labels";
 const VOLUMES: &str = "/spec/volumes";
+const SECURITY: &str = "/spec/securityContext";
 const CONTAINERS: &str = "/spec/containers";
 const INIT_CONTAINERS: &str = "/spec/initContainers";
 
@@ -94,6 +95,7 @@ pub fn patch(pod: &Pod, injection: &Injection) -> Patch {
     if let Some(components) = &injection.components {
         add_components(&mut patch, pod, components, has_volumes);
     }
+    add_sysctls(&mut patch, pod, &injection.sysctls);
     if inserted_at.is_some() {
         add_sidecar(&mut patch, pod, injection);
     }
@@ -117,6 +119,15 @@ fn add_volumes(patch: &mut Patch, pod: &Pod, new: &[Volume]) -> bool {
         patch.add(format!("{VOLUMES}/-"), volume);
     }
     true
+}
+
+fn add_sysctls(patch: &mut Patch, pod: &Pod, new: &[Sysctl]) {
+    match &pod.spec.security_context {
+        _ if new.is_empty() => {}
+        None => patch.add(SECURITY, json!({ "sysctls": new })),
+        Some(security) if security.sysctls.is_empty() => patch.add(format!("{SECURITY}/sysctls"), new),
+        Some(_) => new.iter().for_each(|sysctl| patch.add(format!("{SECURITY}/sysctls/-"), sysctl)),
+    }
 }
 
 /// The sidecar searches for components only at its start, so they must start before it.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{Container, EnvVar, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{Container, EnvVar, Sysctl, Volume, VolumeMount};
 use rules::sidecar::{HTTP_PORT, SOCKETS_PATH, SOCKETS_VOLUME};
 
 use super::annotations::{self, COMPONENTS, NATIVE, SOCKETS_FOLDER};
@@ -12,6 +12,7 @@ use super::context::{PodContext, TokenVolume};
 use super::env::{plain, sockets_folder};
 use super::finding::{Effect, Finding, Problem, quoted};
 use super::installation::{Installation, NativeSidecars};
+use super::keepalive;
 use super::options::Options;
 use super::pod::Pod;
 use super::sidecar::{self, PlanParts};
@@ -36,6 +37,7 @@ pub struct Injection {
     /// Mount for all containers of the app.
     pub app_mount: Option<VolumeMount>,
     pub components: Option<Components>,
+    pub sysctls: Vec<Sysctl>,
 }
 
 /// List and position of the sidecar's container.
@@ -101,6 +103,7 @@ pub fn plan(
         app_env: app_environment(options),
         app_mount: options.api.socket_path.map(|path| mount(SOCKETS_VOLUME, path)),
         components,
+        sysctls: if context.installation.tcp_keepalive { keepalive::sysctls(pod) } else { Vec::new() },
         app_id,
     }
 }

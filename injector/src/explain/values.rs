@@ -39,11 +39,13 @@ const SERVICES: [(&str, &str); 2] =
 
 /// Environment variables and flags that the chart gives the injector.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ChartSettings {
     pub environment: BTreeMap<String, String>,
     pub mtls: bool,
     scheduler: bool,
     native_sidecar_first: bool,
+    tcp_keepalive: bool,
     annotations: String,
     resources: String,
 }
@@ -93,6 +95,7 @@ impl ChartSettings {
             mtls: text("/global/mtls/enabled") != "false",
             scheduler: text("/global/scheduler/enabled") != "false",
             native_sidecar_first: text("/dapr_sidecar_injector/nativeSidecarFirst") == "true",
+            tcp_keepalive: text("/dapr_sidecar_injector/tcpKeepalive") == "true",
             annotations: text("/dapr_sidecar_injector/annotationDefaults"),
             resources: text("/dapr_sidecar_injector/resources/sidecarContainer"),
         }
@@ -103,6 +106,7 @@ impl ChartSettings {
         Args {
             scheduler_enabled: self.scheduler,
             native_sidecar_first: self.native_sidecar_first,
+            tcp_keepalive: self.tcp_keepalive,
             annotation_defaults: self.annotations.clone(),
             sidecar_resources: self.resources.clone(),
             ..args
@@ -130,13 +134,14 @@ mod tests {
     use super::*;
 
     /// Variables of the injector itself, and those that combine several values.
-    const OTHERS: [&str; 10] = [
+    const OTHERS: [&str; 11] = [
         "DAPR_TRUST_ANCHORS_FILE",
         "DAPR_SENTRY_ADDRESS",
         "DAPRCP_INJECTOR_ADVICE",
         "DAPRCP_INJECTOR_WATCH_NAMESPACE",
         "SIDECAR_IMAGE",
         "DAPRCP_INJECTOR_NATIVE_SIDECAR_FIRST",
+        "DAPRCP_INJECTOR_TCP_KEEPALIVE",
         "DAPRCP_INJECTOR_SIDECAR_RESOURCES",
         "DAPRCP_INJECTOR_ANNOTATION_DEFAULTS",
         "ACTORS_SERVICE_ADDRESS",

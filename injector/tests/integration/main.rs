@@ -10,6 +10,7 @@ mod documentation;
 mod events;
 mod explain;
 mod golden;
+mod keepalive;
 mod native;
 mod properties;
 mod repairs;

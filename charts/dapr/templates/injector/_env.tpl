@@ -39,6 +39,10 @@ upstream's image would refuse unknown flags. */}}
 - name: DAPRCP_INJECTOR_NATIVE_SIDECAR_FIRST
   value: "true"
 {{- end }}
+{{- if $values.tcpKeepalive }}
+- name: DAPRCP_INJECTOR_TCP_KEEPALIVE
+  value: "true"
+{{- end }}
 {{- with $values.resources.sidecarContainer }}
 - name: DAPRCP_INJECTOR_SIDECAR_RESOURCES
   value: {{ toJson . | quote }}

@@ -70,6 +70,14 @@ pub struct Spec {
     #[serde(deserialize_with = "or_null")]
     pub host_network: bool,
     pub automount_service_account_token: Option<bool>,
+    pub security_context: Option<PodSecurity>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct PodSecurity {
+    #[serde(deserialize_with = "or_null")]
+    pub sysctls: Vec<Named>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
