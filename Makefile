@@ -9,13 +9,23 @@ E2E := cargo run --quiet --package e2e --
 # Optimised, because the load of a benchmark must not be slower than the measured service.
 BENCH := cargo run --release --quiet --package e2e -- bench
 
-# The registry that images are built for, and the program that writes them to target/images.
+# The registry that images are built for, and the program that writes them.
 REGISTRY ?= localhost/dapr
-ARCHIVES := cargo run --quiet --package programs --bin images --
+RELEASE := cargo run --quiet --locked --package release --
+ARCHIVES := $(RELEASE) images
+
+# Where `make release` writes, for which processors, and the URL at which that folder will be served.
+DIST ?= target/dist
+ARCHITECTURES ?= amd64,arm64
+DOWNLOADS ?=
+DIST_FLAGS = --registry '$(REGISTRY)' --folder '$(DIST)' --architectures '$(ARCHITECTURES)' \
+	$(if $(DOWNLOADS),--downloads '$(DOWNLOADS)') $(if $(REVISION),--revision '$(REVISION)')
 
 # Where `make chart` writes, and the Helm that packages.
 PACKAGES ?= target/chart
 HELM ?= helm
+# A file with the digest of each service's image, which the chart then pins.
+DIGESTS ?=
 
 # Counts the releases of the chart for one version of the runtime: 1.19.0, 1.19.0+1, …
 REVISION ?=
@@ -147,9 +157,17 @@ fix: ## Correct the format, and write the generated files
 golden: ## Rewrite golden files; review the diff
 	UPDATE_GOLDEN=1 cargo test --workspace --exclude e2e --no-fail-fast
 
+.PHONY: release
+release: prerequisites ## Write images, chart, manifests and `kubectl dapr` for amd64 and arm64 to target/dist
+	$(RELEASE) write $(DIST_FLAGS)
+
+.PHONY: publish
+publish: prerequisites ## The same, then push and sign images and chart: make publish REGISTRY=registry.example.com/dapr
+	$(RELEASE) publish $(DIST_FLAGS)
+
 .PHONY: images
 images: ## Build the images with Docker, and push them: make images REGISTRY=registry.example.com/dapr PUSH=1
-	docker build --file e2e/Dockerfile --build-arg REGISTRY=$(REGISTRY) --output target/images \
+	docker build --file release/Dockerfile --build-arg REGISTRY=$(REGISTRY) --output target/images \
 		--build-arg DAPRCP_COMMIT=$$(git describe --always --dirty --abbrev=12 --exclude='*') .
 	for component in operator sentry placement injector scheduler; do \
 		docker load --input target/images/$$component.tar; \
@@ -175,6 +193,7 @@ chart: ## Package the chart with the registry of the images, and its CRDs: make 
 	rm -rf $(PACKAGES)/dapr
 	mkdir -p $(PACKAGES)
 	cp -R charts/dapr $(PACKAGES)/dapr
+	$(if $(DIGESTS),cp $(DIGESTS) $(PACKAGES)/dapr/files/digests.yaml)
 	for file in Chart.yaml README.md values.yaml files/values-index.json; do \
 		sed 's|localhost/dapr|$(REGISTRY)|; s|^version: .*|version: $(CHART_VERSION)|; s|\(valuesVersion"*: "\)[^"]*|\1$(CHART_VERSION)|' \
 			charts/dapr/$$file >$(PACKAGES)/dapr/$$file; \

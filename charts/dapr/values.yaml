@@ -22,6 +22,8 @@ global:
     # Empty: the chart's appVersion. It must be the version of the Dapr runtime,
     # because the dapr CLI reads the installed version from this tag.
     tag: ""
+    # Whether the chart of a release names its images by their digests.
+    pinDigests: true
 
   dnsSuffix: ".cluster.local"
   logAsJson: false

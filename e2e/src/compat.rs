@@ -8,6 +8,7 @@ pub mod job_load;
 pub mod pages;
 pub mod placement_hosts;
 pub mod schedules;
+pub mod terminal;
 pub mod webhooks;
 
 use std::time::Duration;

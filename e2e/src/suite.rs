@@ -20,7 +20,7 @@ use programs::{former, packages};
 use crate::quickstart;
 
 /// Files whose tests depend on the tests before them. They run after all others, in this order.
-const LAST: [&str; 8] = [
+const LAST: [&str; 9] = [
     // Compares the granted rights with those that the services used in all tests before. Upstream's services use other
     // ones.
     "compat_rights",
@@ -29,6 +29,8 @@ const LAST: [&str; 8] = [
     // Run upstream's services for a while.
     "compat_rotation",
     "compat_upgrade",
+    // Removes the control plane with its volumes.
+    "compat_release",
     // Restarts containers.
     "compat_nodes",
     // Replaces the cluster.
@@ -128,6 +130,8 @@ fn in_order(mut files: Vec<String>) -> Vec<Vec<String>> {
 fn cargo_test(files: &[String]) -> Command {
     let mut tests = Command::new(cargo());
     tests.args(["test", "--package", "e2e"]).current_dir(e2e_folder()).env(LOCK_IS_HELD, "yes");
+    // Of the key that a test makes for itself.
+    tests.env("COSIGN_PASSWORD", "");
     for name in files {
         tests.args(["--test", name]);
     }

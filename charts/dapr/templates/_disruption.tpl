@@ -31,7 +31,8 @@ control plane would be replaced by pods that never start.
 {{- $held := list -}}
 {{- range (lookup "v1" "Node" "" "").items }}{{ range .status.images }}{{ $held = concat $held (default list .names) }}{{ end }}{{ end -}}
 {{- range $local -}}
-{{- if not (has . $held) -}}
+{{- /* A node names a pinned image without its tag. */ -}}
+{{- if not (has (regexReplaceAll ":[^:/]+@" . "@") $held) -}}
 {{- fail (printf "the image %s cannot be pulled and is on no node, so the running control plane would be replaced by pods that never start. Push the images of this control plane to a registry and set global.controlPlane.registry to it (global.registry is that of daprd and of upstream's scheduler), or import them on every node, which reports them within a minute. global.allowDisruptiveUpgrade=true skips this check" .) -}}
 {{- end -}}
 {{- end -}}

@@ -91,7 +91,9 @@ The default applies to empty names, which `--reuse-values` takes from the values
 {{ .name }}
 {{- else -}}
 {{- $own := .scope.Values.global.controlPlane -}}
-{{ toString $own.registry | trimSuffix "/" }}/{{ default .default .name }}:{{ default .scope.Chart.AppVersion $own.tag }}
+{{- $image := print (default .default .name) ":" (default .scope.Chart.AppVersion $own.tag) -}}
+{{- $isReleased := eq $image (print .default ":" .scope.Chart.AppVersion) -}}
+{{ toString $own.registry | trimSuffix "/" }}/{{ $image }}{{ with and $isReleased (get $own.digests .default) }}@{{ . }}{{ end }}
 {{- end -}}
 {{- end -}}
 

@@ -37,6 +37,9 @@ Neither .Values nor the values of a parent chart are changed.
 {{- include "dapr.resolveDnsSuffix" $v.global -}}
 {{- include "dapr.resolveNamespaces" (dict "rbac" $v.global.rbac "own" .Release.Namespace) -}}
 {{- include "dapr.resolveHardened" $v -}}
+{{- /* Only a release has this file. Its digests are no values, because `--reuse-values` would keep them. */ -}}
+{{- $own := $v.global.controlPlane -}}
+{{- $_ := set $own "digests" (and $own.pinDigests (.Files.Get "files/digests.yaml" | fromYaml) | default dict) -}}
 {{- $installed := dict -}}
 {{- include "dapr.lookUp" (dict "root" . "v" $v "installed" $installed) -}}
 {{- include "dapr.refuse" (dict "root" . "v" $v "installed" $installed) -}}

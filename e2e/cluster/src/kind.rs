@@ -1,6 +1,7 @@
 //! Creates and deletes the kind cluster: one control-plane node and two workers.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -67,6 +68,13 @@ fn published_image() -> String {
     format!("docker.io/kindest/node:v{}", KUBERNETES.version)
 }
 
+/// Returns a command of kind for this cluster.
+pub fn command(engine: &Engine, program: &Path) -> Command {
+    let mut kind = engine.client(program);
+    kind.env(PROVIDER_VARIABLE, engine.name()).env("KIND_CLUSTER_NAME", NAME);
+    kind
+}
+
 /// Creates the cluster, and returns the kubeconfig of kubeadm's administrator.
 pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &State) -> Result<PathBuf> {
     kernel::save(state)?;
@@ -81,9 +89,9 @@ pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &Stat
     let image = step("loading the image of the nodes", || load(engine, &sources.image))?;
     let config = state.write("kind.json", config(engine.provider, &sources.image, family).to_string())?;
     let kubeconfig = state.path("admin.kubeconfig");
-    let mut kind = engine.client(&sources.kind);
-    kind.args(["create", "cluster", "--retain", "--name", NAME, "--image", &image, "--config"]).arg(config);
-    kind.arg("--kubeconfig").arg(&kubeconfig).env(PROVIDER_VARIABLE, engine.name());
+    let mut kind = command(engine, &sources.kind);
+    kind.args(["create", "cluster", "--retain", "--image", &image, "--config"]).arg(config);
+    kind.arg("--kubeconfig").arg(&kubeconfig);
     kind.envs(["KIND_EXPERIMENTAL_DOCKER_NETWORK", "KIND_EXPERIMENTAL_PODMAN_NETWORK"].map(|name| (name, NAME)));
     let log = state.folder("logs")?.join("kind.log");
     step("creating three nodes with kind", || logged(&mut kind, &log))?;
@@ -119,7 +127,9 @@ fn config(provider: Provider, image: &NodeImage, family: IpFamily) -> Value {
         networking["podSubnet"] = "fd00:10:244::/56,10.244.0.0/16".into();
         networking["serviceSubnet"] = "fd00:10:96::/112,10.96.0.0/16".into();
     }
-    let mut containerd = Vec::new();
+    // As in kind's guide for a local registry: files in this folder tell a node where to pull.
+    let mut containerd =
+        vec!["[plugins.\"io.containerd.grpc.v1.cri\".registry]\nconfig_path = \"/etc/containerd/certs.d\""];
     if engine::is_restricted() {
         containerd.push("[plugins.\"io.containerd.grpc.v1.cri\"]\nrestrict_oom_score_adj = true");
     }

@@ -1,6 +1,7 @@
 //! The nodes of the cluster: commands and images in them, and their failures.
 
 use std::fs::File;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
@@ -52,6 +53,19 @@ impl Nodes {
             Ok(())
         };
         side_by_side(nodes, import).map(drop)
+    }
+
+    /// Lets the nodes pull the images of `registry` from this address, without TLS.
+    pub fn mirror(&self, registry: &str, address: SocketAddr) -> Result<()> {
+        let script = r#"mkdir -p "$1" && echo "server = \"http://$2\"" >"$1/hosts.toml""#;
+        self.run_on_all(&[
+            "sh",
+            "-c",
+            script,
+            "sh",
+            &format!("/etc/containerd/certs.d/{registry}"),
+            &address.to_string(),
+        ])
     }
 
     /// Whether all nodes run.

@@ -82,6 +82,10 @@ cp 1.16.5.mod "$work/next.mod"
 edit -require=google.golang.org/grpc@v1.79.3
 finish 1.16.19 -mod=mod -tags=before_1_18 ./daprd
 
+# Only the chart of this release is used.
+start 1.11.2
+finish 1.11.2 "$dapr/pkg/buildinfo"
+
 # Go lets only packages below this path import the internal ones of the sidecar.
 cd ../upstream-1.19
 start 1.18.3

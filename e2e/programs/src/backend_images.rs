@@ -62,7 +62,8 @@ pub fn kafka(cache: &Cache, reference: &str) -> Result<Image> {
         maven.args(["--batch-mode", "--quiet", "--strict-checksums", "--file"]).arg(&pom);
         maven.arg("dependency:copy-dependencies").arg(format!("-DoutputDirectory={}/opt/kafka/libs", root.display()));
         command::logged(&mut maven, log)?;
-        let java = format!("/usr/lib/jvm/java-21-openjdk-{}/bin/java", crate::images::architecture());
+        let java =
+            format!("/usr/lib/jvm/java-21-openjdk-{}/bin/java", release::architecture::Architecture::HOST.name());
         std::os::unix::fs::symlink(java, root.join("usr/bin/java")).context("link java")?;
         debian::pack(&root, &[], &to.join("root.tar"))?;
         std::fs::remove_dir_all(&root).context("remove the packed files")

@@ -6,11 +6,9 @@
 //! | | `former` | the services of a former release |
 //! | | `upstream` | Dapr's sidecar, scheduler and control plane; programs around packages of 1.19 |
 //! | | `samples`, `modules` | the sample applications; kind |
-//! | prebuilt | `conda`, `debian` | Kubernetes, Helm, etcd, CoreDNS, MinIO, Valkey, Prometheus; root file systems |
+//! | prebuilt | `debian` | root file systems |
 //! | | `artifacts` | what an API server needs as a plain process |
-//! | images | `images`, `image_archives` | OCI images without Docker; those of the control plane for a registry |
-//! | | `node_image`, `backend_images` | a node of kind and the backends, if no registry provides them |
-//! | tools | `cache`, `command`, `packages`, `progress` | the cache, short commands, Debian packages, messages |
+//! | images | `node_image`, `backend_images` | a node of kind and the backends, if no registry provides them |
 //!
 //! Errors are `anyhow::Error`, because people read them, and no caller distinguishes them.
 
@@ -18,17 +16,13 @@
 
 pub mod artifacts;
 pub mod backend_images;
-pub mod cache;
-pub mod command;
-pub mod conda;
 pub mod debian;
 pub mod former;
-pub mod image_archives;
-pub mod images;
 pub mod modules;
 pub mod node_image;
 pub mod ours;
-pub mod packages;
-pub mod progress;
 pub mod samples;
 pub mod upstream;
+
+pub use provision::{cache, command, conda, packages, progress};
+pub use release::image as images;

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use serde::Deserialize;
 
 use crate::cache::{Cache, Entry};
 use crate::command;
@@ -48,14 +47,12 @@ pub fn kind(cache: &Cache) -> Result<PathBuf> {
 
 /// Returns the folder of kind's module in Go's module cache.
 pub fn kind_sources() -> Result<PathBuf> {
-    #[derive(Deserialize)]
-    struct Downloaded {
-        #[serde(rename = "Dir")]
-        folder: PathBuf,
-    }
-    let mut download = Command::new("go");
-    download.args(["mod", "download", "-json", KIND]).current_dir(e2e_folder().join("modules/kind"));
-    let downloaded: Downloaded =
-        serde_json::from_str(&command::output(&mut download)?).context("find kind's module")?;
-    Ok(downloaded.folder)
+    sources_of(KIND, Command::new("go").arg("list").current_dir(e2e_folder().join("modules/kind")))
+}
+
+/// Returns the folder of the module with this package. If it is not in Go's module cache, Go downloads it and verifies
+/// its checksum. `go_list` is a `go list` that selects the module files with the version.
+pub fn sources_of(package: &str, go_list: &mut Command) -> Result<PathBuf> {
+    go_list.env("GOFLAGS", "-buildvcs=false").args(["-find", "-f", "{{.Module.Dir}}", package]);
+    Ok(command::output(go_list)?.trim_end().into())
 }

@@ -17,7 +17,7 @@ use anyhow::{Context, Result, ensure};
 use crate::cache::{Cache, Entry};
 use crate::command;
 use crate::images::Image;
-use crate::modules::{e2e_folder, go_build, go_compiling};
+use crate::modules::{e2e_folder, go_build, go_compiling, sources_of};
 
 /// A release of upstream's Dapr.
 #[derive(Debug)]
@@ -79,6 +79,9 @@ pub const V1_16: Release = Release { version: "1.16.5", module_files: "1.16.5", 
 /// 1.16.5 with a newer grpc-go. Represents 1.16.12 and later, which the module proxy lacks. By their gRPC library, the
 /// operator cannot distinguish them from 1.17 and later.
 pub const V1_16_PATCHED: Release = Release { version: "1.16.19", module_files: "1.16.19", ..V1_16 };
+
+/// Only its chart is used, for the values that an upgrade may reuse.
+pub const V1_11: Release = Release { version: "1.11.2", module_files: "1.11.2", parts: &[], ..V1_18 };
 
 /// Programs that are built and cached together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -218,16 +221,13 @@ impl Release {
         Ok(recipe)
     }
 
-    /// Returns upstream's sources in Go's module cache. If they are not there, Go downloads them and verifies their
-    /// checksum.
+    /// Returns upstream's sources in Go's module cache.
     pub fn sources(&self) -> Result<PathBuf> {
-        let mut go = Command::new("go");
-        self.select_module(go.arg("list")).args(["-find", "-f", "{{.Module.Dir}}", BUILD_INFO]);
-        let module = command::output(go.env("GOFLAGS", "-buildvcs=false").current_dir(self.module_folder()))?;
-        Ok(module.trim_end().into())
+        sources_of(BUILD_INFO, self.select_module(Command::new("go").arg("list")).current_dir(self.module_folder()))
     }
 
-    fn chart(&self) -> Result<PathBuf> {
+    /// The read-only folder with upstream's chart.
+    pub fn chart(&self) -> Result<PathBuf> {
         Ok(self.sources()?.join("charts/dapr"))
     }
 }
@@ -239,11 +239,11 @@ mod tests {
     #[test]
     fn the_module_files_require_their_release() {
         let unchanged =
-            [V1_19, V1_18, V1_18_SQLITE, V1_18_POLICY, V1_17, V1_16].map(|release| (release.version, release));
+            [V1_19, V1_18, V1_18_SQLITE, V1_18_POLICY, V1_17, V1_16, V1_11].map(|release| (release.version, release));
         for (required, release) in unchanged.into_iter().chain([(V1_16.version, V1_16_PATCHED)]) {
             let file = release.module_folder().join(format!("{}.mod", release.module_files));
             let text = fs::read_to_string(file).unwrap();
-            assert!(text.contains(&format!("\tgithub.com/dapr/dapr v{required}\n")), "{release:?}");
+            assert!(text.contains(&format!("github.com/dapr/dapr v{required}\n")), "{release:?}");
         }
     }
 

@@ -4,6 +4,8 @@ use anyhow::{Context, Result};
 use programs::ours::workspace;
 
 pub const README: &str = "README.md";
+/// Installs the control plane from the sources.
+pub const RELEASE: &str = "docs/release.md";
 /// Ends with everything removed.
 pub const INSTALL: &str = "docs/install.md";
 /// Its commands are for a release that has the certificate authority in its values.
@@ -98,7 +100,7 @@ mod tests {
 
     #[test]
     fn every_command_is_run_or_a_comment_says_why_not() {
-        let followed = [&[README, INSTALL, SECURITY][..], &INSTALLED].concat();
+        let followed = [&[README, RELEASE, INSTALL, SECURITY][..], &INSTALLED].concat();
         for page in pages() {
             let text = std::fs::read_to_string(workspace().join(&page)).unwrap();
             for language in ["bash", "console", "shell"] {

@@ -52,6 +52,19 @@ pub const BOOTSTRAP: &[Need] = &[
 /// For the pages of `kubectl dapr ui`.
 pub const BROWSER: &[Need] = &[Need { package: "chromium", is_there: || find("chromium").is_some() }];
 
+/// For programs of the other architecture.
+pub const CROSS_TO_ARM64: &[Need] = &[
+    Need { package: "gcc-aarch64-linux-gnu", is_there: || find("aarch64-linux-gnu-gcc").is_some() },
+    Need { package: "libc6-dev-arm64-cross", is_there: || Path::new("/usr/aarch64-linux-gnu/lib/libc.a").exists() },
+];
+pub const CROSS_TO_AMD64: &[Need] = &[
+    Need { package: "gcc-x86-64-linux-gnu", is_there: || find("x86_64-linux-gnu-gcc").is_some() },
+    Need { package: "libc6-dev-amd64-cross", is_there: || Path::new("/usr/x86_64-linux-gnu/lib/libc.a").exists() },
+];
+
+/// Runs them.
+pub const QEMU: &[Need] = &[Need { package: "qemu-user", is_there: || find("qemu-aarch64").is_some() }];
+
 pub const MAVEN: &[Need] = &[Need { package: "maven", is_there: || find("mvn").is_some() }];
 
 pub const PIP: &[Need] = &[Need {

@@ -16,24 +16,37 @@ const CLIENTS: [&str; 3] = ["micromamba", "mamba", "conda"];
 pub struct Package {
     name: &'static str,
     pub version: &'static str,
+    /// Further packages of the same version.
+    with: &'static [&'static str],
 }
 
 /// `kubeadm`, `kubelet`, `kube-proxy`, the API server, the controller manager and the scheduler.
-pub const KUBERNETES: Package = Package { name: "kubernetes-server", version: "1.34.3" };
+pub const KUBERNETES: Package = Package::of("kubernetes-server", "1.34.3");
 pub const KUBECTL: Package = Package { name: "kubernetes-client", ..KUBERNETES };
-pub const HELM: Package = Package { name: "kubernetes-helm", version: "3.19.0" };
+pub const HELM: Package = Package::of("kubernetes-helm", "3.19.0");
 /// Helm 4, which uses server-side apply.
 pub const HELM_4: Package = Package { version: "4.2.0", ..HELM };
-pub const ETCD: Package = Package { name: "etcd", version: "3.4.16" };
-pub const COREDNS: Package = Package { name: "coredns", version: "1.8.4" };
-pub const MINIO: Package = Package { name: "minio-server", version: "2025.01.20.14.49.07" };
-pub const VALKEY: Package = Package { name: "valkey-server", version: "9.1.0" };
+pub const ETCD: Package = Package::of("etcd", "3.4.16");
+pub const COREDNS: Package = Package::of("coredns", "1.8.4");
+pub const MINIO: Package = Package::of("minio-server", "2025.01.20.14.49.07");
+pub const VALKEY: Package = Package::of("valkey-server", "9.1.0");
 /// Only the server: this package has no `promtool`.
-pub const PROMETHEUS: Package = Package { name: "prometheus", version: "2.34.0" };
-/// A registry and its client, for the test of pulling.
-pub const CRANE: Package = Package { name: "crane", version: "0.21.6" };
+pub const PROMETHEUS: Package = Package::of("prometheus", "2.34.0");
+/// A registry and its client.
+pub const CRANE: Package = Package::of("crane", "0.21.6");
+pub const COSIGN: Package = Package::of("cosign", "3.0.4");
+pub const ACTIONLINT: Package = Package::of("actionlint", "1.7.12");
+/// The newest compiler for which conda-forge has the standard libraries of both architectures.
+pub const RUST: Package = Package {
+    with: &["rust-std-aarch64-unknown-linux-gnu", "rust-std-x86_64-unknown-linux-gnu"],
+    ..Package::of("rust", "1.94.0")
+};
 
 impl Package {
+    const fn of(name: &'static str, version: &'static str) -> Self {
+        Self { name, version, with: &[] }
+    }
+
     /// Returns the folder with the programs, and installs the package if it is not in the cache.
     pub fn install(&self, cache: &Cache) -> Result<PathBuf> {
         // The installations share their downloads.
@@ -45,7 +58,8 @@ impl Package {
             )?;
             let mut create = Command::new(client);
             create.args(["create", "--yes", "--override-channels", "--channel=conda-forge", "--prefix"]);
-            create.arg(to.join("env")).arg(format!("{}={}", self.name, self.version));
+            create.arg(to.join("env"));
+            create.args([self.name].iter().chain(self.with).map(|name| format!("{name}={}", self.version)));
             create.env("CONDA_PKGS_DIRS", cache.root().join("conda-packages")).env("CONDA_REGISTER_ENVS", "false");
             let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
             command::logged(&mut create, log)

@@ -1,21 +1,21 @@
-//! Builds container images without Docker, as OCI archives for nodes and registries. `docker load` reads them, too.
+//! Builds container images without Docker, as OCI archives for nodes and registries.
 //!
 //! An image contains only a program, its shared libraries, CA certificates, and the entries of its user. It runs as a
 //! numeric user other than root. Equal files result in an equal image. Images for the local cluster can instead have a
 //! root file system as their base, and then run as root.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use aws_lc_rs::digest::{SHA256, digest as hash};
+use provision::command::output;
 use serde_json::{Value, json};
-use tar::{Builder, EntryType, Header};
+use tar::{Builder, EntryType};
 
-use crate::command::output;
+use crate::architecture::Architecture;
+use crate::oci::{self, Blob, add_file, header};
 
 /// Images without a base run as this user.
 pub const USER: &str = "65532:65532";
@@ -39,6 +39,7 @@ pub struct Image {
     arguments: Vec<String>,
     /// A `.tar` file with a root file system below the files.
     base: Option<PathBuf>,
+    architecture: Architecture,
 }
 
 impl Image {
@@ -80,41 +81,36 @@ impl Image {
         self
     }
 
-    /// Writes the archive, and returns the digest of the image's manifest.
+    /// For a program of another architecture than this machine's.
+    #[must_use]
+    pub fn architecture(self, architecture: Architecture) -> Self {
+        Self { architecture, ..self }
+    }
+
+    /// Writes an archive that `docker load` reads too, and returns the digest of the image's manifest.
     pub fn write(&self, archive: &Path) -> Result<String> {
+        let (manifest, mut blobs) = self.parts(Ok)?;
+        let paths: Vec<String> = blobs.iter().map(Blob::path).collect();
+        let for_docker = json!([{ "Config": paths[0], "RepoTags": [self.reference], "Layers": paths[1..] }]);
+        let names = json!({ oci::NAME: self.reference, oci::REFERENCE: self.reference });
+        let (entry, digest) = (manifest.described_with("annotations", names), manifest.digest.clone());
+        blobs.push(manifest);
+        oci::write_archive(archive, &[entry], Some(for_docker), &blobs)?;
+        Ok(digest)
+    }
+
+    /// Returns the manifest, and the configuration followed by the layers as `pack` converts them.
+    fn parts(&self, pack: fn(Blob) -> Result<Blob>) -> Result<(Blob, Vec<Blob>)> {
         let base = self.base.iter().map(|base| fs::read(base).with_context(|| format!("read {}", base.display())));
         let own = self.layer().with_context(|| format!("make the layer of {}", self.reference));
         let layers = base.chain([own]).map(|bytes| Ok(Blob::of("layer.v1.tar", bytes?))).collect::<Result<Vec<_>>>()?;
         let digests: Vec<&str> = layers.iter().map(|layer| layer.digest.as_str()).collect();
         let config = Blob::of("config.v1+json", self.config(&digests).to_string().into_bytes());
-        let manifest = json!({
-            "schemaVersion": 2,
-            "mediaType": "application/vnd.oci.image.manifest.v1+json",
-            "config": config.descriptor(),
-            "layers": layers.iter().map(Blob::descriptor).collect::<Vec<_>>(),
-        });
-        let manifest = Blob::of("manifest.v1+json", manifest.to_string().into_bytes());
-        let mut entry = manifest.descriptor();
-        entry["annotations"] = json!({
-            "io.containerd.image.name": self.reference,
-            "org.opencontainers.image.ref.name": self.reference,
-        });
-        let index = json!({ "schemaVersion": 2, "manifests": [entry] }).to_string().into_bytes();
-        if let Some(folder) = archive.parent() {
-            fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-        }
-        let paths: Vec<String> = layers.iter().map(Blob::path).collect();
-        let for_docker = json!([{ "Config": config.path(), "RepoTags": [self.reference], "Layers": paths }]);
-        let file = File::create(archive).with_context(|| format!("create {}", archive.display()))?;
-        let mut tar = Builder::new(file);
-        add_bytes(&mut tar, "oci-layout", 0o644, br#"{"imageLayoutVersion":"1.0.0"}"#)?;
-        add_bytes(&mut tar, "index.json", 0o644, &index)?;
-        add_bytes(&mut tar, "manifest.json", 0o644, for_docker.to_string().as_bytes())?;
-        for blob in [&config].into_iter().chain(&layers).chain([&manifest]) {
-            add_bytes(&mut tar, &blob.path(), 0o644, &blob.bytes)?;
-        }
-        tar.into_inner().and_then(|mut file| file.flush()).context("finish the archive")?;
-        Ok(manifest.digest)
+        let layers = layers.into_iter().map(pack).collect::<Result<Vec<_>>>()?;
+        let descriptors: Vec<Value> = layers.iter().map(Blob::descriptor).collect();
+        let manifest =
+            Blob::document("manifest.v1+json", json!({ "config": config.descriptor(), "layers": descriptors }));
+        Ok((manifest, [config].into_iter().chain(layers).collect()))
     }
 
     fn empty(reference: &str, entrypoint: &str) -> Self {
@@ -125,6 +121,7 @@ impl Image {
             env: BTreeMap::new(),
             arguments: Vec::new(),
             base: None,
+            architecture: Architecture::HOST,
         }
     }
 
@@ -137,7 +134,7 @@ impl Image {
         env.extend(self.env.iter().map(|(name, value)| format!("{name}={value}")));
         let entrypoint: Vec<_> = [&self.entrypoint].into_iter().chain(&self.arguments).collect();
         json!({
-            "architecture": architecture(),
+            "architecture": self.architecture.name(),
             "os": "linux",
             "config": {
                 "User": user,
@@ -165,12 +162,12 @@ impl Image {
         tmp.set_entry_type(EntryType::Directory);
         tar.append_data(&mut tmp, "tmp/", std::io::empty())?;
         for (inside, text) in ACCOUNTS.into_iter().filter(|_| self.base.is_none()) {
-            add_bytes(&mut tar, inside, 0o644, text)?;
+            add_file(&mut tar, inside, 0o644, text)?;
         }
         for (inside, from) in &self.files {
             let bytes = fs::read(from).with_context(|| format!("read {}", from.display()))?;
             let mode = if inside == CA_CERTIFICATES { 0o644 } else { 0o755 };
-            add_bytes(&mut tar, inside.trim_start_matches('/'), mode, &bytes)?;
+            add_file(&mut tar, inside.trim_start_matches('/'), mode, &bytes)?;
         }
         tar.into_inner().context("finish the layer")
     }
@@ -188,37 +185,26 @@ impl Image {
     }
 }
 
-/// A part of an image.
-struct Blob {
-    /// The end of the media type.
-    kind: &'static str,
-    digest: String,
-    bytes: Vec<u8>,
-}
-
-impl Blob {
-    fn of(kind: &'static str, bytes: Vec<u8>) -> Self {
-        Self { kind, digest: format!("sha256:{}", hex::encode(hash(&SHA256, &bytes))), bytes }
+/// Writes an archive with compressed images of several architectures under one index, and returns its digest.
+pub fn write_index(name: &str, tag: &str, images: &[Image], archive: &Path) -> Result<String> {
+    let (mut manifests, mut blobs) = (Vec::new(), Vec::new());
+    for image in images {
+        let (manifest, parts) = image.parts(|layer| Ok(Blob::of("layer.v1.tar+gzip", oci::gzip(&layer.bytes)?)))?;
+        let platform = json!({ "os": "linux", "architecture": image.architecture.name() });
+        manifests.push(manifest.described_with("platform", platform));
+        blobs.extend(parts.into_iter().chain([manifest]));
     }
-
-    fn descriptor(&self) -> Value {
-        let media_type = format!("application/vnd.oci.image.{}", self.kind);
-        json!({ "mediaType": media_type, "digest": self.digest, "size": self.bytes.len() })
-    }
-
-    /// Path in the archive.
-    fn path(&self) -> String {
-        format!("blobs/{}", self.digest.replace(':', "/"))
-    }
-}
-
-/// This machine's architecture, as images and Debian name it.
-pub fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
+    let index = Blob::document("index.v1+json", json!({ "manifests": manifests }));
+    let digest = index.digest.clone();
+    // A node that has imported the archive finds a pinned image only under a name with its digest.
+    let names = [
+        json!({ oci::NAME: format!("{name}:{tag}"), oci::REFERENCE: tag }),
+        json!({ oci::NAME: format!("{name}@{digest}") }),
+    ];
+    let entries = names.map(|names| index.described_with("annotations", names));
+    blobs.push(index);
+    oci::write_archive(archive, &entries, None, &blobs)?;
+    Ok(digest)
 }
 
 /// Returns the shared libraries of a program, including the loader. Static programs have none.
@@ -237,22 +223,6 @@ fn shared_libraries(program: &Path) -> Result<Vec<PathBuf>> {
 fn library_of_line(line: &str) -> Option<&str> {
     let path = line.split_once("=>").map_or(line, |(_, right)| right);
     path.split_whitespace().next().filter(|path| path.starts_with('/'))
-}
-
-fn header(mode: u32, size: u64) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_mode(mode);
-    header.set_size(size);
-    header.set_uid(0);
-    header.set_gid(0);
-    header.set_mtime(0);
-    header
-}
-
-fn add_bytes<W: Write>(tar: &mut Builder<W>, path: &str, mode: u32, bytes: &[u8]) -> Result<()> {
-    let mut header = header(mode, bytes.len() as u64);
-    header.set_entry_type(EntryType::Regular);
-    tar.append_data(&mut header, path, bytes).with_context(|| format!("add {path}"))
 }
 
 #[cfg(test)]

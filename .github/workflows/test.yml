@@ -1,0 +1,26 @@
+name: test
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # Tests read files that earlier releases wrote.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/tools
+      # Runs the checks and all tests, those of the cluster on kind with the runner's Docker.
+      - run: .ci/run
+        env:
+          DAPRCP_PULL: auto

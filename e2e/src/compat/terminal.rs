@@ -1,0 +1,130 @@
+//! The shell of a user who has a release and follows the documentation.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use cluster::helm::{NAMESPACE, RELEASE, sidecar_values};
+use cluster::{Cluster, kind};
+use programs::cache::Cache;
+use programs::command::output;
+use programs::modules;
+use programs::ours::{self, CONTROL_PLANE, build_ours, cluster_profile};
+use programs::progress::say;
+use release::architecture::Architecture;
+use release::compile::Programs;
+use release::dist::Dist;
+use release::registry::Registry;
+use tempfile::TempDir;
+
+use super::pages::{Step, is_as_shown, steps};
+
+/// What the pages name, and what is here instead.
+const HERE: [(&str, &str); 3] = [
+    ("registry.example.com/dapr", Registry::DEFAULT),
+    // The chart's own page is read in its folder.
+    ("dapr . --namespace", "dapr charts/dapr --namespace"),
+    ("--filename crds\n", "--filename charts/dapr/crds\n"),
+];
+/// Time limit for a block of commands, because one that never ends would hold up all later tests.
+const ENDS: &str = "10m";
+
+/// The programs of `make release`. With another profile than that of releases, only for this machine.
+pub fn programs_for(dist: &Dist) -> Result<Vec<Programs>> {
+    let profile = cluster_profile();
+    if profile == ours::RELEASE {
+        return dist.compile();
+    }
+    let folder = build_ours(&[&CONTROL_PLANE[..], &["cli"]].concat(), &profile)?;
+    Ok(vec![Programs { architecture: Architecture::HOST, folder }])
+}
+
+/// Removes the control plane and its certificate authority, which a command on a page keeps.
+pub fn remove_control_plane(cluster: &Cluster) -> Result<()> {
+    output(cluster.helm().args(["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait", "--ignore-not-found"]))?;
+    let secret = ["delete", "secret", "dapr-trust-bundle", "--ignore-not-found", "--namespace", NAMESPACE];
+    cluster.kubectl(&secret).map(drop)
+}
+
+/// A shell outside of the repository, with a home folder of its own. Besides the system's programs it has only Helm,
+/// kubectl and kind.
+pub struct Terminal {
+    cluster: Cluster,
+    home: TempDir,
+    kind: Command,
+}
+
+impl Terminal {
+    /// A shell in an empty folder.
+    pub fn of(cluster: &Cluster) -> Result<Self> {
+        let kind = kind::command(&cluster.nodes()?.engine, &modules::kind(&Cache::of_user()?)?);
+        let terminal = Self { cluster: cluster.clone(), home: tempfile::tempdir()?, kind };
+        let bin = terminal.home.path().join("bin");
+        fs::create_dir(&bin)?;
+        fs::create_dir(terminal.folder())?;
+        symlink(&cluster.record().helm, bin.join("helm"))?;
+        symlink(&cluster.record().kubectl, bin.join("kubectl"))?;
+        let words = [terminal.kind.get_program()].into_iter().chain(terminal.kind.get_args());
+        let words: Vec<_> = words.map(|word| format!("'{}'", word.to_string_lossy().replace('\'', r"'\''"))).collect();
+        fs::write(bin.join("kind"), format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" ")))?;
+        fs::set_permissions(bin.join("kind"), fs::Permissions::from_mode(0o755))?;
+        Ok(terminal)
+    }
+
+    /// A shell in the folder that `make release` writes.
+    pub fn in_release(cluster: &Cluster) -> Result<Self> {
+        let terminal = Self::of(cluster)?;
+        let dist = Dist::of(Registry::DEFAULT.parse().map_err(anyhow::Error::msg)?, terminal.folder());
+        dist.write(&programs_for(&dist)?)?;
+        Ok(terminal)
+    }
+
+    /// The working folder.
+    pub fn folder(&self) -> PathBuf {
+        self.home.path().join("work")
+    }
+
+    /// Puts a program on the `PATH`.
+    pub fn install(&self, program: &Path) -> Result<()> {
+        let name = program.file_name().context("a program has a name")?;
+        Ok(symlink(program, self.home.path().join("bin").join(name))?)
+    }
+
+    pub fn run(&self, commands: &str) -> Result<String> {
+        // The nodes may lack the chart's default sidecar.
+        let sidecar = sidecar_values().context("the cluster has no nodes")?;
+        let with_sidecar = |text: String, verb| text.replace(verb, &format!("{verb}--values {} ", sidecar.display()));
+        let commands = &["helm install ", "helm upgrade "].into_iter().fold(commands.to_owned(), with_sidecar);
+        let mut shell = Command::new("timeout");
+        shell.args([ENDS, "bash", "-euo", "pipefail", "-c", commands]).current_dir(self.folder()).env_clear();
+        let helm = self.cluster.helm();
+        shell.envs(helm.get_envs().chain(self.kind.get_envs()).filter_map(|(name, value)| Some((name, value?))));
+        let home = self.home.path();
+        output(shell.env("HOME", home).env("PATH", format!("{}/bin:/usr/local/bin:/usr/bin:/usr/sbin", home.display())))
+    }
+
+    /// Types the commands of a page, and compares what they print with what it shows.
+    pub fn follow(&self, page: &str) -> Result<()> {
+        steps(page)?.iter().try_for_each(|step| self.take(page, step))
+    }
+
+    /// The same for the commands below one heading.
+    pub fn follow_section(&self, page: &str, heading: &str) -> Result<()> {
+        let mut steps = steps(page)?;
+        steps.retain(|step| step.heading.trim_start_matches(['#', ' ']) == heading);
+        ensure!(!steps.is_empty(), "{page} has no commands below {heading}");
+        steps.iter().try_for_each(|step| self.take(page, step))
+    }
+
+    fn take(&self, page: &str, step: &Step) -> Result<()> {
+        let commands = HERE.iter().fold(step.commands.clone(), |text, (page, here)| text.replace(page, here));
+        say(format!("{page}: {commands}"));
+        let printed = self.run(&commands).with_context(|| format!("{page}, {}", step.heading))?;
+        if let Some(shown) = &step.shown {
+            ensure!(is_as_shown(shown, &printed), "{page} shows\n{shown}\nbut\n{commands}prints\n{printed}");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,278 @@
+//! A release works in every way in which a user can get it: from its folder, from a registry, as a static manifest, on
+//! the other architecture, and from `cargo install`.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster::helm::{NAMESPACE as SYSTEM, acceptance_values};
+use cluster::options::Up;
+use cluster::processes::{Processes, Program, StopOnDrop};
+use cluster::state::State;
+use cluster::{Cluster, http};
+use e2e::compat::bundle::Bundle;
+use e2e::compat::job_load::JobLoad;
+use e2e::compat::pages::README;
+use e2e::compat::terminal::{Terminal, programs_for, remove_control_plane};
+use e2e::compat::{change_control_plane, control_plane_is_rolled_out, ours, print_failure, values_file};
+use e2e::quickstart::applications::{NAMESPACE, deploy_applications};
+use e2e::quickstart::test_sidecar;
+use e2e::trial::{Trial, with_namespace};
+use programs::cache::Cache;
+use programs::command::output;
+use programs::conda::{COSIGN, CRANE};
+use programs::ours::{CONTROL_PLANE, cargo, workspace};
+use programs::progress::{say, step};
+use programs::{former, packages};
+use release::VERSION;
+use release::architecture::Architecture;
+use release::compile::compile;
+use release::dist::Dist;
+use release::publish::Publish;
+use serde_json::{Value, json};
+use testkit::free_port;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+
+const LIMIT: Duration = Duration::from_mins(1);
+const VERIFY: &str = "cosign verify --key cosign.pub --insecure-ignore-tlog";
+
+static TURN: Mutex<()> = Mutex::const_new(());
+
+/// Runs a test in a cluster without a control plane, and then installs the usual one again.
+async fn in_empty_cluster(namespace: &'static str, test: impl AsyncFn(&Trial) -> Result<()>) -> Result<()> {
+    let _turn = TURN.lock().await;
+    with_namespace(namespace, async |trial| {
+        empty(&trial.cluster)?;
+        let outcome = Box::pin(test(trial)).await.inspect_err(|failure| print_failure(&trial.cluster, failure));
+        empty(&trial.cluster)?;
+        change_control_plane(ours()).await?;
+        deploy_applications(&trial.access, None).await?;
+        outcome
+    })
+    .await
+}
+
+fn empty(cluster: &Cluster) -> Result<()> {
+    // The sidecars of the samples trust only the certificate authority that is removed.
+    cluster.kubectl(&["delete", "deployments", "--all", "--namespace", NAMESPACE])?;
+    cluster.kubectl(&["delete", "deployment", "hello", "--ignore-not-found"])?;
+    remove_control_plane(cluster)?;
+    cluster.kubectl(&["delete", "namespace", SYSTEM, "--ignore-not-found", "--timeout=5m"]).map(drop)
+}
+
+fn images_of_the_control_plane(cluster: &Cluster) -> Result<Vec<String>> {
+    let images = "--output=jsonpath={.items[*].spec.template.spec.containers[*].image}";
+    let images = cluster.kubectl(&["get", "deploy,statefulset", "--namespace", SYSTEM, images])?;
+    let mut images: Vec<String> = images.split_whitespace().map(str::to_owned).collect();
+    images.sort();
+    Ok(images)
+}
+
+fn runs_the_images_of(cluster: &Cluster, release: &Path) -> Result<()> {
+    let list = fs::read_to_string(release.join("images.txt"))?;
+    let (mut released, running): (Vec<_>, _) = (list.lines().collect(), images_of_the_control_plane(cluster)?);
+    released.sort_unstable();
+    ensure!(running == released, "the cluster runs {running:?} instead of {released:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds a release, and installs it: run `make test-compat`"]
+async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade() -> Result<()> {
+    in_empty_cluster("release-readme", async |trial| {
+        let (cluster, terminal) = (&trial.cluster, Terminal::in_release(&trial.cluster)?);
+        fs::write(terminal.folder().join("values.yaml"), "global: {logAsJson: true}")?;
+        terminal.follow(README)?;
+        empty(cluster)?;
+
+        let (built, values) = (former::build(&Cache::of_user()?)?, values_file(&json!({}))?);
+        let values = vec![values.path().to_owned()];
+        change_control_plane(Up { chart: Some(built.join("chart")), binaries: Some(built), values, ..ours() }).await?;
+        let (jobs, bundle) = (JobLoad::start(trial).await?, Bundle::read(&trial.access).await?);
+        terminal.follow_section(README, "Upgrade")?;
+        runs_the_images_of(cluster, &terminal.folder())?;
+        jobs.keeps_its_jobs().await?;
+        ensure!(Bundle::read(&trial.access).await?.ca() == bundle.ca(), "the CA changed");
+        for section in ["Check", "The first application", "Uninstall"] {
+            terminal.follow_section(README, section)?;
+        }
+        ensure!(images_of_the_control_plane(cluster)?.is_empty(), "the control plane is still there");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds a release, and installs it: run `make test-compat`"]
+async fn the_static_manifest_installs_the_control_plane() -> Result<()> {
+    in_empty_cluster("release-manifest", async |trial| {
+        let terminal = Terminal::in_release(&trial.cluster)?;
+        terminal.run(r#"for image in *.oci.tar; do kind load image-archive "$image"; done"#)?;
+        terminal.run("kubectl apply --server-side --force-conflicts --filename crds.yaml")?;
+        let checked = terminal.run("kubectl apply --server-side --filename dapr.yaml").and_then(|_| {
+            control_plane_is_rolled_out(&trial.cluster)?;
+            terminal.follow_section(README, "Check")
+        });
+        checked.and(terminal.run("kubectl delete --ignore-not-found --filename dapr.yaml").map(drop))
+    })
+    .await
+}
+
+/// Starts an empty registry on loopback.
+fn start_registry(folder: &Path, port: u16) -> Result<StopOnDrop> {
+    let (processes, crane) = (StopOnDrop(Processes::of_command(&State::at(folder.into()))?), tool(&CRANE, "crane")?);
+    let address = format!("--address=127.0.0.1:{port}");
+    processes.0.start(&Program::new("registry", crane).args(["registry", "serve", &address]))?;
+    processes.0.wait_ready("registry", LIMIT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
+    Ok(processes)
+}
+
+fn tool(package: &programs::conda::Package, name: &str) -> Result<PathBuf> {
+    Ok(package.install(&Cache::of_user()?)?.join(name))
+}
+
+/// Returns an address at which the nodes reach this port on loopback, as long as `tasks` exists.
+async fn open_to_nodes(cluster: &Cluster, port: u16, tasks: &mut JoinSet<()>) -> Result<SocketAddr> {
+    let listener = TcpListener::bind((cluster.nodes()?.host_address()?, 0)).await?;
+    let address = listener.local_addr()?;
+    tasks.spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((mut node, _)) = listener.accept().await {
+            connections.spawn(async move {
+                tokio::io::copy_bidirectional(&mut node, &mut TcpStream::connect(("127.0.0.1", port)).await?).await
+            });
+        }
+    });
+    Ok(address)
+}
+
+/// Everything that was published has its signature, and an image that was changed afterwards has none.
+fn only_the_published_is_signed(terminal: &Terminal, registry: &str, release: &Path) -> Result<()> {
+    for name in CONTROL_PLANE.iter().chain(&["charts/dapr"]) {
+        terminal.run(&format!("{VERIFY} {registry}/{name}:{VERSION}"))?;
+    }
+    let verify_checksums = "cosign verify-blob --key cosign.pub --insecure-ignore-tlog --bundle";
+    terminal.run(&format!("{verify_checksums} {0}/SHA256SUMS.sigstore.json {0}/SHA256SUMS", release.display()))?;
+    let image = format!("{registry}/sentry:{VERSION}");
+    terminal.run(&format!("crane mutate --platform linux/{} --env A=b {image}", Architecture::HOST.name()))?;
+    let refusal = terminal.run(&format!("{VERIFY} {image}")).err().context("a changed image has a signature")?;
+    ensure!(format!("{refusal:#}").contains("no signatures found"), "{refusal:#}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds a release, and installs it: run `make test-compat`"]
+async fn a_published_release_is_signed_and_runs_from_its_registry() -> Result<()> {
+    in_empty_cluster("release-published", async |trial| {
+        let (cluster, scratch, port) = (&trial.cluster, tempfile::tempdir()?, free_port());
+        let (_running, terminal) = (start_registry(scratch.path(), port)?, Terminal::of(cluster)?);
+        terminal.install(&tool(&COSIGN, "cosign")?)?;
+        terminal.install(&tool(&CRANE, "crane")?)?;
+        terminal.run("COSIGN_PASSWORD= cosign generate-key-pair")?;
+        let (host, key) = (format!("127.0.0.1:{port}"), terminal.folder().join("cosign.key").display().to_string());
+        let registry = format!("{host}/dapr");
+        let dist = Dist::of(registry.parse().map_err(anyhow::Error::msg)?, scratch.path().join("dist"));
+        let publish = Publish { dist: dist.clone(), key: Some(key) };
+        publish.run(|| programs_for(&dist))?;
+        only_the_published_is_signed(&terminal, &registry, &dist.folder)?;
+
+        // The tag of sentry now names the changed image, which the chart does not take.
+        let mut forwarding = JoinSet::new();
+        cluster.nodes()?.mirror(&host, open_to_nodes(cluster, port, &mut forwarding).await?)?;
+        let values = acceptance_values().into_iter().map(|file| format!(" --values {}", file.display()));
+        terminal.run(&format!(
+            "helm install dapr oci://{registry}/charts/dapr --version {VERSION} --plain-http --namespace {SYSTEM} \
+             --create-namespace --wait{}",
+            values.collect::<Vec<_>>().concat()
+        ))?;
+        runs_the_images_of(cluster, &dist.folder)?;
+        let pulls = cluster.kubectl(&["get", "events", "--namespace", SYSTEM, "--field-selector=reason=Pulled"])?;
+        for name in CONTROL_PLANE {
+            ensure!(pulls.contains(&format!("Successfully pulled image \"{registry}/{name}:")), "{name}: {pulls}");
+        }
+        ensure!(test_sidecar(&trial.access, None).await?, "a building block failed");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds the last commit from nothing: run `make test-compat`"]
+async fn programs_from_cargo_install_name_their_commit_and_work() -> Result<()> {
+    let scratch = tempfile::tempdir()?;
+    let mut install = Command::new(cargo());
+    // Debug builds, for the time. In the shared target folder, cargo would take these sources for the current ones.
+    install.args(["install", "--locked", "--debug", "--git", &format!("file://{}", workspace().display()), "cli"]);
+    install
+        .args(CONTROL_PLANE)
+        .arg("--root")
+        .arg(scratch.path())
+        .arg("--target-dir")
+        .arg(scratch.path().join("target"));
+    step("running cargo install", || output(install.env("CARGO_INCREMENTAL", "0").env_remove("DAPRCP_COMMIT")))?;
+    let (programs, mut head) = (scratch.path().join("bin"), Command::new("git"));
+    let head = output(head.args(["rev-parse", "HEAD"]).current_dir(workspace()))?;
+    for name in CONTROL_PLANE.iter().chain(&["kubectl-dapr"]) {
+        let version = output(Command::new(programs.join(name)).arg("--version"))?;
+        ensure!(version.contains(&head[..7]), "{version} does not name {head}");
+    }
+    in_empty_cluster("release-installed", async |trial| {
+        change_control_plane(Up { binaries: Some(programs.clone()), ..ours() }).await?;
+        ensure!(test_sidecar(&trial.access, None).await?, "a building block failed");
+        let terminal = Terminal::of(&trial.cluster)?;
+        terminal.install(&programs.join("kubectl-dapr"))?;
+        terminal.run("kubectl dapr check").map(say)
+    })
+    .await
+}
+
+#[test]
+#[ignore = "builds the programs for the other architecture: run `make test-compat`"]
+fn the_programs_of_the_other_architecture_work_under_qemu() -> Result<()> {
+    let _turn = TURN.blocking_lock();
+    let other = if Architecture::HOST == Architecture::Amd64 { Architecture::Arm64 } else { Architecture::Amd64 };
+    packages::ensure(packages::QEMU)?;
+    compile(&CONTROL_PLANE, other)?;
+    let (programs, qemu) = (compile(&["cli"], other)?, format!("qemu-{}", other.machine()));
+    let run = |name: &str, arguments: &[&str]| output(Command::new(&qemu).arg(programs.join(name)).args(arguments));
+    ensure!(run("operator", &["--version"])?.contains(VERSION));
+    let workload = workspace().join("e2e/acceptance/deployment-order-service.yaml").display().to_string();
+    ensure!(run("injector", &["explain", "-f", &workload])?.contains("daprd"));
+    let kubeconfig = Cluster::current()?.kubeconfig().display().to_string();
+    let checks: Value = serde_json::from_str(&run(
+        "kubectl-dapr",
+        &["check", "-o", "json", "--timeout=30s", "--kubeconfig", &kubeconfig],
+    )?)?;
+    ensure!(checks.to_string().contains("scheduler-quorum"), "{checks}");
+
+    // Sentry makes a certificate authority, and the other two elect a leader and write their store.
+    let scratch = tempfile::tempdir()?;
+    let processes = StopOnDrop(Processes::of_command(&State::at(scratch.path().into()))?);
+    let folder = |name: &str| scratch.path().join(name).display().to_string();
+    for (name, flags) in [
+        ("sentry", vec![format!("--issuer-credentials={}", folder("ca"))]),
+        ("placement", vec![format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", free_port())]),
+        (
+            "scheduler",
+            vec![
+                format!("--etcd-data-dir={}", folder("jobs")),
+                format!("--etcd-client-port={}", free_port()),
+                format!("--etcd-initial-cluster=dapr-scheduler-server-0=http://127.0.0.1:{}", free_port()),
+            ],
+        ),
+    ] {
+        let health = free_port();
+        let program = Program::new(name, &qemu).args([programs.join(name).display().to_string()]).args(flags);
+        let program = program.args([format!("--port={}", free_port()), format!("--healthz-port={health}")]);
+        processes.0.start(&program.args(["--listen-address=127.0.0.1", "--enable-metrics=false"]))?;
+        let is_healthy = || http::get("127.0.0.1", health, "/healthz?member").is_ok_and(|answer| answer.status == 200);
+        processes.0.wait_ready(name, LIMIT, is_healthy)?;
+    }
+    ensure!(scratch.path().join("ca/issuer.crt").exists(), "sentry has written no certificate");
+    Ok(())
+}
