@@ -9,11 +9,13 @@ use std::process::Command;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use programs::upstream::V1_11;
 use serde_json::Value;
 
 use crate::render::{
     Objects, chart_folder, container, crate_folder, helm, helm_template, objects, render, render_chart,
 };
+use crate::upstream_chart::defaults_of;
 
 fn repository() -> PathBuf {
     crate_folder().join("..")
@@ -96,7 +98,7 @@ fn a_packaged_chart_has_its_definitions_and_needs_no_value_for_its_images() {
     let mirrored = ["--set", "global.registry=mirror.example/dapr"];
     // `--reuse-values` replaces the values of this chart by those of the installed one.
     let reused = folder.path().join("dapr");
-    fs::copy(crate_folder().join("tests/upstream/values/1.11.2.yaml"), reused.join("values.yaml")).unwrap();
+    fs::write(reused.join("values.yaml"), defaults_of(&V1_11).to_string()).unwrap();
     for objects in [render_chart(&package, &mirrored), render_chart(&reused, &[])] {
         for service in ["operator", "sentry"] {
             let image = container(&objects, &format!("dapr-{service}"))["image"].as_str().unwrap();

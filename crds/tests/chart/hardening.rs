@@ -1,10 +1,10 @@
 //! Security of the pods, and rights of the services, by default and with `global.hardened`.
 
+use programs::upstream::{V1_11, V1_16, V1_18};
 use serde_json::{Value, json};
 
-use crate::render::{
-    Copy, Objects, WORKLOADS, arguments, container, crate_folder, object, pod, render, render_chart, variable,
-};
+use crate::render::{Copy, Objects, WORKLOADS, arguments, container, object, pod, render, render_chart, variable};
+use crate::upstream_chart::defaults_of;
 
 fn budgets(objects: &Objects) -> Vec<&str> {
     let budgets = objects.keys().filter(|(kind, _, _)| kind == "PodDisruptionBudget");
@@ -77,9 +77,8 @@ fn with_null_for_fs_group_no_pod_names_a_user_or_a_group() {
 /// `--reuse-values` replaces the defaults of this chart by the values of the installed one.
 #[test]
 fn reused_values_keep_a_removed_fs_group_removed_and_get_it_if_their_chart_had_none() {
-    for (version, expected) in [("1.18.3", Value::Null), ("1.16.5", Value::Null), ("1.11.2", json!(65532))] {
-        let old = std::fs::read_to_string(crate_folder().join(format!("tests/upstream/values/{version}.yaml")));
-        let old = old.unwrap();
+    for (release, expected) in [(V1_18, Value::Null), (V1_16, Value::Null), (V1_11, json!(65532))] {
+        let (version, old) = (release.version, serde_yaml::to_string(&defaults_of(&release)).unwrap());
         let kept: Vec<_> = old.lines().filter(|line| !line.contains("fsGroup:")).collect();
         let chart = Copy::of_the_chart();
         std::fs::write(chart.folder().join("values.yaml"), kept.join("\n")).unwrap();

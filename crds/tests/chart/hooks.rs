@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::objects::assert_fields_exist;
-use crate::render::{Objects, arguments, object, recorded, render};
+use crate::render::{Objects, arguments, object, render};
 use crate::scheduler_placement::ON;
+use crate::upstream_chart::render_upstream;
 
 const HA: &str = "global.ha.enabled=true";
 const REGISTRY: &str = "global.controlPlane.registry=mine.example/dapr";
@@ -37,10 +38,10 @@ fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it(
     }
     let newer = "global.controlPlane.tag=1.19.1";
     let cases: [(Objects, &[&str], Option<&str>); 10] = [
-        (recorded("default.yaml"), &[], Some("--placement=replace --scheduler")),
-        (recorded("default.yaml"), &["dapr_scheduler.implementation=upstream"], Some("--placement=replace")),
+        (render_upstream("default.yaml"), &[], Some("--placement=replace --scheduler")),
+        (render_upstream("default.yaml"), &["dapr_scheduler.implementation=upstream"], Some("--placement=replace")),
         (ours(HA), &[ON], Some("--placement=remove")),
-        (recorded("scheduler-placement.yaml"), &[ON], Some("--placement=keep --scheduler")),
+        (render_upstream("scheduler-placement.yaml"), &[ON], Some("--placement=keep --scheduler")),
         (ours(ON), &[], Some("--placement=replace")),
         (ours(ON), &[ON, newer], None),
         (ours("global.ha.enabled=false"), &[newer], Some("--placement=replace")),
@@ -71,7 +72,7 @@ fn a_missing_or_other_definition_brings_all_of_them() {
 
 #[test]
 fn there_are_none_without_a_cluster_or_an_image_that_has_the_command() {
-    let upstreams = recorded("default.yaml");
+    let upstreams = render_upstream("default.yaml");
     for value in [
         "global.upgradeHooks=false",
         "global.controlPlane.tag=1.18.3",
@@ -89,7 +90,7 @@ fn there_are_none_without_a_cluster_or_an_image_that_has_the_command() {
 #[test]
 fn every_field_exists_and_helm_deletes_every_object() {
     let hooks =
-        hooks(&recorded("default.yaml"), &[], &["global.networkPolicy.enabled=true,global.nodeSelector.pool=a"]);
+        hooks(&render_upstream("default.yaml"), &[], &["global.networkPolicy.enabled=true,global.nodeSelector.pool=a"]);
     assert_fields_exist(&hooks);
     object(&hooks, "NetworkPolicy", "dapr-upgrade");
     for (key, hook) in &hooks {

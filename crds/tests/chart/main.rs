@@ -1,8 +1,7 @@
 //! The chart: its definitions, and its objects as a real Helm renders them.
 //!
-//! The tests run the Helm that `HELM` names, `helm` on the path, or the one in the cache of the local cluster. If there
-//! is none, they build the pinned version with Go. The chart is rendered for Kubernetes 1.30, the oldest supported
-//! version.
+//! The tests run the Helm that `HELM` names, or else the one of the local cluster. Go downloads upstream's charts. The
+//! chart is rendered for Kubernetes 1.30, the oldest supported version.
 #![allow(clippy::panic, clippy::unwrap_used, reason = "helpers of tests fail as the tests do")]
 
 mod acceptance;
@@ -26,4 +25,5 @@ mod render;
 mod scheduler_placement;
 mod upgrades;
 mod upstream;
+mod upstream_chart;
 mod values;

@@ -3,7 +3,8 @@
 use std::fs;
 
 use crate::cluster::Cluster;
-use crate::render::{Copy, object, recorded, render, render_chart};
+use crate::render::{Copy, object, render, render_chart};
+use crate::upstream_chart::render_upstream;
 
 /// The notes, rendered as an object of a copy of the chart.
 fn notes(arguments: &[&str]) -> String {
@@ -52,9 +53,9 @@ fn the_notes_say_why_the_scheduler_is_upstreams() {
 #[test]
 fn the_notes_say_how_to_see_that_upstreams_jobs_were_taken_over() {
     let cases = [
-        (recorded("default.yaml"), true),
+        (render_upstream("default.yaml"), true),
         // Its jobs are in memory.
-        (recorded("namespaced.yaml"), false),
+        (render_upstream("namespaced.yaml"), false),
         (render(&[]), false),
     ];
     for (installed, is_told) in cases {
@@ -83,7 +84,7 @@ fn the_notes_warn_of_values_with_unwanted_effects() {
 
 #[test]
 fn the_notes_name_the_value_of_a_sidecar_that_is_not_supported_or_older_than_the_installed_one() {
-    let cluster = Cluster::with([object(&recorded("default.yaml"), "Deployment", "dapr-sidecar-injector")]);
+    let cluster = Cluster::with([object(&render_upstream("default.yaml"), "Deployment", "dapr-sidecar-injector")]);
     let pinned = "dapr_sidecar_injector.image.name";
     for (key, value, is_unsupported, is_older) in [
         ("global.tag", "1.12.0", true, true),

@@ -30,13 +30,18 @@ pub fn acceptance_values() -> PathBuf {
     crate_folder().join("../e2e/acceptance/values.yaml")
 }
 
-/// A copy of our chart that a test may change.
+/// A copy of a chart that a test may change.
 pub struct Copy(tempfile::TempDir);
 
 impl Copy {
     pub fn of_the_chart() -> Self {
+        Self::of(&chart_folder())
+    }
+
+    pub fn of(chart: &Path) -> Self {
         let copy = tempfile::tempdir().unwrap();
-        let status = Command::new("cp").arg("-r").arg(chart_folder()).arg(copy.path()).status().unwrap();
+        let status =
+            Command::new("cp").args(["-r", "--no-preserve=mode"]).arg(chart).arg(copy.path()).status().unwrap();
         assert!(status.success());
         Self(copy)
     }
@@ -86,12 +91,6 @@ pub fn helm_template(arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> 
 pub fn helm() -> PathBuf {
     let pinned = || programs::conda::HELM.install(&programs::cache::Cache::of_user().unwrap()).unwrap().join("helm");
     std::env::var_os("HELM").map_or_else(pinned, PathBuf::from)
-}
-
-/// What upstream's chart renders for a file of `cases/`.
-pub fn recorded(case: &str) -> Objects {
-    let file = crate_folder().join("tests/upstream/chart").join(case);
-    objects(&std::fs::read_to_string(file).unwrap())
 }
 
 /// The objects of a stream of YAML documents.

@@ -5,7 +5,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::render::{Objects, acceptance_values, arguments, container, object, recorded, refusal, render};
+use crate::render::{Objects, acceptance_values, arguments, container, object, refusal, render};
+use crate::upstream_chart::render_upstream;
 
 const ALLOWED: &str = "global.allowDisruptiveUpgrade=true";
 const ROOT: &str = "-----BEGIN CERTIFICATE-----\nMTIz\n-----END CERTIFICATE-----\n";
@@ -246,7 +247,7 @@ fn cluster_wide_rights_are_not_taken_away_from_namespaces_with_applications() {
 #[test]
 fn jobs_of_upstreams_scheduler_are_taken_over_by_as_many_replicas() {
     let scheduler = |objects: &Objects| Cluster::with([object(objects, "StatefulSet", "dapr-scheduler-server")]);
-    let upstreams = scheduler(&recorded("default.yaml"));
+    let upstreams = scheduler(&render_upstream("default.yaml"));
     let one = ["--set", "dapr_scheduler.replicas=1"];
     let message = upstreams.refusal(&one);
     assert!(message.contains("dapr_scheduler.replicas is 1") && message.contains("of 3 replicas"), "{message}");
@@ -273,7 +274,12 @@ fn every_profile_upgrades_to_every_other_without_an_immutable_field() {
     let on = "global.ha.enabled=true";
     let off = "global.ha.enabled=false";
     let memory = "dapr_scheduler.cluster.inMemoryStorage=true,dapr_placement.cluster.forceInMemoryLog=true";
-    let installed = [render(&["--set", on]), render(&["--set", off]), recorded("ha.yaml"), recorded("namespaced.yaml")];
+    let installed = [
+        render(&["--set", on]),
+        render(&["--set", off]),
+        render_upstream("ha.yaml"),
+        render_upstream("namespaced.yaml"),
+    ];
     for before in installed {
         let cluster = Cluster::with(before.values().filter(|object| object["kind"] == "StatefulSet"));
         for profile in [on, off, memory] {

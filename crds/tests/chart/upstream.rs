@@ -1,5 +1,5 @@
-//! Compares what our chart renders for each of `cases/` with what upstream's renders, which `upstream/record.sh`
-//! recorded. `differences.yaml` lists all deliberate differences.
+//! Compares what our chart renders for each of `cases/` with what upstream's renders. `differences.yaml` lists
+//! all deliberate differences.
 //!
 //! The order of named items and of rights does not count, and an argument is compared together with its flag.
 
@@ -9,7 +9,8 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::render::{Objects, crate_folder, recorded, render};
+use crate::render::{Objects, crate_folder, render};
+use crate::upstream_chart::render_upstream;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,7 +35,7 @@ fn renders_differ_from_upstreams_only_as_reviewed() {
     let mut unreviewed = Vec::new();
     for case in cases() {
         let name = case.file_name().unwrap().to_str().unwrap().to_owned();
-        let upstream = leaves(&recorded(&name));
+        let upstream = leaves(&render_upstream(&name));
         let ours = leaves(&render(&["--values", case.to_str().unwrap()]));
         for place in upstream.keys().chain(ours.keys()).collect::<BTreeSet<_>>() {
             if upstream.get(place) == ours.get(place) {
@@ -58,20 +59,10 @@ fn renders_differ_from_upstreams_only_as_reviewed() {
     assert!(stale.is_empty(), "in differences.yaml but nothing differs: {stale:#?}");
 }
 
-#[test]
-fn every_case_is_recorded_and_every_record_has_its_case() {
-    let names = |folder: &str| -> BTreeSet<_> {
-        let entries = std::fs::read_dir(crate_folder().join(folder)).unwrap();
-        entries.map(|entry| entry.unwrap().file_name()).collect()
-    };
-    let cases = names("tests/chart/cases");
-    assert!(!cases.is_empty());
-    assert_eq!(cases, names("tests/upstream/chart"));
-}
-
 fn cases() -> Vec<PathBuf> {
     let entries = std::fs::read_dir(crate_folder().join("tests/chart/cases")).unwrap();
     let mut cases: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    assert!(!cases.is_empty());
     cases.sort();
     cases
 }

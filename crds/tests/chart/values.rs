@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use programs::upstream::{V1_11, V1_16, V1_18, V1_19};
 use serde_json::{Map, Value, json};
 
-use crate::render::{
-    Copy, arguments, chart_folder, container, crate_folder, object, recorded, render, render_chart, template_of,
-    variable,
-};
+use crate::render::{Copy, arguments, chart_folder, container, object, render, render_chart, template_of, variable};
+use crate::upstream_chart::{defaults_of, defaults_of_1_8, render_upstream};
 
 fn defaults() -> Value {
     serde_yaml::from_str(&fs::read_to_string(chart_folder().join("values.yaml")).unwrap()).unwrap()
@@ -65,10 +64,8 @@ fn compare(values: &Value, known: &Value, path: &str, unknown: &mut Vec<String>)
 /// `dapr mtls renew-certificate` may render upstream's chart with the values of this one.
 #[test]
 fn no_value_that_upstreams_chart_reads_is_missing() {
-    let file = crate_folder().join("tests/upstream/values/1.19.0.yaml");
-    let upstreams: Value = serde_yaml::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let mut missing = Vec::new();
-    compare(&upstreams, &defaults(), "", &mut missing);
+    compare(&defaults_of(&V1_19), &defaults(), "", &mut missing);
     // Helm copies `global` to each subchart.
     missing.retain(|path| !path.ends_with(".global"));
     assert_eq!(missing, ["dapr_sentry.tls.trustDomain"], "upstream's templates do not read this one");
@@ -85,17 +82,16 @@ fn every_part_may_also_be_given_below_dapr() {
 }
 
 /// `helm upgrade --reuse-values` and `dapr mtls renew-certificate` put the values of the installed
-/// chart in the place of this one's; `upstream/values/` holds those of some releases.
+/// chart in the place of this one's.
 #[test]
 fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_given() {
     let docker = "docker.io/daprio/daprd:edge";
     let github = "ghcr.io/dapr/daprd:edge";
-    for (version, daprd) in
-        [("1.8.4", docker), ("1.11.2", docker), ("1.16.5", github), ("1.18.3", github), ("1.19.0", github)]
-    {
+    let releases = [(V1_11, docker), (V1_16, github), (V1_18, github), (V1_19, github)];
+    let releases = releases.map(|(release, daprd)| (release.version, defaults_of(&release), daprd));
+    for (version, old, daprd) in releases.into_iter().chain([("1.8.4", defaults_of_1_8(), docker)]) {
         let copy = Copy::of_the_chart();
-        let old = crate_folder().join(format!("tests/upstream/values/{version}.yaml"));
-        fs::copy(old, copy.folder().join("values.yaml")).unwrap();
+        fs::write(copy.folder().join("values.yaml"), old.to_string()).unwrap();
         let authority =
             "dapr_sentry.tls.root.certPEM=R,dapr_sentry.tls.issuer.certPEM=I,dapr_sentry.tls.issuer.keyPEM=K";
         // The default until 1.16, in which sidecars of 1.18 cannot finish their turns.
@@ -149,7 +145,10 @@ fn upstreams_injector_gets_upstreams_flags_and_the_right_that_it_needs() {
     let injector = "dapr-sidecar-injector";
     let pinned = "dapr_sidecar_injector.injectorImage.name=mirror.example/injector@sha256:00";
     let objects = render(&["--set", pinned, "--set", "global.rbac.namespaces={shop}"]);
-    assert_eq!(arguments(container(&objects, injector)), arguments(container(&recorded("default.yaml"), injector)));
+    assert_eq!(
+        arguments(container(&objects, injector)),
+        arguments(container(&render_upstream("default.yaml"), injector))
+    );
     let may_list = |objects| object(objects, "ClusterRole", "dapr-injector").to_string().contains("serviceaccounts");
     assert!(may_list(&objects) && !may_list(&render(&[])));
 }
