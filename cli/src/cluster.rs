@@ -8,7 +8,8 @@ use kube::client::AuthError;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 use serde_json::Value;
-use tokio::time::{Instant, timeout_at};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::args::Connection;
 use crate::core::pod::{Pod, last_words};
@@ -109,6 +110,18 @@ async fn configuration(flags: &Connection) -> Result<Config> {
     Config::from_custom_kubeconfig(file, &options).await.map_err(|error| kubeconfig_error(&error))
 }
 
+/// Runs the kubeconfig's command for credentials, if it has one. Only the user's own `limit` applies to that, because
+/// the command may wait for a login in a browser.
+async fn log_in(config: Config, limit: Option<Duration>) -> Result<Client> {
+    let command = config.auth_info.exec.as_ref().and_then(|exec| exec.command.clone());
+    let limit = command.as_ref().and(limit).unwrap_or(Duration::MAX);
+    let command = command.unwrap_or_default();
+    let client = timeout(limit, spawn_blocking(|| Client::try_from(config).map_err(Box::new))).await;
+    let client =
+        client.map_err(|_| anyhow!("the kubeconfig's command {command} has not ended within the --timeout"))?;
+    client?.map_err(|error| client_error(&error, &command))
+}
+
 impl Cluster {
     /// Sends no request yet.
     pub async fn new(flags: &Connection, timeout: Duration) -> Result<Self> {
@@ -123,8 +136,7 @@ impl Cluster {
         config.default_retry = false;
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
         let namespace = flags.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let command = config.auth_info.exec.as_ref().and_then(|exec| exec.command.clone()).unwrap_or_default();
-        let client = Client::try_from(config).map_err(|error| client_error(&error, &command))?;
+        let client = log_in(config, flags.timeout).await?;
         let deadline = Instant::now() + timeout;
         Ok(Self { client, server, namespace, dapr_namespace: flags.dapr_namespace.clone(), deadline })
     }

@@ -36,6 +36,16 @@ fn a_broken_kubeconfig_is_named_without_its_credentials() {
 }
 
 #[test]
+fn the_timeout_also_ends_the_wait_for_credentials() {
+    // Ends after its parent, and prints nothing.
+    let script = "exec 2>&-; for _ in $(seq 200); do kill -0 $PPID || break; sleep 0.1; done";
+    let exec = json!({"apiVersion": "client.authentication.k8s.io/v1", "command": "/bin/sh", "args": ["-c", script]});
+    let file = kubeconfig("http://127.0.0.1:1", &json!({ "exec": exec }));
+    let ended = run(dapr().args(["check", "--timeout", "200ms"]).env("KUBECONFIG", file.path()));
+    assert_ends(ended, 2, &["command /bin/sh has not ended within the --timeout"]);
+}
+
+#[test]
 fn every_command_ends_if_the_api_server_hangs() {
     let server = ApiServer::start(World { hanging: vec!["/"], ..World::default() });
     for command in ["check", "check --pre", "analyze", "describe app cart", "sidecars", "actors", "jobs", "ui"] {
