@@ -88,7 +88,9 @@ fn scopes(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     if object.kind().has_scopes() && namespace.apps.is_empty() && namespace.knows_all_apps() {
         report
             .add(NO_APPS.at(object.json(), format!("namespace {} has no app with a sidecar", quoted(namespace.name))));
-        return;
+        if !namespace.inventory.always_checks_scopes {
+            return;
+        }
     }
     for scope in object.scopes().iter().filter(|scope| scope.is_string()) {
         if let Some(absent) = namespace.absent_app(text(scope)) {

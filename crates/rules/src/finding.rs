@@ -25,7 +25,7 @@ pub struct Finding {
     pub position: Option<Position>,
     /// A clause without a full stop, as are `effect` and `fix`.
     pub problem: String,
-    /// What follows if nobody mends it.
+    /// What follows if nobody mends it. A condition comes last, because [`Finding::summary`] puts "otherwise" first.
     pub effect: String,
     /// What to do, with the nearest known name if there is one.
     pub fix: String,

@@ -18,6 +18,7 @@ pub struct Inventory {
     /// Kinds that are listed in all namespaces.
     listed: BTreeSet<Kind>,
     control_plane_namespace: Option<String>,
+    pub(crate) always_checks_scopes: bool,
 }
 
 /// What is known about one namespace.
@@ -80,6 +81,11 @@ impl Inventory {
     /// Names the namespace whose Configuration `daprsystem` the control plane reads.
     pub fn set_control_plane_namespace(&mut self, namespace: &str) {
         self.control_plane_namespace = Some(namespace.to_owned());
+    }
+
+    /// Reports scopes that name no app also in a namespace without apps, whose resources otherwise get only a note.
+    pub fn always_check_scopes(&mut self) {
+        self.always_checks_scopes = true;
     }
 
     /// Namespace and name of each Secret that an object refers to and that was not added yet.

@@ -151,7 +151,7 @@ impl<'a> Report<'a> {
             let severity =
                 draft.severity.min(if absent.nearest.is_some() { Severity::Warning } else { Severity::Info });
             let (problem, effect) =
-                (format!("these files have no {noun} {name}"), format!("unless the cluster has it, {}", draft.effect));
+                (format!("these files have no {noun} {name}"), format!("{}, unless the cluster has it", draft.effect));
             self.add(Draft { severity, problem, effect, ..draft });
         }
     }

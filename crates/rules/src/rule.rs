@@ -174,7 +174,7 @@ rules! {
     5008 NO_TOKEN Error "A pod lacks the token that its sidecar needs",
         "the sidecar exits at its start", "add the annotation dapr.io/disable-builtin-k8s-secret-store: \"true\" to the pods";
     5009 AUTOSCALER_WITHOUT_REQUEST Warning "An autoscaler needs a request that the sidecar lacks",
-        "unless the installation or a LimitRange sets one, the utilization is unknown and nothing scales",
+        "the utilization is unknown and nothing scales, unless the installation or a LimitRange sets the request",
         "give the sidecar a request, or use a metric of the type ContainerResource";
     5010 SHARED_APP_ID Warning "Different apps have the same ID",
         "calls and messages are spread over both", "give each app its own dapr.io/app-id";
@@ -183,7 +183,7 @@ rules! {
         "the app cannot reach Dapr", "make sure that the injector runs, then delete the pod";
     5013 UNUSED_ANNOTATION Warning "An annotation needs another one", "it is ignored", "add the other annotation";
     5014 UNDECLARED_APP_PORT Warning "No container declares the app's port",
-        "unless the app listens there, the sidecar waits for it and never becomes ready",
+        "the sidecar waits for the port and never becomes ready, unless the app listens there",
         "correct dapr.io/app-port, or declare the port";
 
     6001 NOT_RELOADED Warning "A resource is newer than a sidecar that does not reload it",

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rules::sidecar::annotations::{APP_ID, APP_PORT, COMPONENTS, CONFIG, ENABLED};
-use rules::{Finding, Inventory, Kind};
+use rules::{Inventory, Kind};
 use serde_json::json;
 
 use super::api_kind::ApiKind;
 use super::app_configuration::DaprPod;
 use super::object::{Object, Scopes};
 
-/// Neither an app nor a Configuration can have this name.
+/// No Configuration can have this name.
 const NOBODY: &str = "(nobody)";
 
 #[derive(Debug, Clone, Default)]
@@ -34,14 +34,12 @@ impl Apps {
             || self.pods.iter().any(|pod| pod.app_id() == app_id)
     }
 
-    /// Adds a pod for each app. Findings about these pods, and those for which [`is_about_no_app`] holds, mean nothing.
+    /// Adds a pod for each app. Findings about these pods mean nothing.
     pub fn add_to(&self, inventory: &mut Inventory, namespace: &str) {
         let running: BTreeSet<&str> = self.pods.iter().map(DaprPod::app_id).collect();
         let idle = self.with_service.iter().flatten().map(String::as_str).filter(|app| !running.contains(app));
         let mut apps: BTreeSet<(&str, &str)> = idle.map(|app| (app, NOBODY)).collect();
         apps.extend(self.pods.iter().map(|pod| (pod.app_id(), pod.configuration().unwrap_or_default())));
-        // The rules check no scope in a namespace without apps.
-        apps.extend(apps.is_empty().then_some((NOBODY, NOBODY)));
         let has_components = self.pods.iter().any(|pod| pod.has_components);
         for (number, (app, configuration)) in apps.into_iter().enumerate() {
             // The port may be a default of the Namespace, so every app counts as having one.
@@ -71,11 +69,6 @@ impl Apps {
         }
         counts
     }
-}
-
-/// Whether the finding is about the app that [`Apps::add_to`] adds to a namespace without apps.
-pub fn is_about_no_app(finding: &Finding) -> bool {
-    finding.problem.contains(NOBODY)
 }
 
 impl SidecarCounts<'_> {

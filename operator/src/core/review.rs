@@ -8,7 +8,7 @@ use rules::rule::{self, Rule};
 use rules::{Finding, Inventory, Severity};
 
 use super::api_kind::ApiKind;
-use super::apps::{Apps, is_about_no_app};
+use super::apps::Apps;
 use super::condition::{Checked, NAMED, Problem, Status};
 use super::manifest::Manifest;
 use super::object::Object;
@@ -94,6 +94,7 @@ fn analyze(
     objects: impl Iterator<Item = rules::Object>,
 ) -> BTreeMap<(rules::Kind, String), Vec<Finding>> {
     let mut inventory = Inventory::default();
+    inventory.always_check_scopes();
     objects.for_each(|object| inventory.add(object));
     for kind in ApiKind::ALL {
         inventory.mark_listed(kind.kind(), Some(namespace.as_str()));
@@ -107,7 +108,7 @@ fn analyze(
 }
 
 fn problem(finding: &Finding) -> Option<Problem> {
-    let counts = finding.severity >= Severity::Warning && !IGNORED.contains(&finding.rule) && !is_about_no_app(finding);
+    let counts = finding.severity >= Severity::Warning && !IGNORED.contains(&finding.rule);
     let is_error = finding.severity == Severity::Error;
     counts.then(|| Problem { is_error, reason: reason(finding.rule), note: finding.summary() })
 }

@@ -67,7 +67,7 @@ pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
         if near.is_some() || !catalog::type_names().any(|known| known.starts_with(category)) {
             report.add(draft.nearest(near.or_else(|| namesake(name))));
         } else if !may_be_pluggable {
-            let effect = format!("unless it is a pluggable component or newer than Dapr 1.19, {}", failure(object));
+            let effect = format!("{}, unless it is a pluggable component or newer than Dapr 1.19", failure(object));
             report.add(draft.severity(Severity::Warning).effect(effect).nearest(namesake(name)));
         }
     } else if catalog::find(name, text(version)).is_none() {

@@ -174,9 +174,9 @@ fn names(report: &mut Report<'_>, known: &Policies<'_>, undefined: Severity) {
         for at in targets(spec).map(|target| &target[family.field]) {
             let name = text(at);
             if !name.is_empty() && !name.starts_with(BUILT_IN) && !defined.contains_key(name) {
-                let unless = if undefined == Severity::Error { "" } else { "unless another Resiliency defines it, " };
+                let unless = if undefined == Severity::Error { "" } else { ", unless another Resiliency defines it" };
                 let draft = UNDEFINED_POLICY.at(at, format!("there is no {} policy {}", family.field, quoted(name)));
-                let draft = draft.severity(undefined).effect(format!("{unless}{}", UNDEFINED_POLICY.effect));
+                let draft = draft.severity(undefined).effect(format!("{}{unless}", UNDEFINED_POLICY.effect));
                 let fix = format!("define {} in spec.policies.{}", quoted(name), family.list);
                 report.add(draft.fix(fix).nearest(nearest_key(name, defined)));
             }

@@ -376,3 +376,24 @@ fn an_object_in_two_files_is_a_mistake_only_if_they_differ() {
     assert_one(&found("pubsub.in-memory"), "another Component \"it\" is defined in a.yaml");
     assert_eq!(found("state.in-memory"), [""; 0]);
 }
+
+#[test]
+fn scopes_in_a_namespace_without_apps_are_checked_only_on_request() {
+    let mut inventory = Inventory::default();
+    inventory.add(object(with(component("state.in-memory", &json!({})), "scopes", json!(["cart"]))));
+    Kind::all().for_each(|kind| inventory.mark_listed(kind, None));
+    let codes =
+        |inventory: &Inventory| rules::analyze(inventory).iter().map(|found| found.rule.code).collect::<Vec<_>>();
+    assert_eq!(codes(&inventory), ["DAPR1013"]);
+    inventory.always_check_scopes();
+    assert_eq!(codes(&inventory), ["DAPR1013", "DAPR1014"]);
+}
+
+#[test]
+fn the_condition_of_an_effect_does_not_follow_the_word_otherwise() {
+    let resiliency = resource("Resiliency", &json!({"targets": {"apps": {"cart": {"retry": "twice"}}}}));
+    for json in [resiliency, component("state.our-own-store", &json!({}))] {
+        let text = lines(&rules::check(&object(json))).join("\n");
+        assert!(text.contains(", unless ") && !text.contains("otherwise unless"), "{text}");
+    }
+}
