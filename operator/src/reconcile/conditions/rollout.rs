@@ -11,7 +11,7 @@ use informer::{Collection, Object, list};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
-use kube::api::ApiResource;
+use kube::api::{ApiResource, PartialObjectMeta};
 use tokio::time::{Instant, timeout};
 
 use super::CALL_LIMIT;
@@ -51,7 +51,7 @@ impl Rollout {
 
 /// The hash of the pod's template. `None` for a pod that should have ended, as one on a lost node.
 fn template(pod: &Object<'_>) -> Option<String> {
-    let Pod { metadata, .. } = serde_json::from_str(pod.json().get()).ok()?;
+    let PartialObjectMeta::<Pod> { metadata, .. } = serde_json::from_str(pod.json().get()).ok()?;
     let is_running = metadata.deletion_timestamp.is_none_or(|end| end.0 > Timestamp::now());
     metadata.labels?.remove("pod-template-hash").filter(|_| is_running)
 }
