@@ -77,7 +77,7 @@ impl CredentialSigner {
 
 impl Signer {
     fn takes_long(&self) -> bool {
-        self.jwt.is_some() || self.issuer.bundle().x509.signer().key_type == KeyType::Rsa
+        self.jwt.is_some() || self.issuer.bundle().x509.key().public().key_type() == KeyType::Rsa
     }
 
     fn sign(&self, approved: &Approved, wanted: &[String]) -> Result<Credentials, SignError> {

@@ -17,8 +17,30 @@ fn failed(what: &'static str) -> impl FnOnce(Unspecified) -> CryptoError {
     move |_| CryptoError(what)
 }
 
+impl From<rcgen::Error> for CryptoError {
+    fn from(_: rcgen::Error) -> Self {
+        Self("sign a certificate")
+    }
+}
+
+impl rcgen::PublicKeyData for PrivateKey {
+    fn der_bytes(&self) -> &[u8] {
+        self.public().bits()
+    }
+
+    fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
+        self.public().algorithm()
+    }
+}
+
+impl rcgen::SigningKey for PrivateKey {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        sign(self, message).map_err(|_| rcgen::Error::RingUnspecified)
+    }
+}
+
 /// Signature for certificates: Ed25519, ECDSA in ASN.1 with the hash of its curve, or RSA PKCS#1 v1.5 with SHA-256.
-pub fn sign(key: &PrivateKey, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
+fn sign(key: &PrivateKey, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
     let rng = SystemRandom::new();
     match &key.pair {
         Pair::Ed25519(pair) => pair.try_sign(message).map(|signature| signature.as_ref().to_vec()),

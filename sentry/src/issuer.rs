@@ -15,7 +15,7 @@ use crate::clock::{ApiClock, unix_now};
 use crate::core::approval::Approved;
 use crate::core::bundle::{Bundle, X509Bundle};
 use crate::core::keys::{PublicKey, pem_block};
-use crate::core::profile::{self, Leaf, Serial};
+use crate::core::profile::{Leaf, Serial};
 use crate::core::reconcile::Problem;
 use crate::core::validity::{IssuerExpiring, Lifetimes, Validity, leaf_validity};
 use crate::crypto::{self, CryptoError};
@@ -129,9 +129,7 @@ impl Issuer {
 }
 
 pub fn sign_leaf(x509: &X509Bundle, leaf: &Leaf<'_>) -> Result<Vec<u8>, CryptoError> {
-    let tbs = profile::leaf_tbs(leaf, x509.signer());
-    let signature = crypto::sign(x509.key(), &tbs)?;
-    Ok(profile::certificate(&tbs, x509.signer().key_type, &signature))
+    Ok(x509.signer().sign(leaf.params()?, leaf.key, x509.key())?)
 }
 
 /// Signs a certificate that is valid for one second, and verifies it like the services of the control plane. This also

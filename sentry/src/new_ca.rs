@@ -1,10 +1,11 @@
 //! Creates certificate authorities: the first one, and the successor in a root rotation.
 
 use identity::SpiffeId;
+use rcgen::CertifiedIssuer;
 
 use crate::core::bundle::{StoredX509, X509Bundle};
-use crate::core::keys::{PrivateKey, PublicKey, pem_block};
-use crate::core::profile::{self, Authority, Role, Signer};
+use crate::core::keys::{PublicKey, pem_block};
+use crate::core::profile::{Authority, Role};
 use crate::core::rotation::Successor;
 use crate::core::validity::{Lifetimes, Validity};
 use crate::crypto::{self, CryptoError};
@@ -36,7 +37,7 @@ pub fn generate_successor(
         serial: crypto::serial()?,
         role: Role::Root,
     };
-    let cross = authority_pem(&cross, old.signer(), old.key())?;
+    let cross = pem_block("CERTIFICATE", old.signer().sign(cross.params(), &root_key, old.key())?);
     let chain = [&stored.chain, cross.as_bytes(), old.chain_pem().as_bytes()].concat();
     Ok(Successor { root: stored.anchors, chain, key: stored.key })
 }
@@ -56,12 +57,6 @@ fn root_and_issuer(sentry: &SpiffeId, validity: Validity) -> Result<(StoredX509,
         serial: crypto::serial()?,
         role: Role::Root,
     };
-    let signer = Signer {
-        subject: profile::subject(root.organization),
-        // As in upstream, CA certificates have no authority key id.
-        key_id: None,
-        key_type: root_key.public().key_type(),
-    };
     let issuer = Authority {
         organization: &sentry.to_string(),
         key: issuer_key.public(),
@@ -69,18 +64,11 @@ fn root_and_issuer(sentry: &SpiffeId, validity: Validity) -> Result<(StoredX509,
         serial: crypto::serial()?,
         role: Role::Issuer,
     };
+    let root = CertifiedIssuer::self_signed(root.params(), &root_key)?;
     let stored = StoredX509 {
-        anchors: authority_pem(&root, &signer, &root_key)?.into_bytes(),
-        chain: authority_pem(&issuer, &signer, &root_key)?.into_bytes(),
+        anchors: root.pem().into_bytes(),
+        chain: issuer.params().signed_by(issuer.key, &root)?.pem().into_bytes(),
         key: issuer_key.to_pkcs8_pem().into_bytes(),
     };
     Ok((stored, root_key.public().clone()))
-}
-
-fn authority_pem(authority: &Authority<'_>, signer: &Signer, key: &PrivateKey) -> Result<String, CryptoError> {
-    // RFC 7093, method 1: the first 160 bits of the key's SHA-256.
-    let key_id = &crypto::sha256(authority.key.bits())[..20];
-    let tbs = profile::authority_tbs(authority, signer, key_id);
-    let signature = crypto::sign(key, &tbs)?;
-    Ok(pem_block("CERTIFICATE", profile::certificate(&tbs, signer.key_type, &signature)))
 }

@@ -8,7 +8,7 @@ use super::ca_certificate::CaCertificate;
 use super::certificate_id::CertificateId;
 use super::jwks::JwtBundle;
 use super::keys::PrivateKey;
-use super::profile::Signer;
+use super::signer::Signer;
 
 /// A valid trust bundle.
 #[derive(Debug, PartialEq)]
@@ -88,11 +88,7 @@ impl X509Bundle {
         Ok(Self {
             anchors_pem: anchors.iter().map(CaCertificate::pem).collect(),
             chain_pem: emitted.into_iter().map(CaCertificate::pem).collect(),
-            signer: Signer {
-                subject: issuer.subject.clone(),
-                key_id: issuer.key_id.clone(),
-                key_type: key.public().key_type(),
-            },
+            signer: Signer { subject: issuer.subject.clone(), key_id: issuer.key_id.clone() },
             stored,
             anchors,
             chain,

@@ -11,8 +11,6 @@ use x509_parser::asn1_rs::{Any, Oid};
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::{PublicKey as ParsedKey, RSAPublicKey as ParsedRsa};
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
-use yasna::DERWriter;
-use yasna::models::ObjectIdentifier;
 
 pub(crate) use private::Pair;
 pub use private::{PrivateKey, PrivateKeyError};
@@ -134,21 +132,6 @@ impl PublicKey {
         (self.key_type == KeyType::Rsa).then(|| (strip_zeros(modulus).to_vec(), strip_zeros(exponent).to_vec()))
     }
 
-    /// Writes the `SubjectPublicKeyInfo`.
-    pub fn write_info(&self, writer: DERWriter<'_>) {
-        writer.write_sequence(|writer| {
-            writer.next().write_sequence(|writer| {
-                writer.next().write_oid(&oid(key_oid(self.key_type)));
-                match self.key_type {
-                    KeyType::Ed25519 => {}
-                    KeyType::Rsa => writer.next().write_null(),
-                    curve => writer.next().write_oid(&oid(curve_oid(curve))),
-                }
-            });
-            writer.next().write_bitvec_bytes(&self.bits, self.bits.len() * 8);
-        });
-    }
-
     /// Fails if the algorithm does not match the key.
     pub fn verify(
         &self,
@@ -162,6 +145,23 @@ impl PublicKey {
             (key_type, _) => verification(key_type, &oid).ok_or(KeyError::UnknownSignature { oid, key_type })?,
         };
         UnparsedPublicKey::new(scheme, &self.bits).verify(message, signature).map_err(|_| KeyError::BadSignature)
+    }
+}
+
+impl rcgen::PublicKeyData for PublicKey {
+    fn der_bytes(&self) -> &[u8] {
+        &self.bits
+    }
+
+    /// The algorithm of sentry's signatures with a key of this type.
+    fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
+        match self.key_type {
+            KeyType::Ed25519 => &rcgen::PKCS_ED25519,
+            KeyType::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+            KeyType::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
+            KeyType::P521 => &rcgen::PKCS_ECDSA_P521_SHA512,
+            KeyType::Rsa => &rcgen::PKCS_RSA_SHA256,
+        }
     }
 }
 
@@ -193,43 +193,6 @@ fn curve(algorithm: &AlgorithmIdentifier<'_>) -> Result<KeyType, KeyError> {
         Some("1.3.132.0.35") => Ok(KeyType::P521),
         other => Err(KeyError::UnknownKey { oid: format!("EC curve {}", other.unwrap_or("without a name")) }),
     }
-}
-
-pub(crate) fn oid(components: &[u64]) -> ObjectIdentifier {
-    ObjectIdentifier::from_slice(components)
-}
-
-fn key_oid(key_type: KeyType) -> &'static [u64] {
-    match key_type {
-        KeyType::Ed25519 => &[1, 3, 101, 112],
-        KeyType::Rsa => &[1, 2, 840, 113_549, 1, 1, 1],
-        KeyType::P256 | KeyType::P384 | KeyType::P521 => &[1, 2, 840, 10_045, 2, 1],
-    }
-}
-
-fn curve_oid(key_type: KeyType) -> &'static [u64] {
-    match key_type {
-        KeyType::P384 => &[1, 3, 132, 0, 34],
-        KeyType::P521 => &[1, 3, 132, 0, 35],
-        _ => &[1, 2, 840, 10_045, 3, 1, 7],
-    }
-}
-
-/// Writes the `AlgorithmIdentifier` of sentry's signatures with a key of this type.
-pub fn write_signature_algorithm(key_type: KeyType, writer: DERWriter<'_>) {
-    let components: &[u64] = match key_type {
-        KeyType::Ed25519 => &[1, 3, 101, 112],
-        KeyType::P256 => &[1, 2, 840, 10_045, 4, 3, 2],
-        KeyType::P384 => &[1, 2, 840, 10_045, 4, 3, 3],
-        KeyType::P521 => &[1, 2, 840, 10_045, 4, 3, 4],
-        KeyType::Rsa => &[1, 2, 840, 113_549, 1, 1, 11],
-    };
-    writer.write_sequence(|writer| {
-        writer.next().write_oid(&oid(components));
-        if key_type == KeyType::Rsa {
-            writer.next().write_null();
-        }
-    });
 }
 
 /// `None` if signatures with this algorithm are not accepted for the key.

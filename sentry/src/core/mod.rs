@@ -23,5 +23,6 @@ pub mod reconcile;
 pub mod redirect;
 pub mod refusal;
 pub mod rotation;
+pub mod signer;
 pub mod snapshot;
 pub mod validity;

@@ -8,18 +8,19 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::BasicConstraints::Constrained;
 use rcgen::{
-    CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
+    CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519, PKCS_RSA_SHA256,
-    date_time_ymd,
+    SigningKey as _, date_time_ymd,
 };
 use rustls_pki_types::alg_id;
 use sentry::core::bundle::{StoredX509, X509Bundle};
 use sentry::core::bundle_error::BundleError;
 use sentry::core::keys::{KeyError, pem_block};
+use sentry::issuer::sign_and_verify;
 use serde_json::json;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::support::api::Api;
+use crate::support::api::{Api, CLUSTER_SENTRY};
 use crate::support::process::Start;
 use crate::support::{Ca, authority, request};
 
@@ -143,6 +144,44 @@ fn an_expired_root_may_stay_beside_the_valid_one() {
     assert_eq!(X509Bundle::load(expired.stored(), NOW).unwrap_err(), BundleError::Expired);
 }
 
+/// Active Directory gives its CAs such names. If the last assertion fails, rcgen can keep them, and `core/signer.rs` can
+/// go.
+#[test]
+fn a_leaf_repeats_an_issuer_name_that_rcgen_would_change() {
+    // rcgen cannot create such a name either, so the second of these types is made equal to the first afterwards.
+    let ca = Ca::with(&PKCS_ED25519, |_, params| {
+        params.distinguished_name.push(DnType::from_oid(&[0, 9, 2342, 19_200_300, 100, 1, 25]), "com");
+        params.distinguished_name.push(DnType::from_oid(&[0, 9, 2342, 19_200_300, 100, 1, 26]), "example");
+    });
+    let mut issuer = pem::parse(&ca.chain_pem).unwrap().into_contents();
+    let in_subject = issuer.windows(4).rposition(|bytes| bytes == [0x2c, 100, 1, 26]).unwrap();
+    issuer[in_subject + 3] = 25;
+    let signed = X509Certificate::from_der(&issuer).unwrap().1.tbs_certificate.as_ref().to_vec();
+    let signature = ca.root.key().sign(&signed).unwrap();
+    issuer.truncate(issuer.len() - signature.len());
+    issuer.extend(signature);
+    let subject = X509Certificate::from_der(&issuer).unwrap().1.subject().to_string();
+    assert_eq!(subject, "O=issuer.example, DC=com, DC=example");
+
+    let stored = StoredX509 { chain: pem_block("CERTIFICATE", issuer.clone()).into_bytes(), ..ca.stored() };
+    let bundle = X509Bundle::load(stored, NOW).unwrap();
+    // The verifier compares the names byte by byte.
+    sign_and_verify(&bundle, &CLUSTER_SENTRY.parse().unwrap(), NOW).unwrap();
+
+    let of_rcgen = Issuer::from_ca_cert_der(&issuer.into(), bundle.key()).unwrap();
+    let leaf = CertificateParams::default().signed_by(bundle.key(), &of_rcgen).unwrap();
+    assert_eq!(X509Certificate::from_der(leaf.der()).unwrap().1.issuer().to_string(), "O=issuer.example, DC=example");
+}
+
+#[test]
+fn issuers_with_every_type_of_key_sign_leaves_that_verify() {
+    let curves = [&PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ECDSA_P521_SHA512];
+    for algorithm in curves.into_iter().chain([&PKCS_ED25519, &PKCS_RSA_SHA256]) {
+        let bundle = X509Bundle::load(Ca::new(algorithm).stored(), NOW).unwrap();
+        assert_eq!(sign_and_verify(&bundle, &CLUSTER_SENTRY.parse().unwrap(), NOW), Ok(()), "{algorithm:?}");
+    }
+}
+
 const REFUSED: &str = "the control plane would refuse its certificates";
 
 /// An issuer that peers refuse for something that the bundle's own checks do not know.
@@ -188,7 +227,7 @@ async fn a_running_replica_never_uses_a_ca_whose_certificates_do_not_verify() {
         object["data"] = json!({"ca.crt": anchors, "issuer.crt": chain, "issuer.key": key});
     });
     let is_told = || async {
-        let events = api.world.events.lock();
+        let events = api.events();
         events.iter().any(|event| event["message"].to_string().contains(REFUSED)).then_some(())
     };
     testkit::wait_until("an Event gives the reason", Duration::from_secs(30), is_told).await;
