@@ -24,6 +24,7 @@ pub mod object_problem;
 pub mod object_version;
 pub mod old_versions;
 pub mod owners;
+pub mod pacing;
 pub mod policy;
 pub mod problem_events;
 pub mod raw_json;
@@ -36,7 +37,6 @@ pub mod sidecars;
 pub mod status_queue;
 pub mod template;
 pub mod watchdog;
-pub mod work_queue;
 
 /// Time since the start of the process.
 pub type Uptime = std::time::Duration;

@@ -1,9 +1,10 @@
 //! Reconciles the Services of Dapr-enabled workloads.
 //!
-//! Watches of workloads and Services add keys to a work queue. Processing a key reads the Service, compares it, and
-//! writes it only if it differs (docs/compatibility/operator.md#services). One lock guards the state and is never
-//! held across an await.
+//! Watches of workloads and Services pass keys to kube-runtime's `Controller`. Reconciling a key reads the Service,
+//! compares it, and writes it only if it differs (docs/compatibility/operator.md#services). One lock guards the state
+//! and is never held across an await.
 
+mod queue;
 mod reporter;
 
 use std::collections::{BTreeSet, HashMap};
@@ -14,25 +15,24 @@ use informer::{Collection, Event, Informer, Key, Object, is_missing};
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, PartialObjectMeta, PostParams, Preconditions};
 use kube::core::GroupVersionKind;
+use kube::runtime::controller::Action as Next;
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use runtime::CancellationToken;
 use runtime::events::Events;
 use serde_json::Value;
-use tokio::sync::Notify;
-use tokio::task::{JoinError, JoinSet};
-use tokio::time::{sleep_until, timeout};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
+use self::queue::Queue;
 use self::reporter::Reporter;
 use super::workload::WorkloadObject;
 use crate::core::owners::{Action, Decision, Effects, Owner, Owners, Reading, ServiceKey, has_given_up};
+use crate::core::pacing::{Outcome, Pacing};
 use crate::core::service::{self, Mtls, Workload, WorkloadKey, WorkloadKind};
-use crate::core::work_queue::{Outcome, WorkQueue};
 use crate::dynamic_resource::dynamic_api;
 use crate::metrics::Metrics;
 
-/// Services processed at the same time.
-const AT_ONCE: usize = 32;
 /// Limit of one API call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// How long a Service must be unclaimed before it is deleted: a manifest may be applied in two steps.
@@ -72,7 +72,8 @@ pub struct Reconciler {
 
 struct State {
     owners: Owners,
-    queue: WorkQueue<ServiceKey>,
+    /// Of Services that were written or failed recently.
+    pacing: HashMap<ServiceKey, Pacing>,
     /// Services that no known workload claims.
     orphaned: HashMap<ServiceKey, Orphan>,
     /// Owner and loser of each Service that were already reported.
@@ -80,7 +81,7 @@ struct State {
 }
 
 struct Orphan {
-    since: Instant,
+    deletable_at: Instant,
     owner: WorkloadKey,
 }
 
@@ -103,11 +104,10 @@ impl ServiceMeta {
 }
 
 /// A running [`Reconciler`], which its watches share.
-struct Controller {
+struct Shared {
     reconciler: Reconciler,
     state: Mutex<State>,
-    /// Notified when Services were added to the queue.
-    queued: Notify,
+    queue: Queue,
     reporter: Reporter,
 }
 
@@ -115,30 +115,31 @@ impl Reconciler {
     pub async fn run(self, stop: CancellationToken) {
         let state = State {
             owners: Owners::new(&self.kinds),
-            queue: WorkQueue::default(),
+            pacing: HashMap::new(),
             orphaned: HashMap::new(),
             losers: HashMap::new(),
         };
         let reporter = Reporter::new(self.events.clone());
-        let controller =
-            Arc::new(Controller { reconciler: self, state: Mutex::new(state), queued: Notify::new(), reporter });
+        let (queue, requests) = Queue::new();
+        let shared = Arc::new(Shared { reconciler: self, state: Mutex::new(state), queue, reporter });
         let mut watches = JoinSet::new();
-        for kind in &controller.reconciler.kinds {
-            let (controller, kind) = (Arc::clone(&controller), *kind);
-            watches.spawn(async move { controller.watch_workloads(kind).await });
+        for kind in &shared.reconciler.kinds {
+            let (shared, kind) = (Arc::clone(&shared), *kind);
+            watches.spawn(async move { shared.watch_workloads(kind).await });
         }
-        let services = Arc::clone(&controller);
+        let services = Arc::clone(&shared);
         watches.spawn(async move { services.watch_services().await });
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            Some(ended) = watches.join_next() => propagate_panic(ended),
-            () = controller.process_queue() => {}
+            // A watch ends only by a panic.
+            Some(Err(ended)) = watches.join_next() => std::panic::resume_unwind(ended.into_panic()),
+            () = shared.queue.run(requests, |key| Arc::clone(&shared).reconcile_paced(key)) => {}
         }
     }
 }
 
-impl Controller {
+impl Shared {
     async fn watch_workloads(&self, kind: WorkloadKind) {
         let on_event = |event: Event<Box<WorkloadObject>>| {
             let mut state = self.state.lock();
@@ -203,49 +204,26 @@ impl Controller {
     }
 
     fn apply(&self, effects: Effects) {
-        let now = now();
-        let mut state = self.state.lock();
-        for key in &effects.reconcile {
-            state.queue.add(key, now);
+        for key in effects.reconcile {
+            self.queue.add(key);
         }
-        drop(state);
-        self.queued.notify_one();
         for refused in effects.refused {
             self.reporter.refused(&refused);
         }
     }
 
-    /// Reconciles Services when they are due. Never ends.
-    async fn process_queue(self: &Arc<Self>) {
-        let mut running = JoinSet::new();
-        loop {
-            let mut next_due = None;
-            while running.len() < AT_ONCE {
-                let mut state = self.state.lock();
-                let Some(key) = state.queue.next(now()) else {
-                    next_due = state.queue.next_due();
-                    break;
-                };
-                drop(state);
-                let controller = Arc::clone(self);
-                running.spawn(async move { controller.reconcile(&key).await });
-            }
-            let due = async {
-                match next_due {
-                    Some(at) => sleep_until(at.into()).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                Some(ended) = running.join_next() => propagate_panic(ended),
-                () = self.queued.notified() => {}
-                () = due => {}
-            }
+    async fn reconcile_paced(self: Arc<Self>, key: ServiceKey) -> Next {
+        let pause = self.state.lock().pacing.get(&key).and_then(|pacing| pacing.pause(now()));
+        if let Some(pause) = pause {
+            return Next::requeue(pause);
         }
+        let again = self.reconcile(&key).await;
+        again.map_or(Next::await_change(), |at| Next::requeue(at.saturating_duration_since(now())))
     }
 
-    async fn reconcile(&self, key: &ServiceKey) {
+    /// Returns when to reconcile again without a change.
+    async fn reconcile(&self, key: &ServiceKey) -> Option<Instant> {
+        let begun = now();
         let candidates = self.state.lock().owners.candidates(key);
         let (decision, outcome) = match self.read(key).await {
             Ok(present) => {
@@ -256,11 +234,16 @@ impl Controller {
             Err(error) => (None, Err(error)),
         };
         let mut state = self.state.lock();
-        let streak = state.queue.done(key, *outcome.as_ref().unwrap_or(&Outcome::Failed), now());
+        let pacing = state.pacing.entry(key.clone()).or_default();
+        let (streak, again) = pacing.done(*outcome.as_ref().unwrap_or(&Outcome::Failed), now());
+        if again.is_none() {
+            state.pacing.remove(key);
+        }
         let is_orphaned = decision.as_ref().is_none_or(|decision| matches!(decision.action, Action::Orphaned(_)));
         if !is_orphaned || matches!(outcome, Ok(Outcome::Wrote)) {
             state.orphaned.remove(key);
         }
+        let deletable_at = state.orphaned.get(key).map(|orphan| orphan.deletable_at).filter(|at| *at > begun);
         let new_losers = decision.as_ref().map(|decision| state.new_losers(key, decision)).unwrap_or_default();
         drop(state);
         let owner = decision.and_then(|decision| decision.owner);
@@ -270,6 +253,7 @@ impl Controller {
             }
         }
         self.reporter.reconciled(key, owner.as_ref(), streak, outcome.as_ref().err());
+        again.into_iter().chain(deletable_at).min()
     }
 
     async fn read(&self, key: &ServiceKey) -> Result<Option<Value>, CallError> {
@@ -337,14 +321,9 @@ impl Controller {
 }
 
 impl State {
-    /// If the time is not over yet, makes the key due again at its end.
     fn is_long_orphaned(&mut self, key: &ServiceKey, owner: &Owner, now: Instant) -> bool {
-        let first = || Orphan { since: now, owner: owner.key.clone() };
-        let over = self.orphaned.entry(key.clone()).or_insert_with(first).since + ORPHANED_FOR;
-        if now < over {
-            self.queue.add(key, over);
-        }
-        now >= over
+        let first = || Orphan { deletable_at: now + ORPHANED_FOR, owner: owner.key.clone() };
+        now >= self.orphaned.entry(key.clone()).or_insert_with(first).deletable_at
     }
 
     /// Workloads that lost the Service and have no Event about that yet.
@@ -366,15 +345,6 @@ fn now() -> Instant {
 
 async fn call<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, CallError> {
     Ok(timeout(CALL_LIMIT, request).await.map_err(|_elapsed| CallError::NoAnswer)??)
-}
-
-/// These tasks only end by a panic or when they are aborted.
-fn propagate_panic(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && let Ok(panic) = error.try_into_panic()
-    {
-        std::panic::resume_unwind(panic);
-    }
 }
 
 fn resource(kind: WorkloadKind) -> ApiResource {

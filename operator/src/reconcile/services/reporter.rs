@@ -7,7 +7,7 @@ use runtime::log_limiter::LogLimiter;
 use super::CallError;
 use crate::core::owners::{Owner, Refused, ServiceKey};
 use crate::core::service::{Workload, WorkloadKey};
-use crate::core::work_queue::Streak;
+use crate::core::pacing::Streak;
 use crate::log_limit::limited_log;
 
 /// Consecutive failures after which an Event is written. One or two conflicts are normal.
