@@ -181,7 +181,7 @@ async fn after_identity<F: Future<Output = Result<(), BoxError>>>(
 struct WebhookTask {
     listen_address: String,
     port: u16,
-    server: Server<Arc<Webhook>>,
+    server: Server,
     workload: Workload,
     cluster: Cluster,
     security_target: Target,
@@ -199,7 +199,7 @@ impl WebhookTask {
         let tls = self.workload.server_auth_only(Alpn::Http11);
         self.service_target.ready();
         tracing::info!(address = %bound, "sidecar injector is listening, patching Dapr-enabled pods");
-        self.server.serve(listener, tls, stop.cancelled()).await;
+        self.server.serve(listener, Some(tls), stop.cancelled()).await;
         Ok(())
     }
 }

@@ -2,20 +2,22 @@
 //!
 //! Requests share no mutable state. The HTTPS server limits connections and bodies.
 
-use std::future::Future;
 use std::net::IpAddr;
-use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, Uri, header};
+use http::{HeaderValue, header};
 use identity::AnchorsRx;
 use runtime::log_limiter::{LogLimiter, cut};
 use runtime::metrics::Origin;
 use tokio::time::Instant;
-use webhook_server::{BodyError, Call, Handler, Limits, Server, text};
+use webhook_server::{Limits, Server, not_found, read_body};
 
 use crate::args::Config;
 use crate::cluster::Cluster;
@@ -65,42 +67,47 @@ enum Endpoint {
     Advise,
 }
 
-/// The headers of a request.
-#[derive(Debug, Clone)]
-pub struct Head {
-    pub uri: Uri,
-    pub content_type: Option<HeaderValue>,
-    /// Address of the client: an API server, a proxy, or a pod.
-    pub address: IpAddr,
-}
+/// Address of the client: an API server, a proxy, or a pod.
+type Client = ConnectInfo<IpAddr>;
 
-pub fn server(webhook: Arc<Webhook>) -> Server<Arc<Webhook>> {
+pub fn server(webhook: Arc<Webhook>) -> Server {
     let limits = Limits { head: READ_LIMIT, body_arrives: READ_LIMIT, ..Limits::new(MAX_BODY, MAX_BODIES) };
     let counters = webhook.metrics.server.clone();
-    Server::new(webhook, limits, counters)
+    Server::new(router(webhook), limits, counters)
 }
 
-impl Handler for Webhook {
-    async fn handle(&self, call: Call) -> Response<Bytes> {
-        let head = Head {
-            uri: call.head.uri.clone(),
-            content_type: call.head.headers.get(header::CONTENT_TYPE).cloned(),
-            address: call.address(),
-        };
-        self.respond(&head, call.read()).await
-    }
+/// Any method is answered, as in upstream.
+pub fn router(webhook: Arc<Webhook>) -> Router {
+    Router::new()
+        .route("/mutate", any(mutate_pod))
+        .route("/advise", any(advise_on_workload))
+        .fallback(not_found)
+        .with_state(webhook)
+}
+
+async fn mutate_pod(State(webhook): State<Arc<Webhook>>, client: Client, request: Request) -> Response {
+    webhook.metrics.requested();
+    webhook.respond(Endpoint::Mutate, client.0, request).await
+}
+
+async fn advise_on_workload(
+    State(webhook): State<Arc<Webhook>>,
+    client: Client,
+    request: Request,
+) -> impl IntoResponse {
+    // Workloads change rarely. A connection that waits for the next review would often be closed by the end of its pod
+    // just when it is used, and the API server does not repeat such a request.
+    ([(header::CONNECTION, "close")], webhook.respond(Endpoint::Advise, client.0, request).await)
 }
 
 /// Checks the body before its type, as upstream does.
-fn check<B: Deref<Target = [u8]>>(
-    content_type: Option<&HeaderValue>,
-    body: Result<B, BodyError>,
-) -> Result<B, BadRequest> {
-    let body = body?;
+async fn read(request: Request) -> Result<Bytes, BadRequest> {
+    let is_json = request.headers().get(header::CONTENT_TYPE).is_some_and(is_json);
+    let body = read_body(request.into_body()).await?;
     if body.is_empty() {
         return Err(BadRequest::Empty);
     }
-    if content_type.is_some_and(is_json) { Ok(body) } else { Err(BadRequest::ContentType) }
+    if is_json { Ok(body) } else { Err(BadRequest::ContentType) }
 }
 
 /// Accepts an optional charset.
@@ -123,39 +130,20 @@ impl Webhook {
         }
     }
 
-    /// Answers a request with any method.
-    pub async fn respond<B: Deref<Target = [u8]>>(
-        &self,
-        head: &Head,
-        body: impl Future<Output = Result<B, BodyError>>,
-    ) -> Response<Bytes> {
-        let endpoint = match head.uri.path() {
-            "/mutate" => Endpoint::Mutate,
-            "/advise" => Endpoint::Advise,
-            _ => return text(StatusCode::NOT_FOUND, "404 page not found"),
-        };
-        if endpoint == Endpoint::Mutate {
-            self.metrics.requested();
-        }
+    async fn respond(&self, endpoint: Endpoint, address: IpAddr, request: Request) -> Response {
         let arrived = Instant::now();
-        let mut response = match check(head.content_type.as_ref(), body.await) {
+        let response = match read(request).await {
             Ok(body) => {
-                let mut response = Response::new(Bytes::from(self.answer(endpoint, &body, head.address).to_json()));
-                response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-                response
+                let answer = self.answer(endpoint, &body, address).to_json();
+                ([(header::CONTENT_TYPE, "application/json")], answer).into_response()
             }
             Err(bad) => {
-                if let Some(left_out) = self.log_limiter.next(head.address) {
+                if let Some(left_out) = self.log_limiter.next(address) {
                     tracing::warn!(error = %bad, left_out, "request is not an admission review");
                 }
-                bad.response()
+                bad.into_response()
             }
         };
-        if endpoint == Endpoint::Advise {
-            // Workloads change rarely. A connection that waits for the next review would often be closed by the end of
-            // its pod just when it is used, and the API server does not repeat such a request.
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
         self.metrics.answered(arrived.elapsed());
         response
     }

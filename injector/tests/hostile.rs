@@ -10,12 +10,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use testkit::process::memory_mib;
+use testkit::tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_rustls::client::TlsStream;
 
 use crate::support::server::{DEADLINE, Server, head, read_answer, start};
 
@@ -61,7 +60,7 @@ async fn crowd(server: &Arc<Server>, sent: String) -> (JoinSet<()>, mpsc::Unboun
     for _ in 0..CROWD {
         let (server, sent, connected, answered) = (server.clone(), sent.clone(), connected.clone(), answered.clone());
         crowd.spawn(async move {
-            let connection = server.connect_from(HOSTILE).await;
+            let connection = server.client.connect_from(HOSTILE).await;
             connected.send(()).unwrap();
             // A connection that is closed in favour of others gets no answer.
             if let Ok(mut stream) = connection
@@ -78,7 +77,7 @@ async fn crowd(server: &Arc<Server>, sent: String) -> (JoinSet<()>, mpsc::Unboun
     (crowd, answered_rx)
 }
 
-async fn answer_length(stream: &mut TlsStream<TcpStream>) -> Option<usize> {
+async fn answer_length(stream: &mut Stream) -> Option<usize> {
     let (mut length, mut part) = (0, [0; 4096]);
     loop {
         let read = stream.read(&mut part).await.ok().filter(|read| *read > 0)?;
@@ -91,7 +90,7 @@ async fn answer_length(stream: &mut TlsStream<TcpStream>) -> Option<usize> {
 
 async fn assert_prompt(server: &Server, case: &str) {
     let begun = Instant::now();
-    let mut stream = server.connect_from(API_SERVER).await.unwrap();
+    let mut stream = server.client.connect_from(API_SERVER).await.unwrap();
     stream.write_all(request(&review("web")).as_bytes()).await.unwrap();
     let answer = read_answer(&mut stream).await;
     assert!(answer.contains(r#""allowed":true"#) && answer.contains("JSONPatch"), "{case}: {answer}");
@@ -111,7 +110,7 @@ async fn hostile_connections_neither_delay_a_review_nor_fill_the_memory() {
         let _crowd = crowd(&server, sent).await;
         assert_prompt(&server, case).await;
     }
-    let mut stream = server.connect_from(HOSTILE).await.unwrap();
+    let mut stream = server.client.connect_from(HOSTILE).await.unwrap();
     stream.write_all(request(&swollen_review()).as_bytes()).await.unwrap();
     assert!(read_answer(&mut stream).await.contains(r#""allowed":true"#));
     // The last byte of each body is missing, so that the server holds the rest until the time limit.

@@ -30,7 +30,6 @@ pub mod args;
 pub mod core;
 mod dynamic_resource;
 pub mod grpc;
-mod log_limit;
 pub mod metrics;
 pub mod pod_reader;
 pub mod raw_object;

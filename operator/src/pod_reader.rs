@@ -1,11 +1,10 @@
 //! Reads pods from the API server where the watch of their metadata is not enough: for the version of a sidecar, and
 //! for an app whose pods the watch has not delivered.
 
-use std::collections::HashMap;
-use std::hash::Hash;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
+use client_limits::{InUse, KeyedSemaphores};
 use identity::Namespace;
 use informer::{Collection, list};
 use k8s_openapi::api::core::v1::Pod;
@@ -14,14 +13,12 @@ use kube::api::ApiResource;
 use parking_lot::Mutex;
 use runtime::log_limiter::{LogLimiter, cut};
 use runtime::names::is_subdomain;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::core::app_pod::AppPod;
 use crate::core::object::{AppIdentity, ObjectKey};
 use crate::core::sidecar_version;
 use crate::dynamic_resource::dynamic_api;
-use crate::log_limit::limited_log;
 use crate::raw_object::RawObject;
 use crate::watches::NOT_ENDED;
 
@@ -46,7 +43,7 @@ pub struct PodReader {
 
 struct Shared {
     /// Limits the requests of each namespace.
-    slots: InUse<Namespace, Semaphore>,
+    slots: KeyedSemaphores<Namespace>,
     lists: InUse<AppIdentity, AppLists>,
     log: LogLimiter<Namespace>,
 }
@@ -60,25 +57,11 @@ struct AppLists {
     last: tokio::sync::Mutex<Option<(u64, Arc<[AppPod]>)>>,
 }
 
-/// Values that exist while somebody uses them.
-struct InUse<K, V>(Mutex<HashMap<K, Weak<V>>>);
-
-impl<K: Clone + Eq + Hash, V> InUse<K, V> {
-    fn get_or(&self, key: &K, create: impl FnOnce() -> V) -> Arc<V> {
-        let mut values = self.0.lock();
-        values.retain(|_, value| value.strong_count() > 0);
-        values.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let value = Arc::new(create());
-            values.insert(key.clone(), Arc::downgrade(&value));
-            value
-        })
-    }
-}
-
 impl PodReader {
     /// Without a client no pod can be read.
     pub fn new(client: Option<Client>) -> Self {
-        let shared = Shared { slots: InUse(Mutex::default()), lists: InUse(Mutex::default()), log: limited_log() };
+        let slots = KeyedSemaphores::new(AT_ONCE_OF_NAMESPACE);
+        let shared = Shared { slots, lists: InUse::default(), log: LogLimiter::strict() };
         Self { client, shared: Arc::new(shared) }
     }
 
@@ -99,7 +82,7 @@ impl PodReader {
 
     async fn get(&self, pod: &ObjectKey) -> Option<AppPod> {
         let client = self.client.clone().filter(|_| is_subdomain(&pod.name))?;
-        let slots = self.slots_of(&pod.namespace);
+        let slots = self.shared.slots.of(pod.namespace.clone());
         let _slot = slots.acquire().await;
         let api = dynamic_api::<RawObject>(client, &ApiResource::erase::<Pod>(&()), Some(pod.namespace.as_str()));
         let found = api.get_opt(&pod.name).await.unwrap_or_else(|error| {
@@ -126,13 +109,13 @@ impl PodReader {
     }
 
     async fn next_list(&self, client: &Client, app: &AppIdentity) -> Result<Arc<[AppPod]>, String> {
-        let lists = self.shared.lists.get_or(app, AppLists::default);
+        let lists = self.shared.lists.get_or(app.clone(), AppLists::default);
         let too_old = *lists.begun.lock();
         let mut last = lists.last.lock().await;
         if let Some((_, pods)) = last.as_ref().filter(|(number, _)| *number > too_old) {
             return Ok(Arc::clone(pods));
         }
-        let slots = self.slots_of(&app.namespace);
+        let slots = self.shared.slots.of(app.namespace.clone());
         let _slot = slots.acquire().await;
         *lists.begun.lock() += 1;
         let pods = all_pods(Some(&app.namespace)).with_labels(&format!("dapr.io/app-id={}", app.app_id));
@@ -141,10 +124,6 @@ impl PodReader {
         let pods: Arc<[AppPod]> = listed.map_err(|error| error.to_string())?.into();
         *last = Some((*lists.begun.lock(), Arc::clone(&pods)));
         Ok(pods)
-    }
-
-    fn slots_of(&self, namespace: &Namespace) -> Arc<Semaphore> {
-        self.shared.slots.get_or(namespace, || Semaphore::new(AT_ONCE_OF_NAMESPACE))
     }
 }
 

@@ -3,13 +3,13 @@
 //! The leader reports them on the objects, except for withheld grants, which only the replica of the sidecar knows.
 
 use runtime::events::{self, Events, Severity};
+use runtime::log_limiter::LogLimiter;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
 
 use crate::core::condition::Problem;
 use crate::core::object_problem::{ObjectProblem, ProblemReport};
 use crate::dynamic_resource::reference_to;
-use crate::log_limit::limited_log;
 use crate::metrics::Metrics;
 
 pub async fn run(
@@ -18,7 +18,7 @@ pub async fn run(
     events: Events,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
-    let log = limited_log();
+    let log = LogLimiter::strict();
     loop {
         let report = tokio::select! {
             biased;

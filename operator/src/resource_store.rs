@@ -36,7 +36,6 @@ use crate::core::old_versions::{Limits, Memory, Unsent};
 use crate::core::review::{Name, Resource, Snapshot};
 use crate::core::secret_index::SecretState;
 use crate::core::sidecars::StreamId;
-use crate::log_limit::limited_log;
 use crate::metrics::Metrics;
 
 pub use event_stream::{EventStream, Queues};
@@ -131,7 +130,7 @@ impl ResourceStore {
             secret_work: SecretWorkQueue::default(),
             reports,
             metrics,
-            request_log: limited_log(),
+            request_log: LogLimiter::strict(),
             manifests: Manifests::default(),
         };
         (Arc::new(store), reported)

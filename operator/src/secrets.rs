@@ -26,7 +26,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use crate::core::object::ObjectKey;
 use crate::core::secret_fetches::{Action, Answer, Event, Line, SecretFetches, SecretStatus, is_reserved};
 use crate::core::secret_index::SecretState;
-use crate::log_limit::limited_log;
 use crate::metrics::Metrics;
 use crate::resource_store::ResourceStore;
 use crate::watches::object_key;
@@ -86,7 +85,7 @@ impl Secrets {
             namespace,
             store,
             metrics,
-            log: limited_log(),
+            log: LogLimiter::strict(),
             fetching: SecretFetches::default(),
             requests: JoinSet::new(),
             open: HashMap::new(),

@@ -11,20 +11,24 @@ pub mod registration;
 
 use std::sync::Arc;
 
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{any, post};
 use bytes::Bytes;
-use http::{HeaderValue, Method, Response, StatusCode, header};
+use http::{StatusCode, header};
 use runtime::log_limiter::LogLimiter;
 use runtime::{BoxError, CancellationToken};
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
-use webhook_server::{Call, Handler, Limits, Received, Server, text};
+use webhook_server::{BodyError, Limits, Server, not_found, read_body, text};
 
 use self::advice::Advisor;
 use self::metrics::WebhookMetrics;
 use crate::core::conversion::{self, Answer, NoReview, PartialConversion};
-use crate::log_limit::limited_log;
 
 /// The API server sends one object at a time, of at most 3 MiB. This also allows reviews with several.
 const BODY_LIMIT: usize = 16 << 20;
@@ -44,20 +48,22 @@ pub async fn serve(
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
     let counters = metrics.server.clone();
-    let webhooks = Webhooks { conversions: Conversions::new(metrics), advisor };
-    let server = Server::new(webhooks, Limits::new(BODY_LIMIT, BODIES_LIMIT), counters);
+    let router = Router::new()
+        .route("/convert", post(convert).with_state(Arc::new(Conversions::new(metrics))))
+        .route("/{topic}/{*token}", any(advice::answer).with_state(Arc::new(advisor)))
+        .fallback(not_found);
+    let server = Server::new(router, Limits::new(BODY_LIMIT, BODIES_LIMIT), counters);
     let shutdown = server.graceful_shutdown();
     let quiet = async {
         stop.cancelled().await;
         shutdown.until_quiet().await;
     };
-    server.serve(listener, tls, quiet).await;
+    server.serve(listener, Some(tls), quiet).await;
     Ok(())
 }
 
-struct Webhooks {
-    conversions: Conversions,
-    advisor: Advisor,
+async fn convert(State(conversions): State<Arc<Conversions>>, body: Body) -> Result<Response, BodyError> {
+    Ok(conversions.convert(read_body(body).await?).await)
 }
 
 struct Conversions {
@@ -70,10 +76,10 @@ struct Conversions {
 
 impl Conversions {
     fn new(metrics: WebhookMetrics) -> Self {
-        Self { metrics, large: Semaphore::new(CONVERSIONS_AT_ONCE), log: limited_log() }
+        Self { metrics, large: Semaphore::new(CONVERSIONS_AT_ONCE), log: LogLimiter::strict() }
     }
 
-    async fn convert(&self, body: Received) -> Response<Bytes> {
+    async fn convert(&self, body: Bytes) -> Response {
         let answer = if body.len() <= CONVERTED_IN_PLACE {
             Ok(answer(&body))
         } else {
@@ -86,7 +92,7 @@ impl Conversions {
                 if let Some(left_out) = self.log.next(String::new()) {
                     tracing::info!(%error, left_out, "request is no ConversionReview");
                 }
-                Response::builder().status(StatusCode::BAD_REQUEST).body(Bytes::new()).expect("a status is a response")
+                StatusCode::BAD_REQUEST.into_response()
             }
             Err(error) => {
                 tracing::error!(%error, "conversion of Subscriptions panicked");
@@ -95,7 +101,7 @@ impl Conversions {
         }
     }
 
-    fn report(&self, answer: Answer) -> Response<Bytes> {
+    fn report(&self, answer: Answer) -> Response {
         for PartialConversion { namespace, name, problem } in &answer.partial {
             self.metrics.converted_in_part(*problem);
             if let Some(left_out) = self.log.next(namespace.clone()) {
@@ -108,30 +114,10 @@ impl Conversions {
                 tracing::info!(error = %refusal, left_out, "conversion refused");
             }
         }
-        let mut response = Response::new(Bytes::from(answer.review));
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        response
+        ([(header::CONTENT_TYPE, "application/json")], answer.review).into_response()
     }
 }
 
 fn answer(body: &[u8]) -> Result<Answer, NoReview> {
     std::str::from_utf8(body).map_err(|_| NoReview).and_then(conversion::answer)
-}
-
-impl Handler for Webhooks {
-    async fn handle(&self, call: Call) -> Response<Bytes> {
-        if let Some(topic) = self.advisor.topic(call.head.uri.path()) {
-            return self.advisor.answer(topic, call).await;
-        }
-        if call.head.uri.path() != "/convert" {
-            return text(StatusCode::NOT_FOUND, "404 page not found");
-        }
-        if call.head.method != Method::POST {
-            return text(StatusCode::METHOD_NOT_ALLOWED, "reviews are posted");
-        }
-        match call.read().await {
-            Ok(body) => self.conversions.convert(body).await,
-            Err(error) => error.response(),
-        }
-    }
 }

@@ -111,6 +111,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let serving = ServingCertificate::start(Arc::clone(&issuer), config.sentry.clone(), metrics.clone())?;
     let own = serving.svid_rx();
     health.certificate(move || own.borrow().as_ref().map(|svid| svid.not_after()));
+    metrics.show_certificate(health.clone());
     security.ready();
 
     let (mut validators, cluster) = start_validators(&config, client.as_ref(), &health, &metrics, &mut tasks);

@@ -6,8 +6,8 @@ mod freshness;
 mod info;
 mod server;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use grpc_server::Admission;
 use identity::server::Counters;
@@ -18,6 +18,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use runtime::health::Health;
 
 use crate::clock::unix_now;
 use crate::core::bundle::X509Bundle;
@@ -85,7 +86,8 @@ pub struct Metrics {
 struct Expiry {
     root: AtomicI64,
     issuer: AtomicI64,
-    serving: AtomicI64,
+    /// The source of `dapr_certificate_expiry_seconds`.
+    serving: OnceLock<Health>,
 }
 
 impl Metrics {
@@ -218,8 +220,8 @@ impl Metrics {
         self.expiry.issuer.store(issuer, Ordering::Relaxed);
     }
 
-    pub fn serving_expiry(&self, not_after: i64) {
-        self.expiry.serving.store(not_after, Ordering::Relaxed);
+    pub fn show_certificate(&self, health: Health) {
+        let _is_first = self.expiry.serving.set(health);
     }
 }
 
@@ -229,17 +231,15 @@ struct SecondsToExpiry(Arc<Expiry>);
 
 impl Collector for SecondsToExpiry {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let now = unix_now();
-        for (name, help, not_after) in [
-            ("dapr_sentry_root_expiry_seconds", "Seconds until the last root expires", &self.0.root),
-            ("dapr_sentry_issuer_expiry_seconds", "Seconds until the issuer expires", &self.0.issuer),
-            ("dapr_sentry_serving_expiry_seconds", "Other name of dapr_certificate_expiry_seconds", &self.0.serving),
+        let left =
+            |end: &AtomicI64| Some(end.load(Ordering::Relaxed)).filter(|end| *end != 0).map(|end| end - unix_now());
+        let serving = self.0.serving.get().and_then(Health::certificate_seconds);
+        for (name, help, seconds) in [
+            ("dapr_sentry_root_expiry_seconds", "Seconds until the last root expires", left(&self.0.root)),
+            ("dapr_sentry_issuer_expiry_seconds", "Seconds until the issuer expires", left(&self.0.issuer)),
+            ("dapr_sentry_serving_expiry_seconds", "Other name of dapr_certificate_expiry_seconds", serving),
         ] {
-            let not_after = not_after.load(Ordering::Relaxed);
-            if not_after == 0 {
-                continue;
-            }
-            let gauge = ConstGauge::new(not_after - now);
+            let Some(gauge) = seconds.map(ConstGauge::new) else { continue };
             let metric = encoder.encode_descriptor(name, help, None, gauge.metric_type())?;
             gauge.encode(metric)?;
         }

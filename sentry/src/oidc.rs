@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use client_limits::{Bounds, Displaceable, Limiter, Newcomer};
-use http::{Request, Response, header};
-use http_body_util::Full;
-use hyper::body::{Bytes, Incoming};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use identity::server::{Connection, Listener};
+use axum::Router;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::any;
+use http::{StatusCode, header};
 use identity::tls::provider;
 use runtime::health::Target;
 use runtime::{BoxError, CancellationToken};
@@ -21,21 +20,25 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
-use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
+use webhook_server::{Counters, Limits, Server, not_found, text};
 
 use crate::config::TlsFiles;
 use crate::core::bundle::Bundle;
-use crate::core::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse};
+use crate::core::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse, Resource};
 use crate::issuer::Issuer;
 
-/// Time limit for the headers of a request.
-const HEADER_LIMIT: Duration = Duration::from_secs(10);
+/// Clients may be far away, and send no bodies.
+const LIMITS: Limits = Limits {
+    connections: 512,
+    per_address: 128,
+    handshake: Duration::from_secs(20),
+    head: Duration::from_secs(10),
+    idle: Duration::from_secs(10),
+    ..Limits::new(0, 0)
+};
 /// How often the TLS files are read.
 const FILE_POLL: Duration = Duration::from_secs(5);
-/// Concurrent connections. At the limit, one of the address with most is closed, so that a flood from one address does
-/// not keep others out.
-const CONNECTIONS: Bounds = Bounds { total: 512, per_address: 128 };
 
 pub struct OidcServer {
     pub discovery: Discovery,
@@ -56,17 +59,14 @@ impl ResolvesServerCert for CurrentKey {
 }
 
 impl OidcServer {
-    /// Closes all connections at once when `stop` is cancelled. Responses need no time to finish, because nothing waits
-    /// for other services.
     pub async fn run(self, listener: TcpListener, stop: CancellationToken) -> Result<(), BoxError> {
         let current = Arc::new(CurrentKey::default());
         let tls = self.tls.is_some().then(|| server_config(&current)).transpose()?;
-        let reload = self.reload_files(&current);
+        let server = Server::new(router(&self.discovery, &self.issuer), LIMITS, Counters::default());
         tokio::select! {
             biased;
-            () = stop.cancelled() => {}
-            () = reload => {}
-            () = accept(Listener::new(listener, tls), &self.discovery, &self.issuer) => {}
+            () = server.serve(listener, tls, stop.cancelled()) => {}
+            () = self.reload_files(&current) => {}
         }
         Ok(())
     }
@@ -125,67 +125,32 @@ fn server_config(current: &Arc<CurrentKey>) -> Result<Arc<ServerConfig>, rustls:
     Ok(Arc::new(config))
 }
 
-async fn accept(mut listener: Listener, discovery: &Discovery, issuer: &Arc<Issuer>) {
-    let discovery = Arc::new(discovery.clone());
-    let (mut connections, limiter) = (JoinSet::new(), Limiter::new(CONNECTIONS));
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            Some(_ended) = connections.join_next() => continue,
-            accepted = listener.accept() => accepted,
-        };
-        // At the limit, the new connection replaces others, or is refused if there is none that it may replace.
-        let newcomer = Newcomer { address: accepted.address(), amount: 1, activity: Displaceable::Always };
-        let (permit, displaced): (_, Vec<AbortHandle>) = limiter.admit(newcomer);
-        for connection in displaced {
-            connection.abort();
+/// Any method is routed, because the host is checked first.
+pub fn router(discovery: &Discovery, issuer: &Arc<Issuer>) -> Router {
+    // The prefix is literal text, also where axum would see a pattern in it.
+    let mut router = Router::new().without_v07_checks().fallback(not_found);
+    for resource in [Resource::Keys, Resource::Configuration] {
+        let path = format!("{}{}", discovery.prefix, resource.path()).replace('{', "{{").replace('}', "}}");
+        let (discovery, issuer) = (Arc::new(discovery.clone()), Arc::clone(issuer));
+        let answer =
+            move |request: Request| std::future::ready(respond(resource, &request, &discovery, &issuer.bundle()));
+        // No request has another path, and axum would panic.
+        if path.starts_with('/') {
+            router = router.route(&path, any(answer));
         }
-        let Some(permit) = permit.map(Arc::new) else { continue };
-        // The task of the connection holds the permit until it ends.
-        let (held, discovery, issuer) = (Arc::clone(&permit), Arc::clone(&discovery), Arc::clone(issuer));
-        let connection = connections.spawn(async move {
-            if let Some(connection) = accepted.handshake(|activity| held.set_activity(activity)).await {
-                serve(connection, &discovery, &issuer).await;
-            }
-        });
-        permit.set_handle(connection);
     }
+    router
 }
 
-async fn serve(connection: Connection, discovery: &Discovery, issuer: &Issuer) {
-    let service = hyper::service::service_fn(|request: Request<Incoming>| {
-        let response = respond(&request, discovery, &issuer.bundle());
-        async move { Ok::<_, std::convert::Infallible>(response) }
-    });
-    let served = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_LIMIT)
-        .serve_connection(TokioIo::new(connection), service)
-        .await;
-    if let Err(error) = served {
-        tracing::debug!(%error, "OIDC connection ended");
+fn respond(resource: Resource, request: &Request, discovery: &Discovery, bundle: &Bundle) -> Response {
+    let value = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let method = request.method().as_str();
+    let parts = DiscoveryRequest { method, resource, host: value("host"), forwarded_host: value("x-forwarded-host") };
+    match discovery.respond(&parts, bundle.jwt.as_ref().map(|jwt| &jwt.set)) {
+        DiscoveryResponse::Json(json) => {
+            let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "public, max-age=3600")];
+            (headers, json).into_response()
+        }
+        DiscoveryResponse::Text(code, reason) => text(StatusCode::from_u16(code).expect("a status code"), reason),
     }
-}
-
-fn respond<B>(request: &Request<B>, discovery: &Discovery, bundle: &Bundle) -> Response<Full<Bytes>> {
-    let text = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let parts = DiscoveryRequest {
-        method: request.method().as_str(),
-        path: request.uri().path(),
-        host: text("host"),
-        forwarded_host: text("x-forwarded-host"),
-    };
-    let keys = bundle.jwt.as_ref().map(|jwt| &jwt.set);
-    let response = Response::builder();
-    match discovery.respond(&parts, keys) {
-        DiscoveryResponse::Json(json) => response
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(header::CACHE_CONTROL, "public, max-age=3600")
-            .body(Full::from(json)),
-        DiscoveryResponse::Text(status, text) => response
-            .status(status)
-            .header(header::CONTENT_TYPE, "text/plain; charset=utf-8")
-            .body(Full::from(format!("{text}\n"))),
-    }
-    .expect("fixed headers and status codes are valid")
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use client_limits::{Bounds, Displaceable, Limiter, Newcomer, Permit};
-use grpc_server::{Admission, RequestBody};
+use grpc_server::{Admission, PREFIX, RequestBody, announced_length};
 use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
@@ -47,8 +47,6 @@ const NORMAL_MESSAGE: usize = 8 << 10;
 const NORMAL_REQUEST: usize = NORMAL_MESSAGE + (16 << 10);
 /// Size limit of a message: the largest token and the other fields.
 const MESSAGE_LIMIT: usize = 128 << 10;
-/// Bytes in front of a gRPC message: the compression flag and the length.
-const PREFIX: usize = 5;
 
 pub struct Server {
     shared: Arc<Shared>,
@@ -168,11 +166,7 @@ impl Connection {
     /// cancelled. `displaced` is the token of this request.
     fn reserve(&self, bytes: usize, displaced: &CancellationToken) -> Result<Reservation, TurnedAway> {
         let newcomer = Newcomer { address: self.address, amount: bytes, activity: Displaceable::Always };
-        let (reserved, others) = self.shared.reserved.admit(newcomer);
-        for other in others {
-            other.cancel();
-        }
-        let reserved = reserved.ok_or(TurnedAway::Overload)?;
+        let reserved = self.shared.reserved.admit(newcomer).0.ok_or(TurnedAway::Overload)?;
         reserved.set_handle(displaced.clone());
         Ok(reserved)
     }
@@ -183,9 +177,8 @@ impl Connection {
             let Ok(data) = frame.map_err(|_| TurnedAway::BrokenOff)?.into_data() else { continue };
             message.extend_from_slice(&data);
             if announced.is_none()
-                && let Some(length) = message.get(1..PREFIX).and_then(|length| length.try_into().ok())
+                && let Some(length) = announced_length(&message)
             {
-                let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
                 if length > MESSAGE_LIMIT {
                     return Err(TurnedAway::TooLarge { found: length });
                 }

@@ -62,7 +62,6 @@ impl ServingCertificate {
         let svid = self.sign().inspect_err(|_| {
             self.metrics.serving_failed.get_or_create(&Reason { reason: "ca_error" }).inc();
         })?;
-        self.metrics.serving_expiry(svid.not_after());
         self.svid_tx.send_replace(Some(Arc::new(svid)));
         Ok(())
     }

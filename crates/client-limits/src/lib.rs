@@ -3,15 +3,28 @@
 //! A server that refuses new clients at its limit can be blocked by anybody who reaches it. Here a new client
 //! displaces an existing one, always of the address that holds most, so a flood displaces itself. The unit depends
 //! on the server: connections, handshakes or bytes.
+//!
+//! ```
+//! use client_limits::{Bounds, Displaceable, Limiter, Newcomer};
+//! use tokio_util::sync::CancellationToken;
+//!
+//! let connections = Limiter::new(Bounds { total: 100, per_address: 1 });
+//! let client = Newcomer { address: [10, 0, 0, 1].into(), amount: 1, activity: Displaceable::Always };
+//! let first = connections.admit(client).0.expect("there is room");
+//! let close_first = CancellationToken::new();
+//! first.set_handle(close_first.clone());
+//!
+//! let (second, displaced) = connections.admit(client);
+//! assert!(second.is_some() && displaced == 1 && close_first.is_cancelled());
+//! ```
 
 mod holders;
-mod keyed_semaphores;
+mod in_use;
 mod limiter;
+pub mod log_limiter;
 mod proxy;
-mod sampled_counter;
 
 pub use holders::{Activity, Bounds, Displaceable, Holders, Id, Newcomer, Outcome};
-pub use keyed_semaphores::KeyedSemaphores;
-pub use limiter::{Limiter, Permit};
+pub use in_use::{InUse, KeyedSemaphores};
+pub use limiter::{Handle, Limiter, Permit};
 pub use proxy::is_local_proxy;
-pub use sampled_counter::SampledCounter;

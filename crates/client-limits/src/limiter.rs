@@ -4,9 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::holders::{Activity, Bounds, Holders, Id, Newcomer, Outcome};
+
+/// Ends a holder that is displaced or overdue.
+pub trait Handle {
+    /// Must not wait for the end.
+    fn end(&self);
+}
+
+impl Handle for AbortHandle {
+    fn end(&self) {
+        self.abort();
+    }
+}
+
+impl Handle for CancellationToken {
+    fn end(&self) {
+        self.cancel();
+    }
+}
 
 /// [`Holders`] that tasks share. Clones share them too.
 #[derive(Debug)]
@@ -25,7 +45,7 @@ pub struct Permit<A: Activity, H> {
     id: Id,
 }
 
-impl<A: Activity, H> Limiter<A, H> {
+impl<A: Activity, H: Handle> Limiter<A, H> {
     /// Starts without holders.
     pub fn new(bounds: Bounds) -> Self {
         Self(Arc::new(Mutex::new(Holders::new(bounds))))
@@ -36,15 +56,21 @@ impl<A: Activity, H> Limiter<A, H> {
         self.0.lock().held()
     }
 
-    /// Returns `None` if the client was refused, and the handles of the displaced holders, which must be ended.
-    pub fn admit(&self, newcomer: Newcomer<A>) -> (Option<Permit<A, H>>, Vec<H>) {
+    /// Ends the holders that the client displaces. Returns `None` if it was refused, and the number of those ended.
+    pub fn admit(&self, newcomer: Newcomer<A>) -> (Option<Permit<A, H>>, u64) {
         let Outcome { id, displaced } = self.0.lock().admit(newcomer, Instant::now());
-        (id.map(|id| Permit { limiter: self.clone(), id }), displaced)
+        (id.map(|id| Permit { limiter: self.clone(), id }), Self::end(&displaced))
     }
 
-    /// See [`Holders::remove_overdue`].
-    pub fn remove_overdue(&self, limit: impl Fn(A) -> Option<Duration>) -> Vec<H> {
-        self.0.lock().remove_overdue(Instant::now(), limit)
+    /// Ends the holders whose activity lasts longer than `limit` allows, and returns their number.
+    pub fn end_overdue(&self, limit: impl Fn(A) -> Option<Duration>) -> u64 {
+        let overdue = self.0.lock().remove_overdue(Instant::now(), limit);
+        Self::end(&overdue)
+    }
+
+    fn end(handles: &[H]) -> u64 {
+        handles.iter().for_each(H::end);
+        handles.len() as u64
     }
 }
 
@@ -80,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_dropped_permit_is_free_again() {
-        let limiter: Limiter<Displaceable, ()> = Limiter::new(Bounds { total: 1, per_address: 1 });
+        let limiter: Limiter<Displaceable, AbortHandle> = Limiter::new(Bounds { total: 1, per_address: 1 });
         let newcomer = Newcomer { address: IpAddr::from([10, 0, 0, 1]), amount: 1, activity: Displaceable::Never };
         let (permit, _) = limiter.admit(newcomer);
         assert!(permit.is_some() && limiter.admit(newcomer).0.is_none());

@@ -35,8 +35,7 @@ impl AnonymousClients {
     pub fn admit(&self, peer: &Peer, counters: &Counters) -> Option<AnonymousConnection> {
         let address = peer.remote_addr().ip().to_canonical();
         let (permit, displaced) = self.0.admit(Newcomer { address, amount: 1, activity: Displaceable::Always });
-        for connection in displaced {
-            connection.cancel();
+        for _ in 0..displaced {
             counters.displace(address);
         }
         let Some(permit) = permit else {

@@ -24,7 +24,13 @@ use crate::unfinished::refusal;
 /// Bytes of a request that do not count. Most requests have fewer, and are accepted in any case.
 const FREE: usize = 1 << 10;
 /// Bytes in front of a message: the compression flag and the length.
-const PREFIX: usize = 5;
+pub const PREFIX: usize = 5;
+
+/// Length of the message that begins with these bytes; `None` until its [prefix](PREFIX) is complete.
+pub fn announced_length(begin: &[u8]) -> Option<usize> {
+    let [_compressed, length @ ..] = *begin.first_chunk::<PREFIX>()?;
+    Some(usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX - PREFIX))
+}
 
 /// Counts the arriving requests of a peer for its namespace.
 #[derive(Debug)]
@@ -87,9 +93,7 @@ struct Message {
 impl Message {
     /// The length at which the prefix or, once it has arrived, the message is complete.
     fn length(&self) -> usize {
-        let [_, length @ ..] = self.prefix;
-        let message = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX - PREFIX);
-        if self.received < PREFIX { PREFIX } else { PREFIX + message }
+        PREFIX + announced_length(&self.prefix[..self.received.min(PREFIX)]).unwrap_or(0)
     }
 
     /// Returns whether a message is complete, after which the next one begins.

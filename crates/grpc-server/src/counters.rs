@@ -1,18 +1,18 @@
-//! Counts and logs what the limits refuse. `client_limits::SampledCounter` decides which refusals are logged.
+//! Counts and logs what the limits refuse.
 
 use std::net::IpAddr;
 
-use client_limits::SampledCounter;
+use client_limits::log_limiter::LoggedCounter;
 
 use crate::pool::Tenant;
 
 /// Numbers of refused and closed connections, and of refused requests, since the start.
 #[derive(Debug, Default)]
 pub struct Counters {
-    refused_for_peer: SampledCounter,
-    refused_in_total: SampledCounter,
-    refused_requests: SampledCounter,
-    displaced: SampledCounter,
+    refused_for_peer: LoggedCounter,
+    refused_in_total: LoggedCounter,
+    refused_requests: LoggedCounter,
+    displaced: LoggedCounter,
 }
 
 impl Counters {
@@ -37,27 +37,32 @@ impl Counters {
     }
 
     pub(crate) fn refuse_for_peer(&self, peer: Option<&str>, address: IpAddr) {
-        if let Some(refused) = self.refused_for_peer.add() {
-            tracing::warn!(peer, %address, refused, "connection refused: the peer has too many connections");
+        if let Some(left_out) = self.refused_for_peer.add() {
+            tracing::warn!(peer, %address, left_out, "connection refused: the peer has too many connections");
         }
     }
 
     pub(crate) fn refuse_in_total(&self, tenant: &Tenant, connections: usize) {
-        if let Some(refused) = self.refused_in_total.add() {
-            tracing::warn!(?tenant, connections, refused, "connection refused: its namespace has too many connections");
+        if let Some(left_out) = self.refused_in_total.add() {
+            tracing::warn!(
+                ?tenant,
+                connections,
+                left_out,
+                "connection refused: its namespace has too many connections"
+            );
         }
     }
 
     /// `bytes`: size of its unfinished requests, unless their number is the reason.
     pub(crate) fn refuse_request(&self, tenant: &Tenant, bytes: Option<usize>) {
-        if let Some(refused) = self.refused_requests.add() {
-            tracing::warn!(?tenant, bytes, refused, "request refused: its namespace has too many unfinished requests");
+        if let Some(left_out) = self.refused_requests.add() {
+            tracing::warn!(?tenant, bytes, left_out, "request refused: its namespace has too many unfinished requests");
         }
     }
 
     pub(crate) fn displace(&self, newcomer: IpAddr) {
-        if let Some(displaced) = self.displaced.add() {
-            tracing::warn!(%newcomer, displaced, "too many connections, closed one in favour of a newer one");
+        if let Some(left_out) = self.displaced.add() {
+            tracing::warn!(%newcomer, left_out, "too many connections, closed one in favour of a newer one");
         }
     }
 }

@@ -9,13 +9,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use http::{Request, Response};
+use http_body_util::BodyExt as _;
 use tonic::Status;
 use tonic::body::Body;
 
 use crate::LastRead;
 use crate::anonymous::RunningCall;
 use crate::service::{Connection, End, RequestBody};
-use crate::unfinished::{ResponseBody, Unfinished};
+use crate::unfinished::Unfinished;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -55,7 +56,12 @@ impl<C: Connection> ErasedConnection for C {
         // hyper would keep the memory of an unboxed future until the response ends, and streams stay open.
         Box::pin(async move {
             let _running = running;
-            Ok(response.await.map(|body| Body::new(ResponseBody::new(body, unfinished))))
+            // The body owns this closure, so the request counts until the end of the stream.
+            let counting = move |error| {
+                let _counted = &unfinished;
+                error
+            };
+            Ok(response.await.map(|body| Body::new(body.map_err(counting))))
         })
     }
 

@@ -4,6 +4,39 @@
 //! and h2 explicitly, and reports to the service how each connection ended. During shutdown it closes the connections
 //! one after the other, so that ten thousand sidecars do not reconnect at the same moment. The server of tonic does not
 //! tell how a connection ended, and closes all of them at once.
+//!
+//! ```
+//! use std::sync::Arc;
+//!
+//! use grpc_server::{Admission, Connection, End, RequestBody, Service};
+//! use identity::{Peer, server::Incoming};
+//! use runtime::{BoxError, CancellationToken};
+//!
+//! struct Nothing;
+//!
+//! impl Service for Nothing {
+//!     type Connection = Self;
+//!
+//!     fn connect(&self, _peer: Peer, _stop: CancellationToken) -> Self {
+//!         Self
+//!     }
+//! }
+//!
+//! impl Connection for Nothing {
+//!     type Body = tonic::body::Body;
+//!
+//!     // A real service passes the request to a server that tonic has generated.
+//!     async fn call(self: Arc<Self>, request: http::Request<RequestBody>) -> http::Response<Self::Body> {
+//!         tonic::Status::unimplemented(request.uri().path()).into_http()
+//!     }
+//!
+//!     fn ended(&self, _end: End) {}
+//! }
+//!
+//! async fn serve(incoming: Incoming, stop: CancellationToken) -> Result<(), BoxError> {
+//!     grpc_server::serve(incoming, Nothing, Admission::default().per_peer(4), stop).await
+//! }
+//! ```
 
 mod admission;
 mod anonymous;
@@ -37,9 +70,10 @@ use unfinished::UnfinishedRequests;
 use write_timeout::WriteTimeout;
 
 pub use admission::Admission;
+pub use arriving::{PREFIX, announced_length};
 pub use counters::Counters;
 pub use last_read::LastRead;
-pub use pool::Tenant;
+pub use pool::{PerTenant, Tenant};
 pub use service::{Connection, End, RequestBody, Service};
 
 /// Bytes that hyper has received and the service has not read, for a connection and for each of its streams. This is

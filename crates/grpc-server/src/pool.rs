@@ -26,6 +26,9 @@ impl Tenant {
     }
 }
 
+/// A value for each tenant that uses one.
+pub type PerTenant<V> = client_limits::InUse<Tenant, V>;
+
 #[derive(Debug)]
 pub struct Pool {
     total: usize,

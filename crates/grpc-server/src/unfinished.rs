@@ -4,12 +4,8 @@
 //! of a connection are free: they do not count, and are accepted in any case. So a hostile pod cannot cause the refusal
 //! of other sidecars' streams. Some sidecars would repeat such a stream without a pause, and others would exit.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use bytes::Bytes;
-use http_body::{Body, Frame, SizeHint};
 use identity::Peer;
 use parking_lot::Mutex;
 use tonic::Status;
@@ -63,33 +59,4 @@ impl Drop for Unfinished {
 /// (docs/compatibility/scheduler.md#what-sidecars-do).
 pub fn refusal() -> Status {
     Status::unavailable("namespace has too many unfinished requests")
-}
-
-/// The body of a response, which is dropped at the end of the stream. Until then the request counts.
-pub struct ResponseBody<B> {
-    body: B,
-    _request: Unfinished,
-}
-
-impl<B> ResponseBody<B> {
-    pub fn new(body: B, request: Unfinished) -> Self {
-        Self { body, _request: request }
-    }
-}
-
-impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
-    type Data = Bytes;
-    type Error = B::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }

@@ -9,6 +9,20 @@
 //! |---|---|---|---|---|
 //! | [`workload::Task`] | trust anchors, own certificate | anchor file, sentry's answers | both, through watch channels | stop, or refused first certificate |
 //! | [`server::Incoming`] | listener, handshakes | sockets | connections | when dropped |
+//!
+//! ```
+//! use identity::{Workload, server::Incoming};
+//!
+//! /// Accepts connections with mTLS, and prints who calls.
+//! async fn accept(own: &Workload) -> Result<(), Box<dyn std::error::Error>> {
+//!     own.ready().await?;
+//!     let mut incoming = Incoming::bind("127.0.0.1:50005".parse()?, Some(own.server_mtls())).await?;
+//!     loop {
+//!         let caller = incoming.accept().await.peer().id()?;
+//!         println!("{} in {}", caller.app_id(), caller.namespace());
+//!     }
+//! }
+//! ```
 
 mod actor_type;
 mod anchors;

@@ -29,6 +29,7 @@ use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::Stream;
+use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
 use crate::peer::Peer;
@@ -52,14 +53,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// An accepted connection after its handshake.
 #[derive(Debug)]
 pub struct Connection {
-    io: Io,
+    io: Either<TcpStream, Box<TlsStream<Metered>>>,
     peer: Peer,
-}
-
-#[derive(Debug)]
-enum Io {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<Metered>>),
 }
 
 /// A TCP connection from which only a limited number of bytes can be read.
@@ -67,7 +62,7 @@ type Metered = Join<Take<OwnedReadHalf>, OwnedWriteHalf>;
 
 impl Connection {
     fn plain(tcp: TcpStream, remote: SocketAddr) -> Self {
-        Self { io: Io::Plain(tcp), peer: Peer::anonymous(remote) }
+        Self { io: Either::Left(tcp), peer: Peer::anonymous(remote) }
     }
 
     /// The other end of the connection.
@@ -174,11 +169,10 @@ impl Incoming {
     fn start_handshake(&mut self, accepted: AcceptedConnection) {
         let newcomer = Newcomer { address: accepted.address(), amount: 1, activity: Displaceable::Always };
         let (permit, displaced) = self.limiter.admit(newcomer);
-        displaced.iter().for_each(AbortHandle::abort);
         // Counts the closed handshakes and, if it got no permit, the new one.
-        for _closed in 0..displaced.len() + usize::from(permit.is_none()) {
-            if self.listener.counters.displaced.add().is_some() {
-                tracing::warn!(remote = %accepted.remote, "too many TLS handshakes, closing some");
+        for _closed in 0..displaced + u64::from(permit.is_none()) {
+            if let Some(left_out) = self.listener.counters.displaced.add() {
+                tracing::warn!(remote = %accepted.remote, left_out, "too many TLS handshakes, closing some");
             }
         }
         let Some(permit) = permit.map(Arc::new) else { return };
@@ -269,20 +263,26 @@ impl AcceptedConnection {
                 stream.get_mut().0.reader_mut().set_limit(u64::MAX);
                 let certificates = stream.get_ref().1.peer_certificates();
                 let peer = Peer::verified(remote, certificates.and_then(<[_]>::first));
-                return Some(Connection { io: Io::Tls(Box::new(stream)), peer });
+                return Some(Connection { io: Either::Right(Box::new(stream)), peer });
             }
             // Probes connect and close at once, so this is logged at a low level.
             Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 tracing::debug!(%error, %remote, "peer left during the TLS handshake, or sent too much");
             }
-            Ok(Err(error)) if counters.failed.add().is_some() => {
-                tracing::info!(%error, %remote, failed = counters.failed(), "TLS handshake failed");
+            Ok(Err(error)) => {
+                if let Some(left_out) = counters.failed.add() {
+                    tracing::info!(%error, %remote, left_out, "TLS handshake failed");
+                } else {
+                    tracing::debug!(%error, %remote, "TLS handshake failed");
+                }
             }
-            Ok(Err(error)) => tracing::debug!(%error, %remote, "TLS handshake failed"),
-            Err(_elapsed) if counters.timed_out.add().is_some() => {
-                tracing::info!(%remote, timed_out = counters.timed_out(), "TLS handshake timed out");
+            Err(_elapsed) => {
+                if let Some(left_out) = counters.timed_out.add() {
+                    tracing::info!(%remote, left_out, "TLS handshake timed out");
+                } else {
+                    tracing::debug!(%remote, "TLS handshake timed out");
+                }
             }
-            Err(_elapsed) => tracing::debug!(%remote, "TLS handshake timed out"),
         }
         None
     }
@@ -329,19 +329,13 @@ impl Stream for Incoming {
 
 impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match &mut self.io {
-            Io::Plain(io) => Pin::new(io).poll_read(cx, buf),
-            Io::Tls(io) => Pin::new(io).poll_read(cx, buf),
-        }
+        Pin::new(&mut self.io).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        match &mut self.io {
-            Io::Plain(io) => Pin::new(io).poll_write(cx, buf),
-            Io::Tls(io) => Pin::new(io).poll_write(cx, buf),
-        }
+        Pin::new(&mut self.io).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -349,30 +343,18 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.io {
-            Io::Plain(io) => Pin::new(io).poll_write_vectored(cx, bufs),
-            Io::Tls(io) => Pin::new(io).poll_write_vectored(cx, bufs),
-        }
+        Pin::new(&mut self.io).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
-        match &self.io {
-            Io::Plain(io) => io.is_write_vectored(),
-            Io::Tls(io) => io.is_write_vectored(),
-        }
+        self.io.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.io {
-            Io::Plain(io) => Pin::new(io).poll_flush(cx),
-            Io::Tls(io) => Pin::new(io).poll_flush(cx),
-        }
+        Pin::new(&mut self.io).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.io {
-            Io::Plain(io) => Pin::new(io).poll_shutdown(cx),
-            Io::Tls(io) => Pin::new(io).poll_shutdown(cx),
-        }
+        Pin::new(&mut self.io).poll_shutdown(cx)
     }
 }

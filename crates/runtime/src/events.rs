@@ -9,7 +9,7 @@
 mod limits;
 
 use std::fmt;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,9 +73,14 @@ impl Report {
     fn name(&self, object: &str, now: Timestamp) -> String {
         let window = now.as_second().unsigned_abs() / WINDOW.as_secs();
         let content = (&self.about.kind, object, &self.about.uid, self.reason, &self.note, window);
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(content);
+        let hash = hash(content);
         format!("{}.{hash:016x}", cut(object, MAX_OBJECT_NAME).trim_end_matches(['.', '-']))
     }
+}
+
+/// The same for equal values in all replicas of a release.
+pub fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 /// Queues Events. Clones share the queue and the limits.

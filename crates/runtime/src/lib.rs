@@ -3,6 +3,38 @@
 //!
 //! A service's `main.rs` parses flags ([`args::parse`]), starts logging ([`logging::init`]) and calls [`block_on`].
 //! Its `lib.rs` fills a [`TaskSet`] and waits in [`TaskSet::until_shutdown`].
+//!
+//! # Example
+//!
+//! A service that answers probes until SIGTERM:
+//!
+//! ```no_run
+//! use runtime::args::{HealthArgs, LogArgs};
+//! use runtime::health::Health;
+//! use runtime::{BoxError, TaskSet, admin};
+//!
+//! #[derive(clap::Parser)]
+//! struct Args {
+//!     #[command(flatten)]
+//!     health: HealthArgs,
+//!     #[command(flatten)]
+//!     log: LogArgs,
+//! }
+//!
+//! async fn run(args: Args) -> Result<(), BoxError> {
+//!     runtime::logging::init("dapr.example", &args.log)?;
+//!     let (mut tasks, health) = (TaskSet::new(), Health::new());
+//!     let serving = health.target("example");
+//!     let listener = admin::listen(&args.health.healthz_listen_address, args.health.healthz_port).await?;
+//!     tasks.spawn("example.health", |stop| admin::serve_health(listener, health, axum::Router::new(), stop));
+//!     serving.ready();
+//!     Ok(tasks.until_shutdown(std::time::Duration::from_secs(5)).await?)
+//! }
+//!
+//! fn main() -> std::process::ExitCode {
+//!     runtime::block_on(run(runtime::args::parse("example")))
+//! }
+//! ```
 
 pub mod admin;
 pub mod args;
@@ -12,7 +44,6 @@ pub mod events;
 pub mod health;
 mod kube_client;
 pub mod lease;
-pub mod log_limiter;
 pub mod logging;
 pub mod metrics;
 pub mod resolv_conf;
@@ -20,6 +51,7 @@ pub mod resources;
 mod tasks;
 
 pub use backoff::Backoff;
+pub use client_limits::log_limiter;
 pub use commit::{commit, set_commit};
 pub use kube_client::{KubeConfigError, kube_client, kube_client_with_observer, kube_client_without_retries};
 pub use literals::{duration, is_truthy, names, quantity};

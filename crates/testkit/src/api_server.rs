@@ -1,25 +1,27 @@
 //! An in-memory Kubernetes API server behind a [`kube::Client`]. It uses no sockets and therefore works with paused
 //! time.
 //!
-//! Supports discovery, paged lists, GET, and watches with bookmarks. Tests can stop it, make it forget old
-//! versions, and inject faults.
+//! Supports discovery, paged lists, GET, watches with bookmarks, and writes with preconditions. Tests can stop it,
+//! make it forget old versions, and inject faults.
 
 mod response;
 mod watch_stream;
+mod writes;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Request;
 use http::header::ACCEPT;
+use http::request::Parts;
+use http::{Method, Request};
 use kube::Client;
 use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use response::{Answer, status, streamed, whole};
 use watch_stream::WatchStream;
@@ -38,6 +40,8 @@ pub enum Verb {
     Watch,
     /// List API groups or resources.
     Discover,
+    /// Any method but GET.
+    Write,
 }
 
 /// A request that the server received.
@@ -45,12 +49,16 @@ pub enum Verb {
 pub struct Asked {
     /// When it arrived, by the test's clock.
     pub at: Instant,
-    /// Derived from path and query.
+    /// Method of HTTP.
+    pub method: Method,
+    /// Derived from method, path and query.
     pub verb: Verb,
     /// Path of its URL.
     pub path: String,
     /// Query of its URL, encoded.
     pub query: String,
+    /// Null if it has none.
+    pub body: Value,
 }
 
 /// A fault of one request.
@@ -58,16 +66,27 @@ pub struct Asked {
 pub enum Fault {
     /// A `Status` with this code.
     Status(u16),
+    /// A `Status` with this code and message.
+    Refusal(u16, &'static str),
     /// 429 with a number of seconds to wait.
     TooManyRequests(u32),
     /// Code and body of a proxy's response.
     Proxy(u16, &'static str),
+    /// The request is served after this time.
+    Late(Duration),
     /// The request is never answered.
     Silence,
     /// The connection is reset before the response.
     HangUp,
     /// The watch ends without an event.
     EndsAtOnce,
+}
+
+/// Plural, namespace and name of an object.
+pub type Key = (String, String, String);
+
+fn key(plural: &str, namespace: &str, name: &str) -> Key {
+    (plural.to_owned(), namespace.to_owned(), name.to_owned())
 }
 
 type Faults = Arc<dyn Fn(&Asked) -> Option<Fault> + Send + Sync>;
@@ -79,12 +98,13 @@ struct World {
     oldest: u64,
     /// Plural to `/api/v1` or `/apis/<group>/<version>`.
     resources: BTreeMap<String, String>,
-    /// By plural, namespace and name.
-    objects: BTreeMap<(String, String, String), Value>,
+    objects: BTreeMap<Key, Value>,
     changes: Vec<Change>,
     /// Remaining objects of paged lists, by continue token.
     pages: HashMap<String, (u64, Vec<Value>)>,
     asked: Vec<Asked>,
+    /// The writes that succeeded.
+    accepted: Vec<Asked>,
     faults: Option<Faults>,
     is_stopped: bool,
     /// Number of the last watch. Watches up to number `ended` have ended, and those up to `dead` hang.
@@ -138,49 +158,39 @@ impl ApiServer {
 
     /// A client of this server.
     pub fn client(&self) -> Client {
-        let server = self.clone();
-        let answer = move |request| {
-            let server = server.clone();
-            async move { server.answer(request).await }
-        };
-        Client::new(tower::service_fn(answer), "default")
+        self.faulty_client(|_| None)
+    }
+
+    /// A client whose requests have further faults, which other clients do not see.
+    pub fn faulty_client(&self, faults: impl Fn(&Asked) -> Option<Fault> + Send + Sync + 'static) -> Client {
+        let (server, faults): (_, Faults) = (self.clone(), Arc::new(faults));
+        Client::new(tower::service_fn(move |request| server.clone().answer(request, Arc::clone(&faults))), "default")
     }
 
     /// Creates or updates an object. `body`: everything but the name and namespace.
     pub fn put(&self, plural: &str, namespace: &str, name: &str, body: &Value) {
-        self.change(|world| {
-            world.revision += 1;
-            let mut object = json!({"kind": "Fake"});
-            let mut metadata = body.get("metadata").cloned().unwrap_or(json!({}));
-            merge(&mut metadata, &json!({"namespace": namespace, "name": name}));
-            metadata["resourceVersion"] = json!(world.revision.to_string());
-            merge(&mut object, body);
-            object["metadata"] = metadata;
-            let key = (plural.to_owned(), namespace.to_owned(), name.to_owned());
-            let kind = if world.objects.insert(key, object.clone()).is_some() { "MODIFIED" } else { "ADDED" };
-            world.record(plural, namespace, kind, object);
-        });
+        self.change(|world| world.put(key(plural, namespace, name), body.clone()));
+    }
+
+    /// Changes an object that exists, as a user would.
+    pub fn edit(&self, plural: &str, namespace: &str, name: &str, change: impl FnOnce(&mut Value)) {
+        let mut object = self.get(plural, namespace, name).expect("the object exists");
+        change(&mut object);
+        self.put(plural, namespace, name, &object);
     }
 
     /// Deletes an object, if it exists. Watches get the event.
     pub fn delete(&self, plural: &str, namespace: &str, name: &str) {
-        self.change(|world| {
-            let key = (plural.to_owned(), namespace.to_owned(), name.to_owned());
-            let Some(mut object) = world.objects.remove(&key) else { return };
-            world.revision += 1;
-            object["metadata"]["resourceVersion"] = json!(world.revision.to_string());
-            world.record(plural, namespace, "DELETED", object);
-        });
+        self.change(|world| world.delete(&key(plural, namespace, name)));
     }
 
     /// An object as clients get it.
     pub fn get(&self, plural: &str, namespace: &str, name: &str) -> Option<Value> {
-        let key = (plural.to_owned(), namespace.to_owned(), name.to_owned());
-        self.world.lock().objects.get(&key).cloned()
+        self.world.lock().objects.get(&key(plural, namespace, name)).cloned()
     }
 
-    /// Plural, namespace and name of all objects of a resource.
-    pub fn keys(&self, plural: &str) -> Vec<(String, String, String)> {
+    /// The keys of all objects of a resource.
+    pub fn keys(&self, plural: &str) -> Vec<Key> {
         self.world.lock().objects.keys().filter(|key| key.0 == plural).cloned().collect()
     }
 
@@ -219,6 +229,17 @@ impl ApiServer {
         self.world.lock().asked.clone()
     }
 
+    /// The writes so far that were not refused.
+    pub fn accepted(&self) -> Vec<Asked> {
+        self.world.lock().accepted.clone()
+    }
+
+    /// Bodies of the requests with this method whose path ends in `path`.
+    pub fn requests(&self, method: &str, path: &str) -> Vec<Value> {
+        let is_meant = |asked: &&Asked| asked.method == method && asked.path.ends_with(path);
+        self.world.lock().asked.iter().filter(is_meant).map(|asked| asked.body.clone()).collect()
+    }
+
     /// Number of requests with this verb whose path ends in `path`.
     pub fn count(&self, verb: Verb, path: &str) -> usize {
         self.world.lock().asked.iter().filter(|asked| asked.verb == verb && asked.path.ends_with(path)).count()
@@ -229,12 +250,16 @@ impl ApiServer {
         self.changed.send_replace(());
     }
 
-    async fn answer(&self, request: Request<Body>) -> Result<Answer, io::Error> {
+    async fn answer(self, request: Request<Body>, of_client: Faults) -> Result<Answer, io::Error> {
+        let (request, body) = request.into_parts();
+        let body = body.collect_bytes().await.map_err(io::Error::other)?;
         let asked = Asked {
             at: Instant::now(),
+            method: request.method.clone(),
             verb: verb(&request),
-            path: request.uri().path().to_owned(),
-            query: request.uri().query().unwrap_or_default().to_owned(),
+            path: request.uri.path().to_owned(),
+            query: request.uri.query().unwrap_or_default().to_owned(),
+            body: serde_json::from_slice(&body).unwrap_or_default(),
         };
         self.world.lock().asked.push(asked.clone());
         let mut changed = self.changed.subscribe();
@@ -242,8 +267,13 @@ impl ApiServer {
             changed.changed().await.map_err(io::Error::other)?;
         }
         let faults = self.world.lock().faults.clone();
-        match faults.and_then(|faults| faults(&asked)) {
-            None => Ok(self.serve_request(&request, asked.verb)),
+        match of_client(&asked).or_else(|| faults.and_then(|faults| faults(&asked))) {
+            None => Ok(self.serve_request(&request, asked)),
+            Some(Fault::Late(delay)) => {
+                sleep(delay).await;
+                Ok(self.serve_request(&request, asked))
+            }
+            Some(Fault::Refusal(code, message)) => Ok(status(code, message, &json!({}))),
             Some(Fault::Status(code)) => Ok(status(code, "on purpose", &json!({}))),
             Some(Fault::TooManyRequests(seconds)) => {
                 Ok(status(429, "too many requests", &json!({"retryAfterSeconds": seconds})))
@@ -255,20 +285,28 @@ impl ApiServer {
         }
     }
 
-    fn serve_request(&self, request: &Request<Body>, verb: Verb) -> Answer {
+    fn serve_request(&self, request: &Parts, asked: Asked) -> Answer {
         let world = &mut *self.world.lock();
-        let path = request.uri().path();
-        if verb == Verb::Discover {
+        let path = request.uri.path();
+        if asked.verb == Verb::Discover {
             return world.discovery(path);
         }
         let Some(place) = world.place(path) else { return whole(404, "404 page not found".to_owned()) };
         let is_metadata = request
-            .headers()
+            .headers
             .get(ACCEPT)
             .is_some_and(|accept| accept.to_str().is_ok_and(|accept| accept.contains("as=PartialObjectMetadata")));
         let form = if is_metadata { Form::Metadata } else { Form::Whole };
         let query = query(request);
-        match (verb, &place.name) {
+        match (asked.verb, &place.name) {
+            (Verb::Write, _) => {
+                let answer = world.write(&place, request, &asked.body);
+                if answer.status().is_success() {
+                    world.accepted.push(asked);
+                    self.changed.send_replace(());
+                }
+                answer
+            }
             (Verb::Watch, _) => {
                 world.last_watch += 1;
                 let end_after = query.get("timeoutSeconds").and_then(|text| text.parse().ok()).unwrap_or(1800);
@@ -284,13 +322,10 @@ impl ApiServer {
                 };
                 streamed(watching.events())
             }
-            (_, Some(name)) => {
-                let key = (place.plural.clone(), place.namespace.clone().unwrap_or_default(), name.clone());
-                match world.objects.get(&key) {
-                    Some(object) => whole(200, form.of(object).to_string()),
-                    None => status(404, "not found", &json!({"name": name})),
-                }
-            }
+            (_, Some(name)) => match world.objects.get(&place.key(name)) {
+                Some(object) => whole(200, form.of(object).to_string()),
+                None => status(404, "not found", &json!({"name": name})),
+            },
             (_, None) => world.list(&place, &query, form),
         }
     }
@@ -301,6 +336,12 @@ struct Place {
     plural: String,
     namespace: Option<String>,
     name: Option<String>,
+}
+
+impl Place {
+    fn key(&self, name: &str) -> Key {
+        key(&self.plural, self.namespace.as_deref().unwrap_or_default(), name)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -319,11 +360,6 @@ impl Form {
 }
 
 impl World {
-    fn record(&mut self, plural: &str, namespace: &str, kind: &'static str, object: Value) {
-        let (plural, namespace) = (plural.to_owned(), namespace.to_owned());
-        self.changes.push(Change { revision: self.revision, plural, namespace, kind, object });
-    }
-
     fn place(&self, path: &str) -> Option<Place> {
         self.resources.iter().find_map(|(plural, root)| {
             let rest: Vec<&str> = path.strip_prefix(root.as_str())?.trim_start_matches('/').split('/').collect();
@@ -360,7 +396,7 @@ impl World {
                 _ => return status(410, "the provided continue parameter is too old", &json!({})),
             }
         } else {
-            let of = |((plural, namespace, _), object): (&(String, String, String), &Value)| {
+            let of = |((plural, namespace, _), object): (&Key, &Value)| {
                 let is_in = place.namespace.as_ref().is_none_or(|wanted| wanted == namespace);
                 (*plural == place.plural && is_in).then(|| form.of(object))
             };
@@ -378,12 +414,13 @@ impl World {
     }
 }
 
-fn verb(request: &Request<Body>) -> Verb {
-    let path = request.uri().path();
+fn verb(request: &Parts) -> Verb {
+    let path = request.uri.path();
     let parts = path.split('/').skip(1).count();
     let below_root = if path.starts_with("/apis") { parts.saturating_sub(3) } else { parts.saturating_sub(2) };
     let is_namespaced = path.contains("/namespaces/");
     match below_root {
+        _ if request.method != Method::GET => Verb::Write,
         0 => Verb::Discover,
         _ if query(request).get("watch").is_some_and(|watch| watch == "true") => Verb::Watch,
         1 | 3 if is_namespaced || below_root == 1 => Verb::List,
@@ -391,13 +428,7 @@ fn verb(request: &Request<Body>) -> Verb {
     }
 }
 
-fn query(request: &Request<Body>) -> HashMap<String, String> {
-    let pairs = request.uri().query().unwrap_or_default().split('&');
+fn query(request: &Parts) -> HashMap<String, String> {
+    let pairs = request.uri.query().unwrap_or_default().split('&');
     pairs.filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
-}
-
-fn merge(into: &mut Value, from: &Value) {
-    if let (Some(into), Some(from)) = (into.as_object_mut(), from.as_object()) {
-        into.extend(from.iter().map(|(key, value)| (key.clone(), value.clone())));
-    }
 }

@@ -1,9 +1,17 @@
 //! Helpers for tests: golden files, the check of pure modules, waiting for conditions, a certificate authority.
 //! Only for tests and the harness in `e2e`: its functions panic like assertions.
+//!
+//! ```
+//! /// Waits for a condition, not for a time.
+//! async fn until_healthy(port: u16) {
+//!     let healthy = async || testkit::http::get(port, "/healthz", &[]).await.ok().filter(|answer| answer.0 == 200);
+//!     testkit::wait_until("the service is healthy", std::time::Duration::from_secs(10), healthy).await;
+//! }
+//! ```
 #![allow(clippy::panic, clippy::missing_panics_doc, reason = "these are assertions")]
 
 use std::future::Future;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -23,8 +31,10 @@ pub mod ring;
 pub mod rpcs;
 #[cfg(feature = "seeds")]
 pub mod seeds;
+#[cfg(feature = "sentry")]
+pub mod sentry;
 #[cfg(feature = "tls")]
-mod tls;
+pub mod tls;
 
 /// Compares `actual` with the file `path`, relative to `manifest_dir` (`env!("CARGO_MANIFEST_DIR")`). With
 /// `UPDATE_GOLDEN=1`, as in `make golden`, writes the file instead.
@@ -66,6 +76,16 @@ pub fn free_port() -> u16 {
     let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_ok();
     let mut ports = (0..COUNT).filter_map(|_| u16::try_from(next()).ok());
     ports.find(is_free).expect("one of 20,000 ports is free")
+}
+
+/// Connects from the address 127.0.0.`last`, as one of several clients with their own addresses.
+pub async fn tcp_from(last: u8, server: SocketAddr) -> std::io::Result<tokio::net::TcpStream> {
+    let socket = tokio::net::TcpSocket::new_v4()?;
+    // Otherwise no server could listen on the port of this connection.
+    socket.set_reuseaddr(true)?;
+    socket.set_nodelay(true)?;
+    socket.bind(([127, 0, 0, last], 0).into())?;
+    socket.connect(server).await
 }
 
 /// Text that must not appear in a pure module.

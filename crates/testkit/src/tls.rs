@@ -1,5 +1,7 @@
 //! TLS with certificates of a [`TestCa`].
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use identity::tls::provider;
@@ -8,9 +10,42 @@ use rcgen::SanType;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio_rustls::TlsConnector;
 
 use crate::ca::{Leaf, TestCa};
+
+const WEBHOOK: &str = "dapr-webhook.dapr-system.svc";
+
+/// A connection to a webhook.
+pub type Stream = tokio_rustls::client::TlsStream<TcpStream>;
+
+/// Connects to a webhook as the API server does.
+#[derive(Debug, Clone)]
+pub struct WebhookClient {
+    /// Where the webhook listens.
+    pub address: SocketAddr,
+    tls: Arc<ClientConfig>,
+}
+
+impl WebhookClient {
+    /// Also returns the socket and the TLS settings with which the webhook must be served.
+    pub async fn new() -> (Self, TcpListener, Arc<ServerConfig>) {
+        let (mut server, mut client) = TestCa::new().webhook();
+        server.alpn_protocols = vec![b"http/1.1".to_vec()];
+        client.alpn_protocols.clone_from(&server.alpn_protocols);
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+        let address = listener.local_addr().expect("it is bound");
+        (Self { address, tls: Arc::new(client) }, listener, Arc::new(server))
+    }
+
+    /// Connects from the address 127.0.0.`last`.
+    pub async fn connect_from(&self, last: u8) -> io::Result<Stream> {
+        let (name, tcp) = (WEBHOOK.try_into().expect("a DNS name"), crate::tcp_from(last, self.address).await?);
+        TlsConnector::from(Arc::clone(&self.tls)).connect(name, tcp).await
+    }
+}
 
 impl TestCa {
     /// The identity of a workload. It never changes.
@@ -26,10 +61,9 @@ impl TestCa {
         watch::channel(Some(Arc::new(anchors))).1
     }
 
-    /// TLS of a webhook with this DNS name, and of its clients.
-    pub fn webhook(&self, dns_name: &str) -> (ServerConfig, ClientConfig) {
+    fn webhook(&self) -> (ServerConfig, ClientConfig) {
         let leaf = self.leaf("spiffe://cluster.local/ns/dapr-system/webhook", |params| {
-            params.subject_alt_names.push(SanType::DnsName(dns_name.try_into().expect("a DNS name is ASCII")));
+            params.subject_alt_names.push(SanType::DnsName(WEBHOOK.try_into().expect("a DNS name is ASCII")));
         });
         let chain = CertificateDer::pem_slice_iter(leaf.chain_pem.as_bytes()).collect::<Result<_, _>>();
         let mut roots = RootCertStore::empty();

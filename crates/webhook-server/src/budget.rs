@@ -79,10 +79,7 @@ impl Budget {
     fn make_room(&self, address: IpAddr, bytes: usize) -> Option<Permit<Displaceable, AbortHandle>> {
         let (permit, displaced) =
             self.bodies.admit(Newcomer { address, amount: bytes, activity: Displaceable::ForFairness });
-        for connection in displaced {
-            self.displaced.inc();
-            connection.abort();
-        }
+        self.displaced.inc_by(displaced);
         permit
     }
 }

@@ -1,4 +1,4 @@
-//! HTTPS server for webhooks that the API server calls.
+//! Serves an [`axum::Router`] over HTTPS: the webhooks that the API server calls, and sentry's OIDC discovery.
 //!
 //! Every pod can reach its port. So each client address is limited, and requests from other addresses are still
 //! answered in bounded time:
@@ -12,9 +12,24 @@
 //! | time for the answer | `?timeout=` of the API server, minus a margin | status 504 |
 //!
 //! Only HTTP/1.1, because the API server offers no other protocol to a webhook that is a Service.
+//!
+//! ```
+//! use axum::{Router, body::Body, routing::post};
+//! use webhook_server::{BodyError, Counters, Limits, Server, not_found, read_body};
+//!
+//! async fn length(body: Body) -> Result<String, BodyError> {
+//!     Ok(read_body(body).await?.len().to_string())
+//! }
+//!
+//! async fn serve(listener: tokio::net::TcpListener, tls: std::sync::Arc<rustls::ServerConfig>) {
+//!     let router = Router::new().route("/length", post(length)).fallback(not_found);
+//!     let server = Server::new(router, Limits::new(1 << 20, 8 << 20), Counters::default());
+//!     server.serve(listener, Some(tls), std::future::pending()).await;
+//! }
+//! ```
 
+mod body;
 mod budget;
-mod call;
 mod connection;
 mod counters;
 mod deadline;
@@ -24,9 +39,9 @@ mod phase;
 mod reply;
 mod server;
 
-pub use call::{BodyError, Call, Received};
+pub use body::{BodyError, read_body};
 pub use counters::Counters;
 pub use graceful_shutdown::GracefulShutdown;
 pub use limits::Limits;
-pub use reply::text;
-pub use server::{Handler, Server};
+pub use reply::{not_found, text};
+pub use server::Server;

@@ -5,8 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::StatusCode;
 use hyper::body::{Body, Frame, SizeHint};
 
 use crate::Counters;
@@ -19,12 +20,13 @@ use crate::phase::Phase;
 const CHUNK: usize = 64 << 10;
 
 /// Creates a response with a plain text.
-pub fn text(status: StatusCode, text: &str) -> Response<Bytes> {
-    let mut response = Response::new(Bytes::from(format!("{text}\n")));
-    *response.status_mut() = status;
-    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-    response.headers_mut().insert(header::CONTENT_TYPE, plain);
-    response
+pub fn text(status: StatusCode, text: &str) -> Response {
+    (status, format!("{text}\n")).into_response()
+}
+
+/// The fallback of a router, with Go's text.
+pub async fn not_found() -> Response {
+    text(StatusCode::NOT_FOUND, "404 page not found")
 }
 
 /// A request that is not answered yet. Dropping this ends it, and the connection is idle again.

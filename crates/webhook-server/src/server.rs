@@ -2,16 +2,17 @@
 //!
 //! One task accepts connections. Each connection has its own task.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
+use axum::Router;
+use axum::extract::ConnectInfo;
 use client_limits::{Bounds, Displaceable, Newcomer};
 use http::{HeaderValue, Request, Response, StatusCode, header};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -24,14 +25,15 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
+use tower::ServiceExt as _;
 
+use crate::body::Reader;
 use crate::budget::Budget;
-use crate::call::Reader;
 use crate::connection::{Connection, Connections};
 use crate::deadline::Deadline;
 use crate::phase::Phase;
 use crate::reply::{ResponseBody, RunningRequest, text};
-use crate::{Call, Counters, GracefulShutdown, Limits};
+use crate::{Counters, GracefulShutdown, Limits};
 
 /// How often slow connections are searched for.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -40,25 +42,14 @@ const BUFFER: usize = 16 << 10;
 /// Time for running requests to finish after the server has stopped.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// Handles the requests of a [`Server`].
-pub trait Handler: Send + Sync + 'static {
-    /// Answers a request. The future is dropped at the deadline, or when the client closes the connection.
-    fn handle(&self, call: Call) -> impl Future<Output = Response<Bytes>> + Send;
+/// A server for a router. Its handlers can extract `ConnectInfo<IpAddr>`, the address of the client. They are dropped at
+/// the deadline, or when the client closes the connection.
+pub struct Server {
+    shared: Arc<Shared>,
 }
 
-impl<H: Handler> Handler for Arc<H> {
-    fn handle(&self, call: Call) -> impl Future<Output = Response<Bytes>> + Send {
-        H::handle(self, call)
-    }
-}
-
-/// An HTTPS server for a webhook.
-pub struct Server<H> {
-    shared: Arc<Shared<H>>,
-}
-
-struct Shared<H> {
-    handler: H,
+struct Shared {
+    router: Router,
     limits: Limits,
     counters: Counters,
     shutdown: GracefulShutdown,
@@ -66,13 +57,15 @@ struct Shared<H> {
     connections: Connections,
 }
 
-impl<H: Handler> Server<H> {
+impl Server {
     /// Creates a server with these limits.
-    pub fn new(handler: H, limits: Limits, counters: Counters) -> Self {
+    pub fn new(router: Router, limits: Limits, counters: Counters) -> Self {
         let budget = Budget::new(limits.bodies, counters.displaced.clone());
         let connections = Connections::new(Bounds { total: limits.connections, per_address: limits.per_address });
         let shutdown = GracefulShutdown::default();
-        Self { shared: Arc::new(Shared { handler, limits, counters, shutdown, budget, connections }) }
+        // Turns the handlers into routes now. Otherwise that would be done for each request.
+        let router = router.with_state(());
+        Self { shared: Arc::new(Shared { router, limits, counters, shutdown, budget, connections }) }
     }
 
     /// The graceful shutdown of this server, which [`GracefulShutdown::until_quiet`] starts.
@@ -80,9 +73,10 @@ impl<H: Handler> Server<H> {
         self.shared.shutdown.clone()
     }
 
-    /// Runs until `stop` completes. Then closes idle connections, and gives running requests 5 s to finish.
-    pub async fn serve(self, listener: TcpListener, tls: Arc<ServerConfig>, stop: impl Future<Output = ()>) {
-        let mut listener = Listener::new(listener, Some(tls));
+    /// Runs until `stop` completes. Then closes idle connections, and gives running requests 5 s to finish. Without
+    /// `tls` it serves plain HTTP.
+    pub async fn serve(self, listener: TcpListener, tls: Option<Arc<ServerConfig>>, stop: impl Future<Output = ()>) {
+        let mut listener = Listener::new(listener, tls);
         let mut tasks = JoinSet::new();
         let drain = CancellationToken::new();
         let mut sweep = interval(SWEEP);
@@ -114,10 +108,7 @@ impl<H: Handler> Server<H> {
         let address = accepted.address();
         let activity = Phase::Handshake(Displaceable::Always);
         let (permit, displaced) = connections.admit(Newcomer { address, amount: 1, activity });
-        for task in displaced {
-            counters.displaced.inc();
-            task.abort();
-        }
+        counters.displaced.inc_by(displaced);
         let Some(permit) = permit else {
             counters.refused.inc();
             return;
@@ -128,11 +119,8 @@ impl<H: Handler> Server<H> {
     }
 
     fn close_overdue(&self) {
-        let limits = self.shared.limits;
-        for task in self.shared.connections.remove_overdue(|phase| limits.of(phase)) {
-            self.shared.counters.overdue.inc();
-            task.abort();
-        }
+        let Shared { connections, counters, limits, .. } = &*self.shared;
+        counters.overdue.inc_by(connections.end_overdue(|phase| limits.of(phase)));
     }
 }
 
@@ -145,13 +133,13 @@ fn log_panic(ended: Result<(), JoinError>) {
     }
 }
 
-struct Client<H> {
-    shared: Arc<Shared<H>>,
+struct Client {
+    shared: Arc<Shared>,
     address: IpAddr,
     connection: Connection,
 }
 
-impl<H: Handler> Client<H> {
+impl Client {
     async fn serve(self, accepted: AcceptedConnection, drain: CancellationToken) {
         let connected_at = Instant::now();
         let handshake = accepted.handshake(|displaceable| self.connection.enter(Phase::Handshake(displaceable)));
@@ -183,12 +171,15 @@ impl<H: Handler> Client<H> {
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>, start: Instant) -> Result<Response<ResponseBody>, Infallible> {
-        let Shared { handler, limits, counters, shutdown, budget, .. } = &*self.shared;
+    async fn answer(
+        &self,
+        mut request: Request<Incoming>,
+        start: Instant,
+    ) -> Result<Response<ResponseBody>, axum::Error> {
+        let Shared { router, limits, counters, shutdown, budget, .. } = &*self.shared;
         shutdown.request_arrived();
         let running = RunningRequest::new(self.connection.clone(), counters.clone());
-        let (head, body) = request.into_parts();
-        let deadline = Deadline::of(head.uri.query(), start);
+        let deadline = Deadline::of(request.uri().query(), start);
         let reservation = Arc::new(OnceLock::new());
         let reader = Reader {
             address: self.address,
@@ -196,17 +187,21 @@ impl<H: Handler> Client<H> {
             budget: budget.clone(),
             counters: counters.clone(),
             connection: self.connection.clone(),
+            decide_by: deadline.decide_by,
             reservation: Arc::clone(&reservation),
         };
-        let call = Call { head, decide_by: deadline.decide_by, body, reader };
-        let mut response = timeout_at(deadline.cut_off, handler.handle(call)).await.unwrap_or_else(|_elapsed| {
+        request.extensions_mut().insert(ConnectInfo(self.address));
+        let routed = router.clone().oneshot(request.map(|body| reader.limit(body)));
+        let Ok(response) = timeout_at(deadline.cut_off, routed).await.unwrap_or_else(|_elapsed| {
             counters.late.inc();
-            text(StatusCode::GATEWAY_TIMEOUT, "no answer within the time the request allows")
+            Ok(text(StatusCode::GATEWAY_TIMEOUT, "no answer within the time the request allows"))
         });
+        let (mut head, body) = response.into_parts();
         if shutdown.has_begun() {
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            head.headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         self.connection.enter(Phase::Write);
-        Ok(response.map(|body| ResponseBody::new(body, reservation.get().cloned(), running)))
+        let body = ResponseBody::new(body.collect().await?.to_bytes(), reservation.get().cloned(), running);
+        Ok(Response::from_parts(head, body))
     }
 }

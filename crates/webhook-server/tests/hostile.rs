@@ -2,26 +2,22 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "helpers of tests")]
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http::{Response, StatusCode};
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use testkit::ca::TestCa;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use testkit::tls::{Stream, WebhookClient};
 use testkit::wait_until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use webhook_server::{Call, Counters, GracefulShutdown, Handler, Limits, Server, text};
+use webhook_server::{BodyError, Counters, GracefulShutdown, Limits, Server, read_body};
 
-const NAME: &str = "dapr-webhook.dapr-system.svc";
 const DEADLINE: Duration = Duration::from_secs(10);
 /// A normal request is answered within this time, whatever other clients do.
 const PROMPT: Duration = Duration::from_secs(1);
@@ -30,32 +26,19 @@ const HOSTILE: u8 = 2;
 /// Normal clients connect from 127.0.0.3.
 const HONEST: u8 = 3;
 
-/// Answers with the size of the body, with a large answer, or when the test allows it.
-struct Echo {
-    release: Arc<Notify>,
+async fn size(body: Body) -> Result<String, BodyError> {
+    Ok(format!("{}\n", read_body(body).await?.len()))
 }
 
-impl Handler for Echo {
-    async fn handle(&self, call: Call) -> Response<Bytes> {
-        match call.head.uri.path() {
-            "/large" => Response::new(Bytes::from(vec![b'x'; 16 << 20])),
-            "/held" => {
-                let body = call.read().await.unwrap();
-                self.release.notified().await;
-                text(StatusCode::OK, &body.len().to_string())
-            }
-            "/panic" => panic!("on purpose"),
-            _ => match call.read().await {
-                Ok(body) => text(StatusCode::OK, &body.len().to_string()),
-                Err(error) => error.response(),
-            },
-        }
-    }
+/// Answers when the test allows it.
+async fn held(State(release): State<Arc<Notify>>, body: Body) -> String {
+    let size = size(body).await.unwrap();
+    release.notified().await;
+    size
 }
 
 struct Rig {
-    address: SocketAddr,
-    tls: Arc<ClientConfig>,
+    client: WebhookClient,
     counters: Counters,
     shutdown: GracefulShutdown,
     release: Arc<Notify>,
@@ -63,42 +46,34 @@ struct Rig {
     task: JoinSet<()>,
 }
 
-type Stream = TlsStream<TcpStream>;
-
 impl Rig {
     async fn start(limits: Limits) -> Self {
-        let (mut config, mut tls) = TestCa::new().webhook(NAME);
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).await.unwrap();
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port()));
+        let (client, listener, tls) = WebhookClient::new().await;
         let (counters, release) = (Counters::default(), Arc::new(Notify::new()));
-        let server = Server::new(Echo { release: Arc::clone(&release) }, limits, counters.clone());
+        let router = Router::new()
+            .route("/", post(size))
+            .route("/held", post(held))
+            .route("/large", post(async || vec![b'x'; 16 << 20]))
+            .route("/panic", post(async || -> String { panic!("on purpose") }));
+        let server = Server::new(router.with_state(Arc::clone(&release)), limits, counters.clone());
         let shutdown = server.graceful_shutdown();
         let (stop, stopped) = oneshot::channel();
         let mut task = JoinSet::new();
-        task.spawn(server.serve(listener, Arc::new(config), async { drop(stopped.await) }));
-        Self { address, tls: Arc::new(tls), counters, shutdown, release, stop: Some(stop), task }
+        task.spawn(server.serve(listener, Some(tls), async { drop(stopped.await) }));
+        Self { client, counters, shutdown, release, stop: Some(stop), task }
     }
 
     async fn tcp(&self, from: u8) -> TcpStream {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind((Ipv4Addr::new(127, 0, 0, from), 0).into()).unwrap();
-        socket.connect(self.address).await.unwrap()
-    }
-
-    async fn try_connect(&self, from: u8) -> io::Result<Stream> {
-        let name = ServerName::try_from(NAME).unwrap();
-        TlsConnector::from(self.tls.clone()).connect(name, self.tcp(from).await).await
+        testkit::tcp_from(from, self.client.address).await.unwrap()
     }
 
     async fn connect(&self, from: u8) -> Stream {
-        self.try_connect(from).await.unwrap()
+        self.client.connect_from(from).await.unwrap()
     }
 
     /// Sends one request on a new connection.
     async fn try_ask(&self, from: u8) -> io::Result<()> {
-        let mut stream = self.try_connect(from).await?;
+        let mut stream = self.client.connect_from(from).await?;
         stream.write_all(head("/", 0).as_bytes()).await?;
         stream.read_exact(&mut [0; 12]).await.map(drop)
     }
@@ -107,7 +82,7 @@ impl Rig {
     async fn crowd(&self, from: u8, count: usize, sent: &[u8]) -> Vec<Stream> {
         let mut crowd = Vec::new();
         for _ in 0..count {
-            let Ok(mut stream) = self.try_connect(from).await else { continue };
+            let Ok(mut stream) = self.client.connect_from(from).await else { continue };
             let _given_way = stream.write_all(sent).await;
             crowd.push(stream);
         }
@@ -129,7 +104,7 @@ impl Rig {
 }
 
 fn head(path: &str, length: usize) -> String {
-    format!("POST {path} HTTP/1.1\r\nHost: {NAME}\r\nContent-Length: {length}\r\n\r\n")
+    format!("POST {path} HTTP/1.1\r\nHost: webhook\r\nContent-Length: {length}\r\n\r\n")
 }
 
 async fn ask(stream: &mut Stream, path: &str, body: &[u8]) -> String {
@@ -271,7 +246,7 @@ async fn a_body_over_the_limit_is_refused_with_a_reason() {
 async fn a_body_without_a_length_is_bounded_too() {
     let rig = Rig::start(limits()).await;
     let mut stream = rig.connect(HONEST).await;
-    let head = format!("POST / HTTP/1.1\r\nHost: {NAME}\r\nTransfer-Encoding: chunked\r\n\r\n");
+    let head = "POST / HTTP/1.1\r\nHost: webhook\r\nTransfer-Encoding: chunked\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
     let chunk = [format!("{:x}\r\n", 1 << 18).as_bytes(), &vec![b'x'; 1 << 18], b"\r\n"].concat();
     for _ in 0..8 {
@@ -397,7 +372,7 @@ async fn a_stopping_server_moves_clients_away_and_finishes_running_requests() {
     drop(rig.stop.take());
     assert!(is_closed(&mut idle).await);
     wait_until("the server accepts no connections", DEADLINE, async || {
-        TcpStream::connect(rig.address).await.is_err().then_some(())
+        TcpStream::connect(rig.client.address).await.is_err().then_some(())
     })
     .await;
     rig.release.notify_one();

@@ -3,9 +3,8 @@
 use injector::core::ClusterState;
 use serde_json::{Value, json};
 use testkit::ca::TestCa;
-use webhook_server::BodyError;
 
-use crate::support::{API_SERVER, anchors, ask, chart_env, config, head, webhook};
+use crate::support::{API_SERVER, anchors, ask, chart_env, config, post, webhook};
 
 fn review(object: &Value, old: &Value) -> String {
     let request = json!({
@@ -156,8 +155,8 @@ async fn each_answer_is_counted_and_is_the_last_on_its_connection() {
         (json!({"dapr.io/enabled": "true", "dapr.io/app-id": "web", "dapr.io/app-port": "eighty"}), "warned"),
         (json!({"dapr.io/enabled": "yes"}), "denied"),
     ] {
-        let body = Ok::<_, BodyError>(review(&workload("Deployment", &annotations), &Value::Null).into_bytes());
-        let answer = webhook.respond(&head("/advise", API_SERVER), std::future::ready(body)).await;
+        let body = review(&workload("Deployment", &annotations), &Value::Null);
+        let answer = post(&webhook, "/advise", API_SERVER, body).await;
         assert_eq!(answer.headers()["connection"], "close");
         let text = runtime::metrics::exposition(&registry).unwrap();
         assert!(text.contains(&format!("dapr_injector_advice_total{{result=\"{result}\"}} 1\n")), "{text}");

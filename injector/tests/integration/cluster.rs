@@ -191,11 +191,11 @@ fn webhook(cluster: Cluster) -> Arc<Webhook> {
     webhook
 }
 
-async fn answer(webhook: &Webhook, annotations: Value) -> Value {
+async fn answer(webhook: &Arc<Webhook>, annotations: Value) -> Value {
     answer_in(webhook, "shop", annotations).await
 }
 
-async fn answer_in(webhook: &Webhook, namespace: &str, annotations: Value) -> Value {
+async fn answer_in(webhook: &Arc<Webhook>, namespace: &str, annotations: Value) -> Value {
     let review = json!({"request": {
         "kind": {"kind": "Pod"}, "namespace": namespace, "userInfo": {"groups": ["system:masters"]},
         "object": {"metadata": {"name": "app", "annotations": annotations}},

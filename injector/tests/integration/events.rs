@@ -1,26 +1,22 @@
 //! Events that tell a controller why its pods have no sidecar. Only controllers that exist get one.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Request, Response};
-use http_body_util::BodyExt;
 use injector::core::ClusterState;
 use injector::events::Notices;
 use injector::webhook::Webhook;
-use kube::client::Body;
 use runtime::CancellationToken;
 use runtime::events::Events;
 use runtime::metrics::{Registry, exposition};
 use serde_json::{Value, json};
+use testkit::api_server::{ApiServer, Fault, Verb};
 use testkit::ca::TestCa;
 use testkit::log::LogLines;
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use crate::support::{API_SERVER, anchors, chart_env, config, head, webhook};
+use crate::support::{API_SERVER, anchors, chart_env, config, post, webhook};
 
 const CONTROLLER: &str = "system:serviceaccount:kube-system:replicaset-controller";
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -51,42 +47,20 @@ fn skipped(owner: &Value) -> Value {
 struct Rig {
     webhook: Arc<Webhook>,
     registry: Registry,
-    events: mpsc::UnboundedReceiver<Value>,
-    /// The paths of the controllers that the injector looked up.
-    read: mpsc::UnboundedReceiver<String>,
+    server: ApiServer,
+    /// Number of Events that the test has taken.
+    taken: usize,
     _tasks: JoinSet<()>,
 }
 
 impl Rig {
     fn new() -> Self {
-        let (created, events) = mpsc::unbounded_channel();
-        let (reading, read) = mpsc::unbounded_channel();
-        let api_server = tower::service_fn(move |request: Request<Body>| {
-            let (created, reading) = (created.clone(), reading.clone());
-            async move {
-                let path = request.uri().path().to_owned();
-                let (status, answer) = if request.method() == Method::GET {
-                    reading.send(path.clone()).unwrap();
-                    match path.as_str() {
-                        WEB => (200, json!({"metadata": {"name": "web", "uid": "u-2"}})),
-                        path if path.contains("/jobs/") => {
-                            (403, json!({"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403}))
-                        }
-                        _ => (404, json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404})),
-                    }
-                } else {
-                    assert_eq!(path, "/api/v1/namespaces/shop/events");
-                    let event: Value =
-                        serde_json::from_slice(&request.into_body().collect().await.unwrap().to_bytes()).unwrap();
-                    created.send(event.clone()).unwrap();
-                    (201, event)
-                };
-                Ok::<_, io::Error>(
-                    Response::builder().status(status).body(Body::from(answer.to_string().into_bytes())).unwrap(),
-                )
-            }
-        });
-        let client = kube::Client::new(api_server, "default");
+        let server = ApiServer::new();
+        server.serve("/api/v1", "events");
+        server.serve("/apis/apps/v1", "replicasets");
+        server.put("replicasets", "shop", "web", &json!({"metadata": {"uid": "u-2"}}));
+        server.fail(|asked| asked.path.contains("/jobs/").then_some(Fault::Status(403)));
+        let client = server.client();
         let (sent, recorder) = Events::new(Some(client.clone()), "injector");
         let mut registry = Registry::default();
         sent.register(&mut registry, "dapr_injector");
@@ -97,16 +71,24 @@ impl Rig {
         let mut tasks = JoinSet::new();
         tasks.spawn(async { recorder.run(CancellationToken::new()).await.unwrap() });
         tasks.spawn(async { messenger.run(CancellationToken::new()).await.unwrap() });
-        Self { webhook, registry, events, read, _tasks: tasks }
+        Self { webhook, registry, server, taken: 0, _tasks: tasks }
     }
 
     async fn ask(&self, from: [u8; 4], request: &Value) {
-        let body = json!({"request": request}).to_string().into_bytes();
-        self.webhook.respond(&head("/mutate", from), std::future::ready(Ok(body))).await;
+        post(&self.webhook, "/mutate", from, json!({"request": request}).to_string()).await;
     }
 
     async fn event(&mut self) -> Value {
-        timeout(DEADLINE, self.events.recv()).await.unwrap().unwrap()
+        let next = async || self.server.accepted().into_iter().nth(self.taken);
+        let next = testkit::wait_until("an Event", DEADLINE, next).await;
+        assert_eq!(next.path, "/api/v1/namespaces/shop/events");
+        self.taken += 1;
+        next.body
+    }
+
+    /// The paths of the controllers that the injector looked up.
+    fn read(&self) -> Vec<String> {
+        self.server.asked().into_iter().filter(|asked| asked.verb != Verb::Write).map(|asked| asked.path).collect()
     }
 
     /// Checks that none of `requests` causes an Event: the next one must belong to the request sent after them.
@@ -138,11 +120,7 @@ async fn a_controller_gets_one_event_for_each_reason() {
     assert_eq!(first["message"], "dapr.io/enabled: \"yes\" is not \"true\": no sidecar is injected");
     assert!(second["message"].as_str().unwrap().starts_with("no pod is created: invalid app id"), "{second}");
     rig.is_silent_about([refused]).await;
-    assert_eq!(
-        std::iter::from_fn(|| rig.read.try_recv().ok()).count(),
-        3,
-        "a repeated reason causes no further look-up"
-    );
+    assert_eq!(rig.read().len(), 3, "a repeated reason causes no further look-up");
 }
 
 #[tokio::test(start_paused = true)]
@@ -166,8 +144,7 @@ async fn a_request_needs_the_uid_of_the_controller_to_cause_an_event() {
     elsewhere["namespace"] = json!("shop/pods/web/exec?command=x&");
     let unread = [with("kind", "Deployment"), with("name", "../../pods/web"), with("uid", ""), elsewhere];
     rig.is_silent_about(unread.into_iter().chain([with("uid", "u-3"), with("name", "made-up")])).await;
-    let read: Vec<_> = std::iter::from_fn(|| rig.read.try_recv().ok()).collect();
-    assert_eq!(read, [WEB, "/apis/apps/v1/namespaces/shop/replicasets/made-up", WEB]);
+    assert_eq!(rig.read(), [WEB, "/apis/apps/v1/namespaces/shop/replicasets/made-up", WEB]);
 }
 
 #[tokio::test(start_paused = true)]

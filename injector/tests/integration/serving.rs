@@ -33,7 +33,7 @@ async fn shutdown_finishes_requests_under_way_and_refuses_new_connections() {
     busy.write_all(&BODY.as_bytes()[..10]).await.unwrap();
     wait_until("the request has begun", DEADLINE, async || has_request(&server).then_some(())).await;
     server.stop.cancel();
-    let address = server.address;
+    let address = server.client.address;
     wait_until("the listener is closed", DEADLINE, async || TcpStream::connect(address).await.is_err().then_some(()))
         .await;
     assert_eq!(idle.read(&mut [0; 16]).await.unwrap_or(0), 0, "an idle connection is closed");
@@ -46,9 +46,9 @@ async fn shutdown_finishes_requests_under_way_and_refuses_new_connections() {
 #[tokio::test]
 async fn connections_without_tls_or_http_do_not_disturb_others() {
     let server = start().await;
-    let mut plain = TcpStream::connect(server.address).await.unwrap();
+    let mut plain = TcpStream::connect(server.client.address).await.unwrap();
     plain.write_all(b"POST /mutate HTTP/1.1\r\n\r\n").await.unwrap();
-    let silent = TcpStream::connect(server.address).await.unwrap();
+    let silent = TcpStream::connect(server.client.address).await.unwrap();
     let mut garbage = server.connect().await;
     garbage.write_all(b"\x00\x01\x02 nonsense\r\n\r\n").await.unwrap();
     let mut half = server.connect().await;

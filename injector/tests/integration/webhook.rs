@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use identity::{AnchorsRx, TrustAnchors};
 use injector::args::Config;
 use injector::core::ClusterState;
@@ -13,7 +14,7 @@ use testkit::log::LogLines;
 use tokio::sync::watch;
 use webhook_server::BodyError;
 
-use crate::support::{anchors, answered, ask, ask_with, chart_env, config, take_patch, webhook};
+use crate::support::{anchors, answered, ask, chart_env, config, take_patch, webhook};
 
 fn settings() -> (Config, AnchorsRx) {
     (config(&chart_env(), &[]).unwrap(), anchors(&TestCa::new().root_pem()))
@@ -55,7 +56,7 @@ async fn a_pod_of_a_user_who_is_not_allowed_gets_the_reason_as_a_warning() {
 }
 
 /// The patch of a pod that gets a sidecar.
-async fn patch(webhook: &Webhook) -> String {
+async fn patch(webhook: &Arc<Webhook>) -> String {
     let pod = review(&json!({"dapr.io/enabled": "true", "dapr.io/app-id": "a"}), CONTROLLER);
     let (_, _, body) = ask(webhook, "/mutate", "application/json", pod).await;
     take_patch(&mut serde_json::from_slice(&body).unwrap()).unwrap().to_string()
@@ -187,7 +188,8 @@ async fn an_unreadable_body_is_refused_with_the_reason() {
         (BodyError::NoRoom, 503, "too many requests under way, try again\n"),
         (BodyError::Broken, 400, "empty body\n"),
     ] {
-        let (found, _, body) = ask_with(&webhook, "/mutate", "application/json", Err(error)).await;
+        let failing = Body::from_stream(futures::stream::iter([Err::<String, _>(error)]));
+        let (found, _, body) = ask(&webhook, "/mutate", "application/json", failing).await;
         assert_eq!((found, body.as_slice()), (status, text.as_bytes()));
     }
 }
@@ -198,6 +200,7 @@ async fn the_content_type_may_have_a_charset() {
     let (webhook, _) = webhook(&config, anchors, ClusterState::default());
     let (status, ..) = ask(&webhook, "/mutate", "application/json; charset=utf-8", "{}").await;
     assert_eq!(status, 200);
+    assert_eq!(ask(&webhook, "/mutate", "text/plain", "{}").await.0, 415);
 }
 
 #[tokio::test]

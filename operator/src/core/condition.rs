@@ -4,8 +4,8 @@
 //! and would wait for ever after a change to upstream's operator.
 
 use std::borrow::Cow;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
+use runtime::events::hash;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -122,10 +122,6 @@ impl StoredStatus {
         let digest = Digest { is_ready: ready.status == "True", text, generation: ready.observed_generation, sidecars };
         (ready.r#type == READY).then(|| Self { digest, since: ready.last_transition_time.into() })
     }
-}
-
-pub fn hash(value: impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 #[cfg(test)]

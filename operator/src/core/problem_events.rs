@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use identity::Namespace;
+use runtime::events::hash;
 
 use super::Uptime;
-use super::condition::{NAMED, Problem, hash};
+use super::condition::{NAMED, Problem};
 use super::review::{Name, Verdict};
 
 /// The time over which the recorder limits the Events of a namespace.

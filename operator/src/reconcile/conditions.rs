@@ -27,7 +27,6 @@ use crate::core::problem_events::{News, ProblemEvents};
 use crate::core::review::{Name, review};
 use crate::core::status_queue::{StatusQueue, Write};
 use crate::dynamic_resource::{dynamic_api, reference_to, resource_of};
-use crate::log_limit::limited_log;
 use crate::raw_object::RawObject;
 use crate::resource_store::ResourceStore;
 
@@ -80,7 +79,7 @@ impl Conditions {
             reported: ProblemEvents::default(),
             writes: JoinSet::new(),
             is_forbidden: false,
-            log: limited_log(),
+            log: LogLimiter::strict(),
         }
     }
 

@@ -6,15 +6,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
 use futures::future::join_all;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{StatusCode, Uri, header};
 use informer::is_missing;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use webhook_server::{Call, text};
+use webhook_server::{BodyError, not_found, read_body, text};
 
 use crate::core::advice::{self, Applied};
 use crate::core::api_kind::ApiKind;
@@ -60,38 +63,34 @@ pub struct Advisor {
     token: watch::Receiver<Option<String>>,
 }
 
+/// Reads the body only after the token was checked.
+pub(super) async fn answer(State(advisor): State<Arc<Advisor>>, uri: Uri, body: Body) -> Result<Response, BodyError> {
+    let Some(topic) = advisor.topic(uri.path()) else { return Ok(not_found().await) };
+    let (uid, applied) = match read_body(body).await? {
+        body if body.len() <= LARGEST => advice::read(&body),
+        body => (advice::uid(&body), None),
+    };
+    if uid.is_empty() {
+        return Ok(text(StatusCode::BAD_REQUEST, "this is no AdmissionReview"));
+    }
+    let warnings = match (applied, topic) {
+        (Some(applied), Topic::References) => advisor.about_references(&applied),
+        (Some(applied), Topic::Secrets) => advisor.about_secrets(&applied).await,
+        (None, _) => Vec::new(),
+    };
+    Ok(([(header::CONTENT_TYPE, "application/json")], advice::answer(&uid, &warnings)).into_response())
+}
+
 impl Advisor {
     pub fn new(client: Client, store: Arc<ResourceStore>, token: watch::Receiver<Option<String>>) -> Self {
         Self { client, store, token }
     }
 
     /// `None` for a path without the right token.
-    pub fn topic(&self, path: &str) -> Option<Topic> {
+    fn topic(&self, path: &str) -> Option<Topic> {
         let (topic, given) = Topic::of(path)?;
-        // Takes the same time wherever the tokens differ.
-        let is_same = |token: &String| {
-            token.len() == given.len() && token.bytes().zip(given.bytes()).fold(0, |all, (a, b)| all | (a ^ b)) == 0
-        };
+        let is_same = |token: &String| verify_slices_are_equal(token.as_bytes(), given.as_bytes()).is_ok();
         self.token.borrow().as_ref().is_some_and(is_same).then_some(topic)
-    }
-
-    pub async fn answer(&self, topic: Topic, call: Call) -> Response<Bytes> {
-        let (uid, applied) = match call.read().await {
-            Ok(body) if body.len() <= LARGEST => advice::read(&body),
-            Ok(body) => (advice::uid(&body), None),
-            Err(error) => return error.response(),
-        };
-        if uid.is_empty() {
-            return text(StatusCode::BAD_REQUEST, "this is no AdmissionReview");
-        }
-        let warnings = match (applied, topic) {
-            (Some(applied), Topic::References) => self.about_references(&applied),
-            (Some(applied), Topic::Secrets) => self.about_secrets(&applied).await,
-            (None, _) => Vec::new(),
-        };
-        let mut response = Response::new(Bytes::from(advice::answer(&uid, &warnings)));
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        response
     }
 
     fn about_references(&self, applied: &Applied) -> Vec<String> {

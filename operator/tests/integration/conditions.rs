@@ -12,10 +12,11 @@ use operator::report;
 use operator::resource_store::{ResourceStore, Sizes};
 use operator::watches::Watches;
 use serde_json::{Value, json};
+use testkit::api_server::Fault;
 use testkit::log::LogLines;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, CreatedEvent, Running, status};
+use crate::cluster::{Cluster, CreatedEvent, Running};
 
 /// The leader of a cluster with the namespace `shop`.
 pub struct Rig {
@@ -142,10 +143,10 @@ async fn the_next_leader_repeats_neither_status_nor_event() {
 async fn without_a_status_in_the_crd_or_the_right_to_write_it_there_are_only_events() {
     for (has_status, tries) in [(false, 0), (true, 1)] {
         let (logged, cluster) = (LogLines::of("operator::reconcile"), Cluster::new());
-        let refusal = status(403, "User \"operator\" cannot patch resource \"components/status\"", "");
-        cluster.fail(move |method, _| (method == "PATCH").then(|| (403, refusal.clone())));
+        let refusal = Fault::Refusal(403, "User \"operator\" cannot patch resource \"components/status\"");
+        cluster.fail(move |asked| (asked.method == "PATCH").then_some(refusal));
         if !has_status {
-            cluster.without("components/status");
+            cluster.remove("components/status");
         }
         let rig = Rig::on(cluster);
         for name in ["a", "b", "c"] {
@@ -160,7 +161,7 @@ async fn without_a_status_in_the_crd_or_the_right_to_write_it_there_are_only_eve
 #[tokio::test(start_paused = true)]
 async fn a_resource_whose_status_is_refused_delays_no_other_and_is_tried_rarely() {
     let rig = Rig::on(Cluster::new());
-    rig.cluster.fail(|_, path| path.ends_with("/a/status").then(|| (403, status(403, "denied by a policy", "a"))));
+    rig.cluster.fail(|asked| asked.path.ends_with("/a/status").then_some(Fault::Refusal(403, "denied by a policy")));
     for name in ["a", "b"] {
         rig.apply(COMPONENT, name, component("state.in-memory", &[]));
     }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use operator::core::service::{Mtls, WorkloadKind};
 use operator::reconcile::services::Reconciler;
 use serde_json::{Value, json};
+use testkit::api_server::{Fault, Verb};
 use testkit::log::LogLines;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, CreatedEvent, Running, failure, status};
+use crate::cluster::{Cluster, CreatedEvent, Running};
 
 const KINDS: [WorkloadKind; 3] = [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::Rollout];
 
@@ -250,7 +251,7 @@ async fn services_that_their_workload_gave_up_are_removed_and_counted() {
     cluster.put("deployments", workload("cart", "cart", 1));
     cluster.put("deployments", workload("shop", "shop", 1));
     let running = reconcile(&cluster);
-    cluster.until("both Services", |c| c.all("services").len() == 2).await;
+    cluster.until("both Services", |c| c.keys("services").len() == 2).await;
     annotate(&cluster, "cart", "dapr.io/app-id", "basket");
     annotate(&cluster, "shop", "dapr.io/enabled", "false");
     cluster.until("the new Service", |c| service(c, "basket-dapr").is_some()).await;
@@ -289,7 +290,7 @@ async fn orphans_from_before_are_found_and_services_of_others_are_left() {
     let running = reconcile(&cluster);
     cluster.until("the orphan is gone", |c| service(c, "gone-dapr").is_none()).await;
     sleep(Duration::from_mins(10)).await;
-    assert_eq!(cluster.all("services").len(), 4);
+    assert_eq!(cluster.keys("services").len(), 4);
     running.end().await;
 }
 
@@ -314,12 +315,12 @@ async fn a_service_stays_while_its_owners_kind_cannot_be_listed() {
     let running = reconcile(&cluster);
     cluster.until("the Service", |c| service(c, "cart-dapr").is_some()).await;
     running.end().await;
-    cluster.without("rollouts");
+    cluster.remove("rollouts");
     let running = reconcile(&cluster);
     sleep(Duration::from_hours(1)).await;
     assert!(service(&cluster, "cart-dapr").is_some(), "a 404 of the kind takes nothing away");
     let before = cluster.requests("GET", "/rollouts").len();
-    cluster.fail(|_, path| path.contains("/rollouts").then(|| (503, status(503, "no", ""))));
+    cluster.fail(|asked| asked.path.contains("/rollouts").then_some(Fault::Status(503)));
     sleep(Duration::from_hours(1)).await;
     assert!(service(&cluster, "cart-dapr").is_some());
     let requests = cluster.requests("GET", "/rollouts").len() - before;
@@ -331,8 +332,7 @@ async fn a_service_stays_while_its_owners_kind_cannot_be_listed() {
 async fn a_write_that_fails_is_repeated_with_growing_pauses_and_reported_once() {
     let cluster = Cluster::new();
     cluster.put("deployments", workload("cart", "cart", 1));
-    cluster
-        .fail(|method, path| (method == "POST" && path.ends_with("/services")).then(|| (500, status(500, "no", ""))));
+    cluster.fail(|asked| (asked.method == "POST" && asked.path.ends_with("/services")).then_some(Fault::Status(500)));
     let running = reconcile(&cluster);
     sleep(Duration::from_mins(10)).await;
     let tries = cluster.requests("POST", "/services").len();
@@ -349,11 +349,30 @@ async fn a_write_that_fails_is_repeated_with_growing_pauses_and_reported_once() 
 async fn an_api_server_that_does_not_answer_holds_nothing_for_ever() {
     let cluster = Cluster::new();
     cluster.put("deployments", workload("cart", "cart", 1));
-    cluster.silence();
+    cluster.fail(|_| Some(Fault::Silence));
     let running = reconcile(&cluster);
     sleep(Duration::from_mins(5)).await;
     cluster.heal();
     cluster.until("the Service", |c| service(c, "cart-dapr").is_some()).await;
+    running.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_while_a_service_is_reconciled_waits_and_is_not_lost() {
+    let cluster = Cluster::new();
+    cluster.put("deployments", workload("cart", "cart", 1));
+    let running = reconcile(&cluster);
+    sleep(Duration::from_mins(5)).await;
+    let (reads, slow) = (|| cluster.count(Verb::Get, "/cart-dapr"), Duration::from_secs(4));
+    let before = reads();
+    cluster.fail(move |asked| (asked.verb == Verb::Get).then_some(Fault::Late(slow)));
+    cluster.edit("services", "shop", "cart-dapr", |service| service["metadata"]["labels"]["a"] = json!("b"));
+    cluster.until("the Service is being read", |_| reads() > before).await;
+    annotate(&cluster, "cart", "dapr.io/grpc-port", "7");
+    sleep(slow / 2).await;
+    assert_eq!(reads(), before + 1, "never twice at the same time");
+    sleep(2 * slow).await;
+    assert_eq!(service(&cluster, "cart-dapr").unwrap()["spec"]["ports"][1]["port"], 7);
     running.end().await;
 }
 
@@ -363,15 +382,9 @@ async fn a_conflict_is_routine() {
     cluster.put("deployments", workload("cart", "cart", 1));
     let running = reconcile(&cluster);
     cluster.until("the Service", |c| service(c, "cart-dapr").is_some()).await;
-    let left = std::sync::atomic::AtomicU32::new(2);
-    cluster.fail(move |method, _| {
-        let is_refused = method == "PUT" && left.load(std::sync::atomic::Ordering::Relaxed) > 0;
-        is_refused.then(|| {
-            left.fetch_sub(1, std::sync::atomic::Ordering::Relaxed);
-            let (code, body) = failure(409, "cart-dapr");
-            (code, serde_json::from_str(&body).unwrap())
-        })
-    });
+    let server = cluster.clone();
+    let is_among_first_two = move || server.requests("PUT", "").len() <= 2;
+    cluster.fail(move |asked| (asked.method == "PUT" && is_among_first_two()).then_some(Fault::Status(409)));
     annotate(&cluster, "cart", "dapr.io/grpc-port", "7");
     cluster.until("the update", |c| service(c, "cart-dapr").unwrap()["spec"]["ports"][1]["port"] == 7).await;
     assert_eq!(cluster.events(), []);

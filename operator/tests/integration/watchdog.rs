@@ -6,10 +6,11 @@ use operator::args::WatchdogPeriod;
 use operator::core::watchdog::Labelling;
 use operator::reconcile::watchdog::Watchdog;
 use serde_json::{Value, json};
+use testkit::api_server::Fault;
 use testkit::log::LogLines;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, Running, status};
+use crate::cluster::{Cluster, Running};
 
 const OFTEN: WatchdogPeriod = WatchdogPeriod::Every(Duration::from_secs(10));
 
@@ -149,7 +150,7 @@ async fn a_pod_is_deleted_by_uid_and_version_where_eviction_is_not_granted() {
     let cluster = with_injector();
     cluster.put("pods", pod("cart"));
     let message = "pods \"cart\" is forbidden: User \"u\" cannot create resource \"pods/eviction\"";
-    cluster.fail(move |_, path| path.ends_with("/eviction").then(|| (403, status(403, message, "cart"))));
+    cluster.fail(move |asked| asked.path.ends_with("/eviction").then_some(Fault::Refusal(403, message)));
     let seen = cluster.get("pods", "shop", "cart").unwrap()["metadata"].clone();
     let running = watch_often(&cluster);
     cluster.until("the pod is deleted", |c| is_gone(c, "cart")).await;
@@ -162,8 +163,7 @@ async fn a_pod_is_deleted_by_uid_and_version_where_eviction_is_not_granted() {
 async fn a_pod_whose_eviction_an_admission_rule_forbids_is_not_deleted() {
     let cluster = with_injector();
     cluster.put("pods", pod("cart"));
-    cluster
-        .fail(|_, path| path.ends_with("/eviction").then(|| (403, status(403, "admission webhook says no", "cart"))));
+    cluster.fail(|asked| asked.path.ends_with("/eviction").then_some(Fault::Refusal(403, "admission webhook says no")));
     let running = watch_often(&cluster);
     sleep(Duration::from_mins(10)).await;
     assert!(!is_gone(&cluster, "cart"));
@@ -176,7 +176,7 @@ async fn a_pod_that_a_disruption_budget_protects_is_tried_again_and_reported_onc
         let cluster = with_injector();
         cluster.put("pods", pod("cart"));
         let message = "Cannot evict pod as it would violate the pod's disruption budget.";
-        cluster.fail(move |_, path| path.ends_with("/eviction").then(|| (429, status(429, message, ""))));
+        cluster.fail(move |asked| asked.path.ends_with("/eviction").then_some(Fault::Refusal(429, message)));
         let running = watch(&cluster, period, Labelling::Off, 0);
         sleep(Duration::from_mins(30)).await;
         assert!(cluster.requests("POST", "/eviction").len() > 20);
@@ -206,7 +206,7 @@ async fn an_odd_pod_is_left_out_alone() {
 async fn a_namespace_that_may_not_be_listed_does_not_stop_the_watchdog_elsewhere() {
     let cluster = with_injector();
     cluster.put("pods", pod("cart"));
-    cluster.fail(|_, path| path.contains("/namespaces/gone/").then(|| (403, status(403, "no", ""))));
+    cluster.fail(|asked| asked.path.contains("/namespaces/gone/").then_some(Fault::Refusal(403, "no")));
     let running = cluster.run(|client, _metrics, events, stop| {
         let scopes = ["gone", "shop", "dapr-system"].map(|name| Some(name.to_owned())).to_vec();
         Watchdog::new(client, scopes, Labelling::Off, 0, events).run(OFTEN, stop)
@@ -253,7 +253,7 @@ async fn pods_that_the_webhook_does_not_select_are_left() {
 async fn pods_that_keep_coming_back_without_a_sidecar_are_left_after_a_few() {
     let cluster = with_injector();
     // Without the right to read the webhook.
-    cluster.fail(|_, path| path.contains("mutatingwebhook").then(|| (403, status(403, "no", "dapr-sidecar-injector"))));
+    cluster.fail(|asked| asked.path.contains("mutatingwebhook").then_some(Fault::Refusal(403, "no")));
     let running = watch_often(&cluster);
     let mut evicted = 0;
     for n in 0..120 {

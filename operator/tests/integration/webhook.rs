@@ -1,7 +1,5 @@
 //! The webhooks over real TLS, as the API server calls them.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use operator::core::api_kind::ApiKind;
@@ -12,33 +10,25 @@ use operator::webhook::metrics::WebhookMetrics;
 use operator::webhook::serve;
 use prometheus_client::registry::Registry;
 use runtime::CancellationToken;
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
 use testkit::api_server::ApiServer;
-use testkit::ca::TestCa;
+use testkit::tls::WebhookClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
-const NAME: &str = "dapr-webhook.dapr-system.svc";
 const DEADLINE: Duration = Duration::from_secs(20);
 
 struct Rig {
-    address: SocketAddr,
-    tls: Arc<ClientConfig>,
+    client: WebhookClient,
     registry: Registry,
     _task: JoinSet<()>,
 }
 
 impl Rig {
     async fn start() -> Self {
-        let (server, client) = TestCa::new().webhook(NAME);
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+        let (client, listener, tls) = WebhookClient::new().await;
         let (mut registry, metrics) = (Registry::default(), WebhookMetrics::default());
         metrics.register(&mut registry);
         let mut task = JoinSet::new();
@@ -47,18 +37,16 @@ impl Rig {
         cluster.put("secrets", "shop", "present", &json!({}));
         store.reset(ApiKind::Component, Vec::new());
         let advisor = Advisor::new(cluster.client(), store, watch::channel(Some("token".to_owned())).1);
-        let serving = serve(listener, Arc::new(server), metrics, advisor, CancellationToken::new());
+        let serving = serve(listener, tls, metrics, advisor, CancellationToken::new());
         task.spawn(async move { serving.await.unwrap() });
-        Self { address, tls: Arc::new(client), registry, _task: task }
+        Self { client, registry, _task: task }
     }
 
     /// Sends a request on a new connection. Returns the status line and the body.
     async fn send(&self, method: &str, path: &str, body: &[u8]) -> (String, String) {
-        let tcp = TcpStream::connect(self.address).await.unwrap();
-        let name = ServerName::try_from(NAME).unwrap();
-        let mut stream = TlsConnector::from(self.tls.clone()).connect(name, tcp).await.unwrap();
+        let mut stream = self.client.connect_from(1).await.unwrap();
         let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {NAME}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+            "{method} {path} HTTP/1.1\r\nHost: webhook\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
             body.len()
         );
         stream.write_all(&[head.as_bytes(), body].concat()).await.unwrap();

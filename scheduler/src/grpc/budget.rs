@@ -3,19 +3,17 @@
 //! A job may have some megabytes, a list may contain all jobs of an app, and each sidecar may send hundreds of requests
 //! at the same time.
 
-use std::collections::HashMap;
 use std::mem;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use grpc_server::Tenant;
+use grpc_server::{PerTenant, Tenant, announced_length};
 use hyper::body::{Frame, SizeHint};
 use identity::Peer;
-use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tonic::body::Body;
 use tonic::{Request, Status};
@@ -58,7 +56,7 @@ pub fn budget_for(job: usize) -> usize {
 /// The budgets of all namespaces. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Budgets {
-    in_use: Arc<Mutex<HashMap<Tenant, Weak<Budget>>>>,
+    in_use: Arc<PerTenant<Budget>>,
     /// Size limit of a job.
     job: usize,
 }
@@ -69,17 +67,11 @@ impl Budgets {
     }
 
     pub fn of(&self, peer: &Peer) -> Arc<Budget> {
-        let tenant = Tenant::of(peer);
-        let mut budgets = self.in_use.lock();
-        if let Some(known) = budgets.get(&tenant).and_then(Weak::upgrade) {
-            return known;
-        }
-        budgets.retain(|_, budget| budget.strong_count() > 0);
-        let size = budget_for(self.job);
-        let [requests, lists, deliveries] = [size, size, size / 2].map(Semaphore::new);
-        let budget = Arc::new(Budget { requests, lists, deliveries: deliveries.into(), size, job: self.job });
-        budgets.insert(tenant, Arc::downgrade(&budget));
-        budget
+        self.in_use.get_or(Tenant::of(peer), || {
+            let size = budget_for(self.job);
+            let [requests, lists, deliveries] = [size, size, size / 2].map(Semaphore::new);
+            Budget { requests, lists, deliveries: deliveries.into(), size, job: self.job }
+        })
     }
 }
 
@@ -181,10 +173,7 @@ impl MeteredBody {
 
 /// Refuses a message that is too large for a job as soon as its header has arrived.
 fn check_size(first: Option<&Bytes>, most: usize) -> Result<(), Refusal> {
-    let Some([_compressed, size @ ..]) = first.and_then(|bytes| bytes.first_chunk::<5>().copied()) else {
-        return Ok(());
-    };
-    let size = u32::from_be_bytes(size) as usize;
+    let size = first.and_then(|bytes| announced_length(bytes)).unwrap_or(0);
     if size > most + BESIDES_CONTENT { Err(Refusal::TooLarge { size, most }) } else { Ok(()) }
 }
 
@@ -266,13 +255,5 @@ mod tests {
         assert!(is_sent().await);
         other.reserve(990).expect("it was given back");
         assert!(!is_sent().await, "the stream breaks");
-    }
-
-    #[test]
-    fn budgets_that_nobody_uses_are_forgotten() {
-        let budgets = Budgets::default();
-        drop(reservation(&budgets, "10.0.0.1:1"));
-        let _other = reservation(&budgets, "10.0.0.2:1");
-        assert_eq!(budgets.in_use.lock().len(), 1);
     }
 }

@@ -19,11 +19,27 @@ pub struct Discovery {
     pub tls: bool,
 }
 
+#[derive(Debug, Clone, Copy)]
+pub enum Resource {
+    Keys,
+    Configuration,
+}
+
+impl Resource {
+    /// Its path below the prefix.
+    pub fn path(self) -> &'static str {
+        match self {
+            Self::Keys => "/jwks.json",
+            Self::Configuration => "/.well-known/openid-configuration",
+        }
+    }
+}
+
 /// The parts of a request that the response depends on.
 #[derive(Debug, Clone, Copy)]
 pub struct DiscoveryRequest<'a> {
     pub method: &'a str,
-    pub path: &'a str,
+    pub resource: Resource,
     pub host: &'a str,
     /// Empty if the header is missing.
     pub forwarded_host: &'a str,
@@ -49,27 +65,19 @@ struct Document<'a> {
 }
 
 impl Discovery {
-    /// Checks the path first, then host, method and content.
+    /// Checks the host first, then method and content.
     pub fn respond(&self, request: &DiscoveryRequest<'_>, keys: Option<&JwkSet>) -> DiscoveryResponse {
-        let Some(path) = request.path.strip_prefix(self.prefix.as_str()) else {
-            return DiscoveryResponse::Text(404, "404 page not found");
-        };
-        let is_jwks = match path {
-            "/jwks.json" => true,
-            "/.well-known/openid-configuration" => false,
-            _ => return DiscoveryResponse::Text(404, "404 page not found"),
-        };
         if !self.allows(request) {
             return DiscoveryResponse::Text(403, "Forbidden: unauthorized domain");
         }
         if request.method != "GET" {
             return DiscoveryResponse::Text(405, "Method not allowed");
         }
-        match (is_jwks, keys.filter(|keys| !keys.keys.is_empty())) {
-            (true, None) => DiscoveryResponse::Text(404, "JWKS not available"),
-            (false, None) => DiscoveryResponse::Text(404, "OIDC configuration not available"),
-            (true, Some(keys)) => DiscoveryResponse::Json(keys.to_json()),
-            (false, Some(_)) => self.document(request),
+        match (request.resource, keys.filter(|keys| !keys.keys.is_empty())) {
+            (Resource::Keys, None) => DiscoveryResponse::Text(404, "JWKS not available"),
+            (Resource::Configuration, None) => DiscoveryResponse::Text(404, "OIDC configuration not available"),
+            (Resource::Keys, Some(keys)) => DiscoveryResponse::Json(keys.to_json()),
+            (Resource::Configuration, Some(_)) => self.document(request),
         }
     }
 
@@ -94,7 +102,7 @@ impl Discovery {
         let jwks_uri = match &self.jwks_uri {
             Some(uri) => uri.clone(),
             None => match origin(&issuer) {
-                Some(origin) => format!("{origin}{}/jwks.json", self.prefix),
+                Some(origin) => format!("{origin}{}{}", self.prefix, Resource::Keys.path()),
                 None => return DiscoveryResponse::Text(400, "Invalid host"),
             },
         };

@@ -202,21 +202,18 @@ fn failed(verb: &'static str, kind: &str, error: kube::Error) -> StoreError {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
-
-    use http::{Request, Response};
-    use kube::client::Body;
     use serde_json::json;
+    use testkit::api_server::{ApiServer, Fault};
 
     use super::*;
 
     /// A load balancer can forget a connection without closing it.
     #[tokio::test(start_paused = true)]
     async fn an_api_server_that_never_answers_is_given_up() {
-        let silent = tower::service_fn(|_: Request<Body>| std::future::pending::<Result<Response<Body>, Infallible>>());
+        let silent = ApiServer::new().faulty_client(|_| Some(Fault::Silence));
         let [anchors, chain, key, jwt_key, jwks] = ["anchors", "chain", "key", "jwt key", "jwks"].map(str::to_owned);
         let names = ItemNames { anchors, chain, key, jwt_key, jwks };
-        let store = KubeStore::new(&Client::new(silent, "default"), "dapr-system", names);
+        let store = KubeStore::new(&silent, "dapr-system", names);
         let read = timeout(2 * ANSWER_LIMIT, store.read()).await.unwrap();
         assert!(matches!(read, Err(StoreError::Api { verb: "get", .. })), "{read:?}");
         let may_run = timeout(2 * ANSWER_LIMIT, store.another_replica_may_run()).await.unwrap();

@@ -65,7 +65,7 @@ async fn a_new_cluster_gets_a_ca_in_secret_and_configmap() {
     let _sentry = api.sentry().ready().await;
     assert_eq!(api.value("secrets", "ca.crt"), api.value("configmaps", "ca.crt"));
     assert!(api.value("secrets", "issuer.key").unwrap().starts_with(b"-----BEGIN PRIVATE KEY-----\n"));
-    assert_eq!(*api.world.writes.lock(), ["secrets", "configmaps"]);
+    assert_eq!(api.writes(), ["secrets", "configmaps"]);
 }
 
 #[tokio::test]
@@ -398,7 +398,7 @@ async fn a_partial_secret_keeps_a_running_replica_signing_and_is_reported() {
     api.edit("secrets", |object| {
         object["data"].as_object_mut().unwrap().remove("issuer.crt");
     });
-    let reported = || async { api.world.events.lock().first().cloned() };
+    let reported = || async { api.events().first().cloned() };
     let event = testkit::wait_until("there is an Event", PATIENCE, reported).await;
     assert_eq!((&event["reason"], &event["type"]), (&json!("TrustBundleUnusable"), &json!("Warning")));
     assert!(event["message"].as_str().unwrap().contains("issuer.crt missing or empty"), "{event}");
@@ -473,7 +473,7 @@ async fn two_replicas_that_start_at_once_use_one_bundle() {
         let answer = sign(&connect(&api, sentry), asked("my-app", "app", token("app", "sa", "p"))).await.unwrap();
         assert_eq!(answer.trust_chain_certificates, std::slice::from_ref(&ca));
     }
-    let writes = api.world.writes.lock().iter().filter(|kind| *kind == "secrets").count();
+    let writes = api.writes().iter().filter(|kind| *kind == "secrets").count();
     assert_eq!(writes, 1, "only one of them stored a bundle");
 }
 

@@ -28,7 +28,9 @@ fn metric_names_are_as_listed() {
     let bundle = X509Bundle::load(Ca::new(&rcgen::PKCS_ED25519).stored(), unix_now()).unwrap();
     metrics.show_bundle(&bundle);
     metrics.bundle_expiry(i64::MAX, 7);
-    metrics.serving_expiry(7);
+    let health = runtime::health::Health::new();
+    health.certificate(|| Some(7));
+    metrics.show_certificate(health);
     metrics.freshness.bundle_was_read();
     metrics.freshness.jwks_was_read();
     metrics.freshness.set_clock(ApiClock::default());

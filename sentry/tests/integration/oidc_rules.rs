@@ -1,9 +1,19 @@
 //! Host, path and method rules of the OIDC discovery server.
 
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
+use sentry::clock::unix_now;
+use sentry::core::bundle::{Bundle, X509Bundle};
 use sentry::core::jwks::{Jwk, JwkSet};
 use sentry::core::jwt::{Algorithm, Hash};
 use sentry::core::keys::PublicKey;
-use sentry::core::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse};
+use sentry::core::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse, Resource};
+use sentry::core::validity::Lifetimes;
+use sentry::issuer::Issuer;
+use tower::ServiceExt as _;
+
+use crate::support::Ca;
 
 fn discovery() -> Discovery {
     Discovery {
@@ -20,12 +30,8 @@ fn keys() -> JwkSet {
     JwkSet { keys: vec![Jwk::of(&PublicKey::ed25519(&[7; 32]).unwrap())] }
 }
 
-const REQUEST: DiscoveryRequest<'static> = DiscoveryRequest {
-    method: "GET",
-    path: "/.well-known/openid-configuration",
-    host: "a.example:9080",
-    forwarded_host: "",
-};
+const REQUEST: DiscoveryRequest<'static> =
+    DiscoveryRequest { method: "GET", resource: Resource::Configuration, host: "a.example:9080", forwarded_host: "" };
 
 fn document(discovery: &Discovery, request: &DiscoveryRequest<'_>) -> serde_json::Value {
     match discovery.respond(request, Some(&keys())) {
@@ -41,21 +47,39 @@ fn status(discovery: &Discovery, request: &DiscoveryRequest<'_>) -> u16 {
     }
 }
 
-#[test]
-fn other_paths_are_404_and_non_get_is_405() {
-    assert_eq!(status(&discovery(), &DiscoveryRequest { path: "/", ..REQUEST }), 404);
-    assert_eq!(status(&discovery(), &DiscoveryRequest { path: "/jwks.json/", ..REQUEST }), 404);
-    assert_eq!(status(&discovery(), &DiscoveryRequest { method: "HEAD", ..REQUEST }), 405);
-    assert_eq!(status(&discovery(), &DiscoveryRequest { path: "/jwks.json", ..REQUEST }), 200);
+#[tokio::test]
+async fn only_the_two_paths_below_the_literal_prefix_exist() {
+    let x509 = X509Bundle::load(Ca::new(&rcgen::PKCS_ED25519).stored(), unix_now()).unwrap();
+    let issuer = Arc::new(Issuer::new(Bundle { x509, jwt: None }, Lifetimes::default()));
+    // This bundle has no keys, so a path that exists is known by its text.
+    for (prefix, path, text) in [
+        ("", "/jwks.json", "JWKS not available\n"),
+        ("", "/", "404 page not found\n"),
+        ("", "/jwks.json/", "404 page not found\n"),
+        ("/oidc", "/oidc/.well-known/openid-configuration", "OIDC configuration not available\n"),
+        ("/oidc", "/.well-known/openid-configuration", "404 page not found\n"),
+        ("oidc", "/oidc/jwks.json", "404 page not found\n"),
+        ("/:a/{b}", "/:a/{b}/jwks.json", "JWKS not available\n"),
+        ("/:a/{b}", "/:a/c/jwks.json", "404 page not found\n"),
+    ] {
+        let router = sentry::oidc::router(&Discovery { prefix: prefix.into(), ..discovery() }, &issuer);
+        let response = router.oneshot(http::Request::get(path).body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), 404);
+        assert_eq!(to_bytes(response.into_body(), 100).await.unwrap(), text, "{prefix} {path}");
+    }
 }
 
 #[test]
-fn the_prefix_is_honoured_and_unprefixed_paths_are_404() {
-    let discovery = Discovery { prefix: "/oidc".into(), ..discovery() };
-    assert_eq!(status(&discovery, &REQUEST), 404);
-    let request = DiscoveryRequest { path: "/oidc/.well-known/openid-configuration", ..REQUEST };
-    assert_eq!(document(&discovery, &request)["jwks_uri"], "https://a.example:9080/oidc/jwks.json");
-    assert_eq!(document(&discovery, &request)["issuer"], "https://a.example:9080");
+fn only_get_is_allowed() {
+    assert_eq!(status(&discovery(), &DiscoveryRequest { method: "HEAD", ..REQUEST }), 405);
+    assert_eq!(status(&discovery(), &DiscoveryRequest { resource: Resource::Keys, ..REQUEST }), 200);
+}
+
+#[test]
+fn the_prefix_is_part_of_the_jwks_uri_and_not_of_the_issuer() {
+    let document = document(&Discovery { prefix: "/oidc".into(), ..discovery() }, &REQUEST);
+    assert_eq!(document["jwks_uri"], "https://a.example:9080/oidc/jwks.json");
+    assert_eq!(document["issuer"], "https://a.example:9080");
 }
 
 #[test]
@@ -120,7 +144,7 @@ fn private_members_of_a_key_are_never_served() {
     )
     .unwrap();
     let DiscoveryResponse::Json(json) =
-        discovery().respond(&DiscoveryRequest { path: "/jwks.json", ..REQUEST }, Some(&set))
+        discovery().respond(&DiscoveryRequest { resource: Resource::Keys, ..REQUEST }, Some(&set))
     else {
         panic!()
     };

@@ -65,7 +65,7 @@ async fn until(what: &str, done: impl Fn() -> bool) {
 }
 
 fn reasons(api: &Api) -> Vec<String> {
-    api.world.events.lock().iter().map(|event| event["reason"].as_str().unwrap().to_owned()).collect()
+    api.events().iter().map(|event| event["reason"].as_str().unwrap().to_owned()).collect()
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn the_old_root_stays_until_the_scheduler_is_restarted() {
     assert!(!reads_all_pods());
     api.edit("secrets", |secret| secret["metadata"]["annotations"] = json!({"dapr.io/ca-rotation": "start"}));
     until("the new issuer signs", || reasons(&api).iter().any(|reason| reason == "RootRotationSigning")).await;
-    let told = api.world.events.lock().iter().map(|event| event["message"].to_string()).collect::<Vec<_>>();
+    let told = api.events().iter().map(|event| event["message"].to_string()).collect::<Vec<_>>();
     let names_it = |text: &String| text.contains("restart 1 pods") && text.contains("/dapr-scheduler-server-0");
     assert!(told.iter().any(names_it), "{told:?}");
     assert!(reads_all_pods(), "the scheduler lacks the injector's label");

@@ -10,9 +10,9 @@ use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use crate::support::{ADDRESS, Client, DEADLINE, Server, tcp_from};
+use crate::support::{ADDRESS, Client, DEADLINE, Server};
 
-const ANOTHER_ADDRESS: [u8; 4] = [127, 0, 0, 2];
+const ANOTHER_ADDRESS: u8 = 2;
 
 #[tokio::test]
 async fn an_address_with_too_many_connections_gets_no_other_until_one_ends() {
@@ -21,7 +21,7 @@ async fn an_address_with_too_many_connections_gets_no_other_until_one_ends() {
     for client in &clients {
         assert_eq!(client.call("/").await.expect("an answer"), StatusCode::OK);
     }
-    let mut refused = tcp_from(ADDRESS, &server).await;
+    let mut refused = testkit::tcp_from(ADDRESS, server.address).await.expect("it listens");
     let end = timeout(DEADLINE, refused.read(&mut [0; 1])).await.expect("it is closed");
     assert_eq!(end.expect("it is closed in order"), 0);
     assert_eq!(server.admission.counters().refused_for_peer(), 1);

@@ -17,7 +17,6 @@ use http_body_util::BodyExt as _;
 use identity::Peer;
 use identity::server::Incoming;
 use runtime::CancellationToken;
-use tokio::net::TcpSocket;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -138,14 +137,8 @@ pub struct Client {
     connection: JoinSet<Result<(), h2::Error>>,
 }
 
-/// Not 127.0.0.1, to which the limits for one address do not apply.
-pub const ADDRESS: [u8; 4] = [127, 0, 0, 3];
-
-pub async fn tcp_from(address: [u8; 4], server: &Server) -> tokio::net::TcpStream {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.bind((address, 0).into()).expect("an address of this machine");
-    socket.connect(server.address).await.expect("it listens")
-}
+/// Clients connect from 127.0.0.3: not from 127.0.0.1, to which the limits for one address do not apply.
+pub const ADDRESS: u8 = 3;
 
 impl Client {
     /// Connects from [`ADDRESS`].
@@ -153,8 +146,8 @@ impl Client {
         Self::connect_from(ADDRESS, server).await
     }
 
-    pub async fn connect_from(address: [u8; 4], server: &Server) -> Self {
-        let tcp = tcp_from(address, server).await;
+    pub async fn connect_from(address: u8, server: &Server) -> Self {
+        let tcp = testkit::tcp_from(address, server.address).await.expect("it listens");
         let (requests, serving) = h2::client::handshake(tcp).await.expect("it accepts bytes");
         let mut connection = JoinSet::new();
         connection.spawn(serving);

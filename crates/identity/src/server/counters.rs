@@ -2,15 +2,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use client_limits::SampledCounter;
+use client_limits::log_limiter::LoggedCounter;
 
 /// Counts the handshakes of one listener.
 #[derive(Debug, Default)]
 pub struct Counters {
     under_way: AtomicU64,
-    pub(super) failed: SampledCounter,
-    pub(super) timed_out: SampledCounter,
-    pub(super) displaced: SampledCounter,
+    pub(super) failed: LoggedCounter,
+    pub(super) timed_out: LoggedCounter,
+    pub(super) displaced: LoggedCounter,
 }
 
 impl Counters {

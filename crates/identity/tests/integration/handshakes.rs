@@ -19,7 +19,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 
-use crate::support::any_server::AnyServer;
 use crate::support::who_am_i::{CART, client_of, negotiated, serve, serve_on, server_of, who_am_i};
 use crate::support::{Ca, DEADLINE};
 
@@ -132,14 +131,14 @@ async fn other_tasks_run_after_a_few_signatures_for_one_address() {
 }
 
 /// Both ClientHellos of a client whose first key share is for a group that `server` does not support.
-fn two_hellos(server: &Arc<ServerConfig>) -> [Vec<u8>; 2] {
+fn two_hellos(ca: &Ca, server: &Arc<ServerConfig>) -> [Vec<u8>; 2] {
     let mut provider = CryptoProvider::clone(tls::provider());
     provider.kx_groups = vec![kx_group::MLKEM768, kx_group::X25519];
     let config = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyServer))
+        .with_custom_certificate_verifier(tls::server_verifier(ca.anchors_rx(), PeerRule::AnySpiffeId))
         .with_no_client_auth();
     let mut client = ClientConnection::new(Arc::new(config), ServerName::try_from("localhost").unwrap()).unwrap();
     let mut server = ServerConnection::new(Arc::clone(server)).unwrap();
@@ -161,7 +160,7 @@ async fn other_tasks_run_after_a_few_signatures_for_clients_that_send_a_second_h
     let (addr, recorded) = Recorded::serve(&mut tasks, &tls).await;
     let mut clients = Vec::new();
     for _ in 0..HANDSHAKES {
-        let [first, second] = two_hellos(&tls);
+        let [first, second] = two_hellos(&ca, &tls);
         let mut tcp = TcpStream::connect(addr).await.unwrap();
         tcp.write_all(&first).await.unwrap();
         clients.push((tcp, second));

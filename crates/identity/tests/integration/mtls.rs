@@ -13,7 +13,6 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::Code;
 
-use crate::support::any_server::AnyServer;
 use crate::support::who_am_i::{CART, PLACEMENT, client_of, exactly, negotiated, serve, server_of, who_am_i};
 use crate::support::{self, Ca, DEADLINE};
 
@@ -36,7 +35,7 @@ async fn a_spiffe_id_without_daprs_form_passes_the_handshake_but_is_no_identity(
         .with_safe_default_protocol_versions()
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyServer))
+        .with_custom_certificate_verifier(tls::server_verifier(ca.anchors_rx(), PeerRule::AnySpiffeId))
         .with_client_auth_cert(chain, support::private(&key))
         .unwrap();
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -159,7 +158,7 @@ async fn sessions_are_never_resumed() {
             .with_protocol_versions(&[version])
             .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyServer))
+            .with_custom_certificate_verifier(tls::server_verifier(ca.anchors_rx(), PeerRule::AnySpiffeId))
             .with_client_cert_resolver(Arc::clone(&client_of(&ca, CART).client_auth_cert_resolver));
         config.alpn_protocols = vec![b"h2".to_vec()];
         let connector = TlsConnector::from(Arc::new(config));

@@ -1,6 +1,5 @@
 //! A small certificate authority and a scripted sentry.
 
-pub mod any_server;
 pub mod sentry;
 pub mod who_am_i;
 

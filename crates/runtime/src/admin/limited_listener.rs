@@ -38,10 +38,7 @@ impl LimitedListener {
 
     fn admit(&self, tcp: TcpStream, remote: SocketAddr) -> Option<Connection> {
         let newcomer = Newcomer { address: remote.ip().to_canonical(), amount: 1, activity: Displaceable::Always };
-        let (permit, displaced) = self.limiter.admit(newcomer);
-        for connection in displaced {
-            connection.cancel();
-        }
+        let (permit, _displaced) = self.limiter.admit(newcomer);
         let (permit, stop) = (permit?, CancellationToken::new());
         permit.set_handle(stop.clone());
         Some(Connection { tcp, stop: Box::pin(stop.cancelled_owned()), _permit: permit })

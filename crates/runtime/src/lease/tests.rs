@@ -1,11 +1,8 @@
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use http::{Method, Request, Response};
-use kube::client::Body;
-use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
+use testkit::api_server::{ApiServer, Fault};
 use tokio::task::JoinSet;
 
 use super::*;
@@ -30,22 +27,20 @@ fn anothers_lease_is_taken_only_once_it_stood_unchanged_for_its_duration() {
     assert_eq!(decide("me", Some("you"), STALE, LEASE_DURATION), Decision::Take);
 }
 
+fn server() -> ApiServer {
+    let server = ApiServer::new();
+    server.serve("/apis/coordination.k8s.io/v1", "leases");
+    server
+}
+
 /// Grants the first request after 4 s, and does not answer any other.
 fn api_server_that_goes_silent() -> Client {
     let asked = AtomicU32::new(0);
-    let answer = tower::service_fn(move |_request: Request<Body>| {
-        let number = asked.fetch_add(1, Ordering::Relaxed);
-        async move {
-            let (code, body) = match number {
-                0 => (404, r#"{"kind":"Status","status":"Failure","code":404,"reason":"NotFound","message":""}"#),
-                1 => (201, r#"{"metadata":{"name":"lease"}}"#),
-                _ => std::future::pending().await,
-            };
-            sleep(Duration::from_secs(4) * number).await;
-            Ok::<_, Infallible>(Response::builder().status(code).body(Body::from(body.as_bytes().to_vec())).unwrap())
-        }
-    });
-    Client::new(answer, "default")
+    server().faulty_client(move |_| match asked.fetch_add(1, Ordering::Relaxed) {
+        0 => None,
+        1 => Some(Fault::Late(Duration::from_secs(4))),
+        _ => Some(Fault::Silence),
+    })
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,61 +58,15 @@ async fn a_holder_gives_up_ten_seconds_after_its_last_renewal_began() {
     ended.unwrap();
 }
 
-/// An API server that stores the Lease.
-#[derive(Clone, Default)]
-struct Server(Arc<Mutex<Option<Value>>>);
-
-impl Server {
-    /// Reads, creates or replaces the Lease. Returns status and body.
-    fn answer(&self, method: &Method, body: &[u8]) -> (u16, Value) {
-        let refusal = |code: u16, reason: &str| {
-            (code, json!({"kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": ""}))
-        };
-        let mut lease = self.0.lock();
-        if *method == Method::GET {
-            return lease.clone().map_or_else(|| refusal(404, "NotFound"), |lease| (200, lease));
-        }
-        let mut sent: Value = serde_json::from_slice(body).unwrap();
-        let version = lease.as_ref().map(|lease| lease["metadata"]["resourceVersion"].clone());
-        if version.as_ref() != sent["metadata"].get("resourceVersion") {
-            return refusal(409, "Conflict");
-        }
-        let number: u32 = version.and_then(|version| version.as_str()?.parse().ok()).unwrap_or(0);
-        sent["metadata"]["resourceVersion"] = json!((number + 1).to_string());
-        *lease = Some(sent.clone());
-        (200, sent)
-    }
-
-    /// Each answer takes 10 ms, or for ever while `is_cut_off`.
-    fn client(&self, is_cut_off: &Arc<AtomicBool>) -> Client {
-        let (server, is_cut_off) = (self.clone(), Arc::clone(is_cut_off));
-        let answer = tower::service_fn(move |request: Request<Body>| {
-            let (server, is_cut_off) = (server.clone(), Arc::clone(&is_cut_off));
-            async move {
-                let (method, body) = (request.method().clone(), request.into_body().collect_bytes().await?);
-                sleep(Duration::from_millis(10)).await;
-                if is_cut_off.load(Ordering::Relaxed) {
-                    std::future::pending::<()>().await;
-                }
-                let (code, answer) = server.answer(&method, &body);
-                let body = Body::from(answer.to_string().into_bytes());
-                Ok::<_, kube::Error>(Response::builder().status(code).body(body).unwrap())
-            }
-        });
-        Client::new(answer, "default")
-    }
-
-    fn candidate(&self, identity: &str) -> Candidate {
-        let (is_cut_off, stop) = (Arc::default(), CancellationToken::new());
-        let (lease, leads) = Lease::new(self.client(&is_cut_off), "default", "lease", identity);
-        let mut task = JoinSet::new();
-        task.spawn(lease.run(stop.clone()));
-        Candidate { leads, stop, is_cut_off, _task: task }
-    }
-
-    fn spec(&self) -> Value {
-        self.0.lock().as_ref().unwrap()["spec"].clone()
-    }
+/// Each answer to it takes 10 ms, or for ever while it is cut off.
+fn candidate(server: &ApiServer, identity: &str) -> Candidate {
+    let (is_cut_off, stop) = (Arc::new(AtomicBool::new(false)), CancellationToken::new());
+    let (cut, late) = (Arc::clone(&is_cut_off), Fault::Late(Duration::from_millis(10)));
+    let client = server.faulty_client(move |_| Some(if cut.load(Ordering::Relaxed) { Fault::Silence } else { late }));
+    let (lease, leads) = Lease::new(client, "default", "lease", identity);
+    let mut task = JoinSet::new();
+    task.spawn(lease.run(stop.clone()));
+    Candidate { leads, stop, is_cut_off, _task: task }
 }
 
 struct Candidate {
@@ -137,10 +86,10 @@ impl Candidate {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_an_api_server_resigns_before_another_takes_over() {
-    let server = Server::default();
-    let mut first = server.candidate("first");
+    let server = server();
+    let mut first = candidate(&server, "first");
     first.until(true).await;
-    let mut second = server.candidate("second");
+    let mut second = candidate(&server, "second");
     sleep(Duration::from_mins(1)).await;
     assert!(*first.leads.borrow() && !*second.leads.borrow());
     first.is_cut_off.store(true, Ordering::Relaxed);
@@ -148,7 +97,7 @@ async fn a_leader_without_an_api_server_resigns_before_another_takes_over() {
     let (resigned, took_over) = tokio::join!(first.until(false), second.until(true));
     assert!(resigned < took_over);
     assert!(took_over - cut < Duration::from_secs(20), "{:?}", took_over - cut);
-    let spec = server.spec();
+    let spec = &server.get("leases", "default", "lease").unwrap()["spec"];
     assert_eq!((&spec["holderIdentity"], &spec["leaseTransitions"]), (&json!("second"), &json!(1)));
     first.is_cut_off.store(false, Ordering::Relaxed);
     sleep(Duration::from_mins(1)).await;
@@ -157,10 +106,10 @@ async fn a_leader_without_an_api_server_resigns_before_another_takes_over() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_stops_hands_the_lease_over() {
-    let server = Server::default();
-    let mut first = server.candidate("first");
+    let server = server();
+    let mut first = candidate(&server, "first");
     first.until(true).await;
-    let mut second = server.candidate("second");
+    let mut second = candidate(&server, "second");
     sleep(Duration::from_secs(1)).await;
     first.stop.cancel();
     let (resigned, took_over) = tokio::join!(first.until(false), second.until(true));
@@ -169,8 +118,8 @@ async fn a_leader_that_stops_hands_the_lease_over() {
 
 #[tokio::test(start_paused = true)]
 async fn of_two_candidates_that_start_together_one_leads() {
-    let server = Server::default();
-    let [first, second] = ["first", "second"].map(|identity| server.candidate(identity));
+    let server = server();
+    let [first, second] = ["first", "second"].map(|identity| candidate(&server, identity));
     for _ in 0..3 {
         sleep(Duration::from_secs(1)).await;
         assert_ne!(*first.leads.borrow(), *second.leads.borrow());
@@ -180,10 +129,10 @@ async fn of_two_candidates_that_start_together_one_leads() {
 /// Other implementations may have another duration.
 #[tokio::test(start_paused = true)]
 async fn the_lease_of_another_is_valid_for_the_duration_that_it_contains() {
-    let server = Server::default();
+    let server = server();
     let spec = json!({"holderIdentity": "upstream", "leaseDurationSeconds": 60});
-    *server.0.lock() = Some(json!({"metadata": {"name": "lease", "resourceVersion": "7"}, "spec": spec}));
+    server.put("leases", "default", "lease", &json!({"spec": spec}));
     let start = Instant::now();
-    let took_over = server.candidate("mine").until(true).await;
+    let took_over = candidate(&server, "mine").until(true).await;
     assert!((60..63).contains(&(took_over - start).as_secs()), "{:?}", took_over - start);
 }

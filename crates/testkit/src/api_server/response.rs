@@ -14,7 +14,16 @@ pub(super) type Answer = Response<UnsyncBoxBody<Bytes, io::Error>>;
 /// A Kubernetes `Status`, as for a failed request.
 pub(super) fn status(code: u16, message: &str, details: &Value) -> Answer {
     // Clients recognise a missing object by the reason, not by the code.
-    let reason = if code == 404 { "NotFound" } else { "" };
+    let reason = match code {
+        403 => "Forbidden",
+        404 => "NotFound",
+        409 => "Conflict",
+        _ => "",
+    };
+    failure(code, reason, message, details)
+}
+
+pub(super) fn failure(code: u16, reason: &str, message: &str, details: &Value) -> Answer {
     let text = json!({
         "kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": message, "details": details
     });

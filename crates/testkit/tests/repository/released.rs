@@ -50,7 +50,7 @@ fn flags_and_their_variables_stay() {
 
 #[test]
 fn the_services_still_read_the_other_variables() {
-    let sources = SERVICES.into_iter().chain(["crates/runtime"]);
+    let sources = SERVICES.into_iter().chain(["crates/raft", "crates/runtime"]);
     let sources = sources.flat_map(|folder| files(&root().join(folder).join("src"), &["rs"]));
     // `explain` writes the variables that the injector reads.
     let sources = sources.filter(|(file, _)| !file.iter().any(|part| part == "explain" || part == "tests.rs"));

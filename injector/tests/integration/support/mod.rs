@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use http::HeaderValue;
+use axum::body::{Body, to_bytes};
+use axum::extract::ConnectInfo;
+use axum::response::Response;
+use http::Request;
 use identity::{AnchorsRx, TrustAnchors};
 use injector::args::{Args, Config, ConfigError, Environment};
 use injector::cluster::Cluster;
@@ -17,10 +20,10 @@ use injector::core::context::{Mtls, TokenVolume};
 use injector::core::{ClusterState, Installation, ReviewContext, Reviewed, review};
 use injector::events::Notices;
 use injector::metrics::Metrics;
-use injector::webhook::{Head, Webhook};
+use injector::webhook::{Webhook, router};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use webhook_server::BodyError;
+use tower::ServiceExt as _;
 
 /// The configuration from `env` and `flags`.
 pub fn config(env: &BTreeMap<String, String>, flags: &[&str]) -> Result<Config, ConfigError> {
@@ -110,35 +113,28 @@ pub fn patched(pod: &Value, reviewed: &Reviewed) -> Value {
 /// The default address of a client.
 pub const API_SERVER: [u8; 4] = [10, 0, 0, 1];
 
-pub fn head(path: &str, address: [u8; 4]) -> Head {
-    Head {
-        uri: path.parse().unwrap(),
-        content_type: Some(HeaderValue::from_static("application/json")),
-        address: IpAddr::from(address),
-    }
+/// Sends a request with JSON from `address` to the router.
+pub async fn post(webhook: &Arc<Webhook>, path: &str, address: [u8; 4], body: String) -> Response {
+    send(webhook, Request::post(path).header("content-type", "application/json").body(body.into()).unwrap(), address)
+        .await
+}
+
+async fn send(webhook: &Arc<Webhook>, mut request: Request<Body>, address: [u8; 4]) -> Response {
+    request.extensions_mut().insert(ConnectInfo(IpAddr::from(address)));
+    router(Arc::clone(webhook)).oneshot(request).await.unwrap()
 }
 
 /// Returns status, content type and body.
 pub async fn ask(
-    webhook: &Webhook,
+    webhook: &Arc<Webhook>,
     path: &str,
     content_type: &str,
-    body: impl Into<Vec<u8>>,
+    body: impl Into<Body>,
 ) -> (u16, String, Vec<u8>) {
-    ask_with(webhook, path, content_type, Ok(body.into())).await
-}
-
-/// Like [`ask`], with the outcome of reading the body.
-pub async fn ask_with(
-    webhook: &Webhook,
-    path: &str,
-    content_type: &str,
-    body: Result<Vec<u8>, BodyError>,
-) -> (u16, String, Vec<u8>) {
-    let head = Head { content_type: Some(HeaderValue::from_str(content_type).unwrap()), ..head(path, API_SERVER) };
-    let response = webhook.respond(&head, std::future::ready(body)).await;
-    let content_type = response.headers().get("content-type").map_or("", |value| value.to_str().unwrap()).to_owned();
-    (response.status().as_u16(), content_type, response.into_body().to_vec())
+    let request = Request::post(path).header("content-type", content_type).body(body.into()).unwrap();
+    let (head, body) = send(webhook, request, API_SERVER).await.into_parts();
+    let content_type = head.headers.get("content-type").map_or("", |value| value.to_str().unwrap()).to_owned();
+    (head.status.as_u16(), content_type, to_bytes(body, usize::MAX).await.unwrap().to_vec())
 }
 
 /// Removes the patch from an AdmissionReview and decodes it.

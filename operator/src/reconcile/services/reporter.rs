@@ -6,9 +6,8 @@ use runtime::log_limiter::LogLimiter;
 
 use super::CallError;
 use crate::core::owners::{Owner, Refused, ServiceKey};
-use crate::core::service::{Workload, WorkloadKey};
 use crate::core::pacing::Streak;
-use crate::log_limit::limited_log;
+use crate::core::service::{Workload, WorkloadKey};
 
 /// Consecutive failures after which an Event is written. One or two conflicts are normal.
 const REPORTED_FAILURE: u32 = 3;
@@ -23,7 +22,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn new(events: Events) -> Self {
-        Self { events, log: limited_log() }
+        Self { events, log: LogLimiter::strict() }
     }
 
     /// The workload is enabled but can have no Service.

@@ -10,7 +10,6 @@ use runtime::log_limiter::LogLimiter;
 
 use super::PassError;
 use crate::core::watchdog::Candidate;
-use crate::log_limit::limited_log;
 use crate::uninjected_pods::EVENT_REASON;
 
 pub(super) struct Reporter {
@@ -25,7 +24,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn new(events: Events) -> Self {
-        Self { events, log: limited_log(), reported: HashSet::new(), warned: HashSet::new() }
+        Self { events, log: LogLimiter::strict(), reported: HashSet::new(), warned: HashSet::new() }
     }
 
     /// Forgets all pods but these.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use axum::body::Body;
-use axum::extract::{Path, Request, State};
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -24,7 +24,7 @@ pub const BUNDLE: &str = "dapr-trust-bundle";
 /// State of the server, and the requests that it got.
 #[derive(Default)]
 pub struct World {
-    /// Pods, Configurations, the Secret and the ConfigMap.
+    /// Pods, Configurations, Events, the Secret and the ConfigMap.
     pub objects: ApiServer,
     /// Content type and audiences of each token review.
     pub reviews: Mutex<Vec<(String, Value)>>,
@@ -32,9 +32,6 @@ pub struct World {
     pub broken: AtomicBool,
     /// Seconds by which the server's clock is ahead.
     pub ahead: AtomicI64,
-    /// `secrets` or `configmaps` for each write.
-    pub writes: Mutex<Vec<String>>,
-    pub events: Mutex<Vec<Value>>,
 }
 
 pub struct Api {
@@ -52,14 +49,15 @@ impl Api {
             world.objects.put(plural, NAMESPACE, BUNDLE, &json!({"kind": kind}));
         }
         world.objects.serve("/api/v1", "pods");
+        world.objects.serve("/api/v1", "events");
         world.objects.serve("/apis/dapr.io/v1alpha1", "configurations");
         let router = Router::new()
-            .route("/api/v1/namespaces/{ns}/{plural}/{name}", get(read).put(replace))
-            .route("/api/v1/namespaces/{ns}/pods", get(read))
-            .route("/api/v1/namespaces/{ns}/events", post(take_event))
-            .route("/api/v1/pods", get(read))
-            .route("/apis/dapr.io/v1alpha1/configurations", get(read))
-            .route("/apis/dapr.io/v1alpha1/namespaces/{ns}/configurations/{name}", get(read))
+            .route("/api/v1/namespaces/{ns}/{plural}/{name}", get(pass_on).put(pass_on))
+            .route("/api/v1/namespaces/{ns}/pods", get(pass_on))
+            .route("/api/v1/namespaces/{ns}/events", post(pass_on))
+            .route("/api/v1/pods", get(pass_on))
+            .route("/apis/dapr.io/v1alpha1/configurations", get(pass_on))
+            .route("/apis/dapr.io/v1alpha1/namespaces/{ns}/configurations/{name}", get(pass_on))
             .route("/apis/authentication.k8s.io/v1/tokenreviews", post(review))
             .layer(axum::middleware::map_response_with_state(Arc::clone(&world), tell_time))
             .with_state(Arc::clone(&world));
@@ -110,9 +108,18 @@ impl Api {
 
     /// Changes one of the two objects like a user.
     pub fn edit(&self, plural: &str, change: impl FnOnce(&mut Value)) {
-        let mut object = self.bundle(plural);
-        change(&mut object);
-        self.world.objects.put(plural, NAMESPACE, BUNDLE, &object);
+        self.world.objects.edit(plural, NAMESPACE, BUNDLE, change);
+    }
+
+    /// `secrets` or `configmaps` for each write that succeeded.
+    pub fn writes(&self) -> Vec<String> {
+        let paths = self.world.objects.accepted().into_iter().map(|write| write.path);
+        paths.filter_map(|path| Some(path.strip_suffix(BUNDLE)?.rsplit('/').nth(1)?.to_owned())).collect()
+    }
+
+    /// The Events that were sent, also those that existed already.
+    pub fn events(&self) -> Vec<Value> {
+        self.world.objects.requests("POST", "/events")
     }
 
     /// Creates or updates a pod.
@@ -159,28 +166,10 @@ fn status(code: u16, reason: &str, message: &str) -> Response {
     (StatusCode::from_u16(code).unwrap(), Json(body)).into_response()
 }
 
-async fn read(State(world): State<Arc<World>>, request: Request) -> Response {
-    let request = request.map(|_| kube::client::Body::empty());
+async fn pass_on(State(world): State<Arc<World>>, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let request = http::Request::from_parts(head, to_bytes(body, usize::MAX).await.unwrap().into());
     world.objects.client().send(request).await.unwrap().map(Body::new)
-}
-
-async fn replace(
-    State(world): State<Arc<World>>,
-    Path((namespace, plural, name)): Path<(String, String, String)>,
-    Json(object): Json<Value>,
-) -> Response {
-    let current = world.objects.get(&plural, &namespace, &name).unwrap();
-    if current["metadata"]["resourceVersion"] != object["metadata"]["resourceVersion"] {
-        return status(409, "Conflict", "the object has been modified");
-    }
-    world.objects.put(&plural, &namespace, &name, &object);
-    world.writes.lock().push(plural);
-    Json(object).into_response()
-}
-
-async fn take_event(State(world): State<Arc<World>>, Json(event): Json<Value>) -> Json<Value> {
-    world.events.lock().push(event.clone());
-    Json(event)
 }
 
 async fn tell_time(State(world): State<Arc<World>>, mut response: Response) -> Response {

@@ -10,7 +10,7 @@ use identity::{PeerRule, TrustAnchors, tls};
 use proto::sentry::v1::ca_client::CaClient;
 use proto::sentry::v1::{SignCertificateRequest, SignCertificateResponse};
 use rustls::ClientConfig;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -28,7 +28,7 @@ const SAMPLE: usize = 5;
 /// A client with one source address, for one sentry.
 #[derive(Clone)]
 pub struct Neighbour {
-    address: Ipv4Addr,
+    last: u8,
     sentry: SocketAddr,
     tls: Arc<ClientConfig>,
 }
@@ -39,22 +39,16 @@ impl Neighbour {
         let anchors = Arc::new(TrustAnchors::parse(anchors).unwrap());
         let (_tx, rx) = watch::channel(Some(anchors));
         let tls = tls::client_anonymous(rx, PeerRule::AnySpiffeId);
-        Self { address: Ipv4Addr::new(127, 0, 0, last), sentry: (Ipv4Addr::LOCALHOST, port).into(), tls }
+        Self { last, sentry: (Ipv4Addr::LOCALHOST, port).into(), tls }
     }
 
     /// Another client of the same sentry, at 127.0.0.`last`.
     pub fn at(&self, last: u8) -> Self {
-        Self { address: Ipv4Addr::new(127, 0, 0, last), ..self.clone() }
+        Self { last, ..self.clone() }
     }
 
     pub async fn tcp(&self) -> io::Result<TcpStream> {
-        let socket = TcpSocket::new_v4()?;
-        // Otherwise no server could listen on the port of this connection.
-        socket.set_reuseaddr(true)?;
-        socket.bind((self.address, 0).into())?;
-        let tcp = socket.connect(self.sentry).await?;
-        tcp.set_nodelay(true)?;
-        Ok(tcp)
+        testkit::tcp_from(self.last, self.sentry).await
     }
 
     pub async fn connect(&self) -> io::Result<TlsStream<TcpStream>> {

@@ -1,15 +1,17 @@
-//! A request for a handler, which reads the body only if it needs it.
+//! The body of a request, which is read within the limits when a handler asks for it.
 
+use std::error::Error as _;
+use std::iter::successors;
 use std::net::IpAddr;
-use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
-use http::request::Parts;
-use http::{Response, StatusCode};
+use http::StatusCode;
 use http_body_util::BodyExt;
-use hyper::body::{Body, Incoming};
+use hyper::body::{Body as _, Incoming};
 use tokio::time::{Instant, timeout_at};
 
 use crate::budget::{Budget, Reservation};
@@ -21,37 +23,25 @@ use crate::{Counters, Limits};
 /// How long the rest of a refused body is read and discarded, up to the size of an allowed one.
 const DISCARD_TIME: Duration = Duration::from_secs(1);
 
-/// A request whose body was not read yet.
-pub struct Call {
-    /// Request line and headers.
-    pub head: Parts,
-    /// The handler must answer before this time. The server answers instead shortly before the API server gives up.
-    pub decide_by: Instant,
-    pub(crate) body: Incoming,
-    pub(crate) reader: Reader,
-}
-
 pub(crate) struct Reader {
     pub address: IpAddr,
     pub limits: Limits,
     pub budget: Budget,
     pub counters: Counters,
     pub connection: Connection,
+    pub decide_by: Instant,
     /// The reserved bytes of the body. The answer keeps them until it is sent.
     pub reservation: Arc<OnceLock<Arc<Reservation>>>,
 }
 
 /// A request body. Its bytes count against the limit until the body is dropped and the answer is sent.
-#[derive(Debug, Clone)]
-pub struct Received {
-    bytes: Bytes,
+struct Received {
+    bytes: BytesMut,
     _reservation: Arc<Reservation>,
 }
 
-impl Deref for Received {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
+impl AsRef<[u8]> for Received {
+    fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
@@ -76,9 +66,8 @@ pub enum BodyError {
     Broken,
 }
 
-impl BodyError {
-    /// The HTTP response for this error.
-    pub fn response(self) -> Response<Bytes> {
+impl IntoResponse for BodyError {
+    fn into_response(self) -> Response {
         let status = match self {
             Self::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NoRoom => StatusCode::SERVICE_UNAVAILABLE,
@@ -89,38 +78,42 @@ impl BodyError {
     }
 }
 
-impl Call {
-    /// Address of the client.
-    pub fn address(&self) -> IpAddr {
-        self.reader.address
-    }
-
-    /// Reads the body when there is room for it.
-    pub async fn read(self) -> Result<Received, BodyError> {
-        let Self { mut body, reader, decide_by, .. } = self;
-        let read = reader.read(&mut body, decide_by).await;
-        if matches!(read, Err(BodyError::TooLarge { .. } | BodyError::NoRoom)) {
-            reader.discard(body, decide_by).await;
-        }
-        match read {
-            Err(BodyError::TooLarge { .. }) => reader.counters.too_large.inc(),
-            Err(BodyError::NoRoom) => reader.counters.no_room.inc(),
-            Ok(_) | Err(BodyError::TooSlow | BodyError::Broken) => 0,
-        };
-        reader.connection.enter(Phase::Work);
-        read
-    }
+/// Reads the body of a request when there is room for it. axum's extractors would hide why that failed.
+pub async fn read_body(body: Body) -> Result<Bytes, BodyError> {
+    // Each layer of axum wraps the error again.
+    let reason = |error: axum::Error| {
+        let mut causes = successors(error.source(), |&cause| cause.source());
+        causes.find_map(|cause| cause.downcast_ref().copied()).unwrap_or(BodyError::Broken)
+    };
+    Ok(body.collect().await.map_err(reason)?.to_bytes())
 }
 
 impl Reader {
-    async fn read(&self, body: &mut Incoming, decide_by: Instant) -> Result<Received, BodyError> {
+    /// A body of one frame, which the limits apply to however a handler reads it.
+    pub fn limit(self, mut body: Incoming) -> Body {
+        Body::from_stream(futures::stream::once(async move {
+            let read = self.read(&mut body).await;
+            if matches!(read, Err(BodyError::TooLarge { .. } | BodyError::NoRoom)) {
+                self.discard(body).await;
+            }
+            match read {
+                Err(BodyError::TooLarge { .. }) => self.counters.too_large.inc(),
+                Err(BodyError::NoRoom) => self.counters.no_room.inc(),
+                Ok(_) | Err(BodyError::TooSlow | BodyError::Broken) => 0,
+            };
+            self.connection.enter(Phase::Work);
+            read.map(Bytes::from_owner)
+        }))
+    }
+
+    async fn read(&self, body: &mut Incoming) -> Result<Received, BodyError> {
         let limit = self.limits.body;
         // The API server always sends a length. Without one, room for the largest allowed body is reserved.
         let size = body.size_hint().exact().map_or(Ok(limit), usize::try_from).unwrap_or(usize::MAX);
         if size > limit {
             return Err(BodyError::TooLarge { limit });
         }
-        let until = decide_by.min(Instant::now() + self.limits.body_arrives);
+        let until = self.decide_by.min(Instant::now() + self.limits.body_arrives);
         let room = self.budget.reserve(self.address, size, self.connection.task());
         let reservation = Arc::new(timeout_at(until, room).await.map_err(|_| BodyError::NoRoom)?);
         let _set_once = self.reservation.set(Arc::clone(&reservation));
@@ -133,13 +126,13 @@ impl Reader {
             }
             bytes.extend_from_slice(&data);
         }
-        Ok(Received { bytes: bytes.freeze(), _reservation: reservation })
+        Ok(Received { bytes, _reservation: reservation })
     }
 
     /// Reads and discards the rest of the body. Otherwise a client that still sends would see a reset connection
     /// instead of the answer.
-    async fn discard(&self, mut body: Incoming, decide_by: Instant) {
-        let until = decide_by.min(Instant::now() + DISCARD_TIME);
+    async fn discard(&self, mut body: Incoming) {
+        let until = self.decide_by.min(Instant::now() + DISCARD_TIME);
         let mut left = self.limits.body;
         while let Ok(Some(Ok(frame))) = timeout_at(until, body.frame()).await {
             let length = frame.data_ref().map_or(0, Bytes::len);

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -45,6 +46,11 @@ impl<K> LogLimiter<K> {
     pub fn new(most: u32, window: Duration) -> Self {
         Self { most, window, counts: Mutex::default() }
     }
+
+    /// Allows 10 lines of each cause in a minute: for warnings, of which a few tell all.
+    pub fn strict() -> Self {
+        Self::new(10, Duration::from_mins(1))
+    }
 }
 
 impl<K: Eq + Hash> LogLimiter<K> {
@@ -71,6 +77,29 @@ impl<K: Eq + Hash> LogLimiter<K> {
         }
         count.written += 1;
         Some(std::mem::take(&mut count.left_out))
+    }
+}
+
+/// Counts events for a metric, and allows lines about them as [`LogLimiter::strict`] does.
+#[derive(Debug)]
+pub struct LoggedCounter(AtomicU64, LogLimiter<()>);
+
+impl Default for LoggedCounter {
+    fn default() -> Self {
+        Self(AtomicU64::new(0), LogLimiter::strict())
+    }
+}
+
+impl LoggedCounter {
+    /// Counts an event. The result is that of [`LogLimiter::next`].
+    pub fn add(&self) -> Option<u64> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        self.1.next(())
+    }
+
+    /// Number of all events, including those that are not logged.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
     }
 }
 
@@ -119,6 +148,12 @@ mod tests {
             limiter.next_at(number, start + Duration::from_millis(number * 10));
         }
         assert!(limiter.counts.lock().len() <= KEPT);
+    }
+
+    #[test]
+    fn few_events_are_logged_and_all_are_counted() {
+        let counter = LoggedCounter::default();
+        assert_eq!(((0..100).filter_map(|_| counter.add()).count(), counter.get()), (10, 100));
     }
 
     #[test]
