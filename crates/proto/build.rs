@@ -1,7 +1,7 @@
 //! Compiles the `.proto` files without a system `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 12] = [
+    const FILES: [&str; 13] = [
         "proto/dapr/proto/operator/v1/operator.proto",
         "proto/dapr/proto/placement/v1/placement.proto",
         "proto/dapr/proto/scheduler/v1/scheduler.proto",
@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/daprcp/jobs/v1/jobs.proto",
         "proto/daprcp/jobs/v1/links.proto",
         "proto/daprcp/jobs/v1/upstream.proto",
+        "proto/daprcp/placement/raft/v1/links.proto",
         "proto/daprcp/raft/v1/raft.proto",
         "proto/etcdserverpb/kv.proto",
         "proto/etcdserverpb/log.proto",
@@ -21,6 +22,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Several streams send the same payload. `Bytes` shares its memory between them.
         .bytes(".dapr.proto.operator.v1")
         .bytes(".dapr.proto.scheduler.v1")
+        .bytes(".daprcp.placement.raft.v1")
         .bytes(".daprcp.raft.v1")
         // Equal messages get equal encodings. The order of a `HashMap` is random.
         .btree_map(".dapr.proto.placement.v1")

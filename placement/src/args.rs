@@ -1,29 +1,27 @@
 //! Flags and environment variables, with upstream's names and defaults.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
+use actor_placement::hub::HubOptions;
 use clap::Parser;
-use identity::workload::{AnchorSource, Host, SentryAccess, TokenError, TokenSource, WorkloadOptions};
-use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
+use identity::workload::{Host, WorkloadOptions};
+use identity::{AppId, ControlPlaneService};
+use raft::Members;
+use raft::args::{IdentityArgs, IdentityEnvironment, IdentityError, ListenArgs, PeerArgs, name};
 use runtime::args::LogArgs;
 use runtime::duration::GoDuration;
 use runtime::{RunsAsRoot, is_truthy};
 
-use crate::raft::{Discovery, Members, ReplicaOptions};
-use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
-use actor_placement::hub::HubOptions;
+use crate::raft::ReplicaOptions;
 
-/// Upstream's default for `--metrics-listen-address`, which it ignores too.
-const ANY: &str = "0.0.0.0";
 /// Allowed range of the keepalive flags.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
 /// Tells Dapr sidecars which hosts run which actor types.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "placement")]
-#[allow(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct Args {
     /// Id of this replica in --initial-cluster.
     #[arg(long, value_name = "ID", default_value = "dapr-placement-0")]
@@ -31,17 +29,6 @@ pub struct Args {
     /// Raft members as id=host:port, comma separated or repeated.
     #[arg(long, value_name = "ID=ADDRESS", default_value = "dapr-placement-0=127.0.0.1:8201")]
     pub initial_cluster: Vec<String>,
-    /// Id of the member that continues alone as a new cluster, after most others were lost for good. Has an effect
-    /// once; remove it afterwards.
-    #[arg(long, value_name = "ID", default_value = "")]
-    pub force_new_cluster: String,
-    /// IP address of this replica, which it tells the others. They then reach it although DNS has an outdated address.
-    #[arg(long, value_name = "IP")]
-    pub peer_ip: Option<IpAddr>,
-    /// Address that leads to the Raft port of any replica, such as a Service. Replicas with --peer-ip meet there if all
-    /// have moved.
-    #[arg(long, value_name = "HOST:PORT", value_parser = ::raft::peer_address)]
-    pub peer_service: Option<String>,
     /// Accepted for compatibility, without effect. The leader removes the members that are gone.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     pub former_members: Vec<String>,
@@ -54,18 +41,6 @@ pub struct Args {
     /// TCP port of the gRPC server.
     #[arg(long, value_name = "PORT", default_value_t = 50005)]
     pub port: u16,
-    /// Address of the gRPC server and of the metrics endpoint; empty means all addresses.
-    #[arg(long, value_name = "ADDRESS", default_value = "")]
-    pub listen_address: String,
-    /// TCP port of the health endpoint.
-    #[arg(long, value_name = "PORT", default_value_t = 8080)]
-    pub healthz_port: u16,
-    /// Address of the health endpoint; empty means all addresses.
-    #[arg(long, value_name = "ADDRESS", default_value = "")]
-    pub healthz_listen_address: String,
-    /// Require mTLS on the gRPC port and the Raft port.
-    #[arg(long)]
-    pub tls_enabled: bool,
     /// Serve /placement/state on the health port.
     #[arg(long)]
     pub metadata_enabled: bool,
@@ -87,33 +62,18 @@ pub struct Args {
     /// Time that a host stays in the table after the replica with its stream was lost.
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub disseminate_hold: GoDuration,
-    /// Trust domain of the control plane.
-    #[arg(long, value_name = "DOMAIN", default_value = "localhost")]
-    pub trust_domain: String,
-    /// File with the trust anchors.
-    #[arg(long, value_name = "FILE", default_value = "/var/run/secrets/dapr.io/tls/ca.crt")]
-    pub trust_anchors_file: PathBuf,
-    /// Address of sentry; the default is the Service dapr-sentry in the own namespace.
-    #[arg(long, value_name = "ADDRESS", default_value = "")]
-    pub sentry_address: String,
-    /// Where placement runs: standalone or kubernetes.
-    #[arg(long, value_name = "MODE", default_value = "standalone")]
-    pub mode: String,
     /// Deprecated, no effect.
     #[arg(long, hide = true)]
     pub max_api_level: Option<i32>,
     /// Deprecated, no effect.
     #[arg(long, hide = true)]
     pub min_api_level: Option<i32>,
-    /// TCP port of the metrics endpoint.
-    #[arg(long, value_name = "PORT", default_value_t = 9090)]
-    pub metrics_port: u16,
-    /// Accepted for compatibility. Metrics use --listen-address.
-    #[arg(long, value_name = "ADDRESS", default_value = ANY)]
-    pub metrics_listen_address: String,
-    /// Serve Prometheus metrics.
-    #[arg(long, default_value_t = true)]
-    pub enable_metrics: bool,
+    #[command(flatten)]
+    pub listen: ListenArgs,
+    #[command(flatten)]
+    pub peers: PeerArgs,
+    #[command(flatten)]
+    pub identity: IdentityArgs,
     #[command(flatten)]
     pub log: LogArgs,
 }
@@ -121,11 +81,9 @@ pub struct Args {
 /// The environment variables that are read.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
-    pub namespace: Option<String>,
+    pub identity: IdentityEnvironment,
     pub metadata_enabled: Option<String>,
-    pub token_file: Option<String>,
     pub local_identity: Option<String>,
-    pub skip_uid_check: Option<String>,
     /// Whether the effective user is root.
     pub is_root: bool,
 }
@@ -134,11 +92,9 @@ impl Environment {
     pub fn read() -> Self {
         let var = |name| std::env::var(name).ok();
         Self {
-            namespace: var("NAMESPACE"),
+            identity: IdentityEnvironment::read(),
             metadata_enabled: var("DAPR_PLACEMENT_METADATA_ENABLED"),
-            token_file: var("DAPR_SENTRY_TOKEN_FILE"),
-            local_identity: var("SENTRY_LOCAL_IDENTITY"),
-            skip_uid_check: var("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK"),
+            local_identity: var("SENTRY_LOCAL_IDENTITY").filter(|id| !id.is_empty()),
             is_root: runtime::is_root(),
         }
     }
@@ -153,31 +109,17 @@ pub enum ConfigError {
     Negative { flag: &'static str, value: GoDuration },
     #[error("invalid value for replicationFactor: value should be above 0, got {value}")]
     ReplicationFactor { value: i64 },
-    #[error("invalid value for {flag}: {value:?}")]
-    Name {
-        /// Flag or environment variable.
-        flag: &'static str,
-        value: String,
-        #[source]
-        source: identity::NameError,
-    },
-    #[error("invalid value for mode: value should be standalone or kubernetes, got {value:?}")]
-    Mode { value: String },
     #[error(transparent)]
     Root(#[from] RunsAsRoot),
     #[error(transparent)]
-    Token(#[from] TokenError),
+    Identity(#[from] IdentityError),
 }
 
 /// Checked flags and environment variables.
 #[derive(Clone, Debug)]
 pub struct Config {
-    pub listen_address: String,
+    pub listen: ListenArgs,
     pub port: u16,
-    pub healthz_address: String,
-    pub healthz_port: u16,
-    /// `None` if metrics are disabled.
-    pub metrics_port: Option<u16>,
     /// Whether to serve `/placement/state`.
     pub metadata_enabled: bool,
     /// Interval of PINGs, and the time to wait for an answer.
@@ -191,20 +133,13 @@ pub struct Config {
 impl Args {
     pub fn into_config(self, environment: &Environment) -> Result<Config, ConfigError> {
         self.warn_of_ignored();
-        let namespace = environment.namespace.as_deref().filter(|n| !n.is_empty()).unwrap_or("default");
-        let namespace = Namespace::parse(namespace).map_err(|source| ConfigError::Name {
-            flag: "NAMESPACE",
-            value: namespace.to_owned(),
-            source,
-        })?;
-        let trust_domain = TrustDomain::parse(&self.trust_domain).map_err(|source| ConfigError::Name {
-            flag: "trust-domain",
-            value: self.trust_domain.clone(),
-            source,
-        })?;
-        let host = self.host(environment)?;
-        let workload = self.workload(environment, host, &trust_domain, &namespace)?;
-        let identity = SpiffeId::control_plane(trust_domain, namespace, ControlPlaneService::Placement);
+        if self.identity.host()? == Host::Kubernetes && environment.is_root && !environment.identity.root_allowed {
+            return Err(RunsAsRoot.into());
+        }
+        let (identity, mut workload) = self.identity.resolve(ControlPlaneService::Placement, &environment.identity)?;
+        if let Some((workload, id)) = workload.as_mut().zip(environment.local_identity.as_deref()) {
+            workload.app_id = name("SENTRY_LOCAL_IDENTITY", id, AppId::parse)?;
+        }
         let log_path = Some(PathBuf::from(&self.raft_logstore_path)).filter(|p| !p.as_os_str().is_empty());
         Ok(Config {
             keepalive: (
@@ -213,9 +148,9 @@ impl Args {
             ),
             hub: self.hub()?,
             replica: ReplicaOptions {
-                force_new_cluster: self.force_new_cluster == self.id,
+                force_new_cluster: self.peers.force_new_cluster == self.id,
                 snapshot_after: None,
-                discovery: Discovery { own_ip: self.peer_ip, any_member: self.peer_service.clone() },
+                discovery: self.peers.discovery(),
                 members: members(&self.initial_cluster),
                 id: self.id,
                 log_path,
@@ -224,54 +159,9 @@ impl Args {
             workload,
             metadata_enabled: self.metadata_enabled
                 || is_truthy(environment.metadata_enabled.as_deref().unwrap_or_default()),
-            listen_address: self.listen_address,
+            listen: self.listen,
             port: self.port,
-            healthz_address: self.healthz_listen_address,
-            healthz_port: self.healthz_port,
-            metrics_port: self.enable_metrics.then_some(self.metrics_port),
         })
-    }
-
-    fn host(&self, environment: &Environment) -> Result<Host, ConfigError> {
-        match self.mode.as_str() {
-            "kubernetes" if environment.is_root && environment.skip_uid_check.as_deref() != Some("true") => {
-                Err(RunsAsRoot.into())
-            }
-            "kubernetes" => Ok(Host::Kubernetes),
-            "standalone" | "" => Ok(Host::Standalone),
-            other => Err(ConfigError::Mode { value: other.to_owned() }),
-        }
-    }
-
-    fn workload(
-        &self,
-        environment: &Environment,
-        host: Host,
-        trust_domain: &TrustDomain,
-        namespace: &Namespace,
-    ) -> Result<Option<WorkloadOptions>, ConfigError> {
-        if !self.tls_enabled {
-            return Ok(None);
-        }
-        let sentry = SentryAccess {
-            address: self.sentry_address.clone(),
-            trust_anchors: AnchorSource::File(self.trust_anchors_file.clone()),
-            token: TokenSource::choose(host, environment.token_file.as_deref())?,
-        };
-        let mut options = WorkloadOptions::control_plane(
-            ControlPlaneService::Placement,
-            trust_domain.clone(),
-            namespace.clone(),
-            sentry,
-        );
-        if let Some(id) = environment.local_identity.as_deref().filter(|id| !id.is_empty()) {
-            options.app_id = identity::AppId::parse(id).map_err(|source| ConfigError::Name {
-                flag: "SENTRY_LOCAL_IDENTITY",
-                value: id.to_owned(),
-                source,
-            })?;
-        }
-        Ok(Some(options))
     }
 
     fn hub(&self) -> Result<HubOptions, ConfigError> {
@@ -290,9 +180,7 @@ impl Args {
     }
 
     fn warn_of_ignored(&self) {
-        if self.metrics_listen_address != ANY {
-            tracing::warn!("--metrics-listen-address has no effect: metrics listen on --listen-address");
-        }
+        self.listen.warn_of_ignored();
         if self.max_api_level.is_some() || self.min_api_level.is_some() {
             tracing::warn!("--max-api-level and --min-api-level are deprecated and have no effect");
         }
@@ -340,7 +228,10 @@ mod tests {
     #[test]
     fn without_flags_it_is_a_plaintext_single_node() {
         let config = config(&[]).unwrap();
-        assert_eq!((config.port, config.healthz_port, config.metrics_port), (50005, 8080, Some(9090)));
+        assert_eq!(
+            (config.port, config.listen.health.healthz_port, config.listen.metrics_port()),
+            (50005, 8080, Some(9090))
+        );
         assert_eq!(config.keepalive, (Duration::from_secs(2), Duration::from_secs(3)));
         assert_eq!(config.hub.replication_factor, 100);
         let hold = Duration::from_secs(36);
@@ -400,7 +291,8 @@ mod tests {
             "--sentry-address=dapr-sentry.dapr-system.svc.cluster.local:443",
             "--mode=kubernetes",
         ];
-        let environment = Environment { namespace: Some("dapr-system".into()), ..Environment::default() };
+        let mut environment = Environment::default();
+        environment.identity.namespace = Some("dapr-system".into());
         let config = parsed(&rendered).into_config(&environment).unwrap();
         assert_eq!(config.replica.identity.to_string(), "spiffe://cluster.local/ns/dapr-system/dapr-placement");
         assert!(config.workload.is_some() && config.metadata_enabled);
@@ -411,7 +303,7 @@ mod tests {
         let mut environment = Environment { is_root: true, ..Environment::default() };
         let run = |e: &Environment| parsed(&["--mode=kubernetes"]).into_config(e);
         assert!(matches!(run(&environment), Err(ConfigError::Root(_))));
-        environment.skip_uid_check = Some("true".into());
+        environment.identity.root_allowed = true;
         assert!(run(&environment).is_ok());
     }
 

@@ -15,7 +15,6 @@
 
 pub mod args;
 pub mod log_metrics;
-mod ports;
 pub mod raft;
 pub mod state;
 
@@ -23,21 +22,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::raft::Credentials;
 use actor_placement::clock::Clock;
 use actor_placement::grpc::admission;
 use actor_placement::hub::{Gate, HubParts};
 use actor_placement::metrics::Metrics;
 use axum::Router;
 use grpc_server::Admission;
-use identity::Security;
+use identity::PeerRule;
+use identity::server::Incoming;
 use runtime::health::Health;
-use runtime::{BoxError, CancellationToken, TaskSet, admin};
+use runtime::{BoxError, TaskSet, admin};
 use tokio::net::TcpListener;
+use tonic::service::Routes;
 
 use crate::args::Config;
 use crate::log_metrics::{Log, LogFile};
-use crate::ports::{GrpcPort, RaftPort};
-use crate::raft::{MembershipTask, Replica, ReplicaTasks};
+use crate::raft::{Replica, ReplicaTasks};
 
 /// Time to hand leadership over, end the streams and stop Raft; below the 30 s of Kubernetes.
 const SHUTDOWN: Duration = Duration::from_secs(20);
@@ -59,7 +60,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let Placement { tasks, replica, actors, .. } = placement;
     let leave = Box::pin(hand_over(actors, replica.clone()));
     let outcome = tasks.until_shutdown_after(leave, SHUTDOWN).await;
-    replica.shutdown().await;
+    replica.node().shutdown().await;
     Ok(outcome?)
 }
 
@@ -67,7 +68,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
 async fn hand_over(actors: actor_placement::Placement, replica: Replica) {
     actors.leave().await;
     replica.hand_over().await;
-    replica.leave().await;
+    replica.node().leave().await;
 }
 
 pub async fn start(config: Config) -> Result<Placement, BoxError> {
@@ -77,48 +78,44 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
         (admission(config.workload.is_some(), config.keepalive), LogFile::new(config.replica.log_file()));
     let (metrics, log) = serve_metrics(&mut tasks, &config, &health, &admission, &file).await?;
 
-    let health_listener = admin::listen(&config.healthz_address, config.healthz_port).await?;
+    let health_listener =
+        admin::listen(&config.listen.health.healthz_listen_address, config.listen.health.healthz_port).await?;
     let health_address = health_listener.local_addr()?;
-    let (security, identity_task) = Security::start(config.workload.clone())?;
-    let own = security.clone();
-    health.certificate(move || own.not_after());
-    tasks.spawn("placement.identity", |stop| async move { Ok(identity_task.run(stop).await?) });
+    let (identity, workload) = (config.replica.identity.clone(), config.workload.clone());
+    let peers = Credentials::start(&mut tasks, "placement.identity", identity, workload, &health)?;
     let done = move |work, took| {
         log.done(work, took);
         file.written();
     };
-    let (replica, replica_tasks) = Replica::start(config.replica.clone(), security.clone(), done).await?;
-    let member = replica.node();
+    let (replica, replica_tasks) = Replica::start(config.replica.clone(), peers.security.clone(), done).await?;
+    let member = replica.node().clone();
     health.member(move || member.is_ready());
     let (member, gate) = (replica.member().clone(), Gate::always_open());
     let parts = HubParts { gate, member, clock: Clock::start(), metrics: metrics.clone() };
     let actors = actor_placement::Placement::start(&mut tasks, config.hub, parts, config.workload.is_some());
-    actors.follow(&mut tasks, security.clone(), config.replica.identity.clone());
+    actors.follow(&mut tasks, peers.clone());
     let routes = state::routes(actors.hub.clone(), replica.clone(), config.metadata_enabled);
     spawn_health(&mut tasks, health_listener, &health, routes);
 
-    let secure = health.target("security-provider");
-    let raft_up = health.target("placement-raft-leadership");
     let grpc_up = health.target("placement-grpc-server");
-    let listener = admin::listen(&config.listen_address, config.port).await?;
+    let listener = admin::listen(&config.listen.listen_address, config.port).await?;
     let address = listener.local_addr()?;
-    let ReplicaTasks { leadership, membership, candidacy, departed, server } = replica_tasks;
+    let ReplicaTasks { leadership, membership, candidacy, departed, service } = replica_tasks;
     tasks.spawn("placement.raft-leadership", |stop| leadership.run(stop));
     tasks.spawn("placement.raft-candidacy", |stop| candidacy.run(stop));
     tasks.spawn("placement.raft-departed", |stop| departed.run(stop));
-    let waiting = security.clone();
-    tasks.spawn("placement.raft-membership", |stop| join_cluster(membership, waiting, stop));
-    let raft_port = RaftPort {
-        address: replica.address().to_owned(),
-        server: server.with(actors.links.clone()),
-        security: security.clone(),
-        identity: config.replica.identity,
-        secure,
-        up: raft_up,
-    };
-    tasks.spawn("placement.raft-server", |stop| raft_port.run(stop));
-    let grpc_port = GrpcPort { listener, service: actors.service.clone(), security, admission, up: grpc_up };
-    tasks.spawn("placement.grpc", |stop| grpc_port.run(stop));
+    // Raft sends no messages before there is a certificate.
+    tasks.spawn("placement.raft-membership", |stop| peers.clone().when_ready(stop.clone(), membership.run(stop)));
+    let routes = Routes::new(service.into_server()).add_service(actors.links.clone().server());
+    spawn_raft_port(&mut tasks, replica.clone(), routes, peers.clone(), &health);
+    let (service, security) = (actors.service.clone(), peers.security.clone());
+    tasks.spawn("placement.grpc", |stop| {
+        peers.when_ready(stop.clone(), async move {
+            grpc_up.ready();
+            let incoming = Incoming::new(listener, security.server(PeerRule::AnySpiffeId));
+            grpc_server::serve(incoming, service, admission, stop).await
+        })
+    });
     Ok(Placement { tasks, address, health_address, replica, metrics, actors })
 }
 
@@ -134,8 +131,8 @@ async fn serve_metrics(
     let log = Log::register(&mut registry);
     registry.sub_registry_with_prefix("dapr_placement").register_collector(Box::new(admission.clone()));
     registry.register_collector(Box::new(file.clone()));
-    if let Some(port) = config.metrics_port {
-        let listener = admin::listen(&config.listen_address, port).await?;
+    if let Some(port) = config.listen.metrics_port() {
+        let listener = admin::listen(&config.listen.listen_address, port).await?;
         tasks.spawn("placement.metrics", |stop| admin::serve_metrics(listener, Arc::new(registry), stop));
     }
     Ok((metrics, log))
@@ -150,12 +147,14 @@ fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, rou
     });
 }
 
-/// Raft sends no messages before the identity is available.
-async fn join_cluster(membership: MembershipTask, security: Security, stop: CancellationToken) -> Result<(), BoxError> {
-    tokio::select! {
-        biased;
-        () = stop.cancelled() => return Ok(()),
-        ready = security.ready() => ready?,
-    }
-    membership.run(stop).await
+fn spawn_raft_port(tasks: &mut TaskSet, replica: Replica, routes: Routes, peers: Credentials, health: &Health) {
+    let (certificate, port) = (health.target("security-provider"), health.target("placement-raft-leadership"));
+    tasks.spawn("placement.raft-server", |stop| {
+        peers.clone().when_ready(stop.clone(), async move {
+            certificate.ready();
+            let Some(incoming) = peers.listen(&replica.node().member().address, &stop).await? else { return Ok(()) };
+            port.ready();
+            replica.serve(routes, incoming, stop).await
+        })
+    });
 }

@@ -14,7 +14,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::raft::Work;
+use raft::Work;
 
 #[derive(Clone, Debug)]
 pub struct Log {

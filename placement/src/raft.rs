@@ -2,12 +2,10 @@
 //!
 //! | part | does |
 //! |---|---|
-//! | [`Replica`] | starts a member, and hands leadership over |
+//! | [`Replica`] | starts a member, serves its port, and hands leadership over |
 //! | [`LeadershipTask`] | tells the hub whether this replica leads |
-//! | `port` | the Raft port |
 //! | `upstream` | whether upstream's placement takes over |
 
-mod port;
 mod upstream;
 
 use std::path::{Path, PathBuf};
@@ -17,19 +15,20 @@ use std::time::Duration;
 use actor_placement::core::Ledger;
 use actor_placement::ledgers::{NamespaceRecord, ReplicatedState};
 use actor_placement::member::{Leadership, Member};
+use futures::StreamExt as _;
 use futures::future::join_all;
+use identity::server::Incoming;
 use identity::{Security, SpiffeId};
+use raft::{
+    CandidacyTask, Channels, DepartedTask, Discovery, Members, MembershipTask, Node, OpenError, Options, PeerService,
+    Shrinking, StartError, Store, Transport, Work,
+};
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tonic::service::Routes;
 
-pub use ::raft::{
-    CandidacyTask, DepartedTask, Discovery, Members, MembershipTask, NodeId, Status as NodeStatus, Store, Suspension,
-    Transport, Work, seed_thread,
-};
-use ::raft::{Channels, Node, OpenError, Options, Shrinking, StartError};
-pub use port::PeerServer;
-use upstream::Upstream;
+use self::upstream::Upstream;
 
 /// File name in `--raft-logstore-path`.
 const FILE: &str = "raft.redb";
@@ -88,7 +87,7 @@ pub struct ReplicaTasks {
     pub membership: MembershipTask,
     pub candidacy: CandidacyTask,
     pub departed: DepartedTask,
-    pub server: PeerServer,
+    pub service: PeerService,
 }
 
 impl Replica {
@@ -122,7 +121,7 @@ impl Replica {
         // No other replica can reach a loopback address, so none can call this one.
         let founding_delay = if is_loopback(&address) { Duration::ZERO } else { FOUNDING_DELAY };
         let options = Options {
-            me: ::raft::Member { name: options.id, address },
+            me: raft::Member { name: options.id, address },
             members: options.members,
             discovery: options.discovery,
             shrinking: Shrinking::WhenMembersStop,
@@ -132,48 +131,35 @@ impl Replica {
         };
         let (node, machine, tasks) = Node::start::<ReplicatedState>(options, store, transport).await?;
         let (member, changes) = Member::new(node.clone(), machine);
-        let upstream = Upstream::default();
-        let replica = Self { node, member, upstream: upstream.clone() };
+        let replica = Self { node, member, upstream: Upstream::default() };
         let tasks = ReplicaTasks {
             leadership: LeadershipTask { replica: replica.clone(), task: tasks.leadership, changes },
             membership: tasks.membership,
             candidacy: tasks.candidacy,
             departed: tasks.departed,
-            server: PeerServer::new(tasks.service, upstream),
+            service: tasks.service,
         };
         Ok((replica, tasks))
     }
 
-    pub fn node(&self) -> Node {
-        self.node.clone()
+    pub fn node(&self) -> &Node {
+        &self.node
     }
 
     pub fn member(&self) -> &Member {
         &self.member
     }
 
-    pub fn address(&self) -> &str {
-        &self.node.member().address
-    }
-
-    /// Raft's number of this replica. It changes whenever the replica loses its log.
-    pub fn number(&self) -> NodeId {
-        self.node.number()
-    }
-
-    /// Raft address of the leader, if another replica leads.
-    pub fn leader(&self) -> Option<String> {
-        self.node.leader()
-    }
-
-    pub fn status(&self) -> NodeStatus {
-        self.node.status()
+    /// Serves the Raft port, to which upstream's placement sends its messages too.
+    pub async fn serve(&self, routes: Routes, incoming: Incoming, stop: CancellationToken) -> Result<(), BoxError> {
+        let incoming = incoming.map(|accepted| accepted.map(|connection| self.upstream.watch(connection)));
+        raft::serve(routes, incoming, stop).await
     }
 
     /// Hands leadership to the most up-to-date member, or to upstream's placement. Returns when another member leads,
     /// or after a time limit.
     pub async fn hand_over(&self) {
-        if self.status().voters == 1 && self.upstream.is_running() {
+        if self.node.status().voters == 1 && self.upstream.is_running() {
             self.clear_tables().await;
         }
         self.node.hand_over().await;
@@ -194,22 +180,12 @@ impl Replica {
             ),
         }
     }
-
-    /// Announces that this replica stops, see [`Node::leave`].
-    pub async fn leave(&self) {
-        self.node.leave().await;
-    }
-
-    /// Stops Raft. Must be the last call.
-    pub async fn shutdown(&self) {
-        self.node.shutdown().await;
-    }
 }
 
 /// Follows Raft, and is the only writer of [`Leadership`].
 pub struct LeadershipTask {
     replica: Replica,
-    task: ::raft::LeadershipTask,
+    task: raft::LeadershipTask,
     changes: watch::Sender<Leadership>,
 }
 

@@ -51,7 +51,7 @@ pub fn routes(hub: HubHandle, replica: Replica, metadata: bool) -> Router {
 }
 
 async fn readyz(State(replica): State<Replica>) -> Response {
-    let status = replica.status();
+    let status = replica.node().status();
     let code = if status.quorum { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, Json(status)).into_response()
 }

@@ -22,6 +22,7 @@ use actor_placement::clock::Clock;
 use actor_placement::hub::{Gate, HubOptions, HubParts};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use raft::Credentials;
 use runtime::{BoxError, CancellationToken, TaskSet};
 use tokio::sync::watch;
 
@@ -30,7 +31,6 @@ use self::ring_port::{RingPort, RingService};
 pub use self::sidecars::Sidecars;
 use crate::args::Config;
 use crate::core::{HostList, Offer, OfferState};
-use crate::peers::Peers;
 use crate::replica::Replica;
 
 /// Default of placement's `--replicationFactor`.
@@ -49,7 +49,7 @@ pub struct Actors {
 /// What placement needs of the scheduler.
 pub struct Surroundings {
     pub replica: Replica,
-    pub peers: Peers,
+    pub peers: Credentials,
     /// Address of this replica for sidecars.
     pub address: Arc<str>,
     pub hosts: watch::Receiver<HostList>,
@@ -94,7 +94,7 @@ impl Actors {
         let placement = Placement::start(tasks, options, parts, config.workload.is_some());
         let Some(sidecars) = sidecars else { return Ok(placement) };
 
-        placement.follow(tasks, peers.security.clone(), peers.identity.clone());
+        placement.follow(tasks, peers.clone());
         let keeper = Gatekeeper { address, hosts: hosts.clone(), offer: offer.subscribe(), gate, serves };
         tasks.spawn("scheduler.placement-gate", |stop| keeper.run(stop));
         tasks.spawn("scheduler.placement-format", |stop| member::report_old_format(replica, stop));

@@ -1,6 +1,5 @@
 //! Flags and environment variables, with upstream's names and defaults.
 
-use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,8 +7,9 @@ use std::time::Duration;
 
 use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
 use clap::Parser;
-use identity::workload::{AnchorSource, Host, SentryAccess, TokenError, TokenSource, WorkloadOptions};
-use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
+use identity::workload::{Host, WorkloadOptions};
+use identity::{ControlPlaneService, Namespace, SpiffeId};
+use raft::args::{IdentityArgs, IdentityEnvironment, IdentityError, ListenArgs, PeerArgs};
 use raft::{Discovery, Members};
 use runtime::args::{KubeArgs, LogArgs};
 use runtime::duration::GoDuration;
@@ -18,14 +18,13 @@ use crate::address::Broadcast;
 use crate::core::Quotas;
 use crate::quantity;
 
-/// Upstream's default of `--metrics-listen-address`, which it ignores.
-const ANY: &str = "0.0.0.0";
 /// Range of `--max-job-size`. The lower end is what every release has accepted.
 const JOB_SIZES: RangeInclusive<usize> = 4 << 20..=1 << 30;
 
 /// Delivers jobs and reminders to sidecars when they are due.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "scheduler")]
+#[command(mut_arg("tls_enabled", |flag| flag.help("Use and require mTLS; always in Kubernetes")))]
 pub struct Args {
     /// Name of this replica among those of --etcd-initial-cluster.
     #[arg(long, value_name = "ID", default_value = "dapr-scheduler-server-0")]
@@ -33,67 +32,29 @@ pub struct Args {
     /// TCP port of the gRPC server.
     #[arg(long, value_name = "PORT", default_value_t = 50006)]
     pub port: u16,
-    /// Address of the gRPC server and of the metrics endpoint; empty means all.
-    #[arg(long, value_name = "ADDRESS", default_value = "")]
-    pub listen_address: String,
     /// host:port at which sidecars reach this replica; by default its own IP address and --port.
     #[arg(long, value_name = "ADDRESS")]
     pub override_broadcast_host_port: Option<String>,
-    /// TCP port of the health endpoint.
-    #[arg(long, value_name = "PORT", default_value_t = 8080)]
-    pub healthz_port: u16,
-    /// Address of the health endpoint; empty means all.
-    #[arg(long, value_name = "ADDRESS", default_value = "")]
-    pub healthz_listen_address: String,
-    /// Serve and require mTLS; always in Kubernetes.
-    #[arg(long)]
-    pub tls_enabled: bool,
-    /// Trust domain of the control plane.
-    #[arg(long, value_name = "DOMAIN", default_value = "localhost")]
-    pub trust_domain: String,
-    /// File with the trust anchors.
-    #[arg(long, value_name = "FILE", default_value = "/var/run/secrets/dapr.io/tls/ca.crt")]
-    pub trust_anchors_file: PathBuf,
-    /// host:port of sentry; by default the one in the scheduler's own namespace.
-    #[arg(long, value_name = "ADDRESS", default_value = "")]
-    pub sentry_address: String,
-    /// Where the scheduler runs: standalone or kubernetes.
-    #[arg(long, value_name = "MODE", default_value = "standalone")]
-    pub mode: String,
     /// Path of a kubeconfig file, with --mode=kubernetes.
     #[arg(long, value_name = "FILE", hide = true)]
     pub kubeconfig: Option<String>,
-    /// Id of the replica that continues alone as a new cluster, after most others lost their stores for good. Has an
-    /// effect once; remove it afterwards.
-    #[arg(long, value_name = "ID", default_value = "")]
-    pub force_new_cluster: String,
-    /// IP address of this replica, which it tells the others. They then reach it although DNS has an outdated address.
-    #[arg(long, value_name = "IP")]
-    pub peer_ip: Option<IpAddr>,
-    /// Address that leads to the Raft port of any replica, such as a Service. Replicas with --peer-ip meet there if all
-    /// have moved.
-    #[arg(long, value_name = "HOST:PORT", value_parser = raft::peer_address)]
-    pub peer_service: Option<String>,
     /// Accepted for compatibility: the identity is in memory only.
     #[arg(long, value_name = "FOLDER", default_value = "", hide = true)]
     pub identity_directory_write: String,
     /// Accepted for compatibility: jobs need no workers.
     #[arg(long, value_name = "NUMBER", default_value_t = 2048)]
     pub workers: u32,
+    #[command(flatten)]
+    pub listen: ListenArgs,
+    #[command(flatten)]
+    pub peers: PeerArgs,
+    #[command(flatten)]
+    pub identity: IdentityArgs,
     /// Flags of the store.
     #[command(flatten)]
     pub store: StoreArgs,
     #[command(flatten)]
     pub placement: PlacementArgs,
-    /// Serve Prometheus metrics on --metrics-port.
-    #[arg(long, default_value_t = true)]
-    pub enable_metrics: bool,
-    /// TCP port of the metrics endpoint.
-    #[arg(long, value_name = "PORT", default_value_t = 9090)]
-    pub metrics_port: u16,
-    /// Accepted for compatibility: metrics listen on --listen-address.
-    #[arg(long, value_name = "ADDRESS", default_value = ANY)]
-    pub metrics_listen_address: String,
     #[command(flatten)]
     pub log: LogArgs,
 }
@@ -198,23 +159,14 @@ pub struct PlacementArgs {
 /// The environment variables that are read.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
-    pub namespace: Option<String>,
+    pub identity: IdentityEnvironment,
     pub host_ip: Option<String>,
-    pub token_file: Option<String>,
-    /// Whether the scheduler may run as root in Kubernetes.
-    pub root_allowed: bool,
 }
 
 impl Environment {
     pub fn read() -> Self {
-        let var = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        Self {
-            namespace: var("NAMESPACE"),
-            host_ip: var("DAPR_HOST_IP"),
-            // Not filtered, because an empty value is an error.
-            token_file: std::env::var("DAPR_SENTRY_TOKEN_FILE").ok(),
-            root_allowed: var("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK").as_deref() == Some("true"),
-        }
+        let host_ip = std::env::var("DAPR_HOST_IP").ok().filter(|value| !value.is_empty());
+        Self { identity: IdentityEnvironment::read(), host_ip }
     }
 }
 
@@ -242,34 +194,20 @@ pub enum ConfigError {
     Peer(String),
     #[error("scheduler ID: {0} is not found in initial cluster")]
     NotAMember(String),
-    #[error("invalid value for {flag}: {value:?}")]
-    Name {
-        /// Flag or environment variable.
-        flag: &'static str,
-        value: String,
-        #[source]
-        source: identity::NameError,
-    },
-    #[error("invalid value for mode: value should be standalone or kubernetes, got {0:?}")]
-    Mode(String),
     #[error(transparent)]
-    Token(#[from] TokenError),
+    Identity(#[from] IdentityError),
 }
 
 /// Checked flags and environment variables.
 #[derive(Clone, Debug)]
 pub struct Config {
-    pub listen_address: String,
+    pub listen: ListenArgs,
     pub port: u16,
     /// Address of this replica for sidecars.
     pub broadcast: Broadcast,
     /// Address of the endpoint for `dapr scheduler`.
     pub cli_address: String,
     pub cli_port: u16,
-    pub healthz_address: String,
-    pub healthz_port: u16,
-    /// `None` if metrics are disabled.
-    pub metrics_port: Option<u16>,
     pub store: StoreOptions,
     pub placement: PlacementOptions,
     /// SPIFFE ID of all replicas.
@@ -332,45 +270,31 @@ pub struct StoreOptions {
 }
 
 impl Args {
-    pub fn into_config(self, environment: &Environment) -> Result<Config, ConfigError> {
-        self.check()?;
-        self.warn_of_ignored();
-        let host = match self.mode.as_str() {
-            "kubernetes" => Host::Kubernetes,
-            "standalone" | "" => Host::Standalone,
-            other => return Err(ConfigError::Mode(other.to_owned())),
-        };
-        let namespace = environment.namespace.as_deref().unwrap_or("default");
-        let name_error = |flag, value: &str| {
-            let value = value.to_owned();
-            move |source| ConfigError::Name { flag, value, source }
-        };
-        let namespace = Namespace::parse(namespace).map_err(name_error("NAMESPACE", namespace))?;
-        let trust_domain =
-            TrustDomain::parse(&self.trust_domain).map_err(name_error("trust-domain", &self.trust_domain))?;
-        let workload = self.workload(environment, host, &trust_domain, &namespace)?;
+    pub fn into_config(mut self, environment: &Environment) -> Result<Config, ConfigError> {
+        let host = self.identity.host()?;
+        self.check(host)?;
+        self.listen.warn_of_ignored();
+        self.identity.tls_enabled |= host == Host::Kubernetes;
+        let (identity, workload) = self.identity.resolve(ControlPlaneService::Scheduler, &environment.identity)?;
         Ok(Config {
-            store: self.store_options(host, &namespace)?,
+            store: self.store_options(host, identity.namespace())?,
             placement: self.placement.options()?,
-            identity: SpiffeId::control_plane(trust_domain, namespace, ControlPlaneService::Scheduler),
+            identity,
             workload,
-            root_allowed: host == Host::Standalone || environment.root_allowed,
+            root_allowed: host == Host::Standalone || environment.identity.root_allowed,
             kube: (host == Host::Kubernetes).then(|| KubeArgs { kubeconfig: self.kubeconfig.unwrap_or_default() }),
             broadcast: Broadcast { given: self.override_broadcast_host_port, host_ip: environment.host_ip.clone() },
             cli_address: self.store.etcd_client_listen_address,
             cli_port: self.store.etcd_client_port,
-            listen_address: self.listen_address,
+            listen: self.listen,
             port: self.port,
-            healthz_address: self.healthz_listen_address,
-            healthz_port: self.healthz_port,
-            metrics_port: self.enable_metrics.then_some(self.metrics_port),
         })
     }
 
-    fn check(&self) -> Result<(), ConfigError> {
+    fn check(&self, host: Host) -> Result<(), ConfigError> {
         let StoreArgs { etcd_embed, etcd_client_endpoints, etcd_client_username, etcd_client_password, .. } =
             &self.store;
-        if self.kubeconfig.is_some() && self.mode != "kubernetes" {
+        if self.kubeconfig.is_some() && host != Host::Kubernetes {
             return Err(ConfigError::Kubeconfig);
         }
         if !etcd_embed {
@@ -404,8 +328,8 @@ impl Args {
             Host::Standalone => self.store.etcd_data_dir.join(format!("{}-{}", namespace.as_str(), self.id)),
         };
         let snapshot_after = self.store.etcd_snapshot_count.max(1);
-        let force_new_cluster = self.force_new_cluster == self.id;
-        let discovery = Discovery { own_ip: self.peer_ip, any_member: self.peer_service.clone() };
+        let force_new_cluster = self.peers.force_new_cluster == self.id;
+        let discovery = self.peers.discovery();
         let max_job_size = quantity::parse(&self.store.max_job_size).and_then(|size| usize::try_from(size).ok());
         let max_job_size = max_job_size.filter(|size| JOB_SIZES.contains(size));
         let max_job_size = max_job_size.ok_or_else(|| ConfigError::JobSize(self.store.max_job_size.clone()))?;
@@ -419,35 +343,6 @@ impl Args {
             snapshot_after,
             force_new_cluster,
         })
-    }
-
-    fn workload(
-        &self,
-        environment: &Environment,
-        host: Host,
-        trust_domain: &TrustDomain,
-        namespace: &Namespace,
-    ) -> Result<Option<WorkloadOptions>, ConfigError> {
-        if !self.tls_enabled && host != Host::Kubernetes {
-            return Ok(None);
-        }
-        let sentry = SentryAccess {
-            address: self.sentry_address.clone(),
-            trust_anchors: AnchorSource::File(self.trust_anchors_file.clone()),
-            token: TokenSource::choose(host, environment.token_file.as_deref())?,
-        };
-        Ok(Some(WorkloadOptions::control_plane(
-            ControlPlaneService::Scheduler,
-            trust_domain.clone(),
-            namespace.clone(),
-            sentry,
-        )))
-    }
-
-    fn warn_of_ignored(&self) {
-        if self.metrics_listen_address != ANY {
-            tracing::warn!("--metrics-listen-address has no effect: metrics listen on --listen-address");
-        }
     }
 }
 

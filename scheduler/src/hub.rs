@@ -102,6 +102,8 @@ pub struct Hub {
     /// Callers that wait until no delivery is under way on this replica, and the log contains all results. `None`
     /// unless the process is about to stop.
     drains: Option<Vec<oneshot::Sender<()>>>,
+    /// Callers that wait until sidecars have left this replica. `None` while it wants to be listed.
+    withdrawals: Option<Vec<oneshot::Sender<()>>>,
     /// Callers that wait until the leader knows that this replica has ended its streams.
     leaving: Vec<oneshot::Sender<()>>,
 }
@@ -127,6 +129,7 @@ impl Hub {
             writer: Writer::new(parts.replica.clone(), parts.limits.clone()),
             reported: Instant::now(),
             drains: None,
+            withdrawals: None,
             leaving: Vec::new(),
             parts,
         };
@@ -226,6 +229,7 @@ impl Hub {
         self.step(Event::Tick);
         self.check_offer();
         self.check_hosts();
+        self.check_withdrawal();
         self.update_metrics();
         Ok(())
     }
@@ -335,6 +339,7 @@ impl Hub {
                 self.drains.get_or_insert_default().push(drained);
                 self.pause_streams();
             }
+            Input::Withdraw(done) => self.withdraw(done),
             Input::EndStreams(ended) => self.leave(ended),
             Input::FollowerConnecting { to_leader, queue } => {
                 self.followers.accept(to_leader, queue, self.handle.clone());

@@ -40,13 +40,13 @@ pub mod limits;
 pub mod metrics;
 pub mod namespaces;
 pub mod outbox;
-pub mod peers;
 mod quantity;
 mod readiness;
 pub mod replica;
 pub mod replicated_state;
 mod scaling;
 pub mod status;
+pub mod stopping;
 pub mod takeover;
 mod undelivered;
 pub mod upkeep;
@@ -59,9 +59,9 @@ use std::time::Duration;
 
 use actor_placement::Placement;
 use grpc_server::Admission;
+use identity::PeerRule;
 use identity::server::Incoming;
-use identity::{PeerRule, Security};
-use raft::{Channels, Member, Node, Options, PeerService, Shrinking, Store, SuccessionTask};
+use raft::{Channels, Credentials, Member, Node, Options, PeerService, Shrinking, Store, SuccessionTask};
 use runtime::health::{Health, Target};
 use runtime::{BoxError, CancellationToken, TaskSet, admin};
 use tokio::net::TcpListener;
@@ -76,22 +76,19 @@ use crate::job_store::JobStore;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::namespaces::NamespacesTask;
-use crate::peers::{PeerServer, Peers};
 use crate::replica::Replica;
 use crate::replicated_state::{FORMAT_2, ReplicatedState};
+use crate::stopping::AddressFate;
 use crate::takeover::{TakeoverTask, UpstreamFolder};
 use crate::volume::{Folder, Volume};
 
 /// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
 /// expect.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(14);
-/// Before that, how long a replica waits for others that leave for good. They need [`DRAIN_LIMIT`], an election and
-/// some commits, and the leader waits up to 3 s for one that has already ended. Kubernetes ends the process after 30 s.
+/// Before that, how long a replica waits for others that leave for good. They need up to 6 s for their sidecars, an
+/// election and some commits, and the leader waits up to 3 s for one that has already ended. Kubernetes ends the process
+/// after 30 s.
 const OTHERS_LEAVE_LIMIT: Duration = Duration::from_secs(12);
-/// How long a stopping replica waits for the results of its deliveries.
-const DRAIN_LIMIT: Duration = Duration::from_secs(4);
-/// How long it waits until the next leader knows that its streams have ended. There may be no leader.
-const REPORT_LIMIT: Duration = Duration::from_secs(1);
 /// Upstream's keepalive. A sidecar that gets PINGs this often sends none itself.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -140,6 +137,8 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     runtime::refuse_root(config.root_allowed)?;
     let kube = config.kube.clone();
     let limit = if kube.is_some() { SHUTDOWN_LIMIT + OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
+    let has_pod_address = kube.is_some() && config.broadcast.given.is_none();
+    let address = if has_pod_address { AddressFate::Vanishes } else { AddressFate::Stays };
     let Scheduler { tasks, node, hub, placement, serving, .. } = start(config).await.map_err(|error| fatal(&error))?;
     let leaving = node.clone();
     let leave = async move {
@@ -147,15 +146,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
             scaling::let_others_leave(kube, &leaving, OTHERS_LEAVE_LIMIT).await;
         }
         serving.not_ready();
-        if tokio::time::timeout(DRAIN_LIMIT, hub.drain()).await.is_err() {
-            tracing::info!("some jobs have no result yet, other replicas will deliver them again");
-        }
-        placement.leave().await;
-        leaving.hand_over().await;
-        if tokio::time::timeout(REPORT_LIMIT, hub.end_streams()).await.is_err() {
-            tracing::debug!("no leader knows yet that the streams of this replica have ended");
-        }
-        leaving.leave().await;
+        stopping::leave(&leaving, &hub, Some(&placement), address).await;
     };
     let outcome = tasks.until_shutdown_after(leave, limit).await;
     node.shutdown().await;
@@ -172,16 +163,18 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     registry.sub_registry_with_prefix("dapr_scheduler").register_collector(Box::new(admission.clone()));
     let (certificate, port) = (health.target("security-provider"), health.target("scheduler-etcd-embed"));
     let serving = Arc::new(health.target("scheduler-server"));
-    if let Some(port) = config.metrics_port {
-        let listener = admin::listen(&config.listen_address, port).await?;
+    if let Some(port) = config.listen.metrics_port() {
+        let listener = admin::listen(&config.listen.listen_address, port).await?;
         tasks.spawn("scheduler.metrics", |stop| admin::serve_metrics(listener, Arc::new(registry), stop));
     }
-    let health_listener = admin::listen(&config.healthz_address, config.healthz_port).await?;
+    let health_listener =
+        admin::listen(&config.listen.health.healthz_listen_address, config.listen.health.healthz_port).await?;
     let health_address = health_listener.local_addr()?;
 
     let (listener, address) = listen(&config).await?;
-    let advertised: Arc<str> = config.broadcast.clone().address(&config.listen_address, address.port())?.into();
-    let peers = spawn_identity(&mut tasks, &config, &health)?;
+    let advertised: Arc<str> = config.broadcast.clone().address(&config.listen.listen_address, address.port())?.into();
+    let (identity, workload) = (config.identity.clone(), config.workload.clone());
+    let peers = Credentials::start(&mut tasks, "scheduler.identity", identity, workload, &health)?;
 
     let limits = Limits::new(&config.store.folder.join(STORE_FILE), config.store.quotas, config.store.max_job_size);
     let folder = UpstreamFolder::new(&config.store.folder.join(UPSTREAM_FOLDER), limits.takeover());
@@ -205,9 +198,10 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
 
     let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
     let routes = peer_routes(raft_tasks.service.clone(), &leader, &replica, &hub_handle, &folder);
-    let routes = Routes::from(routes.into_axum_router().merge(placement.links.clone()));
-    let peer_server = PeerServer { node: replica.node.clone(), peers: peers.clone(), routes, certificate, port };
-    tasks.spawn("scheduler.peers", |stop| peer_server.run(stop));
+    let (routes, own) = (routes.add_service(placement.links.clone().server()), replica.node.member().address.clone());
+    tasks.spawn("scheduler.peers", |stop| {
+        peers.clone().when_ready(stop.clone(), serve_peers(own, routes, peers.clone(), [certificate, port], stop))
+    });
     spawn_raft(&mut tasks, replica.node.clone(), raft_tasks, peers.clone(), hub_handle.clone());
     let options = config.store.clone();
     let takeover =
@@ -229,7 +223,7 @@ fn fatal(error: &BoxError) -> BoxError {
 }
 
 async fn listen(config: &Config) -> Result<(TcpListener, SocketAddr), BoxError> {
-    let listener = admin::listen(&config.listen_address, config.port).await;
+    let listener = admin::listen(&config.listen.listen_address, config.port).await;
     let listener = listener
         .map_err(|error| format!("could not listen on port {}: {}", config.port, runtime::error_chain(&error)))?;
     let address = listener.local_addr()?;
@@ -241,30 +235,35 @@ async fn listen(config: &Config) -> Result<(TcpListener, SocketAddr), BoxError> 
 async fn serve_sidecars(
     (listener, admission): (TcpListener, Admission),
     server: SidecarServer,
-    peers: Peers,
+    peers: Credentials,
     up: Arc<Target>,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
-    if !peers.wait_for_certificate(&stop).await? {
-        return Ok(());
-    }
-    up.ready();
-    let incoming = Incoming::new(listener, peers.security.server(PeerRule::AnySpiffeId));
-    grpc_server::serve(incoming, server, admission, stop).await
+    let serve = async {
+        up.ready();
+        let incoming = Incoming::new(listener, peers.security.server(PeerRule::AnySpiffeId));
+        grpc_server::serve(incoming, server, admission, stop.clone()).await
+    };
+    peers.clone().when_ready(stop.clone(), serve).await
+}
+
+/// Serves the port for other replicas. There must be a certificate.
+async fn serve_peers(
+    address: String,
+    routes: Routes,
+    peers: Credentials,
+    [certificate, port]: [Target; 2],
+    stop: CancellationToken,
+) -> Result<(), BoxError> {
+    certificate.ready();
+    let Some(incoming) = peers.listen(&address, &stop).await? else { return Ok(()) };
+    port.ready();
+    raft::serve(routes, incoming, stop).await
 }
 
 fn spawn_upkeep(tasks: &mut TaskSet, replica: &Replica, jobs: &JobStore, hub: &HubHandle, metrics: &Metrics) {
     tasks.spawn("scheduler.upkeep", |stop| upkeep::run(replica.clone(), jobs.clone(), stop));
     tasks.spawn("scheduler.undelivered", |stop| undelivered::run(replica.clone(), hub.clone(), metrics.clone(), stop));
-}
-
-/// Starts to renew the certificate of this replica.
-fn spawn_identity(tasks: &mut TaskSet, config: &Config, health: &Health) -> Result<Peers, BoxError> {
-    let (security, identity_task) = Security::start(config.workload.clone())?;
-    let own = security.clone();
-    health.certificate(move || own.not_after());
-    tasks.spawn("scheduler.identity", |stop| async move { Ok(identity_task.run(stop).await?) });
-    Ok(Peers { security, identity: config.identity.clone() })
 }
 
 fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, replica: Replica) {
@@ -329,7 +328,7 @@ async fn spawn_cli(
 async fn open_store(
     options: &StoreOptions,
     shrinking: Shrinking,
-    peers: &Peers,
+    peers: &Credentials,
     limits: &Limits,
 ) -> Result<(Replica, raft::Tasks), BoxError> {
     let StoreOptions { id, members, discovery, folder, snapshot_after, force_new_cluster, .. } = options.clone();
@@ -375,8 +374,8 @@ fn admission(config: &Config) -> Admission {
         .request_bytes(grpc::budget_for(config.store.max_job_size) / 2 * 3)
 }
 
-fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: Peers, hub: HubHandle) {
-    let uplink = UplinkTask::new(node.clone(), peers.security.clone(), peers.identity.clone(), hub);
+fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: Credentials, hub: HubHandle) {
+    let uplink = UplinkTask::new(node.clone(), peers.clone(), hub);
     tasks.spawn("scheduler.uplink", |stop| uplink.run(stop));
     let raft::Tasks { leadership, membership, candidacy, departed, service: _ } = raft_tasks;
     tasks.spawn("scheduler.raft-leadership", |stop| leadership.run(stop));
@@ -384,7 +383,5 @@ fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: P
     tasks.spawn("scheduler.raft-departed", |stop| departed.run(stop));
     tasks.spawn("scheduler.raft-succession", |stop| SuccessionTask::new(node).run(stop));
     // Other members only accept connections with a certificate.
-    tasks.spawn("scheduler.raft-membership", |stop| async move {
-        if peers.wait_for_certificate(&stop).await? { membership.run(stop).await } else { Ok(()) }
-    });
+    tasks.spawn("scheduler.raft-membership", |stop| peers.when_ready(stop.clone(), membership.run(stop)));
 }

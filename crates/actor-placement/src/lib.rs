@@ -10,6 +10,24 @@
 //! | `placement.readers` | readers of streams | sidecars | hub | stop |
 //! | `placement.links` | links of followers | followers | hub | stop |
 //! | `placement.uplink` | the link to the leader | the leader | hub | stop |
+//!
+//! # Example
+//!
+//! The first host of a namespace starts a round:
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use actor_placement::core::{Command, Dissemination, Event, Host, Moment, Order, Settings, SidecarVersion, StreamId};
+//!
+//! let mut namespace = Dissemination::new(Settings::default());
+//! let stream = StreamId { replica: 1, seq: 1 };
+//! let entities = vec!["Cart".into()];
+//! let host = Host { name: "10.0.0.5:50002".into(), id: "shop".into(), port: 0, api_level: 20, entities };
+//! let opened = Event::Opened { stream, host, sidecar_version: SidecarVersion::V117 };
+//! let commands = namespace.step(Moment::at(Duration::from_secs(1)), opened);
+//! assert_eq!(commands, [Command::Send { streams: vec![stream], order: Order::Lock(1) }]);
+//! ```
 
 #![allow(missing_docs, reason = "most items are public only for tests and simulations")]
 
@@ -26,13 +44,12 @@ mod readers;
 pub mod status;
 pub mod wire;
 
-use axum::Router;
-use identity::{Security, SpiffeId};
+use raft::Credentials;
 use runtime::TaskSet;
 
 use crate::grpc::{PlacementService, ServiceOptions};
 use crate::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
-use crate::link::{LinksTask, UplinkTask};
+use crate::link::{Links, LinksTask, UplinkTask};
 use crate::member::{Member, node_id};
 
 /// The running hub of one replica. Clones share it.
@@ -42,7 +59,7 @@ pub struct Placement {
     /// For the ports of sidecars.
     pub service: PlacementService,
     /// For the Raft port.
-    pub links: Router,
+    pub links: Links,
     member: Member,
 }
 
@@ -57,12 +74,12 @@ impl Placement {
         let options = ServiceOptions { node: member.name().to_owned(), replica: node_id(member.name()), mtls };
         let (service, readers) = PlacementService::new(options, hub.clone(), refused);
         tasks.spawn("placement.readers", |stop| readers.run(stop));
-        Self { hub, service, links: links.routes(), member }
+        Self { hub, service, links, member }
     }
 
-    /// Lets this replica carry streams while another one leads. That one must have the SPIFFE ID `identity`.
-    pub fn follow(&self, tasks: &mut TaskSet, security: Security, identity: SpiffeId) {
-        let uplink = UplinkTask::new(self.member.node().clone(), security, identity, self.hub.clone());
+    /// Lets this replica carry streams while another one leads.
+    pub fn follow(&self, tasks: &mut TaskSet, peers: Credentials) {
+        let uplink = UplinkTask::new(self.member.node().clone(), peers, self.hub.clone());
         tasks.spawn("placement.uplink", |stop| uplink.run(stop));
     }
 

@@ -7,14 +7,14 @@
 //!
 //! | part | side |
 //! |---|---|
-//! | [`messages`](crate::hub::messages) | both: messages and their encoding |
+//! | [`messages`](crate::hub::messages) | both: converts the messages of `links.proto` |
 //! | [`UplinkTask`] | follower: connects to the leader |
 //! | [`LinksTask`] | leader: reads the links of all followers |
 
 mod server;
 mod uplink;
 
-pub use server::{Links, LinksTask, PATH};
+pub use server::{Links, LinksTask};
 pub use uplink::UplinkTask;
 
 /// Unsent messages of a follower, after which it closes the link.

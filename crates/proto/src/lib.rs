@@ -21,6 +21,11 @@ pub mod placement {
     pub mod v1 {
         tonic::include_proto!("dapr.proto.placement.v1");
     }
+
+    /// Messages between the replicas that place actors: `daprcp.placement.raft.v1`.
+    pub mod links {
+        tonic::include_proto!("daprcp.placement.raft.v1");
+    }
 }
 
 /// Jobs and reminders: `dapr.proto.scheduler.v1`.

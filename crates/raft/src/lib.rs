@@ -18,15 +18,71 @@
 //! | `compaction`, `format_guard` | for a [`Durable`] state: checkpoints and purges; no member below the format |
 //! | `snapshot`, `incoming_snapshot`, `incoming_checkpoint` | snapshots on their way between members |
 //! | `transport`, `network`, `server`, `service` | the Raft port. Each request names cluster and member |
+//! | [`args`], [`Credentials`] | flags of a replicated service; mTLS between its members |
 //! | `local_node`, `addresses`, `discovery` | identity of this node; addresses of the others, also without DNS |
 //! | `openraft_runtime`, `random`, [`Suspension`] | tokio for openraft, in which a simulation can seed and suspend |
+//!
+//! # Example
+//!
+//! A single member that counts its records, with its log in memory:
+//!
+//! ```
+//! use std::sync::Arc;
+//! use std::time::Duration;
+//!
+//! use raft::{Application, Channels, Discovery, Leadership, Member, Node, Options, Shrinking, Store};
+//! use runtime::{BoxError, TaskSet};
+//!
+//! #[derive(Clone, Default)]
+//! struct Count(u64);
+//!
+//! impl Application for Count {
+//!     fn apply(&mut self, _record: &[u8]) -> Result<(), BoxError> {
+//!         self.0 += 1;
+//!         Ok(())
+//!     }
+//!     fn save(&self) -> Vec<u8> {
+//!         self.0.to_be_bytes().into()
+//!     }
+//!     fn restore(saved: &[u8]) -> Result<Self, BoxError> {
+//!         Ok(Self(u64::from_be_bytes(saved.try_into()?)))
+//!     }
+//! }
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), BoxError> {
+//! let me = Member { name: "first".into(), address: "127.0.0.1:0".into() };
+//! let options = Options {
+//!     members: [(me.name.clone(), me.address.clone())].into(),
+//!     me,
+//!     discovery: Discovery::default(),
+//!     shrinking: Shrinking::WhenUnlisted,
+//!     founding_delay: Duration::ZERO,
+//!     force_new_cluster: false,
+//!     snapshot_after: None,
+//! };
+//! let transport = Channels::new(identity::Security::Plaintext, "spiffe://localhost/ns/default/counter".parse()?);
+//! let (node, machine, parts) = Node::start::<Count>(options, Store::open(None)?, Arc::new(transport)).await?;
+//! // With further members, run the other parts too, and `serve` the service.
+//! let mut tasks = TaskSet::new();
+//! tasks.spawn("leadership", |stop| parts.leadership.run(stop));
+//! tasks.spawn("membership", |stop| parts.membership.run(stop));
+//!
+//! node.leadership().wait_for(|now| matches!(now, Leadership::Leading { .. })).await?;
+//! node.propose("a record".into()).await?;
+//! assert_eq!(machine.with(|count| count.0), 1);
+//! # Ok(())
+//! # }
+//! ```
 #![allow(clippy::result_large_err, reason = "openraft's storage errors are that large, and rare")]
 
 mod addresses;
+pub mod args;
 mod candidacy;
 mod codec;
 mod compaction;
 pub mod core;
+mod credentials;
 mod departed;
 mod discovery;
 mod durable;
@@ -63,6 +119,7 @@ use std::time::Duration;
 pub use self::core::LogLimits;
 pub use addresses::Members;
 pub use candidacy::CandidacyTask;
+pub use credentials::Credentials;
 pub use departed::DepartedTask;
 pub use durable::{Durable, Incoming, Parts, Task};
 pub use leadership::{Leadership, LeadershipTask, Status};

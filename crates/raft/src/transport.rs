@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use identity::client::{AddressError, Connector, endpoint};
+use identity::client::{AddressError, endpoint};
 use identity::{Security, SpiffeId};
 use parking_lot::Mutex;
 use proto::raft::v1 as wire;
@@ -14,13 +14,8 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::MAX_MESSAGE;
+use crate::credentials::Credentials;
 
-/// Interval of HTTP/2 PINGs. A machine that lost power closes no connection, and without PINGs the kernel would wait
-/// for a quarter of an hour.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
-const PING_LIMIT: Duration = Duration::from_secs(2);
-/// Members in the same Kubernetes cluster accept connections within milliseconds.
-const DIAL_LIMIT: Duration = Duration::from_secs(1);
 /// A channel that was not used for so long is closed when another one is opened: its member has moved.
 const UNUSED_LIMIT: Duration = Duration::from_mins(1);
 
@@ -47,8 +42,7 @@ pub fn peer_address(text: &str) -> Result<String, AddressError> {
 
 /// Transport over gRPC, with one channel for each address.
 pub struct Channels {
-    security: Security,
-    identity: SpiffeId,
+    credentials: Credentials,
     /// With the time of the last use.
     open: Mutex<HashMap<String, (RaftClient<Channel>, Instant)>>,
 }
@@ -56,7 +50,7 @@ pub struct Channels {
 impl Channels {
     /// Members must have the SPIFFE ID `identity`, unless mTLS is off.
     pub fn new(security: Security, identity: SpiffeId) -> Self {
-        Self { security, identity, open: Mutex::default() }
+        Self { credentials: Credentials { security, identity }, open: Mutex::default() }
     }
 
     /// Returns the client for `address`, which connects when it is used. There is one client for each address of a
@@ -74,14 +68,7 @@ impl Channels {
     }
 
     fn new_client(&self, address: &str) -> Result<RaftClient<Channel>, Status> {
-        let endpoint = endpoint(address).map_err(|e| Status::unavailable(e.to_string()))?;
-        let endpoint = endpoint
-            .connect_timeout(DIAL_LIMIT)
-            .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_LIMIT)
-            .keep_alive_while_idle(true);
-        let connector = Connector::new(self.security.client(self.identity.clone()));
-        let client = RaftClient::new(endpoint.connect_with_connector_lazy(connector));
+        let client = RaftClient::new(self.credentials.channel(address)?);
         Ok(client.max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE))
     }
 }
@@ -98,6 +85,8 @@ impl Transport for Channels {
     }
 
     fn ready(&self) -> BoxFuture<'_, Result<(), Status>> {
-        Box::pin(async { self.security.ready().await.map_err(|error| Status::unavailable(error.to_string())) })
+        Box::pin(async {
+            self.credentials.security.ready().await.map_err(|error| Status::unavailable(error.to_string()))
+        })
     }
 }

@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
-use identity::{Security, SpiffeId, client};
+use identity::client;
 use rand_08::Rng;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 
+use crate::credentials::Credentials;
 use crate::node::Node;
 
 /// Interval of checks whether the leader is still the same. Streams of sidecars wait for a new leader.
@@ -60,15 +61,14 @@ pub struct Uplink<M> {
 /// Keeps a connection to the leader while another member leads.
 pub struct UplinkTask<F> {
     node: Node,
-    security: Security,
-    identity: SpiffeId,
+    credentials: Credentials,
     follower: F,
 }
 
 impl<F: Follower> UplinkTask<F> {
-    /// The leader must have the SPIFFE ID `identity`, unless mTLS is off.
-    pub fn new(node: Node, security: Security, identity: SpiffeId, follower: F) -> Self {
-        Self { node, security, identity, follower }
+    /// Connects only once it [runs](Self::run).
+    pub fn new(node: Node, credentials: Credentials, follower: F) -> Self {
+        Self { node, credentials, follower }
     }
 
     /// Runs until stopped. Fails only if the identity task ends before there is an SVID.
@@ -76,7 +76,7 @@ impl<F: Follower> UplinkTask<F> {
         tokio::select! {
             biased;
             () = stop.cancelled() => return Ok(()),
-            ready = self.security.ready() => ready?,
+            ready = self.credentials.security.ready() => ready?,
         }
         let mut number = 0;
         loop {
@@ -102,7 +102,8 @@ impl<F: Follower> UplinkTask<F> {
     /// Connects to the leader, and passes its messages on until the connection ends or another member leads.
     async fn connect(&self, number: u64, leader: &str) -> Result<(), Status> {
         // Raft has its own connection, so that these messages do not delay heartbeats.
-        let channel = client::channel(leader, self.security.client(self.identity.clone()));
+        let Credentials { security, identity } = &self.credentials;
+        let channel = client::channel(leader, security.client(identity.clone()));
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         let (to_leader, queue) = mpsc::channel(F::CAPACITY);
         let dial = async {

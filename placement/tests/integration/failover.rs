@@ -63,10 +63,7 @@ fn a_replica_is_lost_while_a_table_is_being_sent() {
     world.settle(&[1, 2], &[0, 1]);
     assert_eq!(world.machine.counts().held, 0);
     // Several changes in quick succession share a round.
-    (0..4).for_each(|_| {
-        world.pass_time();
-        world.settle(&[1, 2], &[0, 1]);
-    });
+    world.continue_for(4, &[1, 2], &[0, 1]);
     assert!((0..ACTORS).any(|actor| world.sidecars[1].runs(actor)));
     world.heal();
 }
@@ -86,10 +83,7 @@ fn an_isolated_replica_ends_its_streams_before_their_actors_move() {
     let mut world = second_table_is_being_replicated();
     world.settle(&[1, 2], &[0, 1]);
     world.break_link(1);
-    for _ in 0..60 {
-        world.pass_time();
-        world.settle(&[2], &[1]);
-    }
+    world.continue_for(60, &[2], &[1]);
     assert!(world.sidecars[0].stream.is_none());
     assert!((0..ACTORS).all(|actor| world.sidecars[1].runs(actor)));
     world.heal();
@@ -119,24 +113,15 @@ fn the_late_end_of_an_older_stream_does_not_end_the_hold_for_a_newer_one() {
     let mut world = World::new();
     world.connect(0, 1);
     world.connect(1, 0);
-    for _ in 0..8 {
-        world.pass_time();
-        world.settle(&[0, 1, 2], &[0, 1]);
-    }
+    world.continue_for(8, &[0, 1, 2], &[0, 1]);
     world.break_link(1);
     world.stop(0);
     world.connect(0, 2);
-    for _ in 0..8 {
-        world.pass_time();
-        world.settle(&[0, 2], &[0, 1]);
-    }
+    world.continue_for(8, &[0, 2], &[0, 1]);
     assert!((0..ACTORS).any(|actor| world.sidecars[0].runs(actor)));
     world.kill(2, true);
     world.relink(1);
-    for _ in 0..6 {
-        world.pass_time();
-        world.settle(&[0, 1], &[1]);
-    }
+    world.continue_for(6, &[0, 1], &[1]);
     assert!((0..ACTORS).any(|actor| world.sidecars[0].runs(actor)), "its turns are not over yet");
     world.heal();
 }
@@ -147,10 +132,7 @@ fn a_new_leader_does_not_take_the_end_of_an_old_stream_for_the_end_of_the_host()
     let mut world = World::new();
     world.connect(0, 1);
     world.connect(1, 1);
-    for _ in 0..8 {
-        world.pass_time();
-        world.settle(&[1], &[0, 1]);
-    }
+    world.continue_for(8, &[1], &[0, 1]);
     world.break_link(1);
     world.stop(0);
     world.connect(0, 2);
@@ -174,10 +156,7 @@ fn a_host_that_left_before_the_leader_changed_twice_is_not_held_for_long() {
     let mut world = World::new();
     world.connect(0, 1);
     world.connect(1, 2);
-    for _ in 0..8 {
-        world.pass_time();
-        world.settle(&[1, 2], &[0, 1]);
-    }
+    world.continue_for(8, &[1, 2], &[0, 1]);
     world.happen(&Op::StepDown);
     world.stop(0);
     (0..2).for_each(|_| world.pass_time());
@@ -188,10 +167,7 @@ fn a_host_that_left_before_the_leader_changed_twice_is_not_held_for_long() {
     world.elect(0);
     world.relink(1);
     world.relink(2);
-    for _ in 0..8 {
-        world.pass_time();
-        world.settle(&[1, 2], &[1]);
-    }
+    world.continue_for(8, &[1, 2], &[1]);
     assert!((0..ACTORS).all(|actor| world.sidecars[1].runs(actor)));
     world.heal();
 }

@@ -6,16 +6,17 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::{RecvStream, SendStream};
+use identity::PeerRule;
 use prost::Message;
 use proto::placement::v1::Host;
 use rustls::ClientConfig;
+use testkit::sentry::Sentry;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use crate::ONE_CLUSTER;
 use crate::support::process::Process;
-use crate::support::sentry::{Sentry, channel};
 use crate::support::{self, Stream, says};
 
 const HOSTILE: &str = "spiffe://public/ns/hostile/app";
@@ -87,11 +88,12 @@ async fn incomplete_messages_on_all_streams_of_a_pod_use_little_memory() {
     let _alone = ONE_CLUSTER.lock().await;
     let sentry = Sentry::start().await;
     let placement = Process::start(&sentry.flags()).await;
-    let honest =
-        || Stream::over(channel(placement.address.port(), Some(sentry.client(HONEST))), says::v117("app", &["a"]));
+    let honest = || {
+        Stream::over(sentry.channel(placement.address.port(), HONEST, PeerRule::AnySpiffeId), says::v117("app", &["a"]))
+    };
     let mut first = testkit::wait_until("placement leads", support::DEADLINE, || async { honest().await.ok() }).await;
     first.expect("lock").await;
-    let tls = sentry.client(HOSTILE);
+    let tls = identity::tls::client_mtls(sentry.ca.svid(HOSTILE), sentry.ca.anchors(), PeerRule::AnySpiffeId);
     let mut held = Vec::new();
     while let Some(more) = hold(placement.address, Arc::clone(&tls), held.len()).await {
         held.push(more);

@@ -6,8 +6,8 @@ use actor_placement::core::RoundSummary;
 use actor_placement::metrics::{Metrics, OfReason, OfReplica, OfSidecarVersion};
 use grpc_server::Admission;
 use placement::log_metrics::{Log, LogFile};
-use placement::raft::Work;
 use prometheus_client::registry::Registry;
+use raft::Work;
 
 #[test]
 fn metric_names_and_labels_are_as_recorded() {

@@ -1,24 +1,26 @@
 //! Placement with mTLS: which clients are accepted, its own certificate, elections, and the first table of a 1.18
 //! sidecar.
 
-use std::future::poll_fn;
-
+use identity::{PeerRule, client, tls};
 use placement::args::Environment;
 use proto::placement::v1::{Host, PlacementOrder};
 use rustls::pki_types::ServerName;
+use testkit::sentry::Sentry;
 use testkit::{free_port, wait_until};
 use tokio::net::TcpStream;
-use tonic::codegen::{Service as _, http};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::support::sentry::{PLACEMENT, Sentry, channel};
 use crate::support::{DEADLINE, Server, Stream, hosts_of, says};
 
 /// The object identifier of Ed25519 keys.
 const ED25519: &str = "1.3.101.112";
 const APP: &str = "spiffe://public/ns/default/app";
+
+/// Clients accept only placement's SPIFFE ID.
+fn placement() -> PeerRule {
+    PeerRule::Exactly("spiffe://localhost/ns/default/dapr-placement".parse().expect("a SPIFFE ID"))
+}
 
 fn app() -> Host {
     Host { name: "10.0.0.1:50002".into(), ..says::v117("app", &["a"]) }
@@ -33,7 +35,7 @@ async fn secured() -> (Sentry, Server) {
 
 /// Opens a stream and waits for its first order.
 async fn opened(sentry: &Sentry, server: &Server, first: Host) -> Result<(Stream, PlacementOrder), Status> {
-    let channel = channel(server.placement.address.port(), Some(sentry.client(APP)));
+    let channel = sentry.channel(server.placement.address.port(), APP, placement());
     let mut stream = Stream::over(channel, first).await?;
     let order = stream.next().await?;
     assert_eq!(order.operation, "lock");
@@ -75,32 +77,13 @@ async fn a_sidecar_with_another_identity_than_its_certificate_is_refused() {
     }
 }
 
-/// The status in the headers of the answer to a request without a message; `Err` if the connection is refused.
-async fn call(mut channel: Channel, path: &str) -> Result<Option<Code>, tonic::transport::Error> {
-    let request = http::Request::post(path).header("content-type", "application/grpc");
-    poll_fn(|context| channel.poll_ready(context)).await?;
-    let response = channel.call(request.body(tonic::body::Body::empty()).expect("a request")).await?;
-    Ok(Status::from_header_map(response.headers()).map(|status| status.code()))
-}
-
-/// These methods trust their caller.
 #[tokio::test]
 async fn no_sidecar_reaches_an_rpc_of_the_replicas() {
     let (sentry, raft) = (Sentry::start().await, free_port());
     let (flags, cluster) = (sentry.flags(), format!("--initial-cluster=p=127.0.0.1:{raft}"));
     let [tls, anchors, address] = flags.each_ref().map(String::as_str);
     let server = Server::start(&["--id=p", &cluster, tls, anchors, address]).await;
-    let connect = |port, id| channel(port, Some(sentry.client(id)));
-    wait_until("a replica is answered", DEADLINE, || async { call(connect(raft, PLACEMENT), "/").await.ok() }).await;
-    for rpc in testkit::rpcs::all() {
-        for id in [APP, "spiffe://localhost/ns/other/dapr-placement", "spiffe://public/ns/default/dapr-placement"] {
-            assert!(call(connect(raft, id), &rpc.path).await.is_err(), "{id} reaches {}", rpc.path);
-        }
-        if rpc.service != "Placement" {
-            let answer = call(connect(server.placement.address.port(), APP), &rpc.path).await;
-            assert_eq!(answer.expect("an answer"), Some(Code::Unimplemented), "{}", rpc.path);
-        }
-    }
+    sentry.assert_ports_are_apart("dapr-placement", "Placement", raft, server.placement.address.port()).await;
 }
 
 #[tokio::test]
@@ -114,9 +97,9 @@ async fn a_stream_that_changes_its_identity_is_ended() {
 #[tokio::test]
 async fn a_client_without_a_certificate_is_refused() {
     let (sentry, server) = secured().await;
-    let port = server.placement.address.port();
-    for tls in [Some(sentry.anonymous()), None] {
-        let stream = Stream::over(channel(port, tls), app()).await;
+    for tls in [Some(tls::client_anonymous(sentry.ca.anchors(), placement())), None] {
+        let channel = client::channel(&server.placement.address.to_string(), tls).expect("an address");
+        let stream = Stream::over(channel, app()).await;
         assert!(stream.is_err(), "it was accepted");
     }
 }
@@ -124,8 +107,8 @@ async fn a_client_without_a_certificate_is_refused() {
 #[tokio::test]
 async fn the_serving_certificate_has_an_ed25519_key() {
     let (sentry, server) = secured().await;
-    // The client accepts only placement's SPIFFE ID.
-    let connector = tokio_rustls::TlsConnector::from(sentry.client(APP));
+    let connector =
+        tokio_rustls::TlsConnector::from(tls::client_mtls(sentry.ca.svid(APP), sentry.ca.anchors(), placement()));
     let tcp = TcpStream::connect(server.placement.address).await.expect("it listens");
     let name = ServerName::try_from("placement").expect("a name");
     let tls = connector.connect(name, tcp).await.expect("a handshake");
@@ -147,7 +130,7 @@ async fn elect(sentry: &Sentry, environment: &Environment) {
         servers.push(Server::start_in(environment, &[&id, &cluster, tls, anchors, address]).await);
     }
     wait_until("one leader of three", 2 * DEADLINE, || async {
-        let all = servers.iter().map(|server| server.placement.replica.status());
+        let all = servers.iter().map(|server| server.placement.replica.node().status());
         let whole = all.into_iter().all(|status| status.voters == 3 && status.leader.is_some());
         (whole && servers.iter().filter(|server| server.leads()).count() == 1).then_some(())
     })
@@ -163,7 +146,9 @@ async fn three_replicas_with_certificates_elect_a_leader() {
 #[tokio::test]
 async fn three_replicas_whose_tokens_are_in_a_file_elect_a_leader() {
     let sentry = Sentry::start().await;
-    let token_file = Some(sentry.token_file("a token"));
-    elect(&sentry, &Environment { token_file, ..Environment::default() }).await;
+    let (token, mut environment) = (tempfile::NamedTempFile::new().expect("a file"), Environment::default());
+    std::fs::write(&token, "a token").expect("a file");
+    environment.identity.token_file = Some(token.path().display().to_string());
+    elect(&sentry, &environment).await;
     assert_eq!(sentry.tokens(), ["a token"; 3]);
 }

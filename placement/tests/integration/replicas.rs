@@ -290,7 +290,7 @@ async fn a_cluster_grows_from_three_to_five_and_shrinks_to_one() {
     let leave = async |index: usize| {
         let replica = cluster.server(index).placement.replica.clone();
         replica.hand_over().await;
-        replica.leave().await;
+        replica.node().leave().await;
     };
     tokio::join!(leave(1), leave(2), leave(3), leave(4));
     for index in 1..5 {

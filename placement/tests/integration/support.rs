@@ -3,7 +3,6 @@
 pub mod cluster;
 pub mod namespace;
 pub mod process;
-pub mod sentry;
 
 use std::time::Duration;
 
@@ -86,7 +85,7 @@ impl Server {
     /// Ends like a lost process: without handing over, with closed sockets.
     pub async fn kill(self) {
         self.placement.tasks.stop_token().cancel();
-        self.placement.replica.shutdown().await;
+        self.placement.replica.node().shutdown().await;
         drop(self.placement);
     }
 }

@@ -125,7 +125,7 @@ const ALL: [(&str, Make); 9] = [
 ];
 
 fn play(seed: u64, fault: Fault, chaos: Chaos) -> (Violations, Vec<Noted>) {
-    placement::raft::seed_thread(seed);
+    raft::seed_thread(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(async {
         let mut cluster = Cluster::start(seed, fault, chaos);

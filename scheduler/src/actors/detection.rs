@@ -12,6 +12,7 @@ use informer::{Collection, Event, Informer, Object};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ApiResource;
 use proto::placement::v1::placement_client::PlacementClient;
+use raft::Credentials;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -22,7 +23,6 @@ use super::ring_port::SERVED_BY_SCHEDULER;
 use crate::args::Config;
 use crate::clock;
 use crate::core::{Offer, OfferState, Presence, Sighting};
-use crate::peers::Peers;
 
 /// Selects the pods of a placement service, also those of upstream's.
 const PODS: &str = "app=dapr-placement-server";
@@ -40,7 +40,7 @@ pub enum Source {
 }
 
 impl Source {
-    pub async fn new(config: &Config, peers: Peers, sidecars: Sidecars) -> Result<Self, BoxError> {
+    pub async fn new(config: &Config, peers: Credentials, sidecars: Sidecars) -> Result<Self, BoxError> {
         let (trust_domain, namespace) = (config.identity.trust_domain(), config.identity.namespace());
         let Some(kube) = &config.kube else {
             let identity =
@@ -55,10 +55,14 @@ impl Source {
     /// Keeps the state of `offer` up to date.
     pub async fn run(self, offer: watch::Sender<Offer>, stop: CancellationToken) -> Result<(), BoxError> {
         match self {
-            Self::Addresses(prober) if prober.peers.wait_for_certificate(&stop).await? => {
-                stop.run_until_cancelled(follow(&offer, prober)).await;
+            Self::Addresses(prober) => {
+                let peers = prober.peers.clone();
+                let look = async {
+                    stop.run_until_cancelled(follow(&offer, prober)).await;
+                    Ok(())
+                };
+                peers.when_ready(stop.clone(), look).await?;
             }
-            Self::Addresses(_) => {}
             Self::Pods(informer) => {
                 let (seen, sightings) = watch::channel(Sighting::Unknown);
                 let mut pods = BTreeSet::new();
@@ -122,7 +126,7 @@ impl Lookout for watch::Receiver<Sighting> {
 }
 
 pub struct Prober {
-    peers: Peers,
+    peers: Credentials,
     /// SPIFFE ID of a placement service.
     identity: SpiffeId,
     sidecars: Sidecars,

@@ -34,7 +34,7 @@ impl RingPort {
     pub fn new(config: &Config, port: u16, service: RingService) -> Self {
         let app_id = ControlPlaneService::Placement.app_id();
         let workload = config.workload.clone().map(|own| WorkloadOptions { app_id, ..own });
-        Self { address: config.listen_address.clone(), port, workload, service }
+        Self { address: config.listen.listen_address.clone(), port, workload, service }
     }
 
     /// A refusal of sentry delays only this port. During an upgrade an earlier sentry may answer.

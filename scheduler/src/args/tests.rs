@@ -17,7 +17,10 @@ fn refused(arguments: &[&str]) -> String {
 #[test]
 fn without_flags_it_is_a_plaintext_single_replica() {
     let config = config(&[]).unwrap();
-    assert_eq!((config.port, config.healthz_port, config.metrics_port), (50006, 8080, Some(9090)));
+    assert_eq!(
+        (config.port, config.listen.health.healthz_port, config.listen.metrics_port()),
+        (50006, 8080, Some(9090))
+    );
     let StoreOptions { members, folder, quotas, max_job_size, snapshot_after, .. } = config.store;
     assert_eq!(members, Members::from([("dapr-scheduler-server-0".into(), "localhost:2380".into())]));
     assert_eq!(folder, PathBuf::from("./data/default-dapr-scheduler-server-0"));
@@ -79,7 +82,8 @@ fn only_the_named_replica_is_forced_to_found_a_cluster() {
 #[test]
 fn in_kubernetes_root_must_be_allowed() {
     let is_allowed = |mode: &str, root_allowed| {
-        let environment = Environment { root_allowed, ..Environment::default() };
+        let mut environment = Environment::default();
+        environment.identity.root_allowed = root_allowed;
         parsed(&[&format!("--mode={mode}")]).into_config(&environment).unwrap().root_allowed
     };
     assert!(is_allowed("standalone", false) && is_allowed("kubernetes", true));
@@ -126,7 +130,8 @@ fn the_charts_arguments_are_accepted() {
         "--mode=kubernetes",
         "--workers=2048",
     ];
-    let environment = Environment { namespace: Some("dapr-system".into()), ..Environment::default() };
+    let mut environment = Environment::default();
+    environment.identity.namespace = Some("dapr-system".into());
     let config = parsed(&rendered).into_config(&environment).unwrap();
     assert_eq!(config.identity.to_string(), "spiffe://cluster.local/ns/dapr-system/dapr-scheduler");
     assert_eq!((config.store.members.len(), config.store.quotas.total), (3, 64 << 20));

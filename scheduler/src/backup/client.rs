@@ -2,16 +2,15 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::{StreamExt as _, future};
 use identity::client::{Connector, endpoint};
-use identity::workload::{AnchorSource, Host, SentryAccess, TokenSource, WorkloadOptions};
-use identity::{ControlPlaneService, Namespace, Security, SpiffeId, TrustDomain};
+use identity::{ControlPlaneService, Security};
 use proto::jobs::v1::backups_client::BackupsClient;
 use proto::jobs::v1::{Restored, SaveBackup};
+use raft::args::{IdentityArgs, IdentityEnvironment};
 use runtime::{BoxError, CancellationToken};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -20,7 +19,6 @@ use tonic::{Code, Status};
 
 use super::chunks::{self, CHUNK, STALL_LIMIT};
 use super::file;
-use crate::args::Environment;
 
 /// How long connections are tried, and the pause between two. Network policies may admit a new pod only after seconds.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
@@ -37,21 +35,9 @@ pub struct Connection {
     /// Any replica: its port for `dapr scheduler`, or its port for other replicas.
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2379")]
     address: String,
-    /// Use mTLS with the scheduler's identity, which its port for other replicas may require.
-    #[arg(long)]
-    tls_enabled: bool,
-    /// Trust domain of the control plane.
-    #[arg(long, value_name = "DOMAIN", default_value = "localhost")]
-    trust_domain: String,
-    /// File with the trust anchors.
-    #[arg(long, value_name = "FILE", default_value = "/var/run/secrets/dapr.io/tls/ca.crt")]
-    trust_anchors_file: PathBuf,
-    /// host:port of sentry; by default the one in the namespace `NAMESPACE`.
-    #[arg(long, value_name = "ADDRESS", default_value = "")]
-    sentry_address: String,
-    /// With kubernetes, the pod's token proves the identity to sentry.
-    #[arg(long, value_name = "MODE", default_value = "standalone", value_parser = ["standalone", "kubernetes"])]
-    mode: String,
+    /// Those of the scheduler, whose port for other replicas may require its certificate.
+    #[command(flatten)]
+    identity: IdentityArgs,
 }
 
 pub struct Client(BackupsClient<Channel>);
@@ -59,31 +45,18 @@ pub struct Client(BackupsClient<Channel>);
 impl Connection {
     /// Runs `call` with a client, and keeps its certificate valid meanwhile.
     pub async fn with_client<T>(&self, call: impl AsyncFnOnce(Client) -> Result<T, BoxError>) -> Result<T, BoxError> {
-        let environment = Environment::read();
-        let namespace = Namespace::parse(environment.namespace.as_deref().unwrap_or("default"))?;
-        let domain = TrustDomain::parse(&self.trust_domain)?;
-        let service = ControlPlaneService::Scheduler;
-        let sentry = self.tls_enabled.then(|| self.sentry(&environment)).transpose()?;
-        let own = |sentry| WorkloadOptions::control_plane(service, domain.clone(), namespace.clone(), sentry);
-        let (security, renewal) = Security::start(sentry.map(own))?;
+        let (identity, workload) =
+            self.identity.resolve(ControlPlaneService::Scheduler, &IdentityEnvironment::read())?;
+        let (security, renewal) = Security::start(workload)?;
         let work = async {
             timeout(CERTIFICATE_LIMIT, security.ready()).await.map_err(|_| "sentry has issued no certificate")??;
-            let connector = Connector::new(security.client(SpiffeId::control_plane(domain, namespace, service)));
+            let connector = Connector::new(security.client(identity));
             call(self.connect(connector).await?).await
         };
         tokio::select! {
             outcome = work => outcome,
             Err(error) = renewal.run(CancellationToken::new()) => Err(error.into()),
         }
-    }
-
-    fn sentry(&self, environment: &Environment) -> Result<SentryAccess, BoxError> {
-        let host = if self.mode == "kubernetes" { Host::Kubernetes } else { Host::Standalone };
-        Ok(SentryAccess {
-            address: self.sentry_address.clone(),
-            trust_anchors: AnchorSource::File(self.trust_anchors_file.clone()),
-            token: TokenSource::choose(host, environment.token_file.as_deref())?,
-        })
     }
 
     async fn connect(&self, connector: Connector) -> Result<Client, BoxError> {

@@ -2,7 +2,8 @@
 //!
 //! After each change, every sidecar closes all its connections and opens new ones. So the list changes rarely: a
 //! replica that reconnects within [`GRACE`] stays in it. But if it has restarted,
-//! [some sidecars](needs_repeats) need the same list again.
+//! [some sidecars](needs_repeats) need the same list again. A replica whose address ends with it
+//! [withdraws](Hosts::withdraw) before it stops.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,6 +106,11 @@ impl Hosts {
         Self { published, last_seen, configured, started: now }
     }
 
+    /// The next update does not wait for the replica with this address to return.
+    pub fn withdraw(&mut self, address: &str) {
+        self.last_seen.remove(address);
+    }
+
     /// Updates the list with the connected replicas. Returns it if it changed.
     pub fn update(
         &mut self,
@@ -163,6 +169,15 @@ mod tests {
         assert_eq!(hosts.update(list(&["a", "b"]), at(1950)), None);
         assert_eq!(hosts.update(list(&["a"]), at(3900)), None);
         assert_eq!(hosts.update(list(&["a"]), at(3950)), Some(&list(&["a"])));
+    }
+
+    #[test]
+    fn a_replica_that_withdraws_leaves_the_list_at_once_unless_it_is_the_last() {
+        let mut hosts = Hosts::new(list(&["a", "b"]), 2, at(0));
+        hosts.withdraw("b");
+        assert_eq!(hosts.update(list(&["a"]), at(1)), Some(&list(&["a"])));
+        hosts.withdraw("a");
+        assert_eq!(hosts.update(list(&[]), at(2)), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::scheduler::v1::{ScheduleJobRequest, ScheduleJobResponse};
-use raft::{Leadership, Node};
+use raft::{Credentials, Leadership, Node};
 use runtime::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,7 +20,6 @@ use tonic_prost::ProstCodec;
 use super::job_stream::JobStream;
 use crate::core::RequestId;
 use crate::job_store::JobStore;
-use crate::peers::Peers;
 use crate::status::Refusal;
 
 /// How long a request waits for a leader. An election takes a few seconds at most, and sidecars wait for 30 s.
@@ -47,7 +46,7 @@ pub struct LeaderClient {
     /// Used while this replica is the leader itself.
     jobs: JobStore,
     node: Node,
-    peers: Peers,
+    peers: Credentials,
     /// A connection takes a limited number of calls and bytes at a time, so each namespace has its own.
     channels: Arc<Mutex<Channels>>,
     /// The last stream for small jobs, which all namespaces share.
@@ -55,7 +54,7 @@ pub struct LeaderClient {
 }
 
 impl LeaderClient {
-    pub fn new(jobs: JobStore, node: Node, peers: Peers) -> Self {
+    pub fn new(jobs: JobStore, node: Node, peers: Credentials) -> Self {
         Self { jobs, node, peers, channels: Arc::default(), stream: Arc::default() }
     }
 
@@ -246,7 +245,7 @@ mod tests {
         let address = silent.local_addr().expect("an address").to_string();
         let (domain, namespace) = (TrustDomain::parse("td").expect("valid"), Namespace::parse("ns").expect("valid"));
         let identity = SpiffeId::control_plane(domain, namespace, ControlPlaneService::Scheduler);
-        let peers = Peers { security: Security::Plaintext, identity };
+        let peers = Credentials { security: Security::Plaintext, identity };
         let mut grpc = Grpc::new(peers.channel(&address).expect("an address"));
         grpc.ready().await.expect("it connects");
         let (path, codec) = (http::uri::PathAndQuery::from_static("/x/Y"), ProstCodec::default());

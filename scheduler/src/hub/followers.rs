@@ -25,6 +25,8 @@ struct Follower {
     connection: u64,
     address: Arc<str>,
     listed: Listed,
+    /// It stops, and does not want to be listed.
+    is_withdrawn: bool,
     /// `None` after a message did not fit in, because no message may be skipped.
     queue: Option<FollowerQueue>,
     is_congested: bool,
@@ -55,11 +57,12 @@ impl Followers {
     }
 
     pub fn insert(&mut self, connection: u64, hello: Hello, queue: FollowerQueue) {
-        let Hello { replica, address, generation, offer, streams: _ } = hello;
+        let Hello { replica, address, generation, offer, withdrawn, streams: _ } = hello;
         let follower = Follower {
             connection,
             address: address.into(),
             listed: Listed { generation, offer: messages::read_offer(offer) },
+            is_withdrawn: withdrawn,
             queue: Some(queue),
             is_congested: false,
             last_message: Instant::now(),
@@ -120,9 +123,17 @@ impl Followers {
         }
     }
 
-    /// The followers for the list of replicas.
-    pub fn addresses(&self) -> impl Iterator<Item = (Arc<str>, Listed)> {
-        self.connected.values().map(|follower| (follower.address.clone(), follower.listed.clone()))
+    pub fn set_withdrawn(&mut self, replica: u64, is_withdrawn: bool) {
+        if let Some(follower) = self.connected.get_mut(&replica) {
+            follower.is_withdrawn = is_withdrawn;
+        }
+    }
+
+    /// The address of each follower, and its entry in the list of replicas unless it has withdrawn.
+    pub fn addresses(&self) -> impl Iterator<Item = (&Arc<str>, Option<&Listed>)> {
+        self.connected
+            .values()
+            .map(|follower| (&follower.address, (!follower.is_withdrawn).then_some(&follower.listed)))
     }
 
     /// Delivers a job on a stream of a follower.

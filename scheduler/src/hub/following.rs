@@ -6,6 +6,7 @@
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{Delivery, Hello};
+use tokio::sync::oneshot;
 
 use super::Hub;
 use super::input::Uplink;
@@ -26,6 +27,7 @@ impl Hub {
             streams: self.streams.all().iter().map(|stream| stream.number).collect(),
             generation: self.listed.generation,
             offer: Some(messages::write_offer(&self.listed.offer)),
+            withdrawn: self.withdrawals.is_some(),
         })]);
         for event in self.tracker.report_all() {
             self.leader_link.send(messages::reports(&event));
@@ -40,6 +42,24 @@ impl Hub {
         if offer != self.listed.offer {
             self.leader_link.send([FollowerMessage::Offer(messages::write_offer(&offer))]);
             self.listed.offer = offer;
+        }
+    }
+
+    /// Asks the leader to take this replica out of the list. See [`HubHandle::withdraw`](super::HubHandle::withdraw).
+    pub(super) fn withdraw(&mut self, done: oneshot::Sender<()>) {
+        self.withdrawals.get_or_insert_default().push(done);
+        self.leader_link.send([FollowerMessage::Withdrawn(true)]);
+        self.check_withdrawal();
+    }
+
+    /// Sidecars close their streams here when they have got a list without this replica.
+    pub(super) fn check_withdrawal(&mut self) {
+        let Some(waiting) = &mut self.withdrawals else { return };
+        let list = &self.hosts.borrow().replicas;
+        let is_last = list.keys().all(|address| *address == self.parts.address);
+        if is_last || (!list.contains_key(&self.parts.address) && self.streams.all().is_empty()) {
+            // The callers wait until their senders are dropped.
+            waiting.clear();
         }
     }
 

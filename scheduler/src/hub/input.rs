@@ -70,6 +70,8 @@ pub enum Input {
     /// This replica is about to stop. The sender is dropped once no delivery is under way here, and the log contains
     /// all results.
     Drain(oneshot::Sender<()>),
+    /// See [`HubHandle::withdraw`]. The sender is dropped when that is done.
+    Withdraw(oneshot::Sender<()>),
     /// Closes all streams. The sender is dropped once the leader knows it.
     EndStreams(oneshot::Sender<()>),
     /// A follower has opened a connection to this replica.
@@ -157,16 +159,24 @@ impl HubHandle {
 
     /// Stops new deliveries on this replica, and returns when none is under way.
     pub async fn drain(&self) {
-        let (drained, wait) = oneshot::channel();
-        self.send(Input::Drain(drained)).await;
-        // The hub drops the sender when it is done, or when it stops.
-        drop(wait.await);
+        self.until_done(Input::Drain).await;
+    }
+
+    /// Takes this replica out of the list for sidecars, and returns when they have closed their streams here. The last
+    /// replica stays in the list, and returns at once.
+    pub async fn withdraw(&self) {
+        self.until_done(Input::Withdraw).await;
     }
 
     /// Closes all streams, and returns once the leader knows it. So the next leader does not wait for their end.
     pub async fn end_streams(&self) {
-        let (ended, wait) = oneshot::channel();
-        self.send(Input::EndStreams(ended)).await;
+        self.until_done(Input::EndStreams).await;
+    }
+
+    async fn until_done(&self, input: fn(oneshot::Sender<()>) -> Input) {
+        let (done, wait) = oneshot::channel();
+        self.send(input(done)).await;
+        // The hub drops the sender when it is done, or when it stops.
         drop(wait.await);
     }
 }

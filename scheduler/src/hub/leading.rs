@@ -118,7 +118,14 @@ impl Hub {
     /// Updates the list of replicas for all sidecars.
     pub(super) fn check_hosts(&mut self) {
         let Some(leader) = &mut self.leader else { return };
-        let present = self.followers.addresses().chain([(self.parts.address.clone(), self.listed.clone())]);
+        let own = (&self.parts.address, self.withdrawals.is_none().then_some(&self.listed));
+        let mut present = Vec::new();
+        for (address, listed) in self.followers.addresses().chain([own]) {
+            match listed {
+                Some(listed) => present.push((address.clone(), listed.clone())),
+                None => leader.hosts.withdraw(address),
+            }
+        }
         let known = self.hosts.borrow().clone();
         let replicas = leader.hosts.update(present, clock::read().uptime).unwrap_or(&known.replicas).clone();
         let ring_namespaces = self.parts.replica.machine.with(|state| state.actor_tables().ring_namespaces());
@@ -170,6 +177,7 @@ impl Hub {
                 self.followers.send(replica, LeaderMessage::Leads(asked));
             }
             FollowerMessage::Offer(offer) => self.followers.set_offer(replica, messages::read_offer(Some(offer))),
+            FollowerMessage::Withdrawn(is_withdrawn) => self.followers.set_withdrawn(replica, is_withdrawn),
             FollowerMessage::Hello(_) | FollowerMessage::Asked(_) => {}
             message => match self.read_event(replica, message) {
                 Ok(event) => self.step(event),
@@ -206,7 +214,8 @@ impl Hub {
             FollowerMessage::Hello(_)
             | FollowerMessage::Announced(_)
             | FollowerMessage::Asked(_)
-            | FollowerMessage::Offer(_) => Event::Tick,
+            | FollowerMessage::Offer(_)
+            | FollowerMessage::Withdrawn(_) => Event::Tick,
         })
     }
 

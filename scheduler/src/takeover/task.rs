@@ -11,7 +11,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use proto::jobs::v1::from_upstream::Part;
 use proto::jobs::v1::upstream_client::UpstreamClient;
 use proto::jobs::v1::{FromUpstream, LogEnd, ReadUpstream, UnusableJob};
-use raft::Member;
+use raft::{Credentials, Member};
 use runtime::{Backoff, BoxError, CancellationToken};
 use tonic::Status;
 
@@ -19,7 +19,6 @@ use super::folder::{Parts, UpstreamFolder};
 use crate::args::StoreOptions;
 use crate::codec;
 use crate::metrics::Metrics;
-use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::replicated_state::FORMAT_2;
 use crate::upkeep::raise_format;
@@ -45,7 +44,7 @@ pub struct TakeoverTask {
     /// The folder of this replica.
     pub folder: UpstreamFolder,
     pub options: StoreOptions,
-    pub peers: Peers,
+    pub peers: Credentials,
     pub metrics: Metrics,
 }
 

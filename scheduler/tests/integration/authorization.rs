@@ -1,26 +1,56 @@
 //! With mTLS an app can only act for itself, in every method.
 
-mod cluster;
-
-use std::future::poll_fn;
-
+use identity::PeerRule;
 use prost::Message as _;
+use proto::scheduler::v1::scheduler_client::SchedulerClient;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use proto::scheduler::v1::{
     ConcurrencyLimit, ConcurrencyLimitActor, DeleteByMetadataRequest, DeleteByNamePrefixRequest, DeleteJobRequest,
-    GetJobRequest, JobMetadata, ListJobsRequest, ScheduleJobRequest, WatchJobsRequestInitial, concurrency_limit,
-    job_target_metadata,
+    GetJobRequest, JobMetadata, ListJobsRequest, ScheduleJobRequest, WatchHostsRequest, WatchJobsRequestInitial,
+    concurrency_limit, job_target_metadata,
 };
-use tonic::codegen::Service as _;
+use testkit::sentry::Sentry;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use self::cluster::{Cluster, SCHEDULER};
 use crate::placement::{ActorHost, watch_jobs};
 use crate::server::Server;
 use crate::sidecar::{Sidecar, once};
 
 const BILLING: &str = "dapr.internal.ns.billing.workflow";
+
+/// A scheduler with mTLS, and its sentry.
+struct Cluster {
+    /// The port for other replicas.
+    peer_port: u16,
+    server: Server,
+    sentry: Sentry,
+}
+
+impl Cluster {
+    async fn start(more: &[&str]) -> Self {
+        let (sentry, peer_port) = (Sentry::start().await, testkit::free_port());
+        let members = format!("--etcd-initial-cluster=dapr-scheduler-server-0=https://127.0.0.1:{peer_port}");
+        let tls = sentry.flags();
+        let flags = [&tls.each_ref().map(String::as_str)[..], &[&members], more].concat();
+        Self { peer_port, server: Server::member(tempfile::tempdir().expect("a folder"), &flags).await, sentry }
+    }
+
+    /// The port for sidecars.
+    fn port(&self) -> u16 {
+        self.server.scheduler.address.port()
+    }
+
+    /// A connection with a certificate for the SPIFFE ID `id`.
+    fn channel(&self, port: u16, id: &str) -> Channel {
+        self.sentry.channel(port, id, PeerRule::AnySpiffeId)
+    }
+
+    fn sidecar(&self, namespace: &str, app_id: &str) -> Sidecar {
+        let channel = self.channel(self.port(), &format!("spiffe://public/ns/{namespace}/{app_id}"));
+        Sidecar { namespace: namespace.into(), app_id: app_id.into(), client: SchedulerClient::new(channel) }
+    }
+}
 
 async fn overwrite(sidecar: &mut Sidecar, metadata: &JobMetadata, name: &str) -> Result<(), Status> {
     let metadata = metadata.encode_to_vec().into();
@@ -71,7 +101,7 @@ async fn assert_refused(sidecar: &mut Sidecar, of: &JobMetadata, code: Code, tex
 
 #[tokio::test]
 async fn every_method_refuses_an_app_or_namespace_that_is_not_the_callers() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start(&[]).await;
     let mut sidecar = cluster.sidecar("ns", "app");
     for (namespace, app_id, code, text) in [
         ("ns", "other", Code::PermissionDenied, "identity does not match request"),
@@ -88,7 +118,7 @@ async fn every_method_refuses_an_app_or_namespace_that_is_not_the_callers() {
 
 #[tokio::test]
 async fn every_method_refuses_the_workflows_of_another_app() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start(&[]).await;
     let mut billing = cluster.sidecar("ns", "billing");
     let own = billing.reminders(BILLING, "1");
     for (method, answer) in answers(&mut billing, &own).await {
@@ -109,7 +139,7 @@ async fn every_method_refuses_the_workflows_of_another_app() {
 
 #[tokio::test]
 async fn no_app_hosts_actors_for_another_app_or_namespace() {
-    let cluster = Cluster::start_with(&["--placement-enabled", "--placement-port=0"]).await;
+    let cluster = Cluster::start(&["--placement-enabled", "--placement-port=0"]).await;
     let own = cluster.sidecar("ns", "shop");
     ActorHost::open(&own, "h1", &["dapr.internal.ns.shop.workflow"]).await;
     for (namespace, app_id, actor_type) in [("ns", "billing", "a"), ("other", "shop", "a"), ("ns", "shop", BILLING)] {
@@ -123,11 +153,15 @@ async fn no_app_hosts_actors_for_another_app_or_namespace() {
 #[tokio::test]
 async fn the_port_of_the_placement_service_is_closed_to_a_sidecar_of_1_19() {
     let port = testkit::free_port();
-    let cluster = Cluster::start_with(&["--placement-enabled", &format!("--placement-port={port}")]).await;
-    let connects = async |app| call(cluster.channel(port, &format!("spiffe://public/ns/ns/{app}")), "/").await.ok();
+    let cluster = Cluster::start(&["--placement-enabled", &format!("--placement-port={port}")]).await;
+    let connects = async |app| {
+        let mut client = SchedulerClient::new(cluster.channel(port, &format!("spiffe://public/ns/ns/{app}")));
+        let answer = client.watch_hosts(WatchHostsRequest {}).await;
+        answer.is_err_and(|status| status.code() == Code::Unimplemented).then_some(())
+    };
     testkit::wait_until("the port is open", crate::sidecar::DEADLINE, || connects("new")).await;
     let _jobs = watch_jobs(&mut cluster.sidecar("ns", "new"), None, &[]).await;
-    assert_eq!([connects("new").await, connects("old").await], [None, Some(Some(Code::Unimplemented))]);
+    assert_eq!([connects("new").await, connects("old").await], [None, Some(())]);
 }
 
 /// The lowest limit of all streams applies.
@@ -147,7 +181,7 @@ async fn no_app_limits_the_workflows_of_another_even_without_mtls() {
 
 #[tokio::test]
 async fn deletion_by_prefix_reaches_neither_workflows_nor_jobs_of_another_app() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start(&[]).await;
     let (mut billing, mut bill) = (cluster.sidecar("ns", "billing"), cluster.sidecar("ns", "bill"));
     let targets = [billing.reminders(BILLING, "1"), billing.jobs()];
     for target in &targets {
@@ -165,7 +199,7 @@ async fn deletion_by_prefix_reaches_neither_workflows_nor_jobs_of_another_app() 
 /// daprd 1.17 and 1.18 do that if they cannot reach the workflow, and always ask to overwrite.
 #[tokio::test]
 async fn an_activity_may_leave_its_result_for_a_workflow_of_another_app_but_replaces_none() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start(&[]).await;
     let (mut shop, mut billing) = (cluster.sidecar("ns", "shop"), cluster.sidecar("ns", "billing"));
     let workflow = shop.reminders(BILLING, "1");
     overwrite(&mut shop, &workflow, "activity-result-a").await.expect("it is new");
@@ -185,45 +219,21 @@ async fn an_activity_may_leave_its_result_for_a_workflow_of_another_app_but_repl
     assert_eq!(billing.list(billing.reminders(BILLING, "1")).await, ["activity-result-a", "activity-result-b"]);
 }
 
-/// The status in the headers of the answer to a request without a message; `Err` if the connection is refused.
-async fn call(mut channel: Channel, path: &str) -> Result<Option<Code>, tonic::transport::Error> {
-    let request = http::Request::post(path).header("content-type", "application/grpc");
-    poll_fn(|context| channel.poll_ready(context)).await?;
-    let response = channel.call(request.body(tonic::body::Body::empty()).expect("a request")).await?;
-    Ok(Status::from_header_map(response.headers()).map(|status| status.code()))
-}
-
-/// These methods trust their caller.
 #[tokio::test]
 async fn no_sidecar_reaches_an_rpc_of_the_replicas() {
-    let cluster = Cluster::start().await;
-    let as_replica = || async { call(cluster.channel(cluster.peer_port, SCHEDULER), "/").await.ok() };
-    testkit::wait_until("a replica is answered", crate::sidecar::DEADLINE, as_replica).await;
-    let (service, method, path) = ("Links".into(), "Carry".into(), actor_placement::link::PATH.into());
-    for rpc in testkit::rpcs::all().into_iter().chain([testkit::rpcs::Rpc { service, method, path }]) {
-        for id in [
-            "spiffe://localhost/ns/default/app",
-            "spiffe://localhost/ns/other/dapr-scheduler",
-            "spiffe://public/ns/default/dapr-scheduler",
-        ] {
-            let answer = call(cluster.channel(cluster.peer_port, id), &rpc.path).await;
-            assert!(answer.is_err(), "{id} reaches {}", rpc.path);
-        }
-        if rpc.service != "Scheduler" {
-            let answer = call(cluster.channel(cluster.port(), "spiffe://public/ns/ns/app"), &rpc.path).await;
-            assert_eq!(answer.expect("an answer"), Some(Code::Unimplemented), "{}", rpc.path);
-        }
-    }
+    let cluster = Cluster::start(&[]).await;
+    cluster.sentry.assert_ports_are_apart("dapr-scheduler", "Scheduler", cluster.peer_port, cluster.port()).await;
 }
 
 /// The test above shows that no other identity reaches them.
 #[tokio::test]
 async fn the_port_for_replicas_serves_backups_only_with_the_schedulers_certificate() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start(&[]).await;
     let mut sidecar = cluster.sidecar("ns", "app");
     sidecar.schedule(&sidecar.jobs(), "job", once("1h")).await.expect("it is stored");
     let address = format!("--address=127.0.0.1:{}", cluster.peer_port);
-    let [tls, anchors, sentry] = cluster.tls_flags.each_ref().map(String::as_str);
+    let flags = cluster.sentry.flags();
+    let [tls, anchors, sentry] = flags.each_ref().map(String::as_str);
     let mut backup = Vec::new();
     let commands = [("save", "backup", "jobs saved: 1\n"), ("restore", "restore", "jobs stored: 0, existing: 1\n")];
     testkit::rpcs::assert_complete("Backups", commands.map(|(method, ..)| method));

@@ -10,6 +10,7 @@ mod members;
 mod metric_names;
 mod placement;
 mod process;
+mod program;
 mod purity;
 mod recorded;
 mod server;

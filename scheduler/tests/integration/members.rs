@@ -1,84 +1,19 @@
 //! Three processes that stop, fail, move and pause.
 
-use std::process::Command;
 use std::time::Duration;
 
-use serde_json::Value;
-use tempfile::TempDir;
 use testkit::http::get;
-use testkit::process::Process;
 use testkit::{free_port, wait_until};
 
 use crate::ONE_CLUSTER;
-use crate::sidecar::{DEADLINE, Sidecar, once};
-
-/// The readiness probe of the chart.
-const PROBE: &str = "/healthz?certificate&member";
-
-struct Replica {
-    process: Process,
-    port: u16,
-    health: u16,
-    metrics: u16,
-    _folder: TempDir,
-}
-
-impl Replica {
-    /// Starts without a store. `peers`: the Raft ports of all replicas.
-    fn start(id: usize, peers: [u16; 3], flags: &[&str]) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let [port, health, metrics] = [(); 3].map(|()| free_port());
-        let members = [0, 1, 2].map(|id| format!("{id}=http://127.0.0.1:{}", peers[id])).join(",");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_scheduler"));
-        command.env_remove("NAMESPACE").args(flags).args([
-            format!("--id={id}"),
-            format!("--etcd-initial-cluster={members}"),
-            format!("--etcd-data-dir={}", folder.path().display()),
-            format!("--port={port}"),
-            format!("--healthz-port={health}"),
-            format!("--metrics-port={metrics}"),
-            "--listen-address=127.0.0.1".into(),
-            "--etcd-client-port=0".into(),
-        ]);
-        Self { process: Process::start(&mut command, folder.path()), port, health, metrics, _folder: folder }
-    }
-
-    async fn status(&self) -> Option<Value> {
-        serde_json::from_str(&get(self.health, "/readyz", &[]).await.ok()?.2).ok()
-    }
-
-    async fn until_answer(&self, path: &str, status: u16) {
-        let has_it = || async { (get(self.health, path, &[]).await.ok()?.0 == status).then_some(()) };
-        wait_until(&format!("{path} is {status}"), DEADLINE, has_it).await;
-    }
-
-    async fn until_metric(&self, line: &str) {
-        let has_it = || async { get(self.metrics, "/", &[]).await.ok()?.2.lines().any(|l| l == line).then_some(()) };
-        wait_until(line, DEADLINE, has_it).await;
-    }
-
-    async fn sidecar(&self) -> Sidecar {
-        Sidecar::connect(([127, 0, 0, 1], self.port).into(), "app").await.expect("it listens")
-    }
-}
-
-/// Three voters, of which the first leads because it founds the cluster, and their Raft ports.
-async fn cluster() -> ([Replica; 3], [u16; 3]) {
-    let peers = [(); 3].map(|()| free_port());
-    let replicas = [0, 1, 2].map(|id| Replica::start(id, peers, &[]));
-    for replica in &replicas {
-        let votes = || async { replica.status().await.filter(|status| status["voters"] == 3) };
-        wait_until("three voters", DEADLINE, votes).await;
-        replica.until_answer(PROBE, 200).await;
-    }
-    (replicas, peers)
-}
+use crate::program::{PROBE, Replica};
+use crate::sidecar::{DEADLINE, once};
 
 /// The leader would otherwise acknowledge jobs that are only on its own disk.
 #[tokio::test]
 async fn a_replica_that_stops_beside_a_lost_one_keeps_its_vote() {
     let _alone = ONE_CLUSTER.lock().await;
-    let ([leader, mut stops, mut lost], _) = cluster().await;
+    let ([leader, mut stops, mut lost], _) = Replica::cluster().await;
     lost.process.kill();
     stops.process.signal("TERM");
     stops.process.ends(DEADLINE).await;
@@ -89,28 +24,27 @@ async fn a_replica_that_stops_beside_a_lost_one_keeps_its_vote() {
 #[tokio::test]
 async fn a_replica_that_moved_is_ready_only_once_it_has_told_its_address_and_votes() {
     let _alone = ONE_CLUSTER.lock().await;
-    let ([leader, _follower, mut moves], [first, second, _]) = cluster().await;
+    let ([leader, _follower, mut moves], [first, second, _]) = Replica::cluster().await;
     moves.process.kill();
-    let mut unreached = Replica::start(2, [first, second, free_port()], &[]);
+    let mut unreached = Replica::start(2, &[first, second, free_port()], &[]);
     unreached.until_answer("/healthz", 200).await;
     let asked = || async { unreached.process.log().contains("leader has not added this member yet").then_some(()) };
     wait_until("it asks for a vote", DEADLINE, asked).await;
     assert_eq!(get(unreached.health, PROBE, &[]).await.expect("it runs").0, 503);
-    leader.until_metric("dapr_scheduler_raft_missing_voters 1").await;
+    leader.until_metrics(&["dapr_scheduler_raft_missing_voters 1"]).await;
     unreached.process.kill();
 
-    let reached = Replica::start(2, [first, second, free_port()], &["--peer-ip=127.0.0.1"]);
+    let reached = Replica::start(2, &[first, second, free_port()], &["--peer-ip=127.0.0.1"]);
     reached.until_answer(PROBE, 200).await;
     assert_eq!(reached.status().await.expect("it runs")["votes"], true);
-    leader.until_metric("dapr_scheduler_raft_missing_voters 0").await;
-    leader.until_metric("dapr_scheduler_raft_voters 3").await;
+    leader.until_metrics(&["dapr_scheduler_raft_missing_voters 0", "dapr_scheduler_raft_voters 3"]).await;
 }
 
 /// daprd opens no other stream before the running calls of an ended one are over.
 #[tokio::test]
 async fn a_stream_and_its_running_job_outlive_a_pause_of_the_majority() {
     let _alone = ONE_CLUSTER.lock().await;
-    let ([paused @ .., running], _) = cluster().await;
+    let ([paused @ .., running], _) = Replica::cluster().await;
     let mut sidecar = running.sidecar().await;
     let (jobs, mut stream) = (sidecar.jobs(), sidecar.watch(&[]).await);
     sidecar.schedule(&jobs, "long", once("0s")).await.expect("it is stored");

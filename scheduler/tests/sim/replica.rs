@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use proto::jobs::v1::links_client::LinksClient;
 use raft::{
-    Discovery, Follower as _, LogLimits, Member, Node, Options, PeerService, Roster, Shrinking, SuccessionTask,
-    Suspension, Uplink,
+    Credentials, Discovery, Follower as _, LogLimits, Member, Node, Options, PeerService, Roster, Shrinking,
+    SuccessionTask, Suspension, Uplink,
 };
 use runtime::{BoxError, CancellationToken};
 use scheduler::core::Quotas;
@@ -22,8 +22,8 @@ use scheduler::hub::{Hub, HubHandle, HubParts, LinksService};
 use scheduler::job_store::JobStore;
 use scheduler::limits::Limits;
 use scheduler::metrics::Metrics;
-use scheduler::peers::Peers;
 use scheduler::replica::Replica;
+use scheduler::stopping::{self, AddressFate};
 use scheduler::{codec, upkeep};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -180,7 +180,7 @@ async fn run(wire: &Wire, template: Template, drive: &Arc<Drive>) -> Result<(), 
     let jobs = JobStore::new(replica.clone(), hub.clone(), limits);
     let identity =
         SpiffeId::control_plane(TrustDomain::parse("td")?, Namespace::parse("ns")?, ControlPlaneService::Scheduler);
-    let leader = LeaderClient::new(jobs.clone(), node.clone(), Peers { security: Security::Plaintext, identity });
+    let leader = LeaderClient::new(jobs.clone(), node.clone(), Credentials { security: Security::Plaintext, identity });
     let sidecars = SidecarService::new(leader, hub.clone(), false, metrics);
     let parts =
         Parts { replica: replica.clone(), hub: hub.clone(), jobs: jobs.clone(), peers: tasks.service, sidecars };
@@ -230,17 +230,14 @@ pub fn start(wire: Wire, template: Template, drive: Arc<Drive>, delay: Duration)
     });
 }
 
-/// Waits for SIGTERM. Then come the steps and time limits of `scheduler::run`.
+/// Waits for SIGTERM. Then come the steps of `scheduler::run`.
 async fn leave(wire: &Wire, node: &Node, hub: &HubHandle) {
     wire.from.sigterm.cancelled().await;
     let remaining = wire.world.template().replicas;
     if wire.from.ordinal < remaining {
         timeout(ms(12_000), node.until_majority(remaining)).await.ok();
     }
-    timeout(ms(4000), hub.drain()).await.ok();
-    node.hand_over().await;
-    timeout(ms(1000), hub.end_streams()).await.ok();
-    node.leave().await;
+    stopping::leave(node, hub, None, AddressFate::Vanishes).await;
 }
 
 /// The takeover, where upstream's scheduler has left no jobs.

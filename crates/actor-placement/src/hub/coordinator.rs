@@ -15,7 +15,7 @@ use super::NamespaceSummary;
 use super::context::Context;
 use super::followers::{Followers, LinkId};
 use super::local_streams::LocalStreams;
-use super::messages::{Announce, FollowerMessage, Orders, ToFollower};
+use super::messages::{self, Announce, FollowerMessage, ToFollower};
 use super::namespaces::{Namespaces, Totals};
 use super::translator::Delivery;
 use crate::core::{
@@ -189,7 +189,7 @@ impl Coordinator {
             events.push(Event::Delivered { streams: delivered, order });
         }
         for (replica, seqs) in elsewhere {
-            self.followers.order(replica, Orders::new(seqs, order, delivery.frame.clone()));
+            self.followers.order(replica, messages::orders(seqs, order, delivery.frame.clone()));
         }
         events
     }

@@ -11,7 +11,7 @@ use tonic::Status;
 use super::SILENCE_LIMIT;
 use super::context::Context;
 use super::local_streams::by_namespace;
-use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Streams, ToFollower};
+use super::messages::{self, Announce, End, FollowerMessage, LeaderMessage, Orders, Streams, ToFollower};
 use crate::core::{Cut, Event, Moment, StreamId, StreamState};
 use crate::metrics::OfReplica;
 use crate::status::{Ending, status};
@@ -107,19 +107,23 @@ impl Followers {
             // Answered by `grant`.
             FollowerMessage::Ask(_) => None,
             FollowerMessage::Announce(more) => return link.resume(now, Announce { replica, ..more }),
-            FollowerMessage::Opened(stream) => stream.into_state(now, replica).map(|(namespace, opened)| {
-                let StreamState { stream, host, sidecar_version, .. } = opened;
-                link.streams.insert(stream.seq, namespace.clone());
-                (namespace, Event::Opened { stream, host, sidecar_version })
-            }),
+            FollowerMessage::Opened(stream) => {
+                messages::read_stream(stream, now, replica).map(|(namespace, opened)| {
+                    let StreamState { stream, host, sidecar_version, .. } = opened;
+                    link.streams.insert(stream.seq, namespace.clone());
+                    (namespace, Event::Opened { stream, host, sidecar_version })
+                })
+            }
             FollowerMessage::Received(received) => {
                 let (stream, namespace) = (of(received.seq), link.streams.get(&received.seq).cloned());
-                namespace.map(|namespace| (namespace, Event::Received { stream, message: received.into_message() }))
+                namespace.map(|namespace| {
+                    (namespace, Event::Received { stream, message: messages::read_received(received) })
+                })
             }
             FollowerMessage::Delivered(orders) => {
                 // All streams of one order belong to the same namespace.
                 let namespace = orders.seqs.iter().find_map(|seq| link.streams.get(seq)).cloned();
-                namespace.zip(orders.order()).map(|(namespace, order)| {
+                namespace.zip(messages::read_order(&orders)).map(|(namespace, order)| {
                     (namespace, Event::Delivered { streams: orders.seqs.into_iter().map(of).collect(), order })
                 })
             }
@@ -186,7 +190,7 @@ impl Link {
     /// Takes in streams that the follower already carries.
     fn resume(&mut self, now: Moment, announce: Announce) -> Vec<(Arc<str>, Event)> {
         let mut events = Vec::new();
-        for (namespace, streams) in announce.into_streams(now) {
+        for (namespace, streams) in messages::read_announce(announce, now) {
             let open = streams.iter().filter(|s| !s.ended).map(|s| (s.stream.seq, namespace.clone()));
             self.streams.extend(open);
             events.push((namespace, Event::Resumed { streams }));

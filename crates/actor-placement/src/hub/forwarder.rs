@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::SILENCE_LIMIT;
 use super::context::Context;
 use super::local_streams::LocalStreams;
-use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Received, Stream, Streams, ToLeader};
+use super::messages::{self, End, FollowerMessage, LeaderMessage, Orders, Streams, ToLeader};
 use super::translator::Delivery;
 use crate::core::{Cut, Message, Moment, StreamId, StreamState};
 use crate::status::Ending;
@@ -58,7 +58,7 @@ impl Forwarder {
     pub fn connect(&mut self, uplink: Uplink, local: &mut LocalStreams) {
         let now = self.context.clock.now();
         self.uplink = Some(Uplink { last_message: Some(now), ..uplink });
-        for (index, part) in Announce::of(now, self.context.me(), &local.announce(now)).into_iter().enumerate() {
+        for (index, part) in messages::announce(now, self.context.me(), &local.announce(now)).into_iter().enumerate() {
             self.send(FollowerMessage::Announce(part));
             if index == 0 {
                 self.ask_for_lease(now);
@@ -92,11 +92,11 @@ impl Forwarder {
     }
 
     pub fn opened(&mut self, namespace: &Arc<str>, state: &StreamState) {
-        self.send(FollowerMessage::Opened(Stream::describe(self.context.clock.now(), namespace, state)));
+        self.send(FollowerMessage::Opened(messages::describe(self.context.clock.now(), namespace, state)));
     }
 
     pub fn received(&mut self, stream: StreamId, message: &Message) {
-        self.send(FollowerMessage::Received(Received::new(stream.seq, message)));
+        self.send(FollowerMessage::Received(messages::received(stream.seq, message)));
     }
 
     /// Reports streams whose orders are not written yet.
@@ -157,7 +157,7 @@ impl Forwarder {
 
     /// Puts an order into the queues of its streams, and reports to the leader where that succeeded.
     fn deliver(&mut self, local: &mut LocalStreams, mut orders: Orders) {
-        let Some(order) = orders.order() else { return };
+        let Some(order) = messages::read_order(&orders) else { return };
         let (replica, mut delivery) = (self.context.me(), Delivery::new(order, std::mem::take(&mut orders.frame)));
         orders.seqs.retain(|seq| {
             let stream = StreamId { replica, seq: *seq };

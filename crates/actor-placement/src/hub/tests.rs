@@ -1,14 +1,12 @@
 //! Tests of a leader with a simulated follower.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use futures::FutureExt as _;
-use http_body_util::{BodyExt, StreamBody};
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _};
+use http_body_util::BodyExt;
 use hyper::body::Frame;
 use identity::{ControlPlaneService, Namespace, Security, SpiffeId, TrustDomain};
-use prost::Message as _;
 use raft::{Node, Options, Store};
 use testkit::disk::{Disk, Harm};
 use testkit::wait_until;
@@ -16,20 +14,18 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 use tonic::body::Body;
-use tonic::codec::{BufferSettings, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::{Code, Status};
 
 use super::coordinator::GATHER;
-use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Received, Stream, ToFollower, ToLeader};
+use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Stream, ToFollower, ToLeader};
 use super::*;
 use crate::clock::Clock;
 use crate::core::{
     Bounds, Host, Limits, Operation, OrderId, OrderKind, Protocol, STREAMS_GONE_AFTER, Settings, SidecarVersion,
 };
 use crate::ledgers::ReplicatedState;
-use crate::link::{Links, LinksTask, PATH};
+use crate::link::{Links, LinksTask};
 use crate::member::{Member, node_id};
 use crate::metrics::{HostNamespace, Metrics, OfReplica, OfSidecarVersion};
 
@@ -102,11 +98,7 @@ impl Leader {
     /// Connects a follower that carries these streams.
     async fn link(&self, streams: Vec<Stream>) -> Follower {
         let (to_leader, queue) = mpsc::channel(64);
-        let body = Body::new(StreamBody::new(ReceiverStream::new(queue)));
-        let request = http::Request::post(PATH).header("content-type", "application/grpc").body(body).unwrap();
-        let response = self.links.clone().serve(request).await;
-        let decoder = ProstCodec::<ToLeader, ToFollower>::raw_decoder(BufferSettings::default());
-        let to_follower = Streaming::new_response(decoder, response.into_body(), http::StatusCode::OK, None, None);
+        let to_follower = self.links.accept(ReceiverStream::new(queue).map(Ok).boxed()).await.unwrap();
         let follower = Follower { to_leader, to_follower };
         follower.say(FollowerMessage::Announce(Announce { replica: FOLLOWER, streams })).await;
         follower
@@ -152,27 +144,22 @@ impl Leader {
 }
 
 struct Follower {
-    to_leader: mpsc::Sender<Result<Frame<Bytes>, Infallible>>,
-    to_follower: Streaming<ToFollower>,
+    to_leader: mpsc::Sender<ToLeader>,
+    to_follower: mpsc::Receiver<Result<ToFollower, Status>>,
 }
 
 impl Follower {
     async fn say(&self, message: FollowerMessage) {
-        let up = ToLeader { message: Some(message) }.encode_to_vec();
-        let mut frame = BytesMut::new();
-        frame.put_u8(0);
-        frame.put_u32(up.len().try_into().unwrap());
-        frame.put_slice(&up);
-        self.to_leader.send(Ok(Frame::data(frame.freeze()))).await.unwrap();
+        self.to_leader.send(ToLeader { message: Some(message) }).await.unwrap();
     }
 
     /// The leader's next message that is not a lease.
     async fn next(&mut self) -> LeaderMessage {
         let next = async {
             loop {
-                match timeout(ASK, self.to_follower.message()).await {
+                match timeout(ASK, self.to_follower.recv()).await {
                     Err(_elapsed) => self.say(FollowerMessage::Ask(0)).await,
-                    Ok(down) => match down.unwrap().expect("the link lasts").message.unwrap() {
+                    Ok(down) => match down.expect("the link lasts").unwrap().message.unwrap() {
                         LeaderMessage::Granted(_) => {}
                         message => return message,
                     },
@@ -245,7 +232,7 @@ fn host(seq: u64) -> Host {
 /// A new stream of a 1.17 sidecar.
 fn stream(namespace: &str, seq: u64) -> Stream {
     let (id, now) = (StreamId { replica: FOLLOWER, seq }, Moment::default());
-    Stream::describe(now, &namespace.into(), &StreamState::new(id, host(seq), SidecarVersion::V117, now))
+    messages::describe(now, &namespace.into(), &StreamState::new(id, host(seq), SidecarVersion::V117, now))
 }
 
 #[tokio::test]
@@ -284,7 +271,7 @@ async fn a_lock_that_is_older_than_the_leader_ends_in_time() {
     let (id, start) = (StreamId { replica: FOLLOWER, seq: 1 }, Moment::default());
     let state =
         StreamState { lock: 1, locked: Some(start), ..StreamState::new(id, host(1), SidecarVersion::V116, start) };
-    let locked = Stream::describe(start + limit, &"ns".into(), &state);
+    let locked = messages::describe(start + limit, &"ns".into(), &state);
     // The round waits for the other sidecar.
     let mut follower = leader.link(vec![locked, stream("ns", 2)]).await;
     assert_eq!(follower.next_end().await.seqs, [1]);
@@ -416,18 +403,21 @@ async fn sidecars_that_have_the_new_table_are_unlocked_while_leadership_is_hande
     let mut follower = leader.link(vec![stream("other", 2)]).await;
     for (kind, operation) in [(OrderKind::Lock, Operation::Lock), (OrderKind::Update, Operation::Update)] {
         assert!(next_frame(&mut orders).await.is_data());
-        assert_eq!(follower.next_orders().await.order(), Some(OrderId { kind, version: 1 }));
+        assert_eq!(messages::read_order(&follower.next_orders().await), Some(OrderId { kind, version: 1 }));
         if kind == OrderKind::Update {
             leader.hub.send(Input::Leave).await;
             // The hub answers after it has read `Leave`.
             assert_eq!(leader.rounds().await, 2);
         }
         let message = acknowledgement(operation, 1);
-        follower.say(FollowerMessage::Received(Received::new(2, &message))).await;
+        follower.say(FollowerMessage::Received(messages::received(2, &message))).await;
         hub.send(Input::Received { stream: own, message }).await;
     }
     assert!(next_frame(&mut orders).await.is_data(), "the sidecar of this replica stays locked");
-    assert_eq!(follower.next_orders().await.order(), Some(OrderId { kind: OrderKind::Unlock, version: 1 }));
+    assert_eq!(
+        messages::read_order(&follower.next_orders().await),
+        Some(OrderId { kind: OrderKind::Unlock, version: 1 })
+    );
 }
 
 #[tokio::test]
@@ -505,7 +495,7 @@ async fn the_lease_of_a_leader_whose_disk_hangs_grows_old() {
     assert!(leader.metrics.lease_age.get() < 1.0);
     leader.disk.harm(Some(Harm::Hangs));
     let operation = acknowledgement(Operation::Lock, version);
-    follower.say(FollowerMessage::Received(Received::new(1, &operation))).await;
+    follower.say(FollowerMessage::Received(messages::received(1, &operation))).await;
     wait_until("an old lease", DEADLINE, async || (leader.metrics.lease_age.get() > 2.0).then_some(())).await;
 }
 
@@ -528,7 +518,7 @@ async fn a_slow_disk_shows_as_time_for_which_a_table_waits_to_be_replicated() {
     let Orders { version, .. } = follower.next_orders().await;
     leader.disk.harm(Some(Harm::Slow(Duration::from_millis(700))));
     let operation = acknowledgement(Operation::Lock, version);
-    follower.say(FollowerMessage::Received(Received::new(1, &operation))).await;
+    follower.say(FollowerMessage::Received(messages::received(1, &operation))).await;
     wait_until("a table that waits", DEADLINE, async || (leader.metrics.commit_seconds.get() > 0.0).then_some(()))
         .await;
 }

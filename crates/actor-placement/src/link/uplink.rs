@@ -1,15 +1,12 @@
 //! The follower's side of links.
 
-use http::uri::PathAndQuery;
+use proto::placement::links::links_client::LinksClient;
 use raft::{Follower, Uplink as LeaderLink};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::client::Grpc;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::{Response, Status, Streaming};
 
-use super::server::PATH;
 use super::{MAX_MESSAGE, TO_LEADER_CAPACITY};
 use crate::hub::messages::{ToFollower, ToLeader};
 use crate::hub::{HubHandle, Input, Uplink};
@@ -23,10 +20,8 @@ impl Follower for HubHandle {
     const CAPACITY: usize = TO_LEADER_CAPACITY;
 
     async fn dial(leader: Channel, queue: mpsc::Receiver<ToLeader>) -> Result<Response<Streaming<ToFollower>>, Status> {
-        let mut grpc = Grpc::new(leader).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE);
-        grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let codec = ProstCodec::<ToLeader, ToFollower>::default();
-        grpc.streaming(Request::new(ReceiverStream::new(queue)), PathAndQuery::from_static(PATH), codec).await
+        let client = LinksClient::new(leader).max_decoding_message_size(MAX_MESSAGE);
+        client.max_encoding_message_size(MAX_MESSAGE).carry(ReceiverStream::new(queue)).await
     }
 
     async fn connected(&self, LeaderLink { number, to_leader, open }: LeaderLink<ToLeader>) {

@@ -405,6 +405,14 @@ impl World {
         }
     }
 
+    /// Lets time pass in steps, and [settles](Self::settle) after each.
+    pub fn continue_for(&mut self, steps: usize, replicas: &[usize], sidecars: &[usize]) {
+        for _ in 0..steps {
+            self.pass_time();
+            self.settle(replicas, sidecars);
+        }
+    }
+
     /// Continues with these replicas and sidecars until nothing more happens.
     pub fn settle(&mut self, replicas: &[usize], sidecars: &[usize]) {
         for _ in 0..60 {

@@ -52,9 +52,9 @@ impl Cluster {
     pub async fn whole(&self) {
         let leader = self.leader().await;
         wait_until("all replicas are voters that the leader reaches", JOIN_DEADLINE, || async {
-            let all = self.servers.iter().flatten().map(|server| server.placement.replica.status());
+            let all = self.servers.iter().flatten().map(|server| server.placement.replica.node().status());
             let joined = all.into_iter().all(|status| status.voters == self.servers.len() && status.leader.is_some());
-            (joined && self.server(leader).placement.replica.status().lag == 0).then_some(())
+            (joined && self.server(leader).placement.replica.node().status().lag == 0).then_some(())
         })
         .await;
     }
@@ -78,7 +78,7 @@ impl Cluster {
 
     pub async fn voters_within(&self, count: usize, limit: Duration) {
         wait_until(&format!("{count} voters"), limit, || async {
-            let mut all = self.servers.iter().flatten().map(|server| server.placement.replica.status());
+            let mut all = self.servers.iter().flatten().map(|server| server.placement.replica.node().status());
             all.all(|status| status.voters == count && status.leader.is_some()).then_some(())
         })
         .await;

@@ -1,7 +1,7 @@
 //! The size of the simulated cluster and the addresses of its replicas, as its operator wants them. Each replica knows
 //! the state at its start.
 
-use placement::raft::Members;
+use raft::Members;
 
 /// Largest size of the cluster.
 pub const MOST: usize = 5;

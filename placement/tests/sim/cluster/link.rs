@@ -1,4 +1,4 @@
-//! Links of followers, as in `actor_placement::link` but without gRPC. Two pipes keep the order of messages, delay them,
+//! The followers' side of links, without gRPC. Two pipes keep the order of messages, delay them,
 //! stall at a cut of the network, and break if it lasts. Messages that were sent before a follower closed its link may
 //! arrive after its next link is open.
 
@@ -9,7 +9,6 @@ use actor_placement::clock::Clock;
 use actor_placement::core::Moment;
 use actor_placement::hub::messages::{FollowerMessage, LeaderMessage, ToFollower, ToLeader};
 use actor_placement::hub::{HubHandle, Input, Uplink};
-use actor_placement::member::Leadership;
 use placement::raft::Replica;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
@@ -21,12 +20,6 @@ use super::wire::Network;
 use crate::world::ms;
 
 const DIAL_LIMIT: Duration = Duration::from_secs(1);
-const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(1);
-const FIRST_MESSAGE: Duration = Duration::from_secs(5);
-const QUEUE: usize = 1 << 10;
-
-pub type ToLeaderReceiver = mpsc::Receiver<ToLeader>;
-pub type ToFollowerSender = mpsc::Sender<Result<ToFollower, Status>>;
 
 /// The follower's ends of a connection.
 pub struct Line {
@@ -47,7 +40,7 @@ pub struct Uplinks {
 impl Uplinks {
     pub async fn run(self) {
         for number in 1.. {
-            if let Some(leader) = self.replica.leader()
+            if let Some(leader) = self.replica.node().leader()
                 && let Ok(Some(line)) = timeout(DIAL_LIMIT, self.network.dial(self.index, &leader)).await
             {
                 self.follow(number, &leader, line).await;
@@ -98,7 +91,7 @@ impl Uplinks {
     }
 
     /// Forwards the hub's messages. With the injected fault, the follower grants leases to itself.
-    async fn forward(&self, number: u64, mut queue: ToLeaderReceiver, to_leader: mpsc::Sender<ToLeader>) {
+    async fn forward(&self, number: u64, mut queue: mpsc::Receiver<ToLeader>, to_leader: mpsc::Sender<ToLeader>) {
         let stubborn = self.fault == Fault::FollowerWithoutLease;
         loop {
             let up = tokio::select! {
@@ -117,37 +110,10 @@ impl Uplinks {
     }
 
     async fn until_another_leads(&self, leader: &str) {
-        while self.replica.leader().as_deref() == Some(leader) {
+        while self.replica.node().leader().as_deref() == Some(leader) {
             tokio::time::sleep(ms(50)).await;
         }
     }
-}
-
-/// The leader's side of one link.
-pub async fn serve(
-    hub: HubHandle,
-    replica: Replica,
-    number: u64,
-    (mut to_leader, to_follower): (ToLeaderReceiver, ToFollowerSender),
-) {
-    let mut leadership = replica.member().leadership();
-    drop(timeout(LEADER_WAIT_LIMIT, leadership.wait_for(Leadership::is_leading)).await);
-    if !leadership.borrow().is_leading() {
-        return;
-    }
-    let Ok(Some(ToLeader { message: Some(FollowerMessage::Announce(announce)) })) =
-        timeout(FIRST_MESSAGE, to_leader.recv()).await
-    else {
-        return;
-    };
-    let from = announce.replica;
-    hub.send(Input::FollowerConnected { link: number, announce, to_follower }).await;
-    while let Some(up) = to_leader.recv().await {
-        if let Some(message) = up.message {
-            hub.send(Input::FollowerMessage { replica: from, link: number, message }).await;
-        }
-    }
-    hub.send(Input::FollowerDisconnected { replica: from, link: number }).await;
 }
 
 impl Network {
@@ -174,12 +140,4 @@ impl Network {
             () = async { stamp.await; std::future::pending().await } => {}
         }
     }
-}
-
-type Ends =
-    ((mpsc::Sender<ToLeader>, ToLeaderReceiver), (ToFollowerSender, mpsc::Receiver<Result<ToFollower, Status>>));
-
-/// The queues of a new connection: ends of the follower, then of the leader.
-pub fn queues() -> Ends {
-    (mpsc::channel(QUEUE), mpsc::channel(QUEUE))
 }

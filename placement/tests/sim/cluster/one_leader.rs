@@ -4,7 +4,7 @@
 //! Only leaders that a majority follows count: two members may win the votes of one term, because a voter may change to
 //! the higher node id, and the lower one then commits nothing.
 
-use placement::raft::NodeId;
+use raft::NodeId;
 
 use super::replica::Process;
 use super::world::{Cluster, Seen};

@@ -9,12 +9,14 @@ use actor_placement::core::{Bounds, Record, Settings};
 use actor_placement::grpc::{PlacementService, ServiceOptions};
 use actor_placement::hub::{Gate, Hub, HubHandle, HubOptions, HubParts, Input};
 use actor_placement::ledgers::{Ledgers, NamespaceRecord};
+use actor_placement::link::LinksTask;
 use actor_placement::member::{Leadership, node_id};
 use actor_placement::metrics::Metrics;
 use futures::FutureExt as _;
 use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
-use placement::raft::{Discovery, NodeId, NodeStatus, Replica, ReplicaOptions, Store, Suspension};
+use placement::raft::{Replica, ReplicaOptions};
 use prometheus_client::registry::Registry;
+use raft::{Discovery, NodeId, Status as NodeStatus, Store, Suspension};
 use runtime::{BoxError, CancellationToken};
 use testkit::disk::Disk;
 use testkit::seeds::message;
@@ -112,8 +114,9 @@ impl Process {
         );
         let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), mtls: false };
         let (service, readers) = PlacementService::new(service, handle.clone(), refused);
-        let address = replica.address().to_owned();
-        network.up(index, Listener { address, service: parts.server, replica: replica.clone(), hub: handle.clone() });
+        let (links_task, links) = LinksTask::new(handle.clone(), replica.member().leadership());
+        let address = replica.node().member().address.clone();
+        network.up(index, Listener { address, service: parts.service, links });
         let mut process = Self {
             index,
             life,
@@ -133,6 +136,7 @@ impl Process {
         process.run(reports, |stop| parts.departed.run(stop));
         process.run(reports, |stop| hub.run(stop));
         process.run(reports, |stop| readers.run(stop));
+        process.run(reports, |stop| links_task.run(stop));
         if fault == Fault::Panic {
             process.run(reports, |_| async move {
                 assert_eq!(index, usize::MAX, "the injected fault");
@@ -194,7 +198,7 @@ impl Process {
             service.leave();
             hub.send(Input::Leave).await;
             replica.hand_over().await;
-            replica.leave().await;
+            replica.node().leave().await;
             drop(reports.send(Report::Left(index)));
         }));
     }
@@ -220,7 +224,7 @@ impl Process {
         self.tasks.abort_all();
         // Raft ends only if its tasks run.
         self.suspension.end(false);
-        self.replica.shutdown().await;
+        self.replica.node().shutdown().await;
         while self.tasks.join_next().await.is_some() {}
     }
 
@@ -231,7 +235,7 @@ impl Process {
     /// Term and node id, while a majority follows this replica.
     pub fn leader_id(&self) -> Option<(u64, NodeId)> {
         let Leadership::Leading { term, .. } = *self.replica.member().leadership().borrow() else { return None };
-        Some((term, self.replica.number()))
+        Some((term, self.replica.node().number()))
     }
 
     pub fn ledgers(&self) -> Ledgers {
@@ -239,6 +243,6 @@ impl Process {
     }
 
     pub fn status(&self) -> NodeStatus {
-        self.replica.status()
+        self.replica.node().status()
     }
 }

@@ -10,20 +10,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_placement::core::Record;
-use actor_placement::hub::HubHandle;
 use actor_placement::ledgers::NamespaceRecord;
+use actor_placement::link::Links;
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use placement::raft::{PeerServer, Replica, Transport};
 use proto::raft::v1::{self as wire, entry, reply, request};
+use raft::{PeerService, Transport};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::chance::{between, per_mille, roll};
 use super::fleet::index;
-use super::link::{Line, queues, serve};
+use super::link::Line;
 use super::{CHAOS, Fault};
 use crate::world::ms;
 
@@ -33,6 +35,8 @@ const LOST: u64 = 10;
 const SLOW: u64 = 20;
 /// A connection that is silent for this long is closed.
 pub const KEEPALIVE: Duration = Duration::from_secs(5);
+/// Messages that a follower may have written to its connection.
+const UNSENT: usize = 1 << 10;
 /// Messages in ten thousand at which a link breaks.
 const BREAKS: u64 = 5;
 /// Seconds that the fastest clock gains in a thousand seconds (docs/adr/0002-streams-on-followers.md).
@@ -41,15 +45,13 @@ const MOST_DRIFT: u64 = 50;
 /// A running replica, as its peers reach it.
 pub struct Listener {
     pub address: String,
-    pub service: PeerServer,
-    pub replica: Replica,
-    pub hub: HubHandle,
+    pub service: PeerService,
+    pub links: Links,
 }
 
 struct Station {
     listener: Listener,
     calls: JoinSet<()>,
-    links: u64,
 }
 
 #[derive(Default)]
@@ -102,7 +104,7 @@ impl Network {
     }
 
     pub fn up(&self, index: usize, listener: Listener) {
-        let station = Station { listener, calls: JoinSet::new(), links: 0 };
+        let station = Station { listener, calls: JoinSet::new() };
         self.state.lock().stations.insert(index, station);
     }
 
@@ -110,14 +112,13 @@ impl Network {
     pub async fn dial(self: &Arc<Self>, from: usize, address: &str) -> Option<Line> {
         let to = index(address);
         self.travel(from, to).await;
-        let ((to_leader, sent), (to_follower, shipped)) = queues();
-        let ((taking, taken), (arriving, arrived)) = (mpsc::channel(1), mpsc::channel(1));
+        let ((to_leader, sent), (taking, taken), (arriving, arrived)) =
+            (mpsc::channel(UNSENT), mpsc::channel(1), mpsc::channel(1));
+        let links = self.state.lock().listening(address)?.listener.links.clone();
+        let shipped = links.accept(ReceiverStream::new(taken).map(Ok).boxed()).await.ok()?;
         {
             let mut state = self.state.lock();
             let station = state.listening(address)?;
-            station.links += 1;
-            let (hub, replica) = (station.listener.hub.clone(), station.listener.replica.clone());
-            station.calls.spawn(serve(hub, replica, station.links, (taken, to_follower)));
             station.calls.spawn(self.clone().pipe((to, from), shipped, arriving));
             station.calls.spawn(self.clone().pipe((from, to), sent, taking));
         }

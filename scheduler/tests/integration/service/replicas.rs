@@ -6,12 +6,13 @@ use futures::future::join_all;
 use proto::scheduler::v1::{GetJobRequest, Job};
 use scheduler::Scheduler;
 use scheduler::core::Jobs;
+use scheduler::stopping::{self, AddressFate};
 use tonic::Code;
 
 use super::data;
 use crate::ONE_CLUSTER;
 use crate::server::{Server, peers};
-use crate::sidecar::{DEADLINE, Sidecar, Stream, once};
+use crate::sidecar::{DEADLINE, Hosts, Sidecar, Stream, once};
 
 /// Connects a sidecar of the same app to each replica.
 async fn sidecars(servers: &[Server]) -> Vec<(Sidecar, Stream)> {
@@ -148,6 +149,45 @@ async fn sidecars_are_told_once_that_a_replica_is_gone() {
     hosts.until(3).await;
     drop(lost.stop().await);
     assert_eq!(hosts.next().await.len(), 2);
+}
+
+/// A sidecar waits 20 s for an address that has gone silent.
+#[tokio::test]
+async fn a_replica_whose_address_vanishes_is_in_no_list_before_its_streams_end() {
+    let _alone = ONE_CLUSTER.lock().await;
+    for leads in [false, true] {
+        let mut servers = Vec::from(Server::cluster().await);
+        let stops = take(&mut servers, leads).await;
+        let mut lists = Vec::new();
+        for server in servers.iter().chain([&stops]) {
+            lists.push(server.sidecar("app").await.hosts().await);
+        }
+        join_all(lists.iter_mut().map(|hosts| hosts.until(3))).await;
+        let Scheduler { node, hub, .. } = &stops.scheduler;
+        let mut stream = stops.sidecar("app").await.watch(&[]).await;
+        let sidecar = async {
+            let next = tokio::select! {
+                next = join_all(lists.iter_mut().map(Hosts::next)) => next,
+                _ = stream.try_next() => panic!("the stream has ended first"),
+            };
+            let own = format!("{}:1", node.member().name);
+            assert!(next.iter().all(|list| list.len() == 2 && !list.contains(&own)), "{own}: {next:?}");
+            stream.half_close();
+        };
+        tokio::join!(stopping::leave(node, hub, None, AddressFate::Vanishes), sidecar);
+    }
+}
+
+/// Each new list cancels the running jobs of all sidecars.
+#[tokio::test]
+async fn a_replica_whose_address_stays_is_listed_until_it_has_stopped() {
+    let _alone = ONE_CLUSTER.lock().await;
+    let mut servers = Vec::from(Server::cluster().await);
+    let stops = take(&mut servers, false).await;
+    stops.sidecar("app").await.hosts().await.until(3).await;
+    let Scheduler { node, hub, .. } = &stops.scheduler;
+    stopping::leave(node, hub, None, AddressFate::Stays).await;
+    assert_eq!(hub.hosts().borrow().replicas.len(), 3);
 }
 
 #[tokio::test]
