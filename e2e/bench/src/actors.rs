@@ -52,7 +52,7 @@ pub struct Measurement {
 
 impl Measurement {
     pub fn print(&self) -> String {
-        table::print(std::slice::from_ref(self))
+        format!("daprd {}\n{}", self.sidecar, table::print(std::slice::from_ref(self)))
     }
 
     /// Fails if a scenario did not work as planned, or if an actor had two owners in a scenario that demands one.

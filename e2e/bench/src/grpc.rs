@@ -1,14 +1,15 @@
-//! gRPC on plain HTTP/2.
+//! gRPC on plain HTTP/2. A connection is a single task, so that thousands need less CPU time than the server.
 
-use anyhow::{Context, Result, anyhow};
-use bytes::{Bytes, BytesMut};
-use http::Request;
-use http_body_util::StreamBody;
-use hyper::body::Body;
-use hyper::client::conn::http2::{Builder, SendRequest};
-use hyper_util::rt::TokioExecutor;
-use identity::client::ClientIo;
+use std::convert::Infallible;
+use std::future::poll_fn;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use bytes::Bytes;
+use h2::client::{Builder, ResponseFuture, SendRequest};
+use h2::{RecvStream, SendStream};
+use http::{HeaderMap, Request};
 use prost::Message;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Bytes before each message: whether it is compressed, and its length.
 pub const PREFIX: usize = 5;
@@ -17,44 +18,131 @@ const WINDOW: u32 = 65_535;
 
 /// Returns the message with its prefix.
 pub fn frame(message: &impl Message) -> Bytes {
-    let body = message.encode_to_vec();
-    let mut frame = BytesMut::with_capacity(PREFIX + body.len());
-    frame.extend_from_slice(&[0]);
-    frame.extend_from_slice(&u32::try_from(body.len()).unwrap_or(u32::MAX).to_be_bytes());
-    frame.extend_from_slice(&body);
-    frame.freeze()
+    let length = u32::try_from(message.encoded_len()).unwrap_or(u32::MAX).to_be_bytes();
+    [&[0][..], &length, &message.encode_to_vec()].concat().into()
 }
 
-/// Builds a call of `method`.
-pub fn request<S>(method: &str, messages: S) -> Result<Request<StreamBody<S>>> {
-    let request = Request::post(format!("http://server{method}"));
-    Ok(request.header("content-type", "application/grpc").header("te", "trailers").body(StreamBody::new(messages))?)
-}
-
-/// Runs `conversation` on this connection until either ends.
-pub async fn talk<B, C>(io: ClientIo, conversation: impl FnOnce(SendRequest<B>) -> C) -> Result<()>
-where
-    B: Body<Data = Bytes, Error = std::convert::Infallible> + Send + Unpin + 'static,
-    C: Future<Output = Result<()>>,
-{
-    let (requests, connection) = Builder::new(TokioExecutor::new())
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(WINDOW)
-        .handshake(io)
-        .await
-        .context("begin HTTP/2")?;
+/// Runs `conversation` on this connection until either fails.
+pub async fn talk<C: Future<Output = Result<Infallible>>>(
+    io: impl AsyncRead + AsyncWrite + Unpin,
+    conversation: impl FnOnce(SendRequest<Bytes>) -> C,
+) -> Result<Infallible> {
+    let mut builder = Builder::new();
+    builder.initial_window_size(WINDOW).initial_connection_window_size(WINDOW).enable_push(false);
+    let (requests, connection) = builder.handshake(io).await.context("begin HTTP/2")?;
     tokio::select! {
-        ended = conversation(requests) => ended,
+        // The connection reads first, so that its streams get an event in the same turn. Otherwise half of the events
+        // would count only after the turns of all other sidecars.
+        biased;
         lost = connection => Err(lost.map_or_else(Into::into, |()| anyhow!("the connection was closed"))),
+        ended = conversation(requests) => ended,
     }
 }
 
-/// Describes the status in the trailers.
-pub fn status(trailers: &http::HeaderMap) -> String {
-    let field = |name: &str| {
-        let value = trailers.get(name)?;
-        Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
-    };
-    let (code, message) = (field("grpc-status"), field("grpc-message"));
-    format!("status {}: {}", code.unwrap_or_default(), message.unwrap_or_default())
+/// Begins a call of `method`. The caller sends its messages.
+pub async fn call(
+    requests: &mut SendRequest<Bytes>,
+    method: &str,
+    headers: &[(&str, &str)],
+) -> Result<(ResponseFuture, SendStream<Bytes>)> {
+    let mut request = Request::post(format!("http://server{method}"));
+    for (name, value) in [("content-type", "application/grpc"), ("te", "trailers")].iter().chain(headers) {
+        request = request.header(*name, *value);
+    }
+    poll_fn(|context| requests.poll_ready(context)).await?;
+    requests.send_request(request.body(())?, false).with_context(|| format!("call {method}"))
+}
+
+/// Waits until the server accepts more data.
+pub async fn room(stream: &mut SendStream<Bytes>) -> Result<()> {
+    stream.reserve_capacity(1);
+    while stream.capacity() == 0 {
+        poll_fn(|context| stream.poll_capacity(context)).await.context("the stream has ended")??;
+    }
+    Ok(())
+}
+
+/// The messages of a response.
+pub struct Answers {
+    head: HeaderMap,
+    body: RecvStream,
+    received: Bytes,
+    splitter: Splitter,
+}
+
+impl Answers {
+    /// Keeps only the first `kept` bytes of each message, because thousands of sidecars in one process may each receive
+    /// half a MiB.
+    pub async fn of(response: ResponseFuture, kept: usize) -> Result<Self> {
+        let (head, body) = response.await?.into_parts();
+        Ok(Self { head: head.headers, body, received: Bytes::new(), splitter: Splitter::new(kept) })
+    }
+
+    /// Returns `None` at the end of a successful call. Loses nothing if it is cancelled.
+    pub async fn next(&mut self) -> Result<Option<Bytes>> {
+        loop {
+            if let Some(message) = self.splitter.take(&mut self.received) {
+                return Ok(Some(message));
+            }
+            let Some(data) = self.body.data().await else {
+                break;
+            };
+            self.received = data?;
+            self.body.flow_control().release_capacity(self.received.len())?;
+        }
+        let trailers = self.body.trailers().await?;
+        let field = |name| trailers.as_ref().unwrap_or(&self.head).get(name).and_then(|value| value.to_str().ok());
+        let (code, message) = (field("grpc-status").unwrap_or_default(), field("grpc-message").unwrap_or_default());
+        ensure!(code == "0", "status {code}: {message}");
+        Ok(None)
+    }
+}
+
+/// Splits the data of a stream into messages.
+struct Splitter {
+    kept: usize,
+    /// The start of the present message with its prefix, and the number of its bytes so far.
+    start: Vec<u8>,
+    seen: usize,
+}
+
+impl Splitter {
+    fn new(kept: usize) -> Self {
+        Self { kept: kept.saturating_add(PREFIX), start: Vec::new(), seen: 0 }
+    }
+
+    /// Takes from `data` until a message is complete, and returns its start.
+    fn take(&mut self, data: &mut Bytes) -> Option<Bytes> {
+        loop {
+            let length = self.start.first_chunk::<PREFIX>().map_or(0, |[_, length @ ..]| u32::from_be_bytes(*length));
+            let missing = PREFIX + length as usize - self.seen;
+            if missing == 0 {
+                self.seen = 0;
+                return Some(Bytes::from(std::mem::take(&mut self.start)).split_off(PREFIX));
+            }
+            if data.is_empty() {
+                return None;
+            }
+            let more = data.split_to(missing.min(data.len()));
+            self.start.extend_from_slice(&more[..more.len().min(self.kept - self.start.len())]);
+            self.seen += more.len();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_may_be_split_anywhere_and_only_their_starts_are_kept() {
+        let all = b"\0\0\0\0\x03one\0\0\0\0\0\0\0\0\0\x05three\0\0\0\0\x04next";
+        for size in 1..=all.len() {
+            let (mut splitter, mut starts) = (Splitter::new(4), Vec::new());
+            for mut part in all.chunks(size).map(Bytes::copy_from_slice) {
+                starts.extend(std::iter::from_fn(|| splitter.take(&mut part)));
+            }
+            assert_eq!(starts, ["one", "", "thre", "next"], "parts of {size} bytes");
+        }
+    }
 }

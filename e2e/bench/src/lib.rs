@@ -6,30 +6,27 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `sides` | the release binaries of both sides |
-//! | `go_programs` | the programs in `e2e/bench/go` |
-//! | `server` | a measured process |
-//! | `tls`, `credentials` | TLS like that of sidecars; their certificates |
-//! | `grpc`, `pods` | gRPC on plain HTTP/2; realistic pods |
-//! | `minimal_cluster`, `identities` | a real API server with a sentry; certificates signed with its key |
-//! | `hostile` | the thread of the hostile clients |
-//! | `quantiles`, `report` | quantiles; the table of results with their limits |
+//! | `sides`, `go_programs` | the release binaries of both sides; the programs in `e2e/bench/go` |
+//! | `server`, `minimal_cluster` | a measured process; a real API server with a sentry |
+//! | `tls`, `grpc`, `pods` | the CA, and TLS like that of sidecars; gRPC on plain HTTP/2; pods and their addresses |
+//! | `cost`, `pace`, `quiet` | calls in a closed loop, and at a fixed rate; a wait until the machine is idle |
+//! | `fleet`, `hostile` | many sidecars and their observations; the thread of the hostile clients |
+//! | `quantiles`, `report` | quantiles; the runs of both sides, and the table of results |
 //! | `placement` | sidecars with streams that acknowledge at once, at placement and at the scheduler |
-//! | `sentry` | clients that request certificates, and an API server for sentry |
+//! | `sentry` | clients that request certificates |
 //! | `operator` | sidecars with streams, beside a real API server |
 //! | `injector` | admission reviews like those of the API server |
 //! | `scheduler` | workflows in daprd, and sidecars that schedule and answer jobs, beside three replicas |
-//! | `pace`, `quiet` | calls at a fixed rate; a wait until the machine is idle |
 //! | `actors` | in a cluster: actors with real sidecars while their hosts are scaled and placement is disturbed |
 
 #![allow(missing_docs, reason = "only the tests and the program of the package `e2e` use this library")]
 
 pub mod actors;
-mod credentials;
+mod cost;
+mod fleet;
 mod go_programs;
 mod grpc;
 mod hostile;
-mod identities;
 pub mod injector;
 mod minimal_cluster;
 pub mod operator;
@@ -55,9 +52,9 @@ use tokio::runtime::{Builder, Runtime};
 
 /// How long a service or stream is idle before its memory is measured.
 const IDLE: Duration = Duration::from_secs(10);
-/// Limits for an idle service.
-const IDLE_RSS_MIB: f64 = 15.0;
-const IDLE_ANON_MIB: f64 = 8.0;
+/// Namespace and app id of the sidecars at placement and at the scheduler.
+const NAMESPACE: &str = "default";
+const APP_ID: &str = "bench";
 
 #[derive(Debug, Clone, Args)]
 pub struct Bench {
@@ -77,7 +74,7 @@ pub enum Subject {
     Placement(placement::Options),
     /// Measure the operator: streams and lists of many sidecars, changed objects, a restart.
     Operator(operator::Options),
-    /// Measure the injector: reviews of small, medium and large pods.
+    /// Measure the injector: reviews of small and large pods.
     Injector(injector::Options),
     /// Measure three replicas of the scheduler: workflows, cost of jobs, lateness, outages, many stored reminders.
     Scheduler(scheduler::Options),
@@ -85,7 +82,7 @@ pub enum Subject {
     Sentry(sentry::Options),
 }
 
-/// Measures and prints the table. Exceeded limits are marked there and are no error.
+/// Measures and prints the table. Fails if a result is missing, or if our service lost a stream or failed a call.
 pub fn run(bench: &Bench) -> Result<()> {
     match &bench.subject {
         Subject::Placement(options) => placement::run(bench, options),
@@ -114,11 +111,7 @@ fn allow_files(wanted: usize) -> Result<()> {
     Ok(())
 }
 
-#[allow(clippy::cast_precision_loss, reason = "counts and KiB are far below 2^52")]
+#[allow(clippy::cast_precision_loss, reason = "counts and bytes are far below 2^52")]
 fn count_of(number: u64) -> f64 {
     number as f64
-}
-
-fn mib(kib: u64) -> f64 {
-    count_of(kib) / 1024.0
 }

@@ -1,12 +1,10 @@
 //! A real API server with etcd and a sentry, for measurements of services that need them.
 
 use std::fs;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use cluster::api_server::{Admin, ApiServer, LOOPBACK, Ports};
-use cluster::control_plane_processes::token_for_sentry;
 use cluster::helm::NAMESPACE as CONTROL_PLANE;
 use cluster::processes::{Processes, StopOnDrop};
 use cluster::state::State;
@@ -21,10 +19,9 @@ use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use crate::identities::Authority;
-use crate::sentry;
 use crate::server::{Server, ServerCommand};
 use crate::sides::{Programs, Side};
+use crate::{pods, tls};
 
 /// Services that can be measured.
 const SERVICES: [&str; 2] = ["operator", "injector"];
@@ -36,19 +33,17 @@ pub struct Cluster {
     programs: Programs,
     client: kube::Client,
     admin: Admin,
-    anchors: PathBuf,
-    /// Signs certificates for sidecars.
-    pub authority: Authority,
     /// Sends requests to the API server from its own thread. The thread with the simulated sidecars is busy with their
     /// events, so it would notice an answer too late.
     runtime: Runtime,
+    /// Gives the measured services their certificates.
     sentry: Server,
     _processes: StopOnDrop,
     _folder: TempDir,
 }
 
 impl Cluster {
-    /// Starts everything except the measured services.
+    /// Starts everything except the measured services, and creates the namespaces of the applications.
     pub fn start(programs: &Programs) -> Result<Self> {
         let artifacts = ApiArtifacts::install(&Cache::of_user()?)?;
         let folder = tempfile::tempdir().context("make a folder for the API server")?;
@@ -63,24 +58,11 @@ impl Cluster {
         for object in system_objects(&format!("{LOOPBACK}:{}", command.ports.grpc)) {
             runtime.block_on(create(client.clone(), object))?;
         }
-        let sentry = sentry::in_kubernetes(command, &admin.kubeconfig).context("start sentry")?;
-        let bundle = format!("/api/v1/namespaces/{CONTROL_PLANE}/secrets/dapr-trust-bundle");
-        let bundle: Value = runtime.block_on(client.request(Request::get(bundle).body(Vec::new())?))?;
-        let authority = Authority::read(&bundle)?;
-        let anchors = folder.path().join("ca.crt");
-        fs::write(&anchors, &authority.anchors_pem).context("write the trust anchors")?;
+        let sentry = start_sentry(command, &admin)?;
         let programs = programs.clone();
-        Ok(Self {
-            programs,
-            client,
-            admin,
-            anchors,
-            authority,
-            runtime,
-            sentry,
-            _processes: processes,
-            _folder: folder,
-        })
+        let cluster = Self { programs, client, admin, runtime, sentry, _processes: processes, _folder: folder };
+        cluster.create_namespaces((0..pods::NAMESPACES).map(pods::namespace))?;
+        Ok(cluster)
     }
 
     /// Creates objects, many of them concurrently.
@@ -89,8 +71,19 @@ impl Cluster {
         self.runtime.block_on(requests.buffer_unordered(AT_ONCE).try_for_each(|()| async { Ok(()) }))
     }
 
-    pub fn create_namespace(&self, name: &str) -> Result<()> {
-        namespace_objects(name).into_iter().try_for_each(|object| self.create([object]))
+    pub fn create_namespaces(&self, names: impl IntoIterator<Item = String>) -> Result<()> {
+        names.into_iter().flat_map(|name| namespace_objects(&name)).try_for_each(|object| self.create([object]))
+    }
+
+    /// Returns a token for sentry, like the one that the kubelet gives this pod.
+    pub fn token(&self, namespace: &str, account: &str, pod: &str) -> Result<String> {
+        let audience = format!("spiffe://cluster.local/ns/{CONTROL_PLANE}/dapr-sentry");
+        let spec = json!({"audiences": [audience], "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod}});
+        let request = Request::post(format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"));
+        let request =
+            request.header("content-type", "application/json").body(json!({"spec": spec}).to_string().into())?;
+        let answer: Value = self.runtime.block_on(self.client.request(request)).context("request a token")?;
+        Ok(answer["status"]["token"].as_str().context("the API server has sent no token")?.to_owned())
     }
 
     /// Applies objects, many of them concurrently. Returns when the API server had answered all requests.
@@ -106,45 +99,61 @@ impl Cluster {
         task.join_next().await.context("the task that applied the objects ended early")??
     }
 
-    /// Starts an operator, and returns the time until it was ready.
-    pub fn start_operator(&self, side: Side) -> Result<(Server, Duration)> {
+    /// Starts another sentry.
+    pub fn start_sentry(&self, side: Side) -> Result<Server> {
+        start_sentry(ServerCommand::new(self.programs.path(side, "sentry"))?, &self.admin)
+    }
+
+    pub fn start_operator(&self, side: Side) -> Result<Server> {
         let command = self.service(side, "operator")?;
-        let webhook = command.ports.other;
-        let started = Instant::now();
-        let server = command
-            .flag(format!("--trust-anchors-file={}", self.anchors.display()))
+        let (anchors, webhook) = (tls::write_anchors(&command)?, command.ports.other);
+        command
+            .flag(format!("--trust-anchors-file={anchors}"))
             .flag(format!("--webhook-server-port={webhook}"))
             .flag(format!("--webhook-server-listen-address={LOOPBACK}"))
             .flag("--disable-leader-election")
             .start()
-            .with_context(|| format!("start the operator ({})", side.name()))?;
-        Ok((server, started.elapsed()))
+            .context("start the operator")
     }
 
     /// Starts an injector. Its webhook configuration must exist.
     pub fn start_injector(&self, side: Side) -> Result<Server> {
-        self.service(side, "injector")?
+        let command = self.service(side, "injector")?;
+        let anchors = tls::write_anchors(&command)?;
+        command
             .variable("SIDECAR_IMAGE", "ghcr.io/dapr/daprd:1.18.3")
             .variable("KUBE_CLUSTER_DOMAIN", "cluster.local")
-            .variable("DAPR_TRUST_ANCHORS_FILE", &self.anchors.display().to_string())
+            .variable("DAPR_TRUST_ANCHORS_FILE", &anchors)
             .variable("DAPR_SENTRY_ADDRESS", &self.sentry.address())
             .start()
             .with_context(|| format!("start the injector ({})", side.name()))
     }
 
-    /// Returns the command of a service, with the environment and files that its pod would have.
+    /// Returns the command of a service that gets its certificate from sentry.
     fn service(&self, side: Side, name: &str) -> Result<ServerCommand> {
-        let command = ServerCommand::new(self.programs.path(side, name))?;
-        let (token, account) = (command.path("token"), format!("dapr-{name}"));
-        fs::write(&token, token_for_sentry(&account, &account, &self.admin)?)
-            .with_context(|| format!("write {}", token.display()))?;
-        let command = command
-            .flag(format!("--kubeconfig={}", self.admin.kubeconfig.display()))
-            .variable("NAMESPACE", CONTROL_PLANE)
-            .variable("DAPR_SENTRY_TOKEN_FILE", &token.display().to_string())
-            .variable("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK", "true");
-        Ok(command)
+        let (command, pod) = (ServerCommand::new(self.programs.path(side, name))?, format!("dapr-{name}"));
+        let token = command.write("token", &self.token(CONTROL_PLANE, &pod, &pod)?)?;
+        Ok(in_pod(command, &self.admin).variable("DAPR_SENTRY_TOKEN_FILE", &token))
     }
+}
+
+/// Adds what a service would get from its pod.
+fn in_pod(command: ServerCommand, admin: &Admin) -> ServerCommand {
+    command
+        .flag(format!("--kubeconfig={}", admin.kubeconfig.display()))
+        .variable("NAMESPACE", CONTROL_PLANE)
+        .variable("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK", "true")
+}
+
+fn start_sentry(command: ServerCommand, admin: &Admin) -> Result<Server> {
+    let folder = command.path("credentials");
+    fs::create_dir(&folder).context("make sentry's folder")?;
+    in_pod(command, admin)
+        .flag("--mode=kubernetes")
+        .flag("--trust-domain=cluster.local")
+        .flag(format!("--issuer-credentials={}", folder.display()))
+        .start()
+        .context("start sentry")
 }
 
 #[derive(Debug, Clone)]
@@ -218,9 +227,11 @@ fn system_objects(sentry: &str) -> Vec<Object> {
         pod.json["spec"] = json!({"serviceAccountName": name, "containers": containers});
         objects.extend([service_account(CONTROL_PLANE, &name), pod]);
     }
-    objects.push(configuration);
-    let bundle = [("secrets", "Secret"), ("configmaps", "ConfigMap")];
-    objects.extend(bundle.map(|(plural, kind)| core(plural, kind, "dapr-trust-bundle")));
+    let mut secret = core("secrets", "Secret", "dapr-trust-bundle");
+    secret.json["stringData"] = tls::authority_files().into_iter().collect();
+    let mut anchors = core("configmaps", "ConfigMap", "dapr-trust-bundle");
+    anchors.json["data"]["ca.crt"] = secret.json["stringData"]["ca.crt"].clone();
+    objects.extend([configuration, secret, anchors]);
     objects
 }
 

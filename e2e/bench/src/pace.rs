@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::count_of;
 use crate::quantiles::quantile;
 
 /// A call that has ended.
@@ -25,7 +24,7 @@ pub struct FinishedCall<T> {
 pub struct Latency {
     pub p50: f64,
     pub p99: f64,
-    pub failed: f64,
+    pub failed: usize,
 }
 
 impl Latency {
@@ -33,14 +32,16 @@ impl Latency {
         let mut took: Vec<_> = calls.iter().map(|call| call.took).collect();
         let mut seconds = |share| quantile(&mut took, share).as_secs_f64();
         let failed = calls.iter().filter(|call| call.outcome.is_err()).count();
-        Self { p50: seconds(0.5), p99: seconds(0.99), failed: count_of(failed as u64) }
+        Self { p50: seconds(0.5), p99: seconds(0.99), failed }
     }
 }
 
-/// The 99th percentile of the delay with which the load itself started the calls, in seconds.
-pub fn lateness<T>(calls: &[FinishedCall<T>]) -> f64 {
-    let mut late: Vec<_> = calls.iter().map(|call| call.late).collect();
-    quantile(&mut late, 0.99).as_secs_f64()
+/// Starts `rate` calls per second for `time`, and then waits for the last one.
+pub async fn calls_for<F>(time: Duration, rate: u32, call: impl Fn() -> F) -> Result<Vec<FinishedCall<Result<()>>>>
+where
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    Ok(at_rate(rate, sleep(time), call).await?.1)
 }
 
 /// Starts `rate` calls per second while `meanwhile` runs, and then waits for the last one.
@@ -80,8 +81,6 @@ where
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::sleep;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -89,7 +88,6 @@ mod tests {
         let slow = || sleep(Duration::from_secs(3));
         let ((), done) = at_rate(10, sleep(Duration::from_millis(950)), slow).await.unwrap();
         assert_eq!(done.len(), 10);
-        assert!(done.iter().all(|call| call.took.as_secs() == 3), "{done:?}");
-        assert!(lateness(&done) < 0.1, "{done:?}");
+        assert!(done.iter().all(|call| call.took.as_secs() == 3 && call.late.as_millis() < 100), "{done:?}");
     }
 }

@@ -1,47 +1,37 @@
-//! Measures placement with sidecars that connect, change their actor types and stay.
-//!
-//! Relative limits refer to upstream with default flags. With its coalescing window of 200 ms, upstream must not be
-//! faster than this placement either.
+//! Measures placement with sidecars that connect, change their actor types and stay, also beside hostile ones.
 //!
 //! Sidecars connect in two ways. *One after another*, each as soon as the one before is connected: upstream then starts
-//! a round for nearly every sidecar, because the first rounds are still running. *At the same time*: nearly all
-//! sidecars wait at the end of upstream's first round, and share the second one.
+//! a round for nearly every sidecar, because the first rounds are still running. *At once*: nearly all sidecars wait at
+//! the end of upstream's first round, and share the second one.
 
-mod attack;
-mod attacked;
-mod fleet;
 mod in_scheduler;
+mod joins;
 mod orders;
 mod protocol;
 mod sidecar;
-mod tally;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 use programs::progress::say;
-use rustls::ClientConfig;
 
-use crate::quantiles::{median, quantile};
-use crate::report::{Bound, Report, Unit, machine};
-use crate::sentry::{dial, standalone};
+use crate::hostile::{HOSTILE_POD, HostileClients};
+use crate::report::{Report, Runs, Unit, grouped};
 use crate::server::{Server, ServerCommand};
-use crate::sides::{Programs, Side};
-use crate::{Bench, IDLE, IDLE_ANON_MIB, IDLE_RSS_MIB, count_of, credentials, load_runtime, mib};
-use fleet::{Arrivals, Fleet};
-use orders::TableSize;
+use crate::sides::{Programs, SIDES, Side};
+use crate::{Bench, IDLE, NAMESPACE, count_of, load_runtime, sentry, tls};
+use joins::{Joined, Joining, SETTLE};
+use protocol::Protocol;
+use sidecar::{Arrivals, Sidecars};
 
-/// Time limit until all sidecars have the same table. Upstream needs half a minute for a thousand.
-const SETTLE: Duration = Duration::from_mins(3);
-/// Pause between changes, after which both sides have finished the last one.
-const QUIET: Duration = Duration::from_secs(2);
-/// Number of timed changes of one host.
-const CHANGES: usize = 5;
-/// Largest accepted memory of a stream, and number of rounds.
-const STREAM_KIB: f64 = 36.0;
-const ROUNDS: f64 = 10.0;
+/// Values of the flag for the coalescing window.
+const NO_WINDOW: &str = "0s";
+const WINDOW: &str = "200ms";
+/// Number of hostile sidecars, and their namespace.
+const RESTLESS: usize = 200;
+const HOSTILE_NAMESPACE: &str = "hostile";
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
@@ -65,131 +55,77 @@ pub struct Options {
     pub ours_only: bool,
 }
 
-/// One side with its coalescing window.
-#[derive(Debug, Clone, Copy)]
-struct Contestant {
-    side: Side,
-    window: &'static str,
-    label: &'static str,
-}
-
-const CONTESTANTS: [Contestant; 3] = [
-    Contestant { side: Side::Upstream, window: "0s", label: "upstream" },
-    Contestant { side: Side::Upstream, window: "200ms", label: "upstream, 200 ms window" },
-    Contestant { side: Side::Ours, window: "0s", label: "ours" },
-];
-
-const SCENES: [(Arrivals, &str); 2] =
-    [(Arrivals::InTurn, "one after another"), (Arrivals::AllAtOnce, "at the same time")];
-
-/// Positions in [`CONTESTANTS`] and in [`Figures`].
-const UPSTREAM: usize = 0;
-const UPSTREAM_WITH_WINDOW: usize = 1;
-const OURS: usize = 2;
-
-/// Results of one run. Times are in seconds, memory is in MiB.
-#[derive(Debug, Clone, Copy, Default)]
-struct Joined {
-    hold: f64,
-    unlocked: f64,
-    rounds: f64,
-    cpu: f64,
-    peak: f64,
-    blocked_p50: f64,
-    blocked_p99: f64,
-    change: f64,
-    change_blocked_p99: f64,
-    lost: f64,
-}
-
-/// Measures and prints the report.
 pub fn run(bench: &Bench, options: &Options) -> Result<()> {
     let programs = Programs::build(bench.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
-    let machine = machine();
-    let mut report = Report::new(&CONTESTANTS.map(|contestant| contestant.label));
+    let mut report = Report::new("placement");
+    report.is_ours_only = options.ours_only;
     if !options.hostile_only && !options.scheduler_only {
-        compare_joins(bench, options, &programs, &mut report)?;
-        settle_many(options, &programs, &mut report)?;
-        compare_idle(options, &programs, &mut report)?;
-    }
-    if !options.hostile_only {
-        in_scheduler::compare(bench, options, &programs, &mut report)?;
+        compare_placements(bench, options, &programs, &mut report);
     }
     if !options.scheduler_only {
-        attacked::compare(options, &programs, &mut report)?;
+        compare_with_mtls(options, &programs, &mut report)?;
     }
-    println!("\nplacement, {machine}; medians of {} runs; beside hostile clients: one run\n", bench.repeat);
-    println!("{}", report.markdown());
-    Ok(())
-}
-
-/// Returns the contestants to measure, with their positions.
-fn contestants(options: &Options) -> impl Iterator<Item = (usize, Contestant)> {
-    let ours_only = options.ours_only;
-    CONTESTANTS.into_iter().enumerate().filter(move |(_, contestant)| !ours_only || contestant.side == Side::Ours)
-}
-
-fn compare_joins(bench: &Bench, options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
-    let n = options.sidecars;
-    for (arrivals, how) in SCENES {
-        let mut runs: [Vec<Joined>; 3] = Default::default();
-        for _ in 0..bench.repeat {
-            for (index, contestant) in contestants(options) {
-                let joined = join(programs, contestant, n, arrivals)
-                    .with_context(|| format!("{n} sidecars {how} on {}", contestant.label))?;
-                say(format!("{n} {how}, {}: {}", contestant.label, joined.line()));
-                runs[index].push(joined);
-            }
-        }
-        add_joins(report, &format!("{n} join {how}"), &runs);
-        if arrivals == Arrivals::InTurn {
-            add_change(report, n, &runs);
-        }
+    if !options.hostile_only {
+        let join = |side, window, arrivals| in_scheduler::join(&programs, side, window, options.sidecars, arrivals);
+        let what = format!("{} sidecars join three schedulers", grouped(options.sidecars));
+        // Upstream needs minutes for a run.
+        compare_joins(&mut report, &what, 1, join, |run| run.unlocked);
     }
-    Ok(())
+    report.finish()
 }
 
-/// A result of each contestant, if it was measured.
-type Figures = [Option<f64>; 3];
-
-/// Returns the medians of one result.
-fn medians(runs: &[Vec<Joined>; 3], pick: fn(&Joined) -> f64) -> Figures {
-    runs.each_ref().map(|runs| (!runs.is_empty()).then(|| median(runs.iter().map(pick))))
+/// Adds the rows for the ways to join. Returns the runs in which sidecars joined one after another, and at once.
+fn compare_joins(
+    report: &mut Report,
+    what: &str,
+    times: usize,
+    join: impl Fn(Side, &'static str, Arrivals) -> Result<Joined>,
+    pick: fn(&Joined) -> f64,
+) -> [Runs<Joined>; 2] {
+    let title = format!("{what} one after another");
+    let in_turn = report.measure(&title, &SIDES, times, |side| join(side, NO_WINDOW, Arrivals::InTurn));
+    report.add(title, Unit::Seconds, in_turn.medians(pick));
+    let title = "the same, with upstream's coalescing window of 200 ms";
+    let coalesced = report.measure(title, &[Side::Upstream], times, |side| join(side, WINDOW, Arrivals::InTurn));
+    report.add(title, Unit::Seconds, [coalesced.medians(pick)[0], in_turn.medians(pick)[1]]);
+    let at_once = report.measure("at once", &SIDES, times, |side| join(side, NO_WINDOW, Arrivals::AllAtOnce));
+    report.add("they join at once", Unit::Seconds, at_once.medians(pick));
+    [in_turn, at_once].map(|runs| {
+        report.expect_no(&format!("lost streams while {what}"), &runs, |run| run.lost);
+        runs
+    })
 }
 
-fn add_joins(report: &mut Report, title: &str, runs: &[Vec<Joined>; 3]) {
-    let hold = medians(runs, |run| run.hold);
-    report.add(format!("{title}: all have the full table"), Unit::Seconds, &hold, Bound::share(hold[UPSTREAM], 0.2));
-    let with_window = [hold[UPSTREAM_WITH_WINDOW], None, hold[OURS]];
-    let bound = Bound::share(hold[UPSTREAM_WITH_WINDOW], 1.0);
-    report.add("… compared with upstream's 200 ms window", Unit::Seconds, &with_window, bound);
-    report.add("… all unlocked", Unit::Seconds, &medians(runs, |run| run.unlocked), Bound::None);
-    report.add("… rounds", Unit::Count, &medians(runs, |run| run.rounds), Bound::AtMost(ROUNDS));
-    let cpu = medians(runs, |run| run.cpu);
-    report.add("… server CPU", Unit::Seconds, &cpu, Bound::share(cpu[UPSTREAM], 0.1));
-    let peak = medians(runs, |run| run.peak);
-    report.add("… peak memory", Unit::Mebibytes, &peak, Bound::share(peak[UPSTREAM], 1.0 / 6.0));
-    report.add("… UPDATE→UNLOCK p50", Unit::Seconds, &medians(runs, |run| run.blocked_p50), Bound::None);
-    let p99 = medians(runs, |run| run.blocked_p99);
-    report.add("… UPDATE→UNLOCK p99", Unit::Seconds, &p99, Bound::share(p99[UPSTREAM], 1.0 / 3.0));
-    report.add("… streams lost", Unit::Count, &medians(runs, |run| run.lost), Bound::AtMost(0.0));
-}
-
-fn add_change(report: &mut Report, n: usize, runs: &[Vec<Joined>; 3]) {
-    let change = medians(runs, |run| run.change);
-    report.add(
-        format!("one of {n} changes: all unlocked"),
-        Unit::Seconds,
-        &change,
-        Bound::share(change[UPSTREAM], 0.5),
-    );
-    report.add("… UPDATE→UNLOCK p99", Unit::Seconds, &medians(runs, |run| run.change_blocked_p99), Bound::None);
-}
-
-/// Starts a placement without TLS.
-fn placement(programs: &Programs, contestant: Contestant) -> Result<Server> {
-    let command = ServerCommand::new(programs.path(contestant.side, "placement"))?;
-    lead(command.flag(format!("--disseminate-coalesce-window={}", contestant.window)))
+fn compare_placements(bench: &Bench, options: &Options, programs: &Programs, report: &mut Report) {
+    let join = |count, side, window, arrivals| {
+        let command = ServerCommand::new(programs.path(side, "placement"))?;
+        let server = lead(command.flag(format!("--disseminate-coalesce-window={window}")))?;
+        load_runtime()?.block_on(async {
+            let before = server.usage()?.cpu;
+            let mut joining =
+                Joining::start(count, Sidecars::new(Protocol::Placement, server.socket_address(), arrivals));
+            let joined = joining.settled(SETTLE).await?;
+            let after = server.usage()?;
+            let change =
+                if (window, arrivals) == (NO_WINDOW, Arrivals::InTurn) { joining.changes().await? } else { 0.0 };
+            let cpu = after.cpu.saturating_sub(before).as_secs_f64();
+            Ok(Joined { cpu, peak: after.peak, change, lost: joining.lost(), ..joined })
+        })
+    };
+    let (count, many) = (grouped(options.sidecars), grouped(options.many));
+    let usual = |side, window, arrivals| join(options.sidecars, side, window, arrivals);
+    let [in_turn, at_once] =
+        compare_joins(report, &format!("{count} sidecars join placement"), bench.repeat, usual, |run| run.hold);
+    report.add("CPU time for that", Unit::Seconds, at_once.medians(|run| run.cpu));
+    report.add("peak memory for that", Unit::Bytes, at_once.medians(|run| run.peak));
+    let title = format!("one of {count} changes its actor types, until all are unlocked");
+    report.add(title, Unit::Seconds, in_turn.medians(|run| run.change));
+    let title = format!("{many} join at once");
+    let runs =
+        report.measure(&title, &[Side::Ours], 1, |side| join(options.many, side, NO_WINDOW, Arrivals::AllAtOnce));
+    report.add(&title, Unit::Seconds, runs.medians(|run| run.hold));
+    report.add("peak memory for that", Unit::Bytes, runs.medians(|run| run.peak));
+    report.expect_no(&format!("lost streams while {title}"), &runs, |run| run.lost);
 }
 
 /// Starts a placement and waits until it is the leader.
@@ -201,140 +137,53 @@ pub(crate) fn lead(command: ServerCommand) -> Result<Server> {
     Ok(server)
 }
 
-fn join(programs: &Programs, contestant: Contestant, count: usize, arrivals: Arrivals) -> Result<Joined> {
-    let server = placement(programs, contestant)?;
-    let fleet = || Fleet::join(count, arrivals, &server.address(), None);
-    let usage = || server.usage().map(|usage| (usage.cpu, usage.peak_kib));
-    load_runtime()?.block_on(measure_join(count, fleet, usage))
-}
-
-/// `usage` returns the CPU time and the peak memory in KiB of the measured service.
-async fn measure_join(
-    count: usize,
-    start: impl FnOnce() -> Fleet,
-    usage: impl Fn() -> Result<(Duration, u64)>,
-) -> Result<Joined> {
-    let (cpu_before, _) = usage()?;
-    let started = Instant::now();
-    let mut fleet = start();
-    let unlocked_at = fleet.settled(SETTLE).await?;
-    let (cpu, peak_kib) = usage()?;
-    let mut blocked = std::mem::take(&mut fleet.tally.blocked);
-    let seconds = |at: Instant| (at - started).as_secs_f64();
-    let mut joined = Joined {
-        hold: fleet.tally.all_hold_at.map(seconds).unwrap_or_default(),
-        unlocked: seconds(unlocked_at),
-        rounds: count_of(fleet.tally.version),
-        cpu: cpu.saturating_sub(cpu_before).as_secs_f64(),
-        peak: mib(peak_kib),
-        blocked_p50: quantile(&mut blocked, 0.5).as_secs_f64(),
-        blocked_p99: quantile(&mut blocked, 0.99).as_secs_f64(),
-        ..Joined::default()
+fn compare_with_mtls(options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
+    let sentry = sentry::standalone(programs, Side::Ours)?;
+    let start = |side| {
+        let command = ServerCommand::new(programs.path(side, "placement"))?;
+        let anchors = format!("--trust-anchors-file={}", tls::write_anchors(&command)?);
+        lead(command.flag("--tls-enabled").flag(format!("--sentry-address={}", sentry.address())).flag(anchors))
     };
-    joined.change = changes(&mut fleet, count).await?;
-    joined.change_blocked_p99 = quantile(&mut fleet.tally.blocked, 0.99).as_secs_f64();
-    joined.lost = count_of(fleet.tally.lost as u64);
-    if let Some(reason) = &fleet.tally.last_loss {
-        say(format!("{} streams lost, the last one: {reason}", fleet.tally.lost));
+    if !options.hostile_only {
+        let title = "memory of an idle stream with mTLS";
+        let runs = report.measure(title, &SIDES, 1, |side| idle_stream(&start(side)?, options.sidecars));
+        report.add(title, Unit::Bytes, runs.medians(|bytes| *bytes));
     }
-    Ok(joined)
-}
-
-/// Adds an actor type to one host and removes it again. Returns the median time until all sidecars have the UNLOCK.
-async fn changes(fleet: &mut Fleet, count: usize) -> Result<f64> {
-    let mut times = Vec::with_capacity(CHANGES);
-    for turn in 0..CHANGES {
-        fleet.stay(QUIET).await;
-        let types: &[&str] = if turn % 2 == 0 { &["type", "other"] } else { &["type"] };
-        let changed = Instant::now();
-        fleet.change(count / 2, types, TableSize { types: types.len(), hosts: count });
-        times.push((fleet.settled(SETTLE).await? - changed).as_secs_f64());
-    }
-    Ok(median(times))
-}
-
-fn settle_many(options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
-    let joined = join(programs, CONTESTANTS[OURS], options.many, Arrivals::AllAtOnce)
-        .with_context(|| format!("{} sidecars on our placement", options.many))?;
-    say(format!("{} sidecars, ours: {}", options.many, joined.line()));
-    let mut ours = |what: String, unit, figure, bound| report.add(what, unit, &[None, None, Some(figure)], bound);
-    ours(
-        format!("{} join at the same time: all have the full table", options.many),
-        Unit::Seconds,
-        joined.hold,
-        Bound::None,
-    );
-    ours("… rounds".into(), Unit::Count, joined.rounds, Bound::None);
-    ours("… server CPU".into(), Unit::Seconds, joined.cpu, Bound::None);
-    ours("… peak memory".into(), Unit::Mebibytes, joined.peak, Bound::None);
-    ours("… UPDATE→UNLOCK p99".into(), Unit::Seconds, joined.blocked_p99, Bound::None);
-    ours("… streams lost".into(), Unit::Count, joined.lost, Bound::AtMost(0.0));
-    ours(format!("one of {} changes: all unlocked", options.many), Unit::Seconds, joined.change, Bound::None);
+    let title = format!("{} join beside {RESTLESS} hostile ones that keep changing", grouped(options.sidecars));
+    let runs = report.measure(&title, &SIDES, 1, |side| attacked(&start(side)?, options));
+    report.add(title, Unit::SecondsWithin(options.patience), runs.medians(|run| run.hold));
+    report.expect_no("lost streams beside hostile ones", &runs, |run| run.lost);
+    report.expect_no("incomplete joins beside hostile ones", &runs, |run| run.hold.is_infinite().into());
     Ok(())
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Idle {
-    rss: f64,
-    anon: f64,
-    stream_kib: f64,
+fn with_mtls(server: &Server, namespace: &'static str, arrivals: Arrivals) -> Result<Sidecars> {
+    Sidecars::new(Protocol::Placement, server.socket_address(), arrivals).with_mtls(namespace)
 }
 
-fn compare_idle(options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
-    let sentry = standalone(programs, Side::Ours)?;
-    let mut idle = [None; 3];
-    for (index, contestant) in contestants(options).filter(|(index, _)| *index != UPSTREAM_WITH_WINDOW) {
-        let measured = idle_streams(programs, contestant, &sentry, options.sidecars)?;
-        say(format!("{}: {measured:?}", contestant.label));
-        idle[index] = Some(measured);
-    }
-    let figure = |pick: fn(Idle) -> f64| idle.map(|idle| idle.map(pick));
-    report.add("idle with mTLS: VmRSS", Unit::Mebibytes, &figure(|idle| idle.rss), Bound::AtMost(IDLE_RSS_MIB));
-    report.add("… RssAnon", Unit::Mebibytes, &figure(|idle| idle.anon), Bound::AtMost(IDLE_ANON_MIB));
-    let what = format!("memory of an idle mTLS stream, of {}", options.sidecars);
-    report.add(what, Unit::Kibibytes, &figure(|idle| idle.stream_kib), Bound::AtMost(STREAM_KIB));
-    Ok(())
-}
-
-/// Starts a placement that requires client certificates.
-fn with_mtls(programs: &Programs, contestant: Contestant, sentry: &Server) -> Result<Server> {
-    let command = ServerCommand::new(programs.path(contestant.side, "placement"))?
-        .flag("--tls-enabled")
-        .flag(format!("--sentry-address={}", sentry.address()))
-        .flag(format!("--trust-anchors-file={}", sentry.path("credentials/ca.crt").display()));
-    lead(command)
-}
-
-fn idle_streams(programs: &Programs, contestant: Contestant, sentry: &Server, count: usize) -> Result<Idle> {
-    let server = with_mtls(programs, contestant, sentry)?;
+/// Returns the bytes that the server needs for each of `count` streams.
+fn idle_stream(server: &Server, count: usize) -> Result<f64> {
     std::thread::sleep(IDLE);
-    let before = server.usage()?;
+    let before = server.usage()?.rss;
     load_runtime()?.block_on(async {
-        let tls = sidecar_tls(sentry, credentials::NAMESPACE).await?;
-        let mut fleet = Fleet::join(count, Arrivals::AllAtOnce, &server.address(), Some(&tls));
-        fleet.settled(SETTLE).await?;
-        fleet.stay(IDLE).await;
-        let after = server.usage()?;
-        Ok(Idle {
-            rss: mib(before.rss_kib),
-            anon: mib(before.anon_kib),
-            stream_kib: count_of(after.rss_kib.saturating_sub(before.rss_kib)) / count_of(count as u64),
-        })
+        let mut joining = Joining::start(count, with_mtls(server, NAMESPACE, Arrivals::AllAtOnce)?);
+        joining.settled(SETTLE).await?;
+        tokio::time::sleep(IDLE).await;
+        Ok((server.usage()?.rss - before) / count_of(count as u64))
     })
 }
 
-async fn sidecar_tls(sentry: &Server, namespace: &str) -> Result<Arc<ClientConfig>> {
-    dial(sentry)?.sidecar_tls(namespace).await
-}
-
-impl Joined {
-    fn line(&self) -> String {
-        let Self { hold, unlocked, rounds, cpu, peak, blocked_p50, blocked_p99, change, change_blocked_p99, lost } =
-            self;
-        format!(
-            "full {hold:.2} s, unlocked {unlocked:.2} s, {rounds} rounds, cpu {cpu:.2} s, peak {peak:.0} MiB, \
-             update→unlock p50 {blocked_p50:.3} s p99 {blocked_p99:.3} s; change {change:.3} s, p99 {change_blocked_p99:.3} s; \
-             {lost} lost"
-        )
-    }
+/// Sidecars join one after another, beside restless ones in another namespace.
+fn attacked(server: &Server, options: &Options) -> Result<Joined> {
+    let restless = Arc::new(with_mtls(server, HOSTILE_NAMESPACE, Arrivals::AllAtOnce)?.restless());
+    let mut clients = HostileClients::against(server)?;
+    clients.add(RESTLESS, move |number| Arc::clone(&restless).run(HOSTILE_POD - number, drop));
+    clients.beside(async {
+        let mut joining = Joining::start(options.sidecars, with_mtls(server, NAMESPACE, Arrivals::InTurn)?);
+        let joined = joining.settled(Duration::from_secs(options.patience)).await.unwrap_or_else(|error| {
+            say(format!("{error:#}"));
+            Joined { hold: f64::INFINITY, ..Joined::default() }
+        });
+        Ok(Joined { lost: joining.lost(), ..joined })
+    })
 }

@@ -1,29 +1,26 @@
-//! Realistic pods: created by Deployments, running, with managed fields, some with a sidecar.
+//! Pods of applications: their manifests, and connections from their addresses.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
 
+use anyhow::{Context, Result};
+use rustls::ClientConfig;
 use serde_json::{Value, json};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
-/// The label of pods with a sidecar.
-pub const INJECTED: &str = "dapr.io/sidecar-injected";
-/// Number of namespaces of the pods.
-const NAMESPACES: usize = 20;
-/// Length of an Ed25519 root in PEM.
-const ANCHORS_LENGTH: usize = 600;
+use crate::minimal_cluster::Object;
 
-#[derive(Debug, Clone)]
-pub struct Pod {
-    pub name: String,
-    pub namespace: String,
-    pub uid: String,
-    pub account: String,
-    /// `None` for pods without a sidecar.
-    pub app_id: Option<String>,
-    pub json: String,
-    pub metadata_json: String,
-}
+/// Number of namespaces with applications.
+pub const NAMESPACES: usize = 20;
+/// Size of a pod in a cluster. The API server adds about as much for its managed fields.
+const BYTES: usize = 4 << 10;
+/// Time limit for connecting with TLS.
+const DIAL: Duration = Duration::from_secs(30);
 
 /// Connects from an own loopback address for each number, as each pod has its own address.
 pub async fn dial(number: usize, address: SocketAddr) -> io::Result<TcpStream> {
@@ -35,125 +32,75 @@ pub async fn dial(number: usize, address: SocketAddr) -> io::Result<TcpStream> {
     Ok(tcp)
 }
 
-/// Returns `all` pods. `dapr` of them, evenly distributed, have a sidecar.
-pub fn pods(all: usize, dapr: usize) -> Vec<Pod> {
-    (0..all).map(|number| pod(number, (number * dapr) % all.max(1) < dapr)).collect()
+pub async fn dial_tls(number: usize, address: SocketAddr, tls: Arc<ClientConfig>) -> Result<TlsStream<TcpStream>> {
+    let connect = async { TlsConnector::from(tls).connect(address.ip().into(), dial(number, address).await?).await };
+    timeout(DIAL, connect).await.context("connecting timed out")?.context("connect")
 }
 
-fn pod(number: usize, is_dapr: bool) -> Pod {
-    let app = format!("application-{number}");
-    let name = format!("{app}-5d8f7c9b6d-x{number:04x}");
-    let namespace = format!("team-{}", number % NAMESPACES);
-    let uid = format!("00000000-0000-4000-8000-{number:012x}");
-    let account = "default".to_owned();
-    let app_id = is_dapr.then(|| app.clone());
-    let metadata = metadata(&app, &name, &namespace, &uid, is_dapr);
-    let whole = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec(&app, &account, is_dapr),
-        "status": status(number, is_dapr),
-    });
-    let metadata = json!({"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata", "metadata": metadata});
-    Pod { name, namespace, uid, account, app_id, json: whole.to_string(), metadata_json: metadata.to_string() }
+/// The namespaces repeat after [`NAMESPACES`].
+pub fn namespace(number: usize) -> String {
+    format!("team-{}", number % NAMESPACES)
 }
 
-fn metadata(app: &str, name: &str, namespace: &str, uid: &str, is_dapr: bool) -> Value {
-    let mut annotations = json!({"prometheus.io/scrape": "true", "prometheus.io/port": "8080"});
-    let mut labels = json!({"app": app, "pod-template-hash": "5d8f7c9b6d", "team": namespace});
-    if is_dapr {
-        labels[INJECTED] = json!("true");
-        for (key, value) in [("enabled", "true"), ("app-id", app), ("app-port", "8080"), ("log-as-json", "true")] {
-            annotations[format!("dapr.io/{key}")] = json!(value);
+/// The id of the app with this number, and the name of its pod.
+pub fn app(number: usize) -> String {
+    format!("app-{number}")
+}
+
+/// One pod for each of the apps `0..all`. The first `with_sidecar` ones use Dapr.
+pub fn in_cluster(all: usize, with_sidecar: usize) -> impl Iterator<Item = Object> {
+    (0..all).map(move |number| {
+        let mut pod = manifest(number, BYTES);
+        pod["metadata"]["name"] = app(number).into();
+        if number < with_sidecar {
+            pod["metadata"]["labels"]["dapr.io/sidecar-injected"] = "true".into();
+        } else {
+            pod["metadata"]["annotations"] = json!({});
         }
-    }
-    let field = |manager: &str| {
-        let env = json!({".": {}, "f:name": {}, "f:value": {}});
-        let container = json!({
-            ".": {}, "f:env": {".": {}, "k:{\"name\":\"A\"}": env, "k:{\"name\":\"B\"}": env}, "f:image": {},
-            "f:imagePullPolicy": {}, "f:name": {}, "f:ports": {".": {}}, "f:resources": {".": {}, "f:limits": {}},
-            "f:terminationMessagePath": {}, "f:terminationMessagePolicy": {}, "f:volumeMounts": {".": {}},
-        });
-        json!({
-            "manager": manager, "operation": "Update", "apiVersion": "v1", "time": "2026-01-01T00:00:00Z",
-            "fieldsType": "FieldsV1",
-            "fieldsV1": {
-                "f:metadata": {"f:annotations": {".": {}}, "f:generateName": {}, "f:labels": {".": {}, "f:app": {}}},
-                "f:spec": {"f:containers": {"k:{\"name\":\"app\"}": container}, "f:dnsPolicy": {}, "f:restartPolicy": {}},
-            },
-        })
-    };
-    json!({
-        "name": name, "namespace": namespace, "generateName": format!("{app}-5d8f7c9b6d-"),
-        "uid": uid, "resourceVersion": "999",
-        "creationTimestamp": "2026-01-01T00:00:00Z",
-        "labels": labels,
-        "annotations": annotations,
-        "ownerReferences": [{
-            "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": format!("{app}-5d8f7c9b6d"),
-            "uid": "00000000-0000-4000-8000-000000000002", "controller": true, "blockOwnerDeletion": true,
-        }],
-        "managedFields": [field("kube-controller-manager"), field("kubelet")],
+        Object::core(&namespace(number), "pods", pod)
     })
 }
 
-fn spec(app: &str, account: &str, is_dapr: bool) -> Value {
-    let env = |count: usize| -> Vec<Value> {
-        (0..count).map(|n| json!({"name": format!("SETTING_{n}"), "value": format!("value-{n}-of-{app}")})).collect()
-    };
-    let mount = json!({
-        "name": "kube-api-access", "readOnly": true, "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount",
+/// A pod that asks for a sidecar, with the defaults and the token volume that the API server adds before it calls
+/// webhooks. Environment variables fill it up to about `bytes` bytes of JSON.
+pub fn manifest(number: usize, bytes: usize) -> Value {
+    let (app, token) = (app(number), "kube-api-access-x7k2p");
+    let mount = json!({"name": token, "readOnly": true, "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount"});
+    let container = json!({
+        "name": "app", "image": format!("registry.example.com/{app}:1.0.0"),
+        "ports": [{"containerPort": 8080, "protocol": "TCP"}],
+        "env": [], "resources": {}, "volumeMounts": [mount], "terminationMessagePath": "/dev/termination-log",
+        "terminationMessagePolicy": "File", "imagePullPolicy": "IfNotPresent",
     });
-    let container = |name: &str, env: Vec<Value>| {
-        json!({
-            "name": name, "image": format!("registry.example.com/{name}:1.0.0"), "imagePullPolicy": "IfNotPresent",
-            "env": env, "ports": [{"containerPort": 8080, "protocol": "TCP"}], "volumeMounts": [mount],
-            "resources": {"limits": {"cpu": "1", "memory": "512Mi"}, "requests": {"cpu": "100m", "memory": "128Mi"}},
-            "readinessProbe": {"httpGet": {"path": "/healthz", "port": 8080, "scheme": "HTTP"}, "periodSeconds": 10},
-            "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File",
-        })
-    };
-    let mut containers = vec![container("app", env(12))];
-    if is_dapr {
-        let mut sidecar = env(8);
-        let anchors =
-            format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", "A".repeat(ANCHORS_LENGTH));
-        sidecar.push(json!({"name": "DAPR_TRUST_ANCHORS", "value": anchors}));
-        containers.push(container("daprd", sidecar));
-    }
-    json!({
-        "containers": containers, "serviceAccountName": account, "serviceAccount": account, "nodeName": "node-1",
-        "restartPolicy": "Always", "dnsPolicy": "ClusterFirst", "schedulerName": "default-scheduler", "priority": 0,
-        "terminationGracePeriodSeconds": 30, "enableServiceLinks": true, "preemptionPolicy": "PreemptLowerPriority",
-        "tolerations": [
-            {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300},
-            {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300},
-        ],
-        "volumes": [{"name": "kube-api-access", "projected": {"defaultMode": 420, "sources": [
-            {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
-            {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-        ]}}],
-    })
-}
-
-fn status(number: usize, is_dapr: bool) -> Value {
-    let condition = |kind: &str| json!({"type": kind, "status": "True", "lastProbeTime": null, "lastTransitionTime": "2026-01-01T00:00:10Z"});
-    let container = |name: &str| {
-        json!({
-            "name": name, "ready": true, "started": true, "restartCount": 0,
-            "image": format!("registry.example.com/{name}:1.0.0"),
-            "imageID": format!("registry.example.com/{name}@sha256:{}", "0123456789abcdef".repeat(4)),
-            "containerID": format!("containerd://{}", "fedcba9876543210".repeat(4)),
-            "state": {"running": {"startedAt": "2026-01-01T00:00:05Z"}}, "lastState": {},
-        })
-    };
-    let names: &[&str] = if is_dapr { &["app", "daprd"] } else { &["app"] };
-    let conditions =
-        ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"].map(condition);
-    json!({
-        "phase": "Running", "qosClass": "Burstable", "startTime": "2026-01-01T00:00:01Z", "hostIP": "10.0.0.1",
-        "podIP": format!("10.{}.{}.{}", number >> 16, (number >> 8) & 255, number & 255),
-        "conditions": conditions,
-        "containerStatuses": names.iter().map(|name| container(name)).collect::<Vec<_>>(),
-    })
+    let sources = json!([
+        {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
+        {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
+    ]);
+    let mut pod = json!({
+        "kind": "Pod", "apiVersion": "v1",
+        "metadata": {
+            "generateName": format!("{app}-5d8f7c9b6d-"), "namespace": namespace(number), "creationTimestamp": null,
+            "labels": {"app": app, "pod-template-hash": "5d8f7c9b6d"},
+            "annotations": {"dapr.io/enabled": "true", "dapr.io/app-id": app, "dapr.io/app-port": "8080"},
+            "ownerReferences": [{
+                "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": format!("{app}-5d8f7c9b6d"),
+                "uid": "00000000-0000-4000-8000-000000000003", "controller": true, "blockOwnerDeletion": true,
+            }],
+        },
+        "spec": {
+            "volumes": [{"name": token, "projected": {"sources": sources, "defaultMode": 420}}],
+            "containers": [container], "restartPolicy": "Always", "terminationGracePeriodSeconds": 30,
+            "dnsPolicy": "ClusterFirst", "serviceAccountName": "default", "serviceAccount": "default",
+            "securityContext": {}, "schedulerName": "default-scheduler", "enableServiceLinks": true,
+        },
+        "status": {},
+    });
+    let variable = |number: usize| json!({"name": format!("SETTING_{number:05}"), "value": "0123456789".repeat(6)});
+    // With the comma between two variables.
+    let variable_bytes = variable(0).to_string().len() + 1;
+    let missing = bytes.saturating_sub(pod.to_string().len());
+    pod["spec"]["containers"][0]["env"] = (0..missing / variable_bytes).map(variable).collect();
+    pod
 }
 
 #[cfg(test)]
@@ -162,15 +109,15 @@ mod tests {
 
     #[test]
     fn the_requested_number_of_pods_have_a_sidecar() {
-        let all = pods(1000, 100);
-        assert_eq!((all.len(), all.iter().filter(|pod| pod.app_id.is_some()).count()), (1000, 100));
-        let sidecars = all.iter().filter(|pod| pod.json.contains("DAPR_TRUST_ANCHORS")).count();
-        assert_eq!(sidecars, 100);
+        let pods: Vec<_> = in_cluster(30, 3).map(|pod| pod.json.to_string().contains("dapr.io/")).collect();
+        assert_eq!((pods.len(), pods.iter().filter(|has_sidecar| **has_sidecar).count()), (30, 3));
     }
 
     #[test]
-    fn a_pod_has_a_realistic_size() {
-        let all = pods(100, 10);
-        assert!(all.iter().all(|pod| (4 << 10..20 << 10).contains(&pod.json.len())), "{}", all[1].json.len());
+    fn a_pod_has_the_requested_size() {
+        for bytes in [2 << 10, BYTES, 1 << 20] {
+            let length = manifest(0, bytes).to_string().len();
+            assert!((bytes * 9 / 10..=bytes).contains(&length), "{length} instead of {bytes}");
+        }
     }
 }

@@ -1,35 +1,25 @@
-//! The table of results with their limits, in Markdown that is also readable in a terminal.
+//! Runs measurements on both sides, and prints their table as `docs/performance.md` has it.
 
-use std::fmt::Write as _;
+use std::fmt::Debug;
 use std::fs;
 
-/// The limit for a result.
-#[derive(Debug, Clone, Copy)]
-pub enum Bound {
-    /// The result is informative.
-    None,
-    AtMost(f64),
-    /// At least this multiple of upstream's result.
-    Multiple {
-        upstream: f64,
-        factor: f64,
-    },
-    /// At most this part of upstream's result, for example a fifth.
-    Share {
-        upstream: f64,
-        part: f64,
-    },
-}
+use anyhow::{Result, ensure};
+use programs::progress::say;
 
-impl Bound {
-    /// Returns [`Bound::Share`], or no limit if upstream has no result.
-    pub fn share(upstream: Option<f64>, part: f64) -> Self {
-        upstream.map_or(Self::None, |upstream| Self::Share { upstream, part })
-    }
+use crate::count_of;
+use crate::quantiles::median;
+use crate::sides::Side;
 
-    /// Returns [`Bound::Multiple`], or no limit if upstream has no result.
-    pub fn multiple(upstream: Option<f64>, factor: f64) -> Self {
-        upstream.map_or(Self::None, |upstream| Self::Multiple { upstream, factor })
+/// Upstream's result and ours, if they were measured.
+pub type Figures = [Option<f64>; 2];
+
+/// The results of upstream's runs and of ours.
+#[derive(Debug)]
+pub struct Runs<T>(pub [Vec<T>; 2]);
+
+impl<T> Runs<T> {
+    pub fn medians(&self, pick: impl Fn(&T) -> f64) -> Figures {
+        self.0.each_ref().map(|runs| (!runs.is_empty()).then(|| median(runs.iter().map(&pick))))
     }
 }
 
@@ -40,122 +30,117 @@ pub enum Unit {
     Seconds,
     /// Seconds of a wait with this limit. Infinity means that the wait failed.
     SecondsWithin(u64),
-    Mebibytes,
-    Kibibytes,
+    /// Bytes, printed in a suitable unit.
     Bytes,
     Count,
 }
 
-#[derive(Debug, Clone)]
-struct Row {
-    title: String,
-    cells: Vec<String>,
-    ratio: String,
-    bound: String,
-    met: &'static str,
-}
-
-/// The last column belongs to this repository.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Report {
-    columns: Vec<String>,
-    rows: Vec<Row>,
+    heading: String,
+    /// Whether upstream is left out.
+    pub is_ours_only: bool,
+    rows: Vec<String>,
+    failures: Vec<String>,
 }
 
 impl Report {
-    /// `columns`: the names of the sides. The last one is this repository's.
-    pub fn new(columns: &[&str]) -> Self {
-        Self { columns: columns.iter().map(|&column| column.to_owned()).collect(), rows: Vec::new() }
+    pub fn new(service: &str) -> Self {
+        Self { heading: format!("{service}, {}", machine()), is_ours_only: false, rows: vec![], failures: vec![] }
     }
 
-    /// Adds a row. The results have the order of the columns. The limit applies to the last one. The ratio compares the
-    /// last one with the first.
-    pub fn add(&mut self, title: impl Into<String>, unit: Unit, figures: &[Option<f64>], bound: Bound) {
-        let cells = figures.iter().map(|figure| figure.map_or_else(|| "–".into(), |value| unit.show(value))).collect();
-        let ours = figures.last().copied().flatten();
-        let ratio = match (figures.first().copied().flatten(), ours) {
-            (Some(theirs), Some(ours)) if figures.len() > 1 && theirs > 0.0 && (theirs + ours).is_finite() => {
-                format!("{:.3}", ours / theirs)
+    /// Measures the sides in turn, `times` times. A run that fails has no result, and lets [`Self::finish`] fail.
+    pub fn measure<T: Debug>(
+        &mut self,
+        what: &str,
+        sides: &[Side],
+        times: usize,
+        mut measure: impl FnMut(Side) -> Result<T>,
+    ) -> Runs<T> {
+        let mut runs = Runs([Vec::new(), Vec::new()]);
+        for side in sides.repeat(times) {
+            if side == Side::Upstream && self.is_ours_only {
+                continue;
             }
-            _ => "–".into(),
-        };
-        let limit = match bound {
-            Bound::None => None,
-            Bound::AtMost(limit) => Some((limit, format!("≤ {}", unit.show(limit)))),
-            Bound::Share { upstream, part } => {
-                Some((upstream * part, format!("≤ {} ({})", share(part), unit.show(upstream * part))))
+            match measure(side) {
+                Ok(result) => {
+                    say(format!("{what}, {}: {result:?}", side.name()));
+                    runs.0[side.index()].push(result);
+                }
+                Err(error) => self.fail(format!("{what}, {}: {error:#}", side.name())),
             }
-            Bound::Multiple { upstream, factor } => {
-                Some((upstream * factor, format!("≥ {factor} ({})", unit.show(upstream * factor))))
-            }
-        };
-        let is_met =
-            |limit: f64, ours: f64| if matches!(bound, Bound::Multiple { .. }) { ours >= limit } else { ours <= limit };
-        let met = match (&limit, ours) {
-            (Some((limit, _)), Some(ours)) if is_met(*limit, ours) => "yes",
-            (Some(_), Some(_)) => "**no**",
-            _ => "",
-        };
-        let bound = limit.map_or_else(String::new, |(_, text)| text);
-        self.rows.push(Row { title: title.into(), cells, ratio, bound, met });
+        }
+        runs
     }
 
-    pub fn markdown(&self) -> String {
-        let mut lines =
-            vec![[vec!["what".to_owned()], self.columns.clone(), words(["ratio", "bound", "met"])].concat()];
-        for row in &self.rows {
-            let tail = vec![row.ratio.clone(), row.bound.clone(), row.met.to_owned()];
-            lines.push([vec![row.title.clone()], row.cells.clone(), tail].concat());
+    /// Lets [`Self::finish`] fail if one of our runs had such faults.
+    pub fn expect_no<T>(&mut self, faults: &str, runs: &Runs<T>, count: impl Fn(&T) -> usize) {
+        let count: usize = runs.0[Side::Ours.index()].iter().map(count).sum();
+        if count > 0 {
+            self.fail(format!("ours had {count} {faults}"));
         }
-        let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..lines[0].len()).map(width).collect();
-        let rule = widths.iter().map(|&width| "-".repeat(width)).collect();
-        lines.insert(1, rule);
-        let mut text = String::new();
-        for line in &lines {
-            for (cell, width) in line.iter().zip(&widths) {
-                // Writing to a String cannot fail.
-                let _ = write!(text, "| {cell:<width$} ");
-            }
-            text.push_str("|\n");
-        }
-        text
+    }
+
+    fn fail(&mut self, failure: String) {
+        say(&failure);
+        self.failures.push(failure);
+    }
+
+    pub fn add(&mut self, title: impl AsRef<str>, unit: Unit, figures: Figures) {
+        let [upstream, ours] = figures.map(|figure| figure.map(|value| unit.show(value)).unwrap_or_default());
+        let ratio = match figures {
+            [Some(theirs), Some(ours)] if theirs > 0.0 && (theirs + ours).is_finite() => ratio(ours / theirs),
+            _ => String::new(),
+        };
+        self.rows.push(format!("| {} | {upstream} | {ours} | {ratio} |", title.as_ref()).replace("  ", " "));
+    }
+
+    /// Prints the table, and then fails if a measurement or a check did.
+    pub fn finish(self) -> Result<()> {
+        let rows = self.rows.join("\n");
+        println!("\n{}\n\n| measurement | upstream | here | ratio |\n|---|--:|--:|--:|\n{rows}\n", self.heading);
+        ensure!(self.failures.is_empty(), "the benchmark has failed:\n{}", self.failures.join("\n"));
+        Ok(())
     }
 }
 
-fn words<const N: usize>(words: [&str; N]) -> Vec<String> {
-    words.map(str::to_owned).to_vec()
+fn ratio(value: f64) -> String {
+    if value > 0.0 && value < 0.01 { format!("{value:.4}") } else { format!("{value:.2}") }
 }
 
-/// A fraction like 1/3 if there is one, otherwise a decimal number.
-fn share(part: f64) -> String {
-    let divisor = 1.0 / part;
-    if (part - 1.0).abs() < f64::EPSILON {
-        "1".into()
-    } else if (divisor - divisor.round()).abs() < 0.01 {
-        format!("1/{divisor:.0}")
-    } else {
-        format!("{part:.2}")
-    }
+/// A number with commas between its thousands.
+pub fn grouped(number: usize) -> String {
+    Unit::Count.show(count_of(number as u64))
 }
 
 impl Unit {
     fn show(self, value: f64) -> String {
+        const KIB: f64 = 1024.0;
         match self {
-            Self::SecondsWithin(limit) if value.is_infinite() => format!("not in {limit} s"),
-            Self::Seconds | Self::SecondsWithin(_) if value >= 1.0 => format!("{value:.2} s"),
-            Self::Seconds | Self::SecondsWithin(_) if value >= 0.001 => format!("{:.1} ms", value * 1e3),
+            Self::SecondsWithin(limit) if value.is_infinite() => format!("over {limit} s"),
+            Self::Seconds | Self::SecondsWithin(_) if value >= 0.5 => format!("{value:.2} s"),
+            Self::Seconds | Self::SecondsWithin(_) if value >= 0.001 => {
+                format!("{:.1} ms", value * 1e3)
+            }
             Self::Seconds | Self::SecondsWithin(_) => format!("{:.0} µs", value * 1e6),
-            Self::Mebibytes => format!("{value:.1} MiB"),
-            Self::Kibibytes => format!("{value:.1} KiB"),
-            Self::Bytes => format!("{value:.0} B"),
-            Self::Count => format!("{value:.0}"),
+            Self::Bytes if value >= KIB * KIB => {
+                format!("{} MiB", Self::Count.show(value / KIB / KIB))
+            }
+            Self::Bytes if value >= 10.0 * KIB => format!("{:.1} KiB", value / KIB),
+            Self::Bytes => format!("{} B", Self::Count.show(value)),
+            Self::Count => {
+                let mut digits = format!("{value:.0}");
+                for at in (1..digits.len().saturating_sub(2)).rev().step_by(3) {
+                    digits.insert(at, ',');
+                }
+                digits
+            }
         }
     }
 }
 
 /// Describes processor, cores, memory and kernel in one line.
-pub fn machine() -> String {
+fn machine() -> String {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let field = |text: &str, name: &str| {
         let line = text.lines().find(|line| line.starts_with(name)).unwrap_or_default();
@@ -172,39 +157,35 @@ pub fn machine() -> String {
 
 #[cfg(test)]
 mod tests {
+    use anyhow::Context as _;
+
     use super::*;
+    use crate::sides::SIDES;
 
     #[test]
-    fn results_beyond_their_limits_are_marked() {
-        let mut report = Report::new(&["upstream", "ours"]);
-        report.add("time", Unit::Seconds, &[Some(10.0), Some(1.0)], Bound::Share { upstream: 10.0, part: 0.2 });
-        report.add("memory", Unit::Mebibytes, &[Some(10.0), Some(3.0)], Bound::AtMost(2.5));
-        report.add("rounds", Unit::Count, &[None, Some(3.0)], Bound::None);
-        report.add("calls", Unit::Count, &[Some(10.0), Some(39.0)], Bound::Multiple { upstream: 10.0, factor: 4.0 });
-        let text = report.markdown();
-        let lines: Vec<&str> = text.lines().collect();
-        assert!(lines[2].contains("| 0.100 | ≤ 1/5 (2.00 s) | yes"), "{text}");
-        assert!(lines[3].contains("| 0.300 | ≤ 2.5 MiB      | **no**"), "{text}");
-        assert!(lines[4].contains("| –        | 3       | –"), "{text}");
-        assert!(lines[5].contains("| 3.900 | ≥ 4 (40)       | **no**"), "{text}");
+    fn results_are_printed_in_a_suitable_unit() {
+        let seconds = [2.5, 0.25, 0.000_25].map(|value| Unit::Seconds.show(value));
+        assert_eq!(seconds, ["2.50 s", "250.0 ms", "250 µs"]);
+        assert_eq!([205.0, 37_478.0, 2.2e9].map(|value| Unit::Bytes.show(value)), ["205 B", "36.6 KiB", "2,098 MiB"]);
+        assert_eq!([0, 999, 1000, 10_000_000].map(grouped), ["0", "999", "1,000", "10,000,000"]);
     }
 
     #[test]
-    fn a_share_is_printed_as_a_fraction_if_it_is_one() {
-        assert_eq!([1.0, 0.5, 1.0 / 3.0, 0.36, 0.4].map(share), ["1", "1/2", "1/3", "0.36", "0.40"]);
+    fn a_missing_result_and_a_failed_wait_have_no_ratio() {
+        let mut report = Report::new("test");
+        report.add("a", Unit::Count, [Some(10.0), Some(39.0)]);
+        report.add("b", Unit::Count, [None, Some(3.0)]);
+        report.add("c", Unit::SecondsWithin(25), [Some(f64::INFINITY), Some(1.0)]);
+        assert_eq!(report.rows, ["| a | 10 | 39 | 3.90 |", "| b | | 3 | |", "| c | over 25 s | 1.00 s | |"]);
     }
 
     #[test]
-    fn seconds_are_printed_in_a_suitable_unit() {
-        let shown = [2.5, 0.25, 0.000_25].map(|value| Unit::Seconds.show(value));
-        assert_eq!(shown, ["2.50 s", "250.0 ms", "250 µs"]);
-    }
-
-    #[test]
-    fn a_failed_wait_has_no_ratio() {
-        let mut report = Report::new(&["upstream", "ours"]);
-        report.add("table", Unit::SecondsWithin(25), &[Some(f64::INFINITY), Some(1.0)], Bound::None);
-        let text = report.markdown();
-        assert!(text.contains("| table | not in 25 s | 1.00 s | –"), "{text}");
+    fn failed_runs_and_our_faults_fail_the_benchmark_at_its_end() {
+        let (mut report, mut results) = (Report::new("test"), [Some(9), None, Some(9), Some(1)].into_iter());
+        let runs = report.measure("load", &SIDES, 2, |_| results.next().flatten().context("crashed"));
+        assert_eq!(runs.0, [vec![9, 9], vec![1]]);
+        report.expect_no("lost streams", &runs, |lost| *lost);
+        let error = report.finish().unwrap_err().to_string();
+        assert!(error.ends_with(":\nload, ours: crashed\nours had 1 lost streams"), "{error}");
     }
 }

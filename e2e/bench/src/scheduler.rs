@@ -8,15 +8,13 @@
 //! | `replicas`, `slow_disk` | the three processes of a side; a delay for each of their fsyncs |
 //! | `sidecar`, `reminder` | a sidecar with its streams; the reminders that it stores |
 //! | `tally` | delays of jobs |
-//! | `http` | requests beside the load |
 //! | `workflows` | whole workflows with daprd |
 //! | `deliveries` | due jobs, also while a replica stops or is killed |
 //! | `stored` | storing reminders, and a restart with them |
 //! | `many` | millions of reminders |
-//! | `rows` | the rows of the report, and their limits |
+//! | `rows` | the rows of the report |
 
 mod deliveries;
-mod http;
 mod many;
 mod reminder;
 pub(crate) mod replicas;
@@ -30,25 +28,23 @@ mod workflows;
 use std::process::exit;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, ValueEnum};
-use programs::progress::say;
 use proto::scheduler::v1::Job;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
-use crate::quantiles::median;
-use crate::report::{Report, machine};
+use crate::report::{Report, Runs};
 use crate::server::Usage;
 use crate::sides::{Programs, SIDES, Side};
-use crate::{Bench, IDLE, count_of, load_runtime};
+use crate::{Bench, IDLE, load_runtime};
 use deliveries::Deliveries;
 use many::Many;
 use replicas::Replicas;
-use slow_disk::{DELAY, SlowDisk};
+use slow_disk::SlowDisk;
 use stored::Stored;
 use tally::Plan;
 use workflows::Application;
@@ -110,58 +106,55 @@ struct Setup<'a> {
     options: &'a Options,
 }
 
-/// A run of the benchmark.
-struct Run<'a> {
-    setup: &'a Setup<'a>,
-    report: Report,
-    failures: Vec<String>,
-}
-
-/// Cost of scheduling or delivering a job, or of a workflow.
-#[derive(Debug, Clone, Copy)]
-struct Cost {
-    /// CPU time of all replicas in seconds.
-    cpu: f64,
-    /// Jobs per second.
-    rate: f64,
-}
-
-/// Measures and prints the report. If a measurement fails, the report has the results of the others.
 pub fn run(bench: &Bench, options: &Options) -> Result<()> {
     let has_workflows = options.has(Part::Workflows) || options.has(Part::SlowWorkflows);
     let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
     let programs = Programs::build(bench.binaries.as_deref(), services)?;
     let application = has_workflows.then(Application::build).transpose()?;
-    let (machine, setup) = (machine(), Setup { programs, repeat: bench.repeat, options });
-    let mut run = Run { setup: &setup, report: Report::new(&SIDES.map(Side::name)), failures: Vec::new() };
-    if let Some(application) = &application {
-        if options.has(Part::Workflows) {
-            run.workflows(application, None);
-        }
-        if options.has(Part::SlowWorkflows)
-            && let Some(disk) = SlowDisk::if_available()?
-        {
-            run.workflows(application, Some(&disk));
-        }
-    }
+    let disk = if options.has(Part::SlowWorkflows) { SlowDisk::if_available()? } else { None };
+    let (mut report, setup) = (Report::new("scheduler"), Setup { programs, repeat: bench.repeat, options });
+    report.is_ours_only = options.ours_only;
     if options.has(Part::Idle) {
-        let sides = SIDES.map(|side| run.measure(side, LIMIT, idle(&setup.programs, side)));
-        rows::idle(&mut run.report, sides);
+        let runs = report.measure("idle", &SIDES, 1, |side| finish(LIMIT, idle(&setup.programs, side)));
+        rows::idle(&mut report, &runs);
+    }
+    if let Some(application) = &application {
+        for disk in options.has(Part::Workflows).then_some(None).into_iter().chain(disk.as_ref().map(Some)) {
+            let measure = |side| finish(LIMIT, application.measure(&setup, side, disk));
+            let runs = report.measure("workflows", &SIDES, 1, measure);
+            rows::workflows(&mut report, disk, &runs);
+        }
     }
     if options.has(Part::Deliveries) || options.has(Part::Outages) {
-        run.deliveries();
+        let (mut sides, mut jobs) = ([Deliveries::default(); 2], options.ours_only.then_some(STEADY_JOBS));
+        report.measure("deliveries", &SIDES, 1, |side| {
+            let results = &mut sides[side.index()];
+            finish(LIMIT, deliveries::measure(&setup, side, &mut jobs, results)).map(|()| *results)
+        });
+        rows::deliveries(&mut report, jobs.unwrap_or_default(), &sides);
+        if options.has(Part::Outages) {
+            rows::lost_leaders(&mut report, &sides);
+        }
     }
     if options.has(Part::Scheduled) || options.has(Part::Outages) {
-        run.scheduled();
+        let mut sides = [Stored::default(); 2];
+        report.measure("reminders", &SIDES, 1, |side| {
+            let results = &mut sides[side.index()];
+            finish(LIMIT, stored::schedule(&setup, side, results)).map(|()| *results)
+        });
+        rows::scheduled(&mut report, &sides);
+        if options.has(Part::Outages) {
+            rows::restart(&mut report, sides.map(|side| side.restart));
+        }
     }
     if options.has(Part::Many) {
         let mut results = Many::default();
-        run.measure(Side::Ours, MANY_LIMIT, many::measure(&setup, &mut results));
-        rows::many(&mut run.report, options.many, &results);
+        let measure = |_| finish(MANY_LIMIT, many::measure(&setup, &mut results)).map(|()| results);
+        let runs: Runs<Many> = report.measure("many reminders", &[Side::Ours], 1, measure);
+        report.expect_no("failed writes", &runs, |run| run.failed);
+        rows::many(&mut report, options.many, &results);
     }
-    println!("\nscheduler, {machine}; medians of {} runs\n\n{}", bench.repeat, run.report.markdown());
-    ensure!(run.failures.is_empty(), "results are missing:\n{}", run.failures.join("\n"));
-    Ok(())
+    report.finish()
 }
 
 impl Options {
@@ -172,53 +165,6 @@ impl Options {
 
 fn positive() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..)
-}
-
-impl Run<'_> {
-    fn workflows(&mut self, application: &Application, disk: Option<&SlowDisk>) {
-        let sides = SIDES.map(|side| self.measure(side, LIMIT, application.measure(self.setup, side, disk)));
-        let disk = disk.map(|_| format!(", {DELAY} added to each fsync")).unwrap_or_default();
-        rows::workflows(&mut self.report, &disk, sides);
-    }
-
-    fn deliveries(&mut self) {
-        let mut jobs = self.setup.options.ours_only.then_some(STEADY_JOBS);
-        let sides = SIDES.map(|side| {
-            let mut results = Deliveries { jobs, ..Deliveries::default() };
-            self.measure(side, LIMIT, deliveries::measure(self.setup, side, &mut results));
-            jobs = results.jobs;
-            results
-        });
-        rows::deliveries(&mut self.report, &sides);
-        if self.setup.options.has(Part::Outages) {
-            rows::lost_leaders(&mut self.report, &sides);
-        }
-    }
-
-    fn scheduled(&mut self) {
-        let sides = SIDES.map(|side| {
-            let mut results = Stored::default();
-            self.measure(side, LIMIT, stored::schedule(self.setup, side, &mut results));
-            results
-        });
-        rows::scheduled(&mut self.report, &sides);
-        if self.setup.options.has(Part::Outages) {
-            rows::restarts(&mut self.report, &sides);
-        }
-    }
-
-    /// Returns the result of `work`, unless its side is left out or it fails.
-    fn measure<T>(&mut self, side: Side, limit: Duration, work: impl Future<Output = Result<T>>) -> Option<T> {
-        if side == Side::Upstream && self.setup.options.ours_only {
-            return None;
-        }
-        let note_failure = |error: &anyhow::Error| {
-            let failure = format!("{}: {error:#}", side.name());
-            say(&failure);
-            self.failures.push(failure);
-        };
-        finish(limit, work).inspect_err(note_failure).ok()
-    }
 }
 
 /// Finishes a measurement, or fails after `limit`. Its processes and files are removed in any case, even if a signal
@@ -237,7 +183,6 @@ fn finish<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T
 
 /// Usage of an idle replica.
 async fn idle(programs: &Programs, side: Side) -> Result<Usage> {
-    say(format!("{}: leaving three replicas idle", side.name()));
     let replicas = Replicas::start(programs, side).await?;
     sleep(IDLE).await;
     replicas.largest_usage()
@@ -249,17 +194,4 @@ fn every_second(plan: Plan) -> Result<Vec<(usize, Job)>> {
         Ok((job, Job { due_time, schedule: Some("@every 1s".into()), ..Job::default() }))
     };
     (0..plan.jobs).map(job).collect()
-}
-
-impl Cost {
-    /// `cpu` and `took`: CPU time and duration of all jobs.
-    fn new(jobs: usize, cpu: Duration, took: Duration) -> Self {
-        let jobs = count_of(jobs as u64);
-        Self { cpu: cpu.as_secs_f64() / jobs, rate: jobs / took.as_secs_f64() }
-    }
-
-    fn median(costs: &[Self]) -> Self {
-        let of = |pick: fn(&Self) -> f64| median(costs.iter().map(pick));
-        Self { cpu: of(|cost| cost.cpu), rate: of(|cost| cost.rate) }
-    }
 }

@@ -7,12 +7,14 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use cluster::http;
 use cluster::process::{stat_fields, status_kib};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use tempfile::TempDir;
 use testkit::free_port;
+
+use crate::count_of;
 
 /// Clock ticks per second in `/proc/<pid>/stat`. The kernel's ABI fixes this value.
 const USER_HZ: u64 = 100;
@@ -50,16 +52,15 @@ impl Ports {
     }
 }
 
+/// Memory is in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Usage {
     /// CPU time in user and kernel mode.
     pub cpu: Duration,
-    /// `VmHWM`: the peak resident memory since the start or since [`Server::reset_peak`].
-    pub peak_kib: u64,
+    /// `VmHWM`: the peak resident memory since the start.
+    pub peak: f64,
     /// `VmRSS`: the resident memory at the moment.
-    pub rss_kib: u64,
-    /// `RssAnon`: memory without the pages of the program file.
-    pub anon_kib: u64,
+    pub rss: f64,
 }
 
 /// Kills the process when dropped.
@@ -117,6 +118,14 @@ impl ServerCommand {
     /// Path of a file in the service's folder.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
+    }
+
+    /// Writes a file in the service's folder, and returns its path.
+    pub fn write(&self, name: &str, content: &str) -> Result<String> {
+        let path = self.path(name);
+        let written = fs::create_dir_all(path.with_file_name("")).and_then(|()| fs::write(&path, content));
+        written.with_context(|| format!("write {}", path.display()))?;
+        Ok(path.display().to_string())
     }
 
     /// Starts the service and waits until it is ready.
@@ -199,6 +208,14 @@ impl Server {
         }
     }
 
+    /// Returns the body of an answer from the health port, without blocking the load. Fails unless the status is 200.
+    pub async fn get(&self, path: &str) -> Result<String> {
+        let url = format!("http://127.0.0.1:{}{path}", self.ports.health);
+        let http::Answer { status, body } = http::request("GET", &url, String::new()).await?;
+        ensure!(status == 200, "GET {path}: {status}: {body}");
+        Ok(body)
+    }
+
     /// Address of the gRPC server.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.ports.grpc)
@@ -232,12 +249,6 @@ impl Server {
         limited.map(drop).context("limit a service's memory")
     }
 
-    /// Starts a new measurement of the peak memory.
-    pub fn reset_peak(&self) -> Result<()> {
-        let path = Path::new("/proc").join(self.child.id().to_string()).join("clear_refs");
-        fs::write(&path, "5").with_context(|| format!("reset the peak at {}", path.display()))
-    }
-
     pub fn log_tail(&self) -> String {
         let text = fs::read(self.path(LOG)).unwrap_or_default();
         String::from_utf8_lossy(&text[text.len().saturating_sub(TAIL)..]).into_owned()
@@ -254,12 +265,8 @@ fn parse(stat: &str, status: &str) -> Option<Usage> {
     // `utime` and `stime`, the fields 14 and 15.
     let mut ticks = stat_fields(stat).skip(11).map_while(|ticks| ticks.parse::<u64>().ok());
     let ticks = ticks.next()? + ticks.next()?;
-    Some(Usage {
-        cpu: Duration::from_millis(ticks * 1000 / USER_HZ),
-        peak_kib: status_kib(status, "VmHWM")?,
-        rss_kib: status_kib(status, "VmRSS")?,
-        anon_kib: status_kib(status, "RssAnon")?,
-    })
+    let bytes = |name| status_kib(status, name).map(|kib| count_of(kib << 10));
+    Some(Usage { cpu: Duration::from_millis(ticks * 1000 / USER_HZ), peak: bytes("VmHWM")?, rss: bytes("VmRSS")? })
 }
 
 #[cfg(test)]
@@ -272,13 +279,13 @@ mod tests {
         let status = "Name:\ta\nVmHWM:\t  300 kB\nVmRSS:\t  200 kB\nRssAnon:\t  100 kB\n";
         let usage = parse(stat, status).unwrap();
         assert_eq!(usage.cpu, Duration::from_secs(2));
-        assert_eq!((usage.peak_kib, usage.rss_kib, usage.anon_kib), (300, 200, 100));
+        assert_eq!((usage.peak, usage.rss), (307_200.0, 204_800.0));
     }
 
     #[test]
     fn the_usage_of_this_process_can_be_read() {
         let read = |file: &str| fs::read_to_string(format!("/proc/self/{file}")).unwrap();
         let usage = parse(&read("stat"), &read("status")).unwrap();
-        assert!(usage.peak_kib >= usage.rss_kib && usage.rss_kib > usage.anon_kib, "{usage:?}");
+        assert!(usage.peak >= usage.rss && usage.rss > 0.0, "{usage:?}");
     }
 }

@@ -17,17 +17,27 @@ pub struct Programs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// The service of this repository.
-    Ours,
     /// Upstream's unmodified service of 1.19.
     Upstream,
+    /// The service of this repository.
+    Ours,
 }
 
 /// In the order of the columns in the tables of results.
 pub const SIDES: [Side; 2] = [Side::Upstream, Side::Ours];
 
+/// Makes something for each side.
+pub fn both<T>(make: impl Fn(Side) -> Result<T>) -> Result<[T; 2]> {
+    Ok([make(Side::Upstream)?, make(Side::Ours)?])
+}
+
 impl Side {
-    /// Name in messages and tables.
+    /// Position in [`SIDES`], and in every other pair.
+    pub const fn index(self) -> usize {
+        self as usize
+    }
+
+    /// Name in messages.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",

@@ -1,5 +1,5 @@
-//! TLS clients that behave like sidecars, which are Go programs. They prefer AES-128 and the post-quantum key exchange,
-//! send a key share for X25519 as well, and resume no sessions.
+//! The CA that every sentry gets, and TLS clients that behave like Go programs. They prefer AES-128 and the post-quantum
+//! key exchange, send a key share for X25519 as well, and resume no sessions.
 
 use std::sync::{Arc, LazyLock};
 
@@ -10,33 +10,52 @@ use rustls::client::{Resumption, WantsClientCert};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{cipher_suite, default_provider, kx_group};
 use rustls::{ClientConfig, ConfigBuilder};
+use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use testkit::ca::TestCa;
 use tokio::sync::watch;
 
-/// TLS settings of a sidecar's connection to sentry.
-pub fn sidecar(anchors: Arc<TrustAnchors>) -> Result<Arc<ClientConfig>> {
-    Ok(finish(builder(anchors)?.with_no_client_auth()))
+use crate::server::ServerCommand;
+
+static AUTHORITY: LazyLock<TestCa> = LazyLock::new(TestCa::new);
+
+/// The files of sentry's trust bundle.
+pub fn authority_files() -> [(&'static str, String); 3] {
+    [
+        ("ca.crt", AUTHORITY.root_pem()),
+        ("issuer.crt", AUTHORITY.issuer_pem()),
+        ("issuer.key", AUTHORITY.issuer_key_pem()),
+    ]
 }
 
-/// TLS settings of a sidecar with this certificate for connections to other services of the control plane.
-pub fn sidecar_with(
-    anchors: Arc<TrustAnchors>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<Arc<ClientConfig>> {
-    Ok(finish(builder(anchors)?.with_client_auth_cert(chain, key)?))
+/// Writes the trust anchors for a service, and returns their path. They have their own folder, which services watch.
+pub fn write_anchors(command: &ServerCommand) -> Result<String> {
+    command.write("anchors/ca.crt", &AUTHORITY.root_pem())
+}
+
+/// TLS settings of a sidecar's connection to sentry.
+pub fn anonymous() -> Result<Arc<ClientConfig>> {
+    Ok(finish(builder()?.with_no_client_auth()))
+}
+
+/// TLS settings of a sidecar for the other services. Its certificate is signed here, so that a measurement does not
+/// include sentry's work.
+pub fn sidecar(namespace: &str, app_id: &str) -> Result<Arc<ClientConfig>> {
+    let leaf = AUTHORITY.leaf(&format!("spiffe://public/ns/{namespace}/{app_id}"), |_| {});
+    let chain = CertificateDer::pem_slice_iter(leaf.chain_pem.as_bytes()).collect::<Result<_, _>>()?;
+    Ok(finish(builder()?.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(leaf.key_pem.as_bytes())?)?))
 }
 
 /// TLS settings of the API server's connection to a webhook. The HTTP client sets the ALPN protocols.
-pub fn api_server(anchors: Arc<TrustAnchors>) -> Result<ClientConfig> {
-    let mut config = builder(anchors)?.with_no_client_auth();
+pub fn api_server() -> Result<ClientConfig> {
+    let mut config = builder()?.with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-fn builder(anchors: Arc<TrustAnchors>) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+fn builder() -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(like_go()));
-    let (_, anchors) = watch::channel(Some(anchors));
+    let (_, anchors) = watch::channel(Some(Arc::new(TrustAnchors::parse(AUTHORITY.root_pem())?)));
     let builder = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
         .with_protocol_versions(rustls::ALL_VERSIONS)?
         .dangerous()

@@ -69,10 +69,8 @@ impl Second {
 pub struct Summary {
     /// Sums over all seconds.
     pub total: Second,
-    /// Longest time without an answered call.
-    pub silence: i64,
     /// Longest time without an answered call to a certain actor.
-    pub silence_of_one: i64,
+    pub silence: i64,
 }
 
 /// Omits what began outside of the window.
@@ -104,11 +102,7 @@ pub fn summary(window: Window, calls: &[Call], overlaps: &[Overlap]) -> Summary 
     });
     let actors: BTreeSet<&str> = calls.iter().map(|call| call.actor.as_str()).collect();
     let of_one = |actor| longest_silence(window, calls.iter().filter(|call| call.actor == actor));
-    Summary {
-        total,
-        silence: longest_silence(window, calls.iter()),
-        silence_of_one: actors.into_iter().map(of_one).max().unwrap_or(window.end - window.begin),
-    }
+    Summary { total, silence: actors.into_iter().map(of_one).max().unwrap_or(window.end - window.begin) }
 }
 
 fn longest_silence<'a>(window: Window, calls: impl Iterator<Item = &'a Call>) -> i64 {
@@ -205,7 +199,7 @@ mod tests {
         let other = |at| Call { actor: "y".into(), ..call(at, 0, "") };
         let calls = [call(0, 0, ""), call(3_999, 0, ""), other(1_000), other(2_000), other(3_000)];
         let summary = summary(WINDOW, &calls, &[]);
-        assert_eq!((summary.silence / 1_000_000, summary.silence_of_one / 1_000_000), (1_000, 3_999));
+        assert_eq!(summary.silence / 1_000_000, 3_999);
     }
 
     #[test]

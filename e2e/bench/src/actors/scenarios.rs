@@ -58,10 +58,10 @@ impl Scenario {
 
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Scale => "hosts 1 → 10 → 2",
-            Self::LeaderKilled => "leader killed",
-            Self::ReplicasRestarted => "each replica restarted",
-            Self::SidecarStopped => "sidecar stopped for 20 s",
+            Self::Scale => "hosts scale from 1 to 10 to 2",
+            Self::LeaderKilled => "placement's leader is killed",
+            Self::ReplicasRestarted => "each replica is restarted",
+            Self::SidecarStopped => "a sidecar is suspended for 20 s",
         }
     }
 

@@ -7,32 +7,25 @@ use anyhow::{Context, Result};
 
 use super::Measurement;
 use super::calls::{Second, errors};
-use super::scenarios::Outcome;
+use super::scenarios::{Outcome, Scenario};
 
 /// How many overlaps and kinds of errors to print for each scenario.
 const SHOWN: usize = 3;
 
-/// Returns a Markdown table.
+/// Returns a Markdown table with the worst results of all measurements.
 pub fn print(all: &[Measurement]) -> String {
     let mut out = String::from(
-        "| placement | daprd | scenario | calls | ok | failed | slow | longest s without an answer | … of one actor | turns | overlapping turns | beside cancelled turns |\n\
-         |---|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
+        "| disturbance | failed calls | longest wait of one actor | overlapping calls |\n|---|--:|--:|--:|\n",
     );
-    for Measurement { placement, sidecar, outcomes } in all {
-        for outcome in outcomes {
-            let summary = outcome.summary();
-            let Second { ok, failed, slow, overlapping } = summary.total;
-            let _ = writeln!(
-                out,
-                "| {placement} | {sidecar} | {} | {} | {ok} | {failed} | {slow} | {} | {} | {} | {overlapping} | {} |",
-                outcome.scenario.name(),
-                ok + failed,
-                tenths(summary.silence),
-                tenths(summary.silence_of_one),
-                outcome.turns.len(),
-                outcome.beside_cut_off(),
-            );
-        }
+    for scenario in Scenario::ALL {
+        let outcomes = all.iter().flat_map(|one| &one.outcomes).filter(|outcome| outcome.scenario == scenario);
+        let summaries: Vec<_> = outcomes.map(Outcome::summary).collect();
+        let totals = summaries.iter().map(|summary| summary.total);
+        let Some(Second { ok, failed, .. }) = totals.clone().max_by_key(|total| total.failed) else { continue };
+        let failed = if failed == 0 { "0".into() } else { format!("{failed} of {}", ok + failed) };
+        let wait = tenths(summaries.iter().map(|summary| summary.silence).max().unwrap_or(0));
+        let overlapping = totals.map(|total| total.overlapping).max().unwrap_or(0);
+        let _ = writeln!(out, "| {} | {failed} | {wait} s | {overlapping} |", scenario.name());
     }
     out
 }
@@ -64,6 +57,9 @@ pub fn story(outcome: &Outcome) -> String {
     }
     for overlap in outcome.overlaps.iter().take(SHOWN) {
         let _ = writeln!(out, "  {overlap}");
+    }
+    if outcome.beside_cut_off() > 0 {
+        let _ = writeln!(out, "  {} turns began beside a cancelled one", outcome.beside_cut_off());
     }
     if outcome.unended() > 0 {
         let _ = writeln!(out, "  {} turns without a recorded end", outcome.unended());
@@ -97,7 +93,6 @@ fn csv(outcome: &Outcome) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::calls::{Call, Window};
-    use super::super::scenarios::Scenario;
     use super::super::turns::{Turn, overlaps};
     use super::*;
 
@@ -133,10 +128,14 @@ mod tests {
     }
 
     #[test]
-    fn a_row_has_the_results_of_its_scenario() {
-        let measured = Measurement { placement: "ours", sidecar: "1.18.3", outcomes: vec![outcome()] };
-        let row = "| ours | 1.18.3 | leader killed | 3 | 2 | 1 | 0 | 2.0 | 2.0 | 2 | 1 | 0 |";
-        assert_eq!(print(&[measured]).lines().last(), Some(row));
+    fn a_row_has_the_worst_results_of_its_scenario() {
+        let calm = Outcome { calls: outcome().calls.split_off(2), overlaps: Vec::new(), ..outcome() };
+        let all =
+            [outcome(), calm].map(|one| Measurement { placement: "ours", sidecar: "1.18.3", outcomes: vec![one] });
+        assert_eq!(
+            print(&all).lines().skip(2).collect::<Vec<_>>(),
+            ["| placement's leader is killed | 1 of 3 | 2.3 s | 1 |"]
+        );
     }
 
     #[test]

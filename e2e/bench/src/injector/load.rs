@@ -1,28 +1,43 @@
 //! Calls an injector as the API server does: HTTP/1.1 over TLS, with one connection for each concurrent call. Some stay
 //! open afterwards.
 
-use std::sync::Arc;
-
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _};
 use http::{Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use identity::TrustAnchors;
+use serde_json::{Value, json};
 
 use crate::server::Server;
-use crate::tls;
+use crate::{pods, tls};
 
 /// Idle connections that the API server keeps open to a webhook.
 const KEPT: usize = 25;
-/// Concurrent calls in the closed loop.
-const AT_ONCE: usize = 16;
 /// Part of an answer that adds a sidecar.
 const PATCH: &[u8] = br#""patchType":"JSONPatch""#;
+
+/// Returns the review that the API server sends when a ReplicaSet creates a pod of about `pod_bytes` bytes.
+pub fn review(pod_bytes: usize) -> Value {
+    let kind = json!({"group": "", "version": "v1", "kind": "Pod"});
+    let resource = json!({"group": "", "version": "v1", "resource": "pods"});
+    let user = json!({
+        "username": "system:serviceaccount:kube-system:replicaset-controller",
+        "uid": "00000000-0000-4000-8000-000000000001",
+        "groups": ["system:serviceaccounts", "system:serviceaccounts:kube-system", "system:authenticated"],
+    });
+    json!({
+        "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1",
+        "request": {
+            "uid": "00000000-0000-4000-8000-000000000002", "kind": kind, "resource": resource,
+            "requestKind": kind, "requestResource": resource, "namespace": pods::namespace(0), "operation": "CREATE",
+            "userInfo": user, "object": pods::manifest(0, pod_bytes), "oldObject": null, "dryRun": false,
+            "options": {"kind": "CreateOptions", "apiVersion": "meta.k8s.io/v1"},
+        },
+    })
+}
 
 /// A client of one injector.
 #[derive(Clone)]
@@ -32,9 +47,8 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// `anchors` must have issued the server's certificate.
-    pub fn new(server: &Server, anchors: &[u8]) -> Result<Self> {
-        let tls = tls::api_server(Arc::new(TrustAnchors::parse(anchors.to_vec())?))?;
+    pub fn new(server: &Server) -> Result<Self> {
+        let tls = tls::api_server()?;
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -53,11 +67,5 @@ impl Caller {
         let has_patch = body.windows(PATCH.len()).any(|part| part == PATCH);
         ensure!(status == StatusCode::OK && has_patch, "{status}: {}", String::from_utf8_lossy(&body));
         Ok(())
-    }
-
-    /// Sends `times` reviews, each as soon as a former one is answered.
-    pub async fn closed_loop(&self, review: &Bytes, times: usize) -> Result<()> {
-        let calls = futures::stream::iter(0..times).map(|_| self.clone().ask(review.clone()));
-        calls.buffer_unordered(AT_ONCE).try_for_each(|()| async { Ok(()) }).await
     }
 }

@@ -1,178 +1,135 @@
-//! Single loads on a new operator: lists, a large object, many objects at once, a large cluster.
+//! Loads on a new operator: the sidecars of all namespaces with changes and a restart, and a large object.
 
-use std::time::Duration;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
-use futures::future::try_join_all;
-use h2::client::SendRequest;
+use anyhow::{Context, Result};
 use operator::core::api_kind::ApiKind;
-use programs::progress::say;
-use tokio::task::JoinSet;
+use tokio::time::sleep;
 
-use super::Sizes;
-use super::fleet::{ChangeTimes, Fleet};
-use super::mark::Mark;
-use super::objects::{NAMESPACES, VISIBLE, large_component, namespace, plain_component};
-use super::sidecar::{Identity, Phase, call, components, connect};
-use super::tally::Change;
+use super::objects::{Mark, VISIBLE, changing, large_component};
+use super::sidecar::{Event, Phase, Sidecar};
+use crate::fleet::{Fleet, seconds_to_last};
 use crate::minimal_cluster::{Cluster, Object};
-use crate::server::{Server, Usage};
-use crate::sides::{SIDES, Side};
-use crate::{IDLE, count_of, load_runtime, mib};
+use crate::pods::{NAMESPACES, namespace};
+use crate::quantiles::quantile;
+use crate::server::Server;
+use crate::sides::Side;
+use crate::{IDLE, load_runtime};
 
-/// Concurrent calls in the closed loop, each for another namespace.
-const CALLERS: usize = 16;
-/// Both sides run in alternating turns, so that other work on the machine slows both.
-const TURNS: usize = 20;
-/// Lists before the measurement.
-const WARM_UP: usize = 500;
-/// Time for the operator to release the memory that it needed for connecting the sidecars.
+/// Time limit for all sidecars to connect, or for a change to reach them.
+const LIMIT: Duration = Duration::from_mins(2);
+/// Pause between changes, after which both sides have finished the last one.
+const QUIET: Duration = Duration::from_millis(200);
+/// Pause after the sidecars have connected. Upstream's operator loses a change while a stream opens.
 const SETTLED: Duration = Duration::from_secs(3);
 
-/// Returns the CPU time in seconds that each server needs for a call of `ListComponents`.
-pub fn lists(cluster: &Cluster, sizes: &Sizes) -> Result<[f64; 2]> {
-    load_runtime()?.block_on(async {
-        let [upstream, ours] = SIDES.map(|side| cluster.start_operator(side));
-        let servers = [upstream?.0, ours?.0];
-        let mut connections = JoinSet::new();
-        let mut callers = Vec::new();
-        for server in &servers {
-            callers.push(dial(cluster, server, &mut connections).await?);
-        }
-        for (server, callers) in servers.iter().zip(&mut callers) {
-            closed_loop(server, callers, WARM_UP).await?;
-        }
-        let before = usages(&servers)?;
-        let share = sizes.lists.div_ceil(TURNS * CALLERS) * CALLERS;
-        for _ in 0..TURNS {
-            for (server, callers) in servers.iter().zip(&mut callers) {
-                closed_loop(server, callers, share).await?;
-            }
-        }
-        let after = usages(&servers)?;
-        let cost = |side: usize| after[side].cpu.saturating_sub(before[side].cpu).as_secs_f64();
-        Ok([0, 1].map(|side| cost(side) / count_of((share * TURNS) as u64)))
-    })
-}
-
-fn usages(servers: &[Server; 2]) -> Result<[Usage; 2]> {
-    let [one, other] = servers.each_ref().map(Server::usage);
-    Ok([one?, other?])
-}
-
-/// A connection and its namespace.
-type Caller = (SendRequest<Bytes>, String);
-
-async fn dial(cluster: &Cluster, server: &Server, connections: &mut JoinSet<()>) -> Result<Vec<Caller>> {
-    let mut callers = Vec::new();
-    for number in 0..CALLERS {
-        let namespace = namespace(number % NAMESPACES);
-        let tls = cluster.authority.sidecar(&namespace, "caller")?;
-        let identity = Identity { namespace, tls, components: VISIBLE };
-        let (requests, connection) = connect(number, &identity, server.socket_address()).await?;
-        // If the connection ends, its calls fail.
-        connections.spawn(async move { drop(connection.await) });
-        callers.push((requests, identity.namespace));
-    }
-    Ok(callers)
-}
-
-/// Requests `total` lists, each as soon as a former one is answered.
-async fn closed_loop(server: &Server, callers: &mut [Caller], total: usize) -> Result<()> {
-    let calls = callers.iter_mut().map(|(requests, namespace)| async move {
-        for _ in 0..total / CALLERS {
-            let reply = call(requests, server.socket_address(), namespace, "ListComponents", None).await?;
-            let found = components(reply).await.context("ListComponents")?;
-            ensure!(found == VISIBLE, "ListComponents: {found} Components, expected {VISIBLE}");
-        }
-        anyhow::Ok(())
-    });
-    try_join_all(calls).await.map(drop)
-}
-
-/// Cost of a load in one namespace. Times are in seconds, memory is in MiB.
+/// Times are in seconds, memory is in bytes.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Load {
-    /// Time from the first request to the API server until the last event.
-    pub took: f64,
-    pub cpu: f64,
-    /// Memory before the load.
-    pub before: f64,
-    pub peak: f64,
+pub struct AllNamespaces {
+    /// Idle memory without sidecars, and with all.
+    pub empty: f64,
+    pub full: f64,
+    /// The 99th percentile of the time from the API server's answer to the arrival of the event.
+    pub change: f64,
+    /// Time until each sidecar has its streams and its list from a restarted operator, and that operator's CPU time.
+    pub reconnect: f64,
+    pub reconnect_cpu: f64,
     /// Connections that the operator ended.
-    pub lost: f64,
+    pub lost: usize,
 }
 
-/// The sidecars of a load.
-struct Sidecars<'a> {
-    namespace: &'a str,
-    count: usize,
-    /// Number of Components that each has at its start.
-    components: usize,
-}
-
-/// Creates a large Component that all sidecars of a namespace may use.
-pub fn large(cluster: &Cluster, side: Side, sizes: &Sizes, namespace: &str) -> Result<Load> {
-    cluster.create_namespace(namespace)?;
-    let object = |change| vec![large_component(namespace, sizes.large_bytes, Mark { change, object: 0 })];
-    load(cluster, side, &Sidecars { namespace, count: sizes.large_sidecars, components: 0 }, 1, object)
-}
-
-/// Applies all Components of a namespace again, which all its sidecars may use.
-pub fn reapplied(cluster: &Cluster, side: Side, sizes: &Sizes, namespace: &str) -> Result<Load> {
-    let count = sizes.reapplied;
-    let objects = |change| {
-        let object = |number| plain_component(namespace, number, Mark { change, object: number });
-        (0..count).map(object).collect::<Vec<_>>()
-    };
-    cluster.create_namespace(namespace)?;
-    cluster.create(objects(0))?;
-    load(cluster, side, &Sidecars { namespace, count, components: count }, count, objects)
-}
-
-/// Starts the sidecars, and applies `changed` Components, which each sidecar must get.
-fn load(
-    cluster: &Cluster,
-    side: Side,
-    sidecars: &Sidecars<'_>,
-    changed: usize,
-    objects: impl FnOnce(usize) -> Vec<Object>,
-) -> Result<Load> {
-    let &Sidecars { namespace, count, components } = sidecars;
-    let identity = |number: usize| {
-        let tls = cluster.authority.sidecar(namespace, &format!("app-{number}"))?;
-        Ok(Identity { namespace: namespace.to_owned(), tls, components })
-    };
-    let identities = (0..count).map(identity).collect::<Result<Vec<_>>>()?;
+pub fn all_namespaces(cluster: &Cluster, side: Side, per_namespace: usize, changes: usize) -> Result<AllNamespaces> {
+    let sidecar = |number| Sidecar::new(number, namespace(number / per_namespace), VISIBLE);
+    let sidecars: Arc<[_]> = (0..per_namespace * NAMESPACES).map(sidecar).collect::<Result<_>>()?;
+    let mut results = AllNamespaces::default();
+    let server = cluster.start_operator(side)?;
     load_runtime()?.block_on(async {
-        let mut fleet = Fleet::new(&identities);
-        let (server, _) = cluster.start_operator(side)?;
-        fleet.connect(&server, Phase::Starting).await?;
-        tokio::time::sleep(SETTLED).await;
-        server.reset_peak()?;
-        let before = server.usage()?;
-        let change = Change { kind: ApiKind::Component, sidecars: fleet.all(), objects: changed };
-        let ChangeTimes { sent, arrivals, .. } = fleet.change(cluster, change, objects).await?;
-        let after = server.usage()?;
-        let (lost, reason) = fleet.losses();
-        if let Some(reason) = reason {
-            say(format!("{lost} connections lost, the last one: {reason}"));
+        sleep(IDLE).await;
+        results.empty = server.usage()?.rss;
+        let (mut fleet, _) = connect(&sidecars, &server, Phase::Starting).await?;
+        sleep(IDLE).await;
+        results.full = server.usage()?.rss;
+        let mut latencies = Vec::new();
+        for team in (0..NAMESPACES).cycle().take(changes) {
+            sleep(QUIET).await;
+            let object = |mark| vec![changing(ApiKind::Component, &namespace(team), mark)];
+            let in_scope = team * per_namespace..(team + 1) * per_namespace;
+            let (answered, arrivals) = change(cluster, &mut fleet, ApiKind::Component, in_scope, object).await?;
+            // An event may arrive before the answer to the change.
+            latencies.extend(arrivals.iter().map(|at| at.saturating_duration_since(answered)));
         }
-        Ok(Load {
-            took: arrivals.last().map_or(0.0, |last| (*last - sent).as_secs_f64()),
-            cpu: after.cpu.saturating_sub(before.cpu).as_secs_f64(),
-            before: mib(before.rss_kib),
-            peak: mib(after.peak_kib),
-            lost: count_of(lost as u64),
-        })
+        results.change = quantile(&mut latencies, 0.99).as_secs_f64();
+        prove_streams(cluster, side, &mut fleet).await?;
+        results.lost = fleet.lost;
+        anyhow::Ok(())
+    })?;
+    drop(server);
+    let server = cluster.start_operator(side)?;
+    load_runtime()?.block_on(async {
+        let before = server.usage()?.cpu;
+        let (mut fleet, reconnect) = connect(&sidecars, &server, Phase::Running).await?;
+        let reconnect_cpu = server.usage()?.cpu.saturating_sub(before).as_secs_f64();
+        prove_streams(cluster, side, &mut fleet).await?;
+        Ok(AllNamespaces { reconnect, reconnect_cpu, lost: results.lost + fleet.lost, ..results })
     })
 }
 
-/// Memory of an operator without sidecars in MiB: resident, anonymous, peak.
-pub fn alone(cluster: &Cluster, side: Side) -> Result<[f64; 3]> {
-    let (server, _) = cluster.start_operator(side)?;
-    std::thread::sleep(IDLE);
-    let usage = server.usage()?;
-    Ok([usage.rss_kib, usage.anon_kib, usage.peak_kib].map(mib))
+#[derive(Debug, Clone, Copy)]
+pub struct Large {
+    /// Seconds from the request to the API server until the last event.
+    pub took: f64,
+    /// Connections that the operator ended.
+    pub lost: usize,
+}
+
+/// Creates a namespace with `count` sidecars, and then a Component of `bytes` that all of them get.
+pub fn large(cluster: &Cluster, side: Side, namespace: &str, count: usize, bytes: usize) -> Result<Large> {
+    cluster.create_namespaces([namespace.to_owned()])?;
+    let sidecars = (0..count).map(|number| Sidecar::new(number, namespace.to_owned(), 0)).collect::<Result<_>>()?;
+    let server = cluster.start_operator(side)?;
+    load_runtime()?.block_on(async {
+        let (mut fleet, _) = connect(&sidecars, &server, Phase::Starting).await?;
+        sleep(SETTLED).await;
+        let (sent, object) = (Instant::now(), |mark| vec![large_component(namespace, bytes, mark)]);
+        let (_, arrivals) = change(cluster, &mut fleet, ApiKind::Component, 0..count, object).await?;
+        Ok(Large { took: seconds_to_last(sent, arrivals.into_iter()), lost: fleet.lost })
+    })
+}
+
+/// Connects all sidecars at once. Also returns the seconds until all had their lists.
+async fn connect(sidecars: &Arc<[Sidecar]>, server: &Server, phase: Phase) -> Result<(Fleet<Event>, f64)> {
+    let (started, address, sidecars) = (Instant::now(), server.socket_address(), Arc::clone(sidecars));
+    let mut fleet =
+        Fleet::start(sidecars.len(), move |observer| sidecars[observer.sidecar].clone().run(address, phase, observer));
+    let listed = fleet.until_all(fleet.all(), LIMIT, |event| *event == Event::Listed).await.context("connect")?;
+    Ok((fleet, seconds_to_last(started, listed.into_iter().map(|(at, _)| at))))
+}
+
+/// Applies objects of one kind with a new mark, and waits until each of the sidecars has one. Returns when the API
+/// server had answered, and when the events arrived.
+async fn change(
+    cluster: &Cluster,
+    fleet: &mut Fleet<Event>,
+    kind: ApiKind,
+    sidecars: Range<usize>,
+    objects: impl FnOnce(Mark) -> Vec<Object>,
+) -> Result<(Instant, Vec<Instant>)> {
+    let mark = Mark(rand::random());
+    let answered = cluster.apply(objects(mark)).await?;
+    let events = fleet.until_all(sidecars, LIMIT, |event| *event == Event::Changed(kind, mark)).await;
+    let events = events.with_context(|| format!("a changed {}", kind.name()))?;
+    Ok((answered, events.into_iter().map(|(at, _)| at).collect()))
+}
+
+/// Fails unless a change of each kind reaches every sidecar, which proves that its streams are open. Upstream's
+/// operator is exempt, because it loses a change while a stream opens.
+async fn prove_streams(cluster: &Cluster, side: Side, fleet: &mut Fleet<Event>) -> Result<()> {
+    // A sidecar only gets the Configuration that its pod names. No pod here names one.
+    for kind in ApiKind::ALL.into_iter().filter(|kind| side == Side::Ours && *kind != ApiKind::Configuration) {
+        let objects = |mark| (0..NAMESPACES).map(|team| changing(kind, &namespace(team), mark)).collect();
+        change(cluster, fleet, kind, fleet.all(), objects).await?;
+    }
+    Ok(())
 }

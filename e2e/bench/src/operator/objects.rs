@@ -1,14 +1,12 @@
 //! The objects in the cluster, most of which do not concern the sidecars.
 
+use memchr::memmem;
 use operator::core::api_kind::ApiKind;
 use serde_json::{Value, json};
 
-use super::mark::Mark;
 use crate::minimal_cluster::Object;
-use crate::pods::pods;
+use crate::pods::namespace;
 
-/// Number of namespaces with sidecars.
-pub const NAMESPACES: usize = 20;
 /// Number of Components in each namespace.
 pub const COMPONENTS: usize = 25;
 /// One in this number of Components belongs to another app.
@@ -22,14 +20,35 @@ const CREDENTIALS: &str = "credentials";
 /// Size of an unrelated Secret, which may hold a password, a token or a small certificate.
 const SECRET_BYTES: usize = 1 << 10;
 
+/// A number in an object, by which sidecars recognise a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Mark(pub u64);
+
+impl Mark {
+    const START: &str = "mark-";
+
+    /// Returns the mark in a message.
+    pub fn find(message: &[u8]) -> Option<Self> {
+        let rest = &message[memmem::find(message, Self::START.as_bytes())? + Self::START.len()..];
+        let digits = rest.split(|byte| !byte.is_ascii_digit()).next()?;
+        str::from_utf8(digits).ok()?.parse().ok().map(Self)
+    }
+}
+
 /// An object with a mark in its spec.
 fn object(kind: ApiKind, namespace: &str, name: &str, mark: Mark) -> Object {
-    let mark = mark.text();
+    let mark = format!("{}{}", Mark::START, mark.0);
     let spec = match kind {
         ApiKind::Component => component(&mark),
-        ApiKind::Subscription => json!({"pubsubname": "pubsub", "topic": mark, "routes": {"default": "/orders"}}),
-        ApiKind::McpServer => json!({"endpoint": {"streamableHTTP": {"url": format!("http://tools/{mark}")}}}),
-        ApiKind::Configuration => json!({"tracing": {"samplingRate": "1", "zipkin": {"endpointAddress": mark}}}),
+        ApiKind::Subscription => {
+            json!({"pubsubname": "pubsub", "topic": mark, "routes": {"default": "/orders"}})
+        }
+        ApiKind::McpServer => {
+            json!({"endpoint": {"streamableHTTP": {"url": format!("http://tools/{mark}")}}})
+        }
+        ApiKind::Configuration => {
+            json!({"tracing": {"samplingRate": "1", "zipkin": {"endpointAddress": mark}}})
+        }
         ApiKind::HttpEndpoint => json!({"baseUrl": format!("http://partner/{mark}")}),
         ApiKind::Resiliency => json!({
             "policies": {"timeouts": {"general": "5s"}},
@@ -60,21 +79,16 @@ fn component(mark: &str) -> Value {
     })
 }
 
-pub fn namespace(number: usize) -> String {
-    format!("team-{number}")
-}
-
-/// A Component with a mark that all sidecars of its namespace may use.
-pub fn plain_component(namespace: &str, number: usize, mark: Mark) -> Object {
-    object(ApiKind::Component, namespace, &format!("component-{number}"), mark)
+fn name(number: usize) -> String {
+    format!("object-{number}")
 }
 
 /// The objects of a namespace with sidecars: Components, and one object of each other kind.
 pub fn team_objects(namespace: &str) -> Vec<Object> {
-    let mark = Mark { change: 0, object: 0 };
+    let mark = Mark(0);
     let mut objects = vec![secret(namespace, CREDENTIALS, 32)];
     for number in 0..COMPONENTS {
-        let mut object = plain_component(namespace, number, mark);
+        let mut object = object(ApiKind::Component, namespace, &name(number), mark);
         if number % FOREIGN == 1 {
             object.json["scopes"] = json!(["elsewhere"]);
         }
@@ -88,13 +102,13 @@ pub fn team_objects(namespace: &str) -> Vec<Object> {
         objects.push(object);
     }
     let others = ApiKind::ALL.into_iter().filter(|kind| *kind != ApiKind::Component);
-    objects.extend(others.map(|kind| other_object(kind, namespace, mark)));
+    objects.extend(others.map(|kind| changing(kind, namespace, mark)));
     objects
 }
 
-/// The single object of a kind in the namespace.
-pub fn other_object(kind: ApiKind, namespace: &str, mark: Mark) -> Object {
-    object(kind, namespace, "only", mark)
+/// The first object of a kind, which all sidecars of its namespace may use.
+pub fn changing(kind: ApiKind, namespace: &str, mark: Mark) -> Object {
+    object(kind, namespace, &name(0), mark)
 }
 
 /// A Component with a value of `bytes` bytes.
@@ -117,20 +131,7 @@ fn secret(namespace: &str, name: &str, bytes: usize) -> Object {
 
 /// Secrets without references, in the namespaces with sidecars.
 pub fn unrelated_secrets(count: usize) -> impl Iterator<Item = Object> {
-    (0..count).map(|number| secret(&namespace(number % NAMESPACES), &format!("unrelated-{number}"), SECRET_BYTES))
-}
-
-/// Pods without a sidecar, in the same namespaces.
-pub fn other_pods(count: usize) -> impl Iterator<Item = Object> {
-    pods(count, 0).into_iter().filter_map(|pod| {
-        let mut json: Value = serde_json::from_str(&pod.json).ok()?;
-        let metadata = json["metadata"].as_object_mut()?;
-        // The API server sets these fields.
-        for field in ["uid", "resourceVersion", "creationTimestamp"] {
-            metadata.remove(field);
-        }
-        Some(Object::core(&pod.namespace, "pods", json))
-    })
+    (0..count).map(|number| secret(&namespace(number), &format!("unrelated-{number}"), SECRET_BYTES))
 }
 
 #[cfg(test)]
@@ -139,11 +140,12 @@ mod tests {
 
     #[test]
     fn the_mark_of_each_kind_is_in_a_field_that_its_crd_keeps() {
-        let mark = Mark { change: 7, object: 9 };
+        let mark = Mark(79);
         for kind in ApiKind::ALL {
             let object = object(kind, "ns", "name", mark);
             assert_eq!(Mark::find(object.json["spec"].to_string().as_bytes()), Some(mark), "{kind:?}");
         }
+        assert_eq!(Mark::find(b"mark-"), None);
     }
 
     #[test]
@@ -156,16 +158,9 @@ mod tests {
 
     #[test]
     fn components_have_the_intended_sizes() {
-        let mark = Mark { change: 1, object: 1 };
+        let mark = Mark(1);
         let size = |object: Object| object.json.to_string().len();
-        assert!((700..1500).contains(&size(plain_component("ns", 1, mark))));
+        assert!((700..1500).contains(&size(changing(ApiKind::Component, "ns", mark))));
         assert!((500 << 10..502 << 10).contains(&size(large_component("ns", 500 << 10, mark))));
-    }
-
-    #[test]
-    fn every_pod_can_be_created() {
-        let all: Vec<_> = other_pods(10).collect();
-        assert_eq!(all.len(), 10);
-        assert!(all.iter().all(|pod| pod.json["metadata"].get("resourceVersion").is_none()));
     }
 }

@@ -3,12 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf, BytesMut};
 use prost::Message;
 use proto::placement::v1::HostOperation;
 use proto::scheduler::v1::Operation;
-
-use crate::grpc::PREFIX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TableSize {
@@ -24,17 +21,6 @@ pub struct Order {
     pub version: u64,
     /// The size of the sidecar's table after an UPDATE.
     pub table: TableSize,
-}
-
-/// Removes the first complete message from the received bytes.
-pub fn split(received: &mut BytesMut) -> Option<BytesMut> {
-    let length: [u8; 4] = received.get(1..PREFIX)?.try_into().ok()?;
-    let length = usize::try_from(u32::from_be_bytes(length)).ok()?;
-    if received.len() < PREFIX + length {
-        return None;
-    }
-    received.advance(PREFIX);
-    Some(received.split_to(length))
 }
 
 /// Parses an order. Returns `None` if the message is invalid.
@@ -134,7 +120,6 @@ mod tests {
     use proto::placement::v1::{Host, PlacementOrder, PlacementTable, PlacementTables};
 
     use super::*;
-    use crate::grpc::frame;
 
     fn update(types: &[(&str, usize)]) -> Vec<u8> {
         let table = |hosts: usize| {
@@ -183,17 +168,5 @@ mod tests {
         let whole = update(&[("a", 3)]);
         assert_eq!(parse(&whole[..whole.len() - 20]), None);
         assert_eq!(parse(b""), None);
-    }
-
-    #[test]
-    fn messages_are_split_at_their_ends() {
-        let host = Host { id: "app".into(), ..Host::default() };
-        let one = frame(&host);
-        let mut received = BytesMut::from([&one[..], &one[..4]].concat().as_slice());
-        assert_eq!(Host::decode(split(&mut received).unwrap().freeze()).unwrap(), host);
-        assert!(split(&mut received).is_none());
-        received.extend_from_slice(&one[4..]);
-        assert_eq!(split(&mut received).unwrap().len(), one.len() - PREFIX);
-        assert!(received.is_empty());
     }
 }

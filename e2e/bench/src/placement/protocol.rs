@@ -6,12 +6,11 @@ use proto::scheduler::v1::report_actor_types_request::Msg;
 use proto::scheduler::v1::{ActorHost, Operation, PlacementOrderAck, ReportActorTypesRequest};
 
 use super::orders::{self, Order, Tables};
-use crate::credentials::{APP_ID, NAMESPACE};
+use crate::APP_ID;
 use crate::grpc::frame;
 
-pub const METHOD: &str = "/dapr.proto.placement.v1.Placement/ReportDaprStatus";
 /// The API level of 1.16 to 1.19.
-pub const API_LEVEL: u32 = 20;
+const API_LEVEL: u32 = 20;
 
 #[derive(Debug, Clone, Copy)]
 pub enum Protocol {
@@ -23,13 +22,13 @@ pub enum Protocol {
 impl Protocol {
     pub const fn method(self) -> &'static str {
         match self {
-            Self::Placement => METHOD,
+            Self::Placement => "/dapr.proto.placement.v1.Placement/ReportDaprStatus",
             Self::Scheduler => "/dapr.proto.scheduler.v1.Scheduler/ReportActorTypes",
         }
     }
 
-    pub fn report(self, address: String, actor_types: Vec<String>) -> Bytes {
-        let (app_id, namespace) = (APP_ID.into(), NAMESPACE.into());
+    pub fn report(self, namespace: &str, address: String, actor_types: Vec<String>) -> Bytes {
+        let (app_id, namespace) = (APP_ID.into(), namespace.into());
         match self {
             Self::Placement => frame(&Host {
                 name: address,
@@ -52,25 +51,18 @@ impl Protocol {
         }
     }
 
-    pub fn acknowledgement(self, order: &Order) -> Bytes {
+    /// The answer to an order that was executed.
+    pub fn acknowledgement(self, namespace: &str, order: &Order) -> Bytes {
         let operation = match (self, order.operation) {
-            (Self::Placement, _) => return frame(&acknowledgement(order)),
+            (Self::Placement, _) => {
+                let (id, namespace, operation) = (APP_ID.into(), namespace.into(), order.operation.into());
+                return frame(&Host { id, namespace, operation, version: Some(order.version), ..Host::default() });
+            }
             (Self::Scheduler, HostOperation::Lock) => Operation::Lock,
             (Self::Scheduler, HostOperation::Update) => Operation::Update,
             (Self::Scheduler, _) => Operation::Unlock,
         };
         to_scheduler(Msg::Ack(PlacementOrderAck { operation: operation.into(), seq: order.version }))
-    }
-}
-
-/// The answer to an order of placement that was executed.
-pub fn acknowledgement(order: &Order) -> Host {
-    Host {
-        id: APP_ID.into(),
-        namespace: NAMESPACE.into(),
-        operation: order.operation.into(),
-        version: Some(order.version),
-        ..Host::default()
     }
 }
 

@@ -1,149 +1,131 @@
-//! A simulated sidecar. It reports its actor types, acknowledges every order at once, and reconnects when its
-//! stream ends. It has its own connection and two tasks.
+//! Simulated sidecars of one application. Each has its own connection and IP address, reports its actor types, and
+//! acknowledges every order at once.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Context, Result, anyhow, bail};
-use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt as _;
-use hyper::body::{Frame, Incoming};
-use hyper_util::rt::TokioIo;
-use identity::client::{ClientIo, Connector};
-use proto::placement::v1::{Host, HostOperation};
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use h2::client::SendRequest;
+use proto::placement::v1::HostOperation;
 use rustls::ClientConfig;
-use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, mpsc, watch};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::sync::{Notify, Semaphore};
 use tokio_util::either::Either;
 
-use super::orders::{self, Tables};
+use super::orders::{TableSize, Tables};
 use super::protocol::Protocol;
-use super::tally::{Event, Observation};
-use crate::{grpc, pods};
+use crate::grpc::{self, Answers};
+use crate::{APP_ID, NAMESPACE, pods, tls};
 
-/// Capacity for waiting messages: a report and three acknowledgements, for two rounds.
-pub const OUTGOING: usize = 8;
-/// Least pause before a sidecar reconnects.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Number of actor types of a restless sidecar.
+const RESTLESS_TYPES: usize = 10;
 
-pub struct Sidecar {
-    pub number: usize,
-    pub protocol: Protocol,
-    /// Placement's `host:port`.
-    pub address: Arc<str>,
-    /// TLS settings with the sidecar's certificate; `None` for connections without TLS.
-    pub tls: Option<Arc<ClientConfig>>,
-    /// Actor types of the sidecar. It reports each change.
-    pub types: watch::Receiver<Vec<String>>,
-    /// Limits how many sidecars connect at the same time.
-    pub turns: Arc<Semaphore>,
-    pub observations: mpsc::Sender<Observation>,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Arrivals {
+    /// Each connects when the server has answered the one before.
+    InTurn,
+    AllAtOnce,
 }
 
-/// The queue of messages to the server.
-pub type Outgoing = mpsc::Sender<Result<Frame<Bytes>, Infallible>>;
+/// A sidecar got an UNLOCK.
+#[derive(Debug, Clone, Copy)]
+pub struct Unlocked {
+    pub table: TableSize,
+    /// When it first got a table of this size.
+    pub updated_at: Instant,
+}
 
-impl Sidecar {
-    /// Opens a stream, and a new one after each loss, until it is aborted.
-    pub async fn run(mut self) {
-        loop {
-            let reason = match self.stream().await {
-                Ok(()) => "ended by the server".to_owned(),
-                Err(error) => format!("{error:#}"),
-            };
-            self.observe(0, Event::Lost(reason)).await;
-            tokio::time::sleep(PAUSE).await;
-        }
+pub struct Sidecars {
+    protocol: Protocol,
+    server: SocketAddr,
+    namespace: &'static str,
+    /// `None` for connections without TLS.
+    tls: Option<Arc<ClientConfig>>,
+    is_restless: bool,
+    /// Limits how many connect at the same time.
+    turns: Semaphore,
+    change: Notify,
+}
+
+impl Sidecars {
+    /// Sidecars with one actor type, which connect without TLS.
+    pub fn new(protocol: Protocol, server: SocketAddr, arrivals: Arrivals) -> Self {
+        let turns = Semaphore::new(if arrivals == Arrivals::InTurn { 1 } else { Semaphore::MAX_PERMITS });
+        Self { protocol, server, namespace: NAMESPACE, tls: None, is_restless: false, turns, change: Notify::new() }
     }
 
-    async fn observe(&self, version: u64, event: Event) {
-        let observation = Observation { sidecar: self.number, at: Instant::now(), version, event };
-        // Sending fails only while the fleet is dropped.
-        let _ = self.observations.send(observation).await;
+    pub fn with_mtls(self, namespace: &'static str) -> Result<Self> {
+        Ok(Self { namespace, tls: Some(tls::sidecar(namespace, APP_ID)?), ..self })
+    }
+
+    /// Their application is compromised: they report other actor types as fast as the server accepts them.
+    pub fn restless(self) -> Self {
+        Self { is_restless: true, ..self }
+    }
+
+    /// Lets the sidecar 0 add a second actor type, or remove it again.
+    pub fn change_one(&self) {
+        self.change.notify_one();
     }
 
     /// Opens a connection with a stream, and returns when the stream ends.
-    async fn stream(&mut self) -> Result<()> {
-        let io = self.connect().await.context("connect")?;
-        let (outgoing, queue) = mpsc::channel(OUTGOING);
-        self.types.mark_unchanged();
-        send_frame(&outgoing, self.report()).await?;
-        let request = grpc::request(self.protocol.method(), ReceiverStream::new(queue))?;
-        grpc::talk(io, |mut requests| async move {
-            let response = requests.send_request(request).await.context("open the stream")?;
-            self.converse(response.into_body(), &outgoing).await
-        })
-        .await
+    pub async fn run(self: Arc<Self>, number: usize, observe: impl Fn(Unlocked) + Send) -> Result<Infallible> {
+        // The next turn begins when the server has answered, with the TLS handshake or with its HTTP/2 settings.
+        let turn = self.turns.acquire().await?;
+        let io = if let Some(tls) = &self.tls {
+            Either::Left(pods::dial_tls(number, self.server, Arc::clone(tls)).await?)
+        } else {
+            let tcp = pods::dial(number, self.server).await?;
+            tcp.peek(&mut [0]).await?;
+            Either::Right(tcp)
+        };
+        drop(turn);
+        grpc::talk(io, |requests| self.converse(number, requests, observe)).await
     }
 
-    /// Connects when it is this sidecar's turn. The next turn begins when the server has answered, with the TLS
-    /// handshake or with its HTTP/2 settings.
-    async fn connect(&self) -> Result<ClientIo> {
-        let _turn = self.turns.acquire().await?;
-        if let Some(tls) = &self.tls {
-            return dial(self.number, &self.address, tls).await;
-        }
-        let tcp = TcpStream::connect(&*self.address).await?;
-        tcp.set_nodelay(true)?;
-        tcp.peek(&mut [0]).await?;
-        Ok(TokioIo::new(Either::Left(tcp)))
-    }
-
-    async fn converse(&mut self, mut body: Incoming, outgoing: &Outgoing) -> Result<()> {
-        let (mut received, mut tables) = (BytesMut::new(), Tables::default());
+    async fn converse(
+        &self,
+        number: usize,
+        mut requests: SendRequest<Bytes>,
+        observe: impl Fn(Unlocked),
+    ) -> Result<Infallible> {
+        let (response, mut outgoing) = grpc::call(&mut requests, self.protocol.method(), &[]).await?;
+        let mut reports = [false, true].map(|is_changed| self.report(number, is_changed));
+        outgoing.send_data(reports[0].clone(), false)?;
+        let (mut orders, mut tables) = (Answers::of(response, usize::MAX).await?, Tables::default());
+        let mut held = Unlocked { table: TableSize::default(), updated_at: Instant::now() };
         loop {
-            tokio::select! {
-                frame = body.frame() => {
-                    let Some(frame) = frame else { return Ok(()) };
-                    match frame?.into_data() {
-                        Ok(data) => received.extend_from_slice(&data),
-                        Err(trailers) => bail!("{}", trailers.trailers_ref().map(grpc::status).unwrap_or_default()),
-                    }
+            let message = tokio::select! {
+                message = orders.next() => Some(message?.context("the server has ended the stream")?),
+                () = self.change.notified(), if number == 0 => None,
+                room = grpc::room(&mut outgoing), if self.is_restless => room.map(|()| None)?,
+            };
+            let Some(message) = message else {
+                reports.swap(0, 1);
+                outgoing.send_data(reports[0].clone(), false)?;
+                continue;
+            };
+            let order = self.protocol.parse(&message, &mut tables).context("read an order")?;
+            match order.operation {
+                HostOperation::Update if order.table != held.table => {
+                    held = Unlocked { table: order.table, updated_at: Instant::now() };
                 }
-                Ok(()) = self.types.changed() => {
-                    self.types.mark_unchanged();
-                    send_frame(outgoing, self.report()).await?;
-                }
+                HostOperation::Unlock => observe(held),
+                _ => {}
             }
-            while let Some(message) = orders::split(&mut received) {
-                let order = self.protocol.parse(&message, &mut tables).context("read an order")?;
-                match order.operation {
-                    HostOperation::Update => self.observe(order.version, Event::Updated(order.table)).await,
-                    HostOperation::Unlock => self.observe(order.version, Event::Unlocked).await,
-                    _ => {}
-                }
-                send_frame(outgoing, self.protocol.acknowledgement(&order)).await?;
-            }
+            outgoing.send_data(self.protocol.acknowledgement(self.namespace, &order), false)?;
         }
     }
 
-    fn report(&self) -> Bytes {
-        self.protocol.report(name(self.number), self.types.borrow().clone())
+    fn report(&self, number: usize, is_changed: bool) -> Bytes {
+        let types = match (self.is_restless, is_changed) {
+            (true, _) => (0..RESTLESS_TYPES).map(|index| format!("restless-{is_changed}-{index}")).collect(),
+            (false, true) => vec!["type".into(), "other".into()],
+            (false, false) => vec!["type".into()],
+        };
+        let [.., a, b, c] = number.to_be_bytes();
+        self.protocol.report(self.namespace, format!("10.{a}.{b}.{c}:50002"), types)
     }
-}
-
-/// Connects with a certificate. Each number has its own IP address, because placement limits the connections of one
-/// identity from one address.
-pub async fn dial(number: usize, address: &str, tls: &Arc<ClientConfig>) -> Result<ClientIo> {
-    let address: SocketAddr = address.parse()?;
-    let tcp = pods::dial(number, address).await?;
-    Ok(Connector::new(Some(Arc::clone(tls))).over(tcp, address.ip().to_string()).await?)
-}
-
-/// Adds a message to the queue, and waits while the queue is full.
-pub async fn send(outgoing: &Outgoing, message: &Host) -> Result<()> {
-    send_frame(outgoing, grpc::frame(message)).await
-}
-
-async fn send_frame(outgoing: &Outgoing, frame: Bytes) -> Result<()> {
-    outgoing.send(Ok(Frame::data(frame))).await.map_err(|_| anyhow!("the stream has ended"))
-}
-
-/// Returns the `host:port` of the sidecar.
-pub fn name(number: usize) -> String {
-    let [.., a, b, c] = number.to_be_bytes();
-    format!("10.{a}.{b}.{c}:50002")
 }

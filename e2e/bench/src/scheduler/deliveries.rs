@@ -10,7 +10,8 @@ use tokio::time::sleep;
 use super::replicas::Replicas;
 use super::sidecar::Sidecar;
 use super::tally::{PERIOD, Plan, Ticks};
-use super::{Cost, Part, SCHEDULING, Setup, every_second};
+use super::{Part, SCHEDULING, Setup, every_second};
+use crate::cost::Cost;
 use crate::quantiles::quantile;
 use crate::sides::Side;
 
@@ -29,35 +30,27 @@ const MOST: Duration = Duration::from_secs(40);
 pub struct Deliveries {
     /// Cost of jobs that are always due.
     pub always_due: Option<Cost>,
-    /// Number of jobs of every second.
-    pub jobs: Option<usize>,
-    /// Delays of these jobs in seconds.
-    pub late: Option<Late>,
+    /// The 99th percentile of the delays of the jobs of every second.
+    pub late: Option<f64>,
     /// Longest delay after the leader was stopped with SIGTERM.
     pub late_after_leave: Option<f64>,
     /// Longest delay after the leader was killed.
     pub late_after_loss: Option<f64>,
 }
 
-#[derive(Debug, Clone, Copy)]
-pub struct Late {
-    pub p50: f64,
-    pub p99: f64,
-}
-
-/// Measures one side. Unless `results` have a number of jobs of every second, it is half of what this side can deliver.
-pub async fn measure(setup: &Setup<'_>, side: Side, results: &mut Deliveries) -> Result<()> {
+/// Measures one side. Unless there is a number of `jobs` of every second, it becomes half of what this side delivers.
+pub async fn measure(setup: &Setup<'_>, side: Side, jobs: &mut Option<usize>, results: &mut Deliveries) -> Result<()> {
     let Setup { programs, repeat, options } = setup;
     let progress = |what: &str| say(format!("{}: {what}", side.name()));
     let mut replicas = Replicas::start(programs, side).await?;
     progress("delivering jobs that are always due");
     let always_due = deliver(&replicas, Duration::from_secs(options.busy_time), *repeat).await?;
     results.always_due = Some(always_due);
-    let jobs = *results.jobs.get_or_insert_with(|| half(always_due.rate));
+    let jobs = *jobs.get_or_insert_with(|| half(always_due.rate));
     progress(&format!("delivering {jobs} jobs every second"));
     let mut steady = Steady::start(&replicas, jobs).await?;
     sleep(Duration::from_secs(options.steady_time)).await;
-    results.late = Some(steady.late());
+    results.late = Some(quantile(&mut steady.delays(), 0.99).as_secs_f64());
     if !options.has(Part::Outages) {
         return Ok(());
     }
@@ -70,7 +63,6 @@ pub async fn measure(setup: &Setup<'_>, side: Side, results: &mut Deliveries) ->
     steady.longest_delay().await;
     replicas.kill_leader().await?;
     results.late_after_loss = Some(steady.longest_delay().await);
-    say(format!("{}: {results:?}", side.name()));
     Ok(())
 }
 
@@ -116,12 +108,6 @@ impl Steady {
     /// Delays of the jobs that have arrived since the last call, and of those that are overdue.
     fn delays(&mut self) -> Vec<Duration> {
         self.ticks.lateness(&self.sidecar.arrivals(), SystemTime::now())
-    }
-
-    fn late(&mut self) -> Late {
-        let mut delays = self.delays();
-        let mut seconds = |share| quantile(&mut delays, share).as_secs_f64();
-        Late { p50: seconds(0.5), p99: seconds(0.99) }
     }
 
     /// Observes the jobs until they are punctual again, and returns the longest delay in seconds.

@@ -32,10 +32,10 @@ use super::replicas::Replicas;
 use super::sidecar::{CALL, Sidecar};
 use super::stored::{Restart, restart};
 use super::{SCHEDULING, Setup};
+use crate::count_of;
 use crate::pace::at_rate;
 use crate::quantiles::{median, quantile};
 use crate::sides::Side;
-use crate::{count_of, mib};
 
 /// Writes per second.
 pub const RATE: u32 = 500;
@@ -53,7 +53,7 @@ const SAMPLE: usize = 1000;
 /// Reminders with a longer delay are not due during the benchmark.
 const DISTANT: Duration = Duration::from_hours(24);
 
-/// What was not measured is `None`. Times are in seconds, memory is in MiB.
+/// What was not measured is `None`. Times are in seconds, memory is in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Many {
     /// Imported reminders per second.
@@ -63,7 +63,7 @@ pub struct Many {
     pub full: Option<f64>,
     pub catching_up: Option<f64>,
     /// Number of these writes that failed.
-    pub failed: Option<f64>,
+    pub failed: usize,
     /// Time from the start of the follower without files until it is ready.
     pub catch_up: Option<f64>,
     /// Largest `VmRSS` after the writes to the full store.
@@ -90,7 +90,7 @@ pub async fn measure(setup: &Setup<'_>, results: &mut Many) -> Result<()> {
 
     progress("writing to the full store");
     results.full = Some(writes.steady(setup, &replicas).await?);
-    results.rss = Some(mib(replicas.largest_usage()?.rss_kib));
+    results.rss = Some(replicas.largest_usage()?.rss);
     results.note_peak(&replicas)?;
 
     progress("a follower loses its disk");
@@ -99,7 +99,7 @@ pub async fn measure(setup: &Setup<'_>, results: &mut Many) -> Result<()> {
     let ready = replicas.time_until_ready(Instant::now(), Duration::from_secs(CATCH_UP));
     let (catch_up, p99) = writes.during(&others, ready).await?;
     (results.catch_up, results.catching_up) = (Some(catch_up), Some(p99));
-    results.failed = Some(count_of(writes.failed.get()));
+    results.failed = writes.failed.get();
     results.note_peak(&replicas)?;
 
     progress("killing all replicas");
@@ -107,13 +107,12 @@ pub async fn measure(setup: &Setup<'_>, results: &mut Many) -> Result<()> {
     look_up_sample(&replicas.addresses(), count).await?;
     results.restart = Some(restarted);
     results.note_peak(&replicas)?;
-    progress(&format!("{results:?}"));
     Ok(())
 }
 
 impl Many {
     fn note_peak(&mut self, replicas: &Replicas) -> Result<()> {
-        self.peak = Some(mib(replicas.peak_kib()?).max(self.peak.unwrap_or_default()));
+        self.peak = Some(replicas.peak()?.max(self.peak.unwrap_or_default()));
         Ok(())
     }
 }
@@ -122,7 +121,7 @@ impl Many {
 struct Writes {
     /// Number of the last reminder.
     last: Cell<usize>,
-    failed: Cell<u64>,
+    failed: Cell<usize>,
 }
 
 impl Writes {
@@ -147,7 +146,7 @@ impl Writes {
             async move { matches!(timeout(CALL, client.schedule_job(request)).await, Ok(Ok(_))) }
         };
         let (ended, calls) = at_rate(RATE, meanwhile, write).await?;
-        self.failed.set(self.failed.get() + calls.iter().filter(|call| !call.outcome).count() as u64);
+        self.failed.set(self.failed.get() + calls.iter().filter(|call| !call.outcome).count());
         // The timer of the load starts a call up to a millisecond late, which would hide a part of the difference.
         let mut took: Vec<_> = calls.iter().map(|call| call.took.saturating_sub(call.late)).collect();
         Ok((ended, quantile(&mut took, 0.99).as_secs_f64()))

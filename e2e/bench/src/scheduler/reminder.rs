@@ -11,7 +11,7 @@ use proto::scheduler::v1::{
     job_target_metadata,
 };
 
-use crate::credentials::NAMESPACE;
+use crate::NAMESPACE;
 
 pub const APP_ID: &str = "carts";
 pub const ACTOR_TYPE: &str = "Cart";

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use anyhow::{Context, Result};
+use cluster::http;
 use identity::client::channel;
 use proto::scheduler::v1::WatchHostsRequest;
 use proto::scheduler::v1::scheduler_client::SchedulerClient;
@@ -13,8 +14,6 @@ use testkit::free_port;
 use tokio::time::{sleep, timeout};
 use tonic::Response;
 
-use super::http;
-use super::slow_disk::SlowDisk;
 use crate::server::{Server, ServerCommand, Usage};
 use crate::sides::{Programs, Side};
 
@@ -36,16 +35,7 @@ pub struct Replicas {
 impl Replicas {
     /// Starts the replicas and waits until sidecars can use all of them.
     pub async fn start(programs: &Programs, side: Side) -> Result<Self> {
-        Self::start_on(programs, side, None).await
-    }
-
-    /// Like [`Self::start`], with a slow disk if there is one.
-    pub(super) async fn start_on(programs: &Programs, side: Side, disk: Option<&SlowDisk>) -> Result<Self> {
-        let on_disk = |command| match disk {
-            Some(disk) => disk.apply(command),
-            None => command,
-        };
-        Self::start_with(programs, side, on_disk).await
+        Self::start_with(programs, side, |command| command).await
     }
 
     /// Like [`Self::start`], with a change of each replica's command.
@@ -96,12 +86,12 @@ impl Replicas {
     /// Usage of the replica with the most memory.
     pub fn largest_usage(&self) -> Result<Usage> {
         let usages = self.servers.iter().map(Server::usage).collect::<Result<Vec<_>>>()?;
-        usages.into_iter().max_by_key(|usage| usage.rss_kib).context("there are no replicas")
+        usages.into_iter().max_by(|a, b| a.rss.total_cmp(&b.rss)).context("there are no replicas")
     }
 
     /// The largest peak of memory among the running processes.
-    pub fn peak_kib(&self) -> Result<u64> {
-        self.servers.iter().try_fold(0, |peak, server| Ok(server.usage()?.peak_kib.max(peak)))
+    pub fn peak(&self) -> Result<f64> {
+        self.servers.iter().try_fold(0.0, |peak, server| Ok(server.usage()?.peak.max(peak)))
     }
 
     /// Size of the files of one replica in bytes.
@@ -187,12 +177,12 @@ impl Replicas {
 
 /// Whether the replica has a leader, votes, and has caught up. The probe of its pod alone also passes without a leader.
 async fn is_ready(server: &Server) -> bool {
-    let port = server.ports.health;
-    http::get(port, "/readyz").await.is_ok() && http::get(port, "/healthz?member").await.is_ok()
+    let passes = async |path| server.get(path).await.is_ok();
+    passes("/readyz").await && passes("/healthz?member").await
 }
 
 fn leads(server: &Server) -> bool {
-    let metrics = cluster::http::get("127.0.0.1", server.ports.metrics, "/metrics");
+    let metrics = http::get("127.0.0.1", server.ports.metrics, "/metrics");
     metrics.is_ok_and(|metrics| metrics.body.lines().any(|line| line == "etcd_server_is_leader 1"))
 }
 

@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 
 use super::reminder::{ACTOR_TYPE, APP_ID, Reminder};
 use super::tally::Arrival;
-use crate::credentials::NAMESPACE;
+use crate::NAMESPACE;
 
 /// Streams to each replica, each on its own connection.
 const STREAMS: usize = 3;
@@ -32,7 +32,7 @@ const STREAM_PAUSE: Duration = Duration::from_millis(500);
 /// Capacity for results that wait to be sent.
 const RESULTS: usize = 64;
 /// Concurrent calls of `ScheduleJob`.
-pub const CALLERS: usize = 128;
+const CALLERS: usize = 128;
 /// Time limit for a call. Upstream's replicas answer no call while they agree on the number of replicas.
 pub const CALL: Duration = Duration::from_secs(30);
 /// Attempts to store a job.

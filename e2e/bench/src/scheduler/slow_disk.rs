@@ -12,7 +12,7 @@ use crate::go_programs;
 use crate::server::ServerCommand;
 
 /// Time that is added to each call, as Go writes it.
-pub const DELAY: &str = "2ms";
+const DELAY: &str = "2ms";
 
 #[derive(Debug)]
 pub struct SlowDisk {

@@ -12,10 +12,11 @@ use super::reminder::Reminder;
 use super::replicas::Replicas;
 use super::sidecar::Sidecar;
 use super::tally::Plan;
-use super::{Cost, Part, SCHEDULING, Setup, every_second};
+use super::{Part, SCHEDULING, Setup, every_second};
+use crate::cost::Cost;
 use crate::server::Usage;
 use crate::sides::Side;
-use crate::{IDLE, count_of, mib};
+use crate::{IDLE, count_of};
 
 /// Time limit for the calls of one run.
 const RUN: Duration = Duration::from_secs(5);
@@ -43,9 +44,8 @@ pub struct Restart {
     pub ready: Option<f64>,
     /// Seconds from their start until all jobs of every second have arrived.
     pub time: f64,
-    /// Memory of a replica in MiB.
+    /// Memory of a replica in bytes.
     pub rss: f64,
-    pub anon: f64,
     /// Bytes for each job: memory, and size of the files.
     pub memory: f64,
     pub disk: f64,
@@ -72,7 +72,6 @@ pub async fn schedule(setup: &Setup<'_>, side: Side, results: &mut Stored) -> Re
         say(format!("{}: killing all replicas", side.name()));
         results.restart = Some(restart(&mut replicas, empty, results.jobs).await?);
     }
-    say(format!("{}: {results:?}", side.name()));
     Ok(())
 }
 
@@ -100,9 +99,8 @@ pub async fn restart(replicas: &mut Replicas, empty: Usage, jobs: usize) -> Resu
     Ok(Restart {
         ready,
         time,
-        rss: mib(full.rss_kib),
-        anon: mib(full.anon_kib),
-        memory: count_of(full.rss_kib.saturating_sub(empty.rss_kib) * 1024) / count_of(jobs as u64),
+        rss: full.rss,
+        memory: (full.rss - empty.rss).max(0.0) / count_of(jobs as u64),
         disk: count_of(replicas.stored_bytes()?) / count_of(jobs as u64),
     })
 }

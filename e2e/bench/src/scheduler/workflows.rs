@@ -7,7 +7,6 @@
 //! A run has one workflow at a time, and then 32. Their rate counts until the last one has ended. The CPU time is that
 //! of the three replicas for these concurrent ones; daprd and the application only share the cores with them.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,10 +17,11 @@ use programs::upstream::{Part, V1_18};
 use serde::Deserialize;
 use tokio::time::sleep;
 
+use super::Setup;
 use super::replicas::Replicas;
 use super::slow_disk::SlowDisk;
-use super::{Cost, Setup, http};
-use crate::credentials::NAMESPACE;
+use crate::NAMESPACE;
+use crate::cost::Cost;
 use crate::go_programs;
 use crate::placement::lead;
 use crate::quantiles::median;
@@ -89,13 +89,12 @@ impl Application {
     pub async fn measure(&self, setup: &Setup<'_>, side: Side, disk: Option<&SlowDisk>) -> Result<Workflows> {
         say(format!("{}: running workflows{}", side.name(), disk.map_or("", |_| " with a slow disk")));
         let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
-        let replicas = Replicas::start_on(&setup.programs, side, disk).await?;
+        let on_disk = |command| disk.iter().fold(command, |command, disk| disk.apply(command));
+        let replicas = Replicas::start_with(&setup.programs, side, on_disk).await?;
         let daprd = start_daprd(&self.daprd, &placement, &replicas)?;
         let worker = start_worker(&self.worker, &daprd)?;
         let results = compare(setup, &worker, &replicas).await;
-        let results = results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))?;
-        say(format!("{}: {results:?}", side.name()));
-        Ok(results)
+        results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))
     }
 }
 
@@ -118,14 +117,13 @@ async fn compare(setup: &Setup<'_>, worker: &Server, replicas: &Replicas) -> Res
 /// Lets `at_once` callers run one workflow after another for `time`, and at least one.
 async fn run(worker: &Server, at_once: usize, time: Duration) -> Result<Outcome> {
     let path = format!("/run?at-once={at_once}&time={}ms", time.as_millis());
-    Ok(serde_json::from_str(&http::get(worker.ports.health, &path).await?)?)
+    Ok(serde_json::from_str(&worker.get(&path).await?)?)
 }
 
 fn start_daprd(program: &Path, placement: &Server, replicas: &Replicas) -> Result<Server> {
     let command = ServerCommand::without_flags(program.into())?;
-    fs::create_dir(command.path("resources"))?;
-    fs::write(command.path("resources/state.yaml"), STATE_STORE)?;
-    fs::write(command.path("configuration.yaml"), CONFIGURATION)?;
+    command.write("resources/state.yaml", STATE_STORE)?;
+    command.write("configuration.yaml", CONFIGURATION)?;
     let ports = command.ports;
     let mut daprd = command
         .variable("NAMESPACE", NAMESPACE)

@@ -1,98 +1,80 @@
-//! Clients that request certificates: in a closed loop, each one after its last answer, to measure the cost; and at a
-//! fixed rate to measure the latency.
+//! Clients that request certificates.
 
+use std::cell::Cell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use identity::client::{Connector, endpoint};
 use proto::sentry::v1::SignCertificateRequest;
 use proto::sentry::v1::ca_client::CaClient;
-use tokio::time::{sleep, timeout};
-use tonic::transport::Channel;
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ED25519};
+use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint};
 
-use crate::credentials::Sentry;
-use crate::pace::{self, FinishedCall};
+use crate::cost::CALLERS;
+use crate::pace::{Latency, calls_for};
+use crate::server::Server;
+use crate::{pods, tls};
 
-/// Concurrent clients in the closed loop.
-const CALLERS: usize = 16;
 /// Time limit of daprd for a request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(3);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Connections {
-    /// Each client keeps its connection.
-    Kept,
-    /// Each request needs a new connection, as with sidecars.
-    New,
+/// The request of the pod with this number. It has an Ed25519 key, like that of a sidecar of 1.18.
+pub fn request(number: usize, token: String) -> Result<SignCertificateRequest> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    let pem = params.serialize_request(&KeyPair::generate_for(&PKCS_ED25519)?)?.pem()?;
+    Ok(SignCertificateRequest {
+        id: pods::app(number),
+        namespace: pods::namespace(number),
+        token,
+        certificate_signing_request: pem.into_bytes(),
+        ..SignCertificateRequest::default()
+    })
 }
 
-/// A client of the closed loop: its connection, or `None` if each request needs a new one.
-pub type Caller = Option<CaClient<Channel>>;
-
-/// Sends the requests to one sentry again and again.
+/// Sends the requests to one sentry in turn.
+#[derive(Clone)]
 pub struct Load {
-    sentry: Sentry,
-    requests: Vec<SignCertificateRequest>,
-    next: AtomicUsize,
+    endpoint: Endpoint,
+    connector: Connector,
+    requests: Arc<[SignCertificateRequest]>,
 }
 
 impl Load {
-    pub fn new(sentry: Sentry, requests: Vec<SignCertificateRequest>) -> Self {
-        Self { sentry, requests, next: AtomicUsize::new(0) }
+    pub fn new(sentry: &Server, requests: &[SignCertificateRequest]) -> Result<Self> {
+        let connector = Connector::new(Some(tls::anonymous()?));
+        Ok(Self { endpoint: endpoint(&sentry.address())?, connector, requests: requests.into() })
     }
 
-    fn request(&self) -> SignCertificateRequest {
-        let turn = self.next.fetch_add(1, Ordering::Relaxed);
-        self.requests[turn % self.requests.len()].clone()
+    /// One for each caller of a closed loop.
+    pub fn kept_connections(&self) -> Vec<Channel> {
+        (0..CALLERS).map(|_| self.endpoint.connect_with_connector_lazy(self.connector.clone())).collect()
     }
 
-    async fn sign(&self, client: &mut CaClient<Channel>) -> Result<()> {
-        let signed = client.sign_certificate(self.request()).await.context("ask for a certificate")?;
+    /// Sends the request with this number on one of the connections.
+    pub async fn sign_on(&self, connections: &[Channel], number: usize) -> Result<()> {
+        let mut client = CaClient::new(connections[number % connections.len()].clone());
+        let request = self.requests[number % self.requests.len()].clone();
+        let signed = client.sign_certificate(request).await.context("ask for a certificate")?;
         ensure!(!signed.into_inner().workload_certificate.is_empty(), "sentry's answer has no certificate");
         Ok(())
     }
 
-    async fn sign_on_new_connection(&self) -> Result<()> {
-        self.sign(&mut self.sentry.connect().await?).await
+    /// Sends it on a new connection, as sidecars do.
+    pub async fn sign(self, number: usize) -> Result<()> {
+        let connection = self.endpoint.connect_with_connector(self.connector.clone()).await;
+        self.sign_on(&[connection.context("connect to sentry")?], number).await
     }
 
-    /// Creates the clients for the closed loop.
-    pub async fn callers(&self, connections: Connections) -> Result<Vec<Caller>> {
-        let caller = || async {
-            Ok(match connections {
-                Connections::Kept => Some(self.sentry.connect().await?),
-                Connections::New => None,
-            })
+    /// Starts `rate` requests per second for `time`, on new connections.
+    pub async fn latency(&self, rate: u32, time: Duration) -> Result<Latency> {
+        let next = Cell::new(0);
+        let sign = || {
+            let signed = timeout(REQUEST_LIMIT, self.clone().sign(next.replace(next.get() + 1)));
+            async { signed.await? }
         };
-        futures::future::try_join_all((0..CALLERS).map(|_| caller())).await
+        Ok(Latency::of(&calls_for(time, rate, sign).await?))
     }
-
-    /// Requests `total` certificates, each as soon as a former one is signed. Returns the elapsed time.
-    pub async fn closed_loop(&self, callers: &mut [Caller], total: usize) -> Result<Duration> {
-        let left = AtomicUsize::new(total);
-        let left = &left;
-        let calls = callers.iter_mut().map(|kept| async move {
-            while left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
-                match kept {
-                    Some(client) => self.sign(client).await?,
-                    None => self.sign_on_new_connection().await?,
-                }
-            }
-            anyhow::Ok(())
-        });
-        let started = Instant::now();
-        futures::future::try_join_all(calls).await?;
-        Ok(started.elapsed())
-    }
-}
-
-/// Starts `rate` requests per second for `time`, on new connections, even if earlier ones are not answered yet.
-pub async fn at_rate(load: &Arc<Load>, rate: u32, time: Duration) -> Result<Vec<FinishedCall<Result<()>>>> {
-    let sign = || {
-        let load = Arc::clone(load);
-        async move { timeout(REQUEST_LIMIT, load.sign_on_new_connection()).await? }
-    };
-    let ((), calls) = pace::at_rate(rate, sleep(time), sign).await?;
-    Ok(calls)
 }
