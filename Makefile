@@ -68,6 +68,7 @@ test: prerequisites unit e2e ## All tests: first those without a cluster
 .PHONY: unit
 unit: ## Tests that need no cluster
 	cargo test --workspace --exclude e2e --exclude bench --tests --no-fail-fast
+	cargo test --workspace --exclude e2e --exclude bench --doc --no-fail-fast
 	cargo test --package e2e --package bench --lib --bins --no-fail-fast
 
 .PHONY: fuzz

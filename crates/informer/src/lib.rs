@@ -12,6 +12,24 @@
 //! - takes the beginning of each list for a success, which resets its own backoff;
 //! - hangs if a list or watch is never answered;
 //! - does not fall back to lists if watching is forbidden.
+//!
+//! ```
+//! use informer::{Collection, Event, Informer, Object};
+//! use k8s_openapi::api::core::v1::Pod;
+//! use kube::api::ApiResource;
+//!
+//! async fn follow_pods(client: kube::Client, stop: runtime::CancellationToken) {
+//!     let pods = Collection::new(&ApiResource::erase::<Pod>(&())).in_namespace(Some("shop")).metadata_only();
+//!     let name = |pod: &Object<'_>| Some(pod.key.name.clone());
+//!     let print = |event| match event {
+//!         Event::Reset(names) => println!("all pods: {names:?}"),
+//!         Event::Apply(name) => println!("{name} is new or has changed"),
+//!         Event::Delete(key) => println!("{} is gone", key.name),
+//!         Event::Absent => println!("this cluster has no such resource"),
+//!     };
+//!     Informer::new(client, pods).run(name, print, stop).await;
+//! }
+//! ```
 
 mod collection;
 mod discovery;

@@ -1,4 +1,12 @@
 //! Values as Go, Kubernetes and Dapr write them in flags, annotations and resources.
+//!
+//! ```
+//! use literals::duration::GoDuration;
+//!
+//! assert_eq!("1m30s".parse::<GoDuration>().ok(), Some(GoDuration::from_secs(90)));
+//! assert_eq!(literals::quantity::parse("2Ki").ok(), Some(2048.0));
+//! assert!(literals::names::is_label("orders") && literals::is_truthy("on"));
+//! ```
 
 pub mod duration;
 pub mod names;

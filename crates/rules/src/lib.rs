@@ -3,6 +3,17 @@
 //! [`check`] judges one [`Object`] alone, as a webhook can. [`analyze`] also follows references between the objects of
 //! an [`Inventory`]. An object counts as missing only if the inventory knows that it is absent, so a partial view
 //! causes no false alarm. docs/rules.md describes each [`Rule`].
+//!
+//! ```
+//! let component = serde_json::json!({
+//!     "apiVersion": "dapr.io/v1alpha1", "kind": "Component", "metadata": {"name": "carts"},
+//!     "spec": {"type": "state.reddis", "version": "v1", "metadata": []},
+//! });
+//! let object = rules::Object::new(component, "shop").expect("Components have rules");
+//! let finding = &rules::check(&object)[0];
+//! assert_eq!((finding.rule.code, finding.field.as_str()), ("DAPR1003", "spec.type"));
+//! assert!(finding.fix.contains("state.redis"));
+//! ```
 
 mod catalog;
 mod cel;

@@ -2,6 +2,13 @@
 //!
 //! Grammar, error texts and ticks are upstream's. Crates for cron accept other grammars, with `L`, `W`, `#` or 7 for
 //! Sunday, and combine the two fields for days by other rules.
+//!
+//! ```
+//! let nightly = schedule::Schedule::parse("TZ=Europe/Berlin 0 30 3 * * *")?;
+//! let now = "2026-01-01T12:00:00Z".parse()?;
+//! assert_eq!(nightly.next(now, now), Some("2026-01-02T02:30:00Z".parse()?));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #![allow(missing_docs, reason = "errors have their texts")]
 
