@@ -57,7 +57,7 @@ impl Nodes {
 
     /// Lets the nodes pull the images of `registry` from this address, without TLS.
     pub fn mirror(&self, registry: &str, address: SocketAddr) -> Result<()> {
-        let script = r#"mkdir -p "$1" && echo "server = \"http://$2\"" >"$1/hosts.toml""#;
+        let script = r#"mkdir -p "$1" && echo "[host.\"http://$2\"]" >"$1/hosts.toml""#;
         self.run_on_all(&[
             "sh",
             "-c",
