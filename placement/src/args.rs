@@ -120,6 +120,7 @@ pub enum ConfigError {
 pub struct Config {
     pub listen: ListenArgs,
     pub port: u16,
+    pub host: Host,
     /// Whether to serve `/placement/state`.
     pub metadata_enabled: bool,
     /// Interval of PINGs, and the time to wait for an answer.
@@ -133,7 +134,8 @@ pub struct Config {
 impl Args {
     pub fn into_config(self, environment: &Environment) -> Result<Config, ConfigError> {
         self.warn_of_ignored();
-        if self.identity.host()? == Host::Kubernetes && environment.is_root && !environment.identity.root_allowed {
+        let host = self.identity.host()?;
+        if host == Host::Kubernetes && environment.is_root && !environment.identity.root_allowed {
             return Err(RunsAsRoot.into());
         }
         let (identity, mut workload) = self.identity.resolve(ControlPlaneService::Placement, &environment.identity)?;
@@ -161,6 +163,7 @@ impl Args {
                 || is_truthy(environment.metadata_enabled.as_deref().unwrap_or_default()),
             listen: self.listen,
             port: self.port,
+            host,
         })
     }
 

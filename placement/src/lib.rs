@@ -31,6 +31,7 @@ use axum::Router;
 use grpc_server::Admission;
 use identity::PeerRule;
 use identity::server::Incoming;
+use identity::workload::Host;
 use runtime::health::Health;
 use runtime::{BoxError, TaskSet, admin};
 use tokio::net::TcpListener;
@@ -56,16 +57,19 @@ pub struct Placement {
 pub async fn run(config: Config) -> Result<(), BoxError> {
     // Upstream's text.
     tracing::info!("Starting Dapr Placement Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
-    let placement = start(config).await?;
-    let Placement { tasks, replica, actors, .. } = placement;
-    let leave = Box::pin(hand_over(actors, replica.clone()));
+    let host = config.host;
+    let Placement { tasks, replica, actors, .. } = start(config).await?;
+    let leave = Box::pin(hand_over(actors, replica.clone(), host));
     let outcome = tasks.until_shutdown_after(leave, SHUTDOWN).await;
     replica.node().shutdown().await;
     Ok(outcome?)
 }
 
 /// Hands leadership over before any stream ends, and tells the other members that this one stops.
-async fn hand_over(actors: actor_placement::Placement, replica: Replica) {
+async fn hand_over(actors: actor_placement::Placement, replica: Replica, host: Host) {
+    if host == Host::Kubernetes {
+        tokio::time::sleep(actor_placement::STILL_IN_SERVICE).await;
+    }
     actors.leave().await;
     replica.hand_over().await;
     replica.node().leave().await;

@@ -57,7 +57,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actor_placement::Placement;
+use actor_placement::{Placement, STILL_IN_SERVICE};
 use grpc_server::Admission;
 use identity::PeerRule;
 use identity::server::Incoming;
@@ -65,6 +65,7 @@ use raft::{Channels, Credentials, Member, Node, Options, PeerService, Shrinking,
 use runtime::health::{Health, Target};
 use runtime::{BoxError, CancellationToken, TaskSet, admin};
 use tokio::net::TcpListener;
+use tokio::time::sleep;
 use tonic::service::Routes;
 
 use crate::actors::{Actors, Surroundings};
@@ -143,7 +144,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let leaving = node.clone();
     let leave = async move {
         if let Some(kube) = &kube {
-            scaling::let_others_leave(kube, &leaving, OTHERS_LEAVE_LIMIT).await;
+            tokio::join!(scaling::let_others_leave(kube, &leaving, OTHERS_LEAVE_LIMIT), sleep(STILL_IN_SERVICE));
         }
         serving.not_ready();
         stopping::leave(&leaving, &hub, Some(&placement), address).await;

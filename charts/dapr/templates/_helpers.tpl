@@ -162,6 +162,27 @@ addresses. Variables instead of flags, because an older image would refuse unkno
   value: {{ printf "%s.%s.svc%s:%v" .service .scope.Release.Namespace .scope.Values.global.dnsSuffix .port | quote }}
 {{- end -}}
 
+{{/* dict "scope" . "app" label "name" name "port" 8201: the Service of dapr.peerEnv, with a port of this name. */}}
+{{- define "dapr.peerService" -}}
+# Replicas meet at this address, which never changes, while DNS has outdated addresses of their pods.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .app }}-peers
+  namespace: {{ .scope.Release.Namespace }}
+  labels:
+    app: {{ .app }}
+    {{- include "dapr.labels" .scope | nindent 4 }}
+spec:
+  selector:
+    app: {{ .app }}
+  publishNotReadyAddresses: true
+  ports:
+  - name: {{ .name }}
+    port: {{ .port }}
+    appProtocol: tls
+{{- end -}}
+
 {{/* dict "own" resources "cpu" "10m" "memory" "32Mi": the given resources, or these requests if there are none. */}}
 {{- define "dapr.resources" -}}
 resources:

@@ -89,7 +89,7 @@ fn one_value_puts_upstreams_scheduler_in_the_place_of_ours() {
     let (theirs, ours) = (render(&["--set", UPSTREAMS_SCHEDULER]), render(&[]));
     let changed = ours.iter().filter(|(key, object)| theirs.get(key) != Some(object));
     let kinds: Vec<_> = changed.map(|((kind, _, _), _)| kind.as_str()).collect();
-    assert_eq!(kinds, ["Role", "RoleBinding", "StatefulSet"]);
+    assert_eq!(kinds, ["Role", "RoleBinding", "Service", "Service", "StatefulSet"]);
     let [ours, theirs] = [&ours, &theirs].map(|objects| container(objects, SCHEDULER));
     assert_eq!(ours["image"], "localhost/dapr/scheduler:1.19.0");
     assert_eq!(theirs["image"], "ghcr.io/dapr/scheduler:1.19.0");
@@ -258,6 +258,15 @@ fn sidecars_reach_ready_pods_of_placement_at_an_address_that_outlives_a_rollback
     assert_eq!(service["metadata"]["annotations"]["helm.sh/resource-policy"], "keep");
 }
 
+/// With `publishNotReadyAddresses`, a Service also leads to pods that are being deleted.
+#[test]
+fn sidecars_reach_only_ready_schedulers_and_replicas_reach_all() {
+    let objects = render(&[]);
+    let peers = variable(container(&objects, "dapr-scheduler-server"), "DAPRCP_SCHEDULER_PEER_SERVICE").unwrap();
+    let has_all = |name| &object(&objects, "Service", name)["spec"]["publishNotReadyAddresses"] == true;
+    assert!(!has_all("dapr-scheduler-server-a") && has_all(peers.split('.').next().unwrap()));
+}
+
 fn services(objects: &Objects) -> Vec<(&str, &Value)> {
     let services = objects.iter().filter(|((kind, _, _), _)| kind == "Service");
     services.map(|((_, _, name), service)| (name.as_str(), &service["metadata"]["annotations"])).collect()
@@ -267,9 +276,9 @@ fn services(objects: &Objects) -> Vec<(&str, &Value)> {
 fn services_have_prometheus_annotations_except_those_of_webhooks_and_peers() {
     let objects = render(&[]);
     let services = services(&objects);
-    assert_eq!(services.len(), 9);
+    assert_eq!(services.len(), 10);
     for (name, annotations) in services {
-        let is_scraped = name != "dapr-webhook" && !name.starts_with("dapr-placement-server-");
+        let is_scraped = !["dapr-webhook", "dapr-placement-server-api"].contains(&name) && !name.ends_with("-peers");
         assert_eq!(annotations["prometheus.io/scrape"] == "true", is_scraped, "{name}");
     }
 }
@@ -283,7 +292,7 @@ fn custom_annotations_of_services_merge_and_stay_alone_without_prometheus() {
     let objects = render(&["--set", mine, "--set", "global.prometheus.enabled=false"]);
     // That one has an annotation for Helm.
     for (name, annotations) in services(&objects).into_iter().filter(|(name, _)| *name != "dapr-placement-server-api") {
-        let custom = name == "dapr-api" || name.starts_with(SCHEDULER);
+        let custom = name == "dapr-api" || (name.starts_with(SCHEDULER) && !name.ends_with("-peers"));
         assert_eq!(*annotations, if custom { json!({ "mine": "x" }) } else { Value::Null }, "{name}");
     }
 }

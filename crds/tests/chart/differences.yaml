@@ -52,8 +52,11 @@
 - object: StatefulSet/*
   path: /spec/template/spec/containers/*/env/DAPRCP_*_PEER_*
   why: a replica tells the others its IP address
-- object: Service/dapr-placement-server-peers
+- object: Service/dapr-*-server-peers
   why: replicas that have all moved meet at an address that never changes
+- object: Service/dapr-scheduler-server-a
+  path: /spec/publishNotReadyAddresses
+  why: sidecars would wait 20 s for a pod that is being deleted
 - object: Service/dapr-placement-server-api
   why: sidecars connect to an address that never changes
 

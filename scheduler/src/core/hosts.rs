@@ -94,6 +94,8 @@ pub struct Hosts {
     published: Addresses,
     /// Replicas that were connected recently: how they are listed, and when.
     last_seen: BTreeMap<Arc<str>, (Listed, Duration)>,
+    /// Whether a replica that has withdrawn is still in `published`.
+    is_urgent: bool,
     /// Number of replicas in the configuration.
     configured: usize,
     started: Duration,
@@ -103,12 +105,13 @@ impl Hosts {
     /// Starts with the list that sidecars have already. `configured` is the number of replicas in the configuration.
     pub fn new(published: Addresses, configured: usize, now: Duration) -> Self {
         let last_seen = published.iter().map(|(address, listed)| (address.clone(), (listed.clone(), now))).collect();
-        Self { published, last_seen, configured, started: now }
+        Self { published, last_seen, is_urgent: false, configured, started: now }
     }
 
-    /// The next update does not wait for the replica with this address to return.
+    /// The next update leaves this address out, and waits neither for it nor for another replica to return.
     pub fn withdraw(&mut self, address: &str) {
         self.last_seen.remove(address);
+        self.is_urgent |= self.published.contains_key(address);
     }
 
     /// Updates the list with the connected replicas. Returns it if it changed.
@@ -122,7 +125,11 @@ impl Hosts {
         let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_LIMIT;
         // If several replicas have ended their streams, one change is enough.
         let is_missing_one = self.last_seen.values().any(|(_, seen)| *seen < now);
-        if self.last_seen.is_empty() || is_missing_one || (is_early && self.last_seen.len() < self.configured) {
+        let may_wait = !std::mem::take(&mut self.is_urgent);
+        if self.last_seen.is_empty()
+            || (is_missing_one && may_wait)
+            || (is_early && self.last_seen.len() < self.configured)
+        {
             return None;
         }
         let list: Addresses =
@@ -178,6 +185,13 @@ mod tests {
         assert_eq!(hosts.update(list(&["a"]), at(1)), Some(&list(&["a"])));
         hosts.withdraw("a");
         assert_eq!(hosts.update(list(&[]), at(2)), None);
+    }
+
+    #[test]
+    fn a_withdrawal_does_not_wait_for_another_replica_to_reconnect() {
+        let mut hosts = Hosts::new(list(&["a", "b", "c"]), 3, at(0));
+        hosts.withdraw("b");
+        assert_eq!(hosts.update(list(&["a"]), at(1)), Some(&list(&["a", "c"])));
     }
 
     #[test]

@@ -62,22 +62,6 @@ spec:
 {{- end }}
 {{- if $isSeparate }}
 ---
-# Replicas meet at this address, which never changes, while DNS has outdated addresses of their pods.
-apiVersion: v1
-kind: Service
-metadata:
-  name: dapr-placement-server-peers
-  namespace: {{ .Release.Namespace }}
-  labels:
-    app: dapr-placement-server
-    {{- include "dapr.labels" . | nindent 4 }}
-spec:
-  selector:
-    app: dapr-placement-server
-  publishNotReadyAddresses: true
-  ports:
-  - name: raft-node
-    port: {{ .Values.ports.raftRPCPort }}
-    appProtocol: tls
+{{ include "dapr.peerService" (dict "scope" . "app" "dapr-placement-server" "name" "raft-node" "port" .Values.ports.raftRPCPort) }}
 {{- end }}
 {{- end }}

@@ -104,7 +104,7 @@ set only if its value is not the default.
       fieldPath: metadata.name
 {{ include "dapr.namespaceEnv" . }}
 {{- if eq .Values.implementation "rust" }}
-{{ include "dapr.peerEnv" (dict "scope" . "component" "SCHEDULER" "service" "dapr-scheduler-server-a" "port" .Values.ports.etcdGRPCPeerPort) }}
+{{ include "dapr.peerEnv" (dict "scope" . "component" "SCHEDULER" "service" "dapr-scheduler-server-peers" "port" .Values.ports.etcdGRPCPeerPort) }}
 {{- end }}
 {{- /* The address that sidecars are told. A pod may have others, which only its own node reaches. */}}
 - name: DAPR_HOST_IP

@@ -2,6 +2,7 @@
 {{- with .Scope.dapr_scheduler }}
 {{- if .Values.global.scheduler.enabled }}
 {{- $scope := . }}
+{{- $isOurs := eq .Values.implementation "rust" }}
 {{- range $headless := list false true }}
 ---
 apiVersion: v1
@@ -21,8 +22,11 @@ spec:
   {{- end }}
   selector:
     app: dapr-scheduler-server
+  {{- /* Sidecars use the address that never changes. They would wait 20 s for a pod that is being deleted. */}}
+  {{- if or $headless (not $isOurs) }}
   # Peers resolve each other before any of them is ready.
   publishNotReadyAddresses: true
+  {{- end }}
   ports:
   - name: api
     {{- if $headless }}
@@ -39,6 +43,10 @@ spec:
     port: {{ $scope.Values.ports.etcdGRPCPeerPort }}
     appProtocol: tls
   {{- include "dapr.metricsServicePort" $scope | nindent 2 }}
+{{- end }}
+{{- if $isOurs }}
+---
+{{ include "dapr.peerService" (dict "scope" . "app" "dapr-scheduler-server" "name" "etcd-peer" "port" .Values.ports.etcdGRPCPeerPort) }}
 {{- end }}
 {{- end }}
 {{- end }}
