@@ -26,9 +26,9 @@ const RATE: u32 = 5;
 const LIMIT: Duration = Duration::from_mins(5);
 /// How long a worker is away: longer than any pause that is allowed, so that its return ends none.
 const AWAY: Duration = Duration::from_secs(100);
-/// Time within which actors work again while a worker is silent: placement holds the actors of its sidecars for 30 s,
-/// and a sidecar waits up to 20 s for an address that does not answer.
-const ACTORS_RETURN: Duration = Duration::from_secs(55);
+/// Time within which actors work again while a worker is silent. Placement holds the actors of its sidecars for 30 s.
+/// Other sidecars that used its replica need a Service to find another one.
+const ACTORS_RETURN: Duration = Duration::from_millis(STILL_IN_SERVICES.unsigned_abs());
 /// The same after a drain, in which every pod says that it stops.
 const ACTORS_MOVE: Duration = Duration::from_secs(10);
 /// Longest time in which a sidecar gets no answer from a silent replica, in milliseconds: it closes the connection
@@ -80,9 +80,12 @@ impl Fault {
     }
 
     fn loss(self, at: i64) -> Loss {
-        let silent = |event| Loss { event, at, deliveries: LEADER_LOST, answers: UNANSWERED, lists: STILL_IN_SERVICES };
+        let (lists, actors) = (STILL_IN_SERVICES, STILL_IN_SERVICES);
+        let silent = |event| Loss { event, at, deliveries: LEADER_LOST, answers: UNANSWERED, lists, actors };
         match self {
-            Self::Drain => Loss { event: "a worker was drained", at, deliveries: FOLLOWER_LOST, answers: 0, lists: 0 },
+            Self::Drain => {
+                Loss { event: "a worker was drained", at, deliveries: FOLLOWER_LOST, answers: 0, lists: 0, actors: 0 }
+            }
             Self::PowerFailure => silent("a worker lost power"),
             Self::Partition => silent("a worker was cut off"),
         }

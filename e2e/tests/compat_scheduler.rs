@@ -158,6 +158,7 @@ impl Stage {
                 deliveries: FOLLOWER_LOST,
                 answers: 0,
                 lists: 0,
+                actors: 0,
             },
             Loss {
                 event: "a follower was killed",
@@ -165,14 +166,23 @@ impl Stage {
                 deliveries: FOLLOWER_LOST,
                 answers: 0,
                 lists: 0,
+                actors: 0,
             },
-            Loss { event: "the leader was killed", at: leader_killed, deliveries: LEADER_LOST, answers: 0, lists: 0 },
+            Loss {
+                event: "the leader was killed",
+                at: leader_killed,
+                deliveries: LEADER_LOST,
+                answers: 0,
+                lists: 0,
+                actors: 0,
+            },
             Loss {
                 event: "the leader was cut off",
                 at: leader_cut_off,
                 deliveries: LEADER_LOST,
                 answers: UNANSWERED,
                 lists: UNANSWERED,
+                actors: 0,
             },
         ])
     }

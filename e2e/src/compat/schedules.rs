@@ -36,12 +36,13 @@ struct Series {
     seconds: i64,
     /// Number of calls to the scheduler that the sidecar makes for each arrival.
     calls: i64,
+    needs_actors: bool,
 }
 
-const JOB: Series = Series { name: "job", times: 120, seconds: 1, calls: 0 };
-const REMINDER: Series = Series { name: "reminder", times: 60, seconds: 2, calls: 0 };
+const JOB: Series = Series { name: "job", times: 120, seconds: 1, calls: 0, needs_actors: false };
+const REMINDER: Series = Series { name: "reminder", times: 60, seconds: 2, calls: 0, needs_actors: true };
 /// The calls create the reminders for a timer, for its activity, and for the result.
-const WORKFLOW: Series = Series { name: "workflow", times: 30, seconds: 4, calls: 3 };
+const WORKFLOW: Series = Series { name: "workflow", times: 30, seconds: 4, calls: 3, needs_actors: true };
 const ALL: [Series; 3] = [JOB, REMINDER, WORKFLOW];
 
 /// Longest time without deliveries after the loss of a replica, in milliseconds: `docs/scheduler.md#what-it-promises`.
@@ -69,6 +70,8 @@ pub struct Loss {
     pub answers: i64,
     /// Longest time in which a sidecar gets no new list of replicas, because it asks the lost one.
     pub lists: i64,
+    /// Longest time in which a sidecar runs no actors, because its replica of placement was lost too.
+    pub actors: i64,
 }
 
 impl Series {
@@ -79,6 +82,7 @@ impl Series {
             0 => loss.deliveries,
             _ => loss.deliveries.max(loss.answers),
         };
+        let waits = if self.needs_actors { waits.max(loss.actors) } else { waits };
         // Sidecars repeat each failed call after a second, and need another one to reconnect. A busy machine needs two.
         waits + 1_000 * (self.seconds + self.calls + 1 + 2)
     }
@@ -277,8 +281,10 @@ mod tests {
 
     #[test]
     fn only_workflows_and_the_oldest_sidecar_wait_for_answers() {
-        let loss = Loss { event: "a test", at: 0, deliveries: 4_000, answers: 10_000, lists: 12_000 };
+        let loss = Loss { event: "a test", at: 0, deliveries: 4_000, answers: 10_000, lists: 12_000, actors: 0 };
         assert_eq!(ALL.map(|series| series.limit(&loss, "1.17.5")), [8_000, 9_000, 20_000]);
         assert_eq!(JOB.limit(&loss, ENDS_ALL_STREAMS), 20_000);
+        let with_placement = Loss { actors: 30_000, ..loss };
+        assert_eq!(ALL.map(|series| series.limit(&with_placement, "1.17.5")), [8_000, 35_000, 40_000]);
     }
 }
