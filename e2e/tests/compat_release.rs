@@ -231,14 +231,19 @@ async fn programs_from_cargo_install_name_their_commit_and_work() -> Result<()> 
     .await
 }
 
-#[test]
-#[ignore = "builds the programs for the other architecture: run `make test-compat`"]
-fn the_programs_of_the_other_architecture_work_under_qemu() -> Result<()> {
-    let _turn = TURN.blocking_lock();
+/// Returns the folder with the programs for the other architecture, and the name of its emulator.
+fn for_the_other_architecture() -> Result<(PathBuf, String)> {
     let other = if Architecture::HOST == Architecture::Amd64 { Architecture::Arm64 } else { Architecture::Amd64 };
     packages::ensure(packages::QEMU)?;
     compile(&CONTROL_PLANE, other)?;
-    let (programs, qemu) = (compile(&["cli"], other)?, format!("qemu-{}", other.machine()));
+    Ok((compile(&["cli"], other)?, format!("qemu-{}", other.machine())))
+}
+
+#[test]
+#[ignore = "builds the programs for the other architecture: run `make test-compat`"]
+fn the_commands_of_the_other_architecture_work_under_qemu() -> Result<()> {
+    let _turn = TURN.blocking_lock();
+    let (programs, qemu) = for_the_other_architecture()?;
     let run = |name: &str, arguments: &[&str]| output(Command::new(&qemu).arg(programs.join(name)).args(arguments));
     ensure!(run("operator", &["--version"])?.contains(VERSION));
     let workload = workspace().join("e2e/acceptance/deployment-order-service.yaml").display().to_string();
@@ -249,13 +254,20 @@ fn the_programs_of_the_other_architecture_work_under_qemu() -> Result<()> {
         &["check", "-o", "json", "--timeout=30s", "--kubeconfig", &kubeconfig],
     )?)?;
     ensure!(checks.to_string().contains("scheduler-quorum"), "{checks}");
+    Ok(())
+}
 
-    // Sentry makes a certificate authority, and the other two elect a leader and write their store.
-    let scratch = tempfile::tempdir()?;
+/// Sentry makes a certificate authority, and the other two elect a leader and write their store.
+#[test]
+#[ignore = "builds the programs for the other architecture: run `make test-compat`"]
+fn the_services_of_the_other_architecture_work_under_qemu() -> Result<()> {
+    let _turn = TURN.blocking_lock();
+    let ((programs, qemu), scratch) = (for_the_other_architecture()?, tempfile::tempdir()?);
+    fs::create_dir(scratch.path().join("ca"))?;
     let processes = StopOnDrop(Processes::of_command(&State::at(scratch.path().into()))?);
     let folder = |name: &str| scratch.path().join(name).display().to_string();
     for (name, flags) in [
-        ("sentry", vec![format!("--issuer-credentials={}", folder("ca"))]),
+        ("sentry", vec![format!("--issuer-credentials={}", folder("ca")), "--config=/dev/null".into()]),
         ("placement", vec![format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", free_port())]),
         (
             "scheduler",
