@@ -119,19 +119,19 @@ endif
 bench: bench-placement bench-sentry bench-operator bench-injector bench-scheduler ## All five benchmarks
 
 .PHONY: bench-placement
-bench-placement: ## Placement beside upstream's: time, rounds, CPU, memory; hostile neighbours (9 minutes)
+bench-placement: ## Placement beside upstream's: time, CPU, memory; hostile neighbours (3 minutes)
 	$(BENCH) placement
 
 .PHONY: bench-sentry
-bench-sentry: ## Sentry beside upstream's: CPU per certificate, latency, memory; hostile neighbours (9 minutes)
+bench-sentry: ## Sentry beside upstream's: CPU per certificate, latency, memory; hostile neighbours (5 minutes)
 	$(BENCH) sentry
 
 .PHONY: bench-operator
-bench-operator: ## Operator beside upstream's: memory, latency, CPU, restart (13 minutes)
+bench-operator: ## Operator beside upstream's: memory, latency, CPU, restart (6 minutes)
 	$(BENCH) operator
 
 .PHONY: bench-injector
-bench-injector: ## Injector beside upstream's: CPU per review, latency, memory (7 minutes)
+bench-injector: ## Injector beside upstream's: CPU per review, latency, memory; hostile neighbours (3 minutes)
 	$(BENCH) injector
 
 .PHONY: bench-scheduler
