@@ -62,7 +62,7 @@ pub const CROSS_TO_AMD64: &[Need] = &[
     Need { package: "libc6-dev-amd64-cross", is_there: || Path::new("/usr/x86_64-linux-gnu/lib/libc.a").exists() },
 ];
 
-/// Runs them.
+/// Runs the programs of the other architecture.
 pub const QEMU: &[Need] = &[Need { package: "qemu-user", is_there: || find("qemu-aarch64").is_some() }];
 
 pub const MAVEN: &[Need] = &[Need { package: "maven", is_there: || find("mvn").is_some() }];

@@ -99,7 +99,7 @@ impl Cluster {
         task.join_next().await.context("the task that applied the objects ended early")??
     }
 
-    /// Starts another sentry.
+    /// Starts a sentry to measure, besides the one that the cluster has.
     pub fn start_sentry(&self, side: Side) -> Result<Server> {
         start_sentry(ServerCommand::new(self.programs.path(side, "sentry"))?, &self.admin)
     }

@@ -44,10 +44,10 @@ pub struct Options {
     /// Number of Secrets in the large cluster, to which no Component refers.
     #[arg(long, value_name = "COUNT", default_value_t = 30_000)]
     pub secrets: usize,
-    /// Has no effect.
+    /// Accepted so that older command lines work, without effect.
     #[arg(long, hide = true)]
     pub lists: Option<usize>,
-    /// Has no effect.
+    /// Accepted so that older command lines work, without effect.
     #[arg(long, hide = true)]
     pub reapplied: Option<usize>,
 }

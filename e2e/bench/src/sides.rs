@@ -37,7 +37,6 @@ impl Side {
         self as usize
     }
 
-    /// Name in messages.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",

@@ -81,7 +81,7 @@ impl Terminal {
         Ok(terminal)
     }
 
-    /// The working folder.
+    /// Where the commands run. It is removed with this terminal.
     pub fn folder(&self) -> PathBuf {
         self.home.path().join("work")
     }

@@ -27,7 +27,7 @@ pub struct Joined {
     pub peak: f64,
     /// Time until all are unlocked after a change.
     pub change: f64,
-    /// Streams that ended.
+    /// Number of streams that ended before the run did.
     pub lost: usize,
 }
 
