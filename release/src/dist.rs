@@ -17,6 +17,7 @@ use crate::registry::Registry;
 use crate::{CONTROL_PLANE, VERSION, chart, materials, plugin};
 
 pub const CHECKSUMS: &str = "SHA256SUMS";
+const DOWNLOADS: &str = "http://localhost:8000";
 
 /// Write everything that users install.
 #[derive(Debug, Clone, Args)]
@@ -31,7 +32,7 @@ pub struct Dist {
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Architecture::ALL)]
     pub architectures: Vec<Architecture>,
     /// URL at which the folder will be served, for krew's manifest.
-    #[arg(long, value_name = "URL", default_value = "http://localhost:8000")]
+    #[arg(long, value_name = "URL", default_value = DOWNLOADS)]
     pub downloads: String,
     /// Counts the releases for one version of the runtime: 1 gives the chart's version 1.19.0+1.
     #[arg(long, value_name = "NUMBER")]
@@ -46,8 +47,7 @@ pub fn archive_of(service: &str) -> String {
 impl Dist {
     /// A release with the defaults of `make release`.
     pub fn of(registry: Registry, folder: PathBuf) -> Self {
-        let downloads = "http://localhost:8000".into();
-        Self { registry, folder, architectures: Architecture::ALL.into(), downloads, revision: None }
+        Self { registry, folder, architectures: Architecture::ALL.into(), downloads: DOWNLOADS.into(), revision: None }
     }
 
     pub fn chart_version(&self) -> String {
