@@ -17,6 +17,7 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::{Parser, ValueEnum};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::{Api, Client};
+use runtime::PROXY_DELAY;
 use runtime::args::KubeArgs;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -34,8 +35,6 @@ const SCHEDULER: &str = "dapr-scheduler-server";
 const MANAGER: &str = "dapr-upgrade";
 /// The 30 s for which clusters cache a name, and the time in which a change reaches their DNS.
 const DNS_EXPIRY: Duration = Duration::from_secs(33);
-/// Time in which a change of a Service reaches kube-proxy.
-const PROXY_DELAY: Duration = Duration::from_secs(3);
 const LIMIT: Duration = Duration::from_mins(10);
 const POLL_EVERY: Duration = Duration::from_millis(500);
 

@@ -68,7 +68,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
 /// Hands leadership over before any stream ends, and tells the other members that this one stops.
 async fn hand_over(actors: actor_placement::Placement, replica: Replica, host: Host) {
     if host == Host::Kubernetes {
-        tokio::time::sleep(actor_placement::STILL_IN_SERVICE).await;
+        tokio::time::sleep(runtime::PROXY_DELAY).await;
     }
     actors.leave().await;
     replica.hand_over().await;
@@ -152,13 +152,10 @@ fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, rou
 }
 
 fn spawn_raft_port(tasks: &mut TaskSet, replica: Replica, routes: Routes, peers: Credentials, health: &Health) {
-    let (certificate, port) = (health.target("security-provider"), health.target("placement-raft-leadership"));
-    tasks.spawn("placement.raft-server", |stop| {
-        peers.clone().when_ready(stop.clone(), async move {
-            certificate.ready();
-            let Some(incoming) = peers.listen(&replica.node().member().address, &stop).await? else { return Ok(()) };
-            port.ready();
-            replica.serve(routes, incoming, stop).await
-        })
+    let targets = ["security-provider", "placement-raft-leadership"].map(|name| health.target(name));
+    tasks.spawn("placement.raft-server", |stop| async move {
+        let address = &replica.node().member().address;
+        let Some(incoming) = peers.listen(address, &targets, &stop).await? else { return Ok(()) };
+        replica.serve(routes, incoming, stop).await
     });
 }

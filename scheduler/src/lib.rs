@@ -57,7 +57,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actor_placement::{Placement, STILL_IN_SERVICE};
+use actor_placement::Placement;
 use grpc_server::Admission;
 use identity::PeerRule;
 use identity::server::Incoming;
@@ -144,7 +144,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let leaving = node.clone();
     let leave = async move {
         if let Some(kube) = &kube {
-            tokio::join!(scaling::let_others_leave(kube, &leaving, OTHERS_LEAVE_LIMIT), sleep(STILL_IN_SERVICE));
+            tokio::join!(scaling::let_others_leave(kube, &leaving, OTHERS_LEAVE_LIMIT), sleep(runtime::PROXY_DELAY));
         }
         serving.not_ready();
         stopping::leave(&leaving, &hub, Some(&placement), address).await;
@@ -162,7 +162,7 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let metrics = Metrics::register(&mut registry);
     let (actors, admission) = (Actors::new(&config, &mut registry), admission(&config));
     registry.sub_registry_with_prefix("dapr_scheduler").register_collector(Box::new(admission.clone()));
-    let (certificate, port) = (health.target("security-provider"), health.target("scheduler-etcd-embed"));
+    let targets = ["security-provider", "scheduler-etcd-embed"].map(|name| health.target(name));
     let serving = Arc::new(health.target("scheduler-server"));
     if let Some(port) = config.listen.metrics_port() {
         let listener = admin::listen(&config.listen.listen_address, port).await?;
@@ -200,8 +200,10 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
     let routes = peer_routes(raft_tasks.service.clone(), &leader, &replica, &hub_handle, &folder);
     let (routes, own) = (routes.add_service(placement.links.clone().server()), replica.node.member().address.clone());
-    tasks.spawn("scheduler.peers", |stop| {
-        peers.clone().when_ready(stop.clone(), serve_peers(own, routes, peers.clone(), [certificate, port], stop))
+    let credentials = peers.clone();
+    tasks.spawn("scheduler.peers", |stop| async move {
+        let Some(incoming) = credentials.listen(&own, &targets, &stop).await? else { return Ok(()) };
+        raft::serve(routes, incoming, stop).await
     });
     spawn_raft(&mut tasks, replica.node.clone(), raft_tasks, peers.clone(), hub_handle.clone());
     let options = config.store.clone();
@@ -246,20 +248,6 @@ async fn serve_sidecars(
         grpc_server::serve(incoming, server, admission, stop.clone()).await
     };
     peers.clone().when_ready(stop.clone(), serve).await
-}
-
-/// Serves the port for other replicas. There must be a certificate.
-async fn serve_peers(
-    address: String,
-    routes: Routes,
-    peers: Credentials,
-    [certificate, port]: [Target; 2],
-    stop: CancellationToken,
-) -> Result<(), BoxError> {
-    certificate.ready();
-    let Some(incoming) = peers.listen(&address, &stop).await? else { return Ok(()) };
-    port.ready();
-    raft::serve(routes, incoming, stop).await
 }
 
 fn spawn_upkeep(tasks: &mut TaskSet, replica: &Replica, jobs: &JobStore, hub: &HubHandle, metrics: &Metrics) {

@@ -44,8 +44,6 @@ mod readers;
 pub mod status;
 pub mod wire;
 
-use std::time::Duration;
-
 use raft::Credentials;
 use runtime::TaskSet;
 
@@ -53,10 +51,6 @@ use crate::grpc::{PlacementService, ServiceOptions};
 use crate::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
 use crate::link::{Links, LinksTask, UplinkTask};
 use crate::member::{Member, node_id};
-
-/// How long a pod that must stop keeps its streams, until kube-proxy has taken it out of its Service. Sidecars connect to
-/// that Service again at once, and would wait 20 s if they chose a pod that has just ended.
-pub const STILL_IN_SERVICE: Duration = Duration::from_secs(3);
 
 /// The running hub of one replica. Clones share it.
 #[derive(Clone)]

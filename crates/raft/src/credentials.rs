@@ -6,7 +6,7 @@ use identity::client::{Connector, endpoint};
 use identity::server::Incoming;
 use identity::workload::WorkloadOptions;
 use identity::{PeerRule, Security, SpiffeId};
-use runtime::health::Health;
+use runtime::health::{Health, Target};
 use runtime::{BoxError, CancellationToken, TaskSet};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -57,11 +57,26 @@ impl Credentials {
         work.await
     }
 
-    /// Opens the port for other members at this member's `address`. Returns `None` if it is told to stop before.
-    pub async fn listen(&self, address: &str, stop: &CancellationToken) -> Result<Option<Incoming>, BoxError> {
-        let listener = stop.run_until_cancelled(crate::server::bind(address)).await.transpose()?;
-        let tls = self.security.server(PeerRule::Exactly(self.identity.clone()));
-        Ok(listener.map(|listener| Incoming::new(listener, tls)))
+    /// Waits for a certificate, and opens the port for other members at this member's `address`. Each step makes its
+    /// target ready. Returns `None` if it is told to stop before.
+    pub async fn listen(
+        &self,
+        address: &str,
+        [certificate, port]: &[Target; 2],
+        stop: &CancellationToken,
+    ) -> Result<Option<Incoming>, BoxError> {
+        let open = async {
+            self.security.ready().await?;
+            certificate.ready();
+            let listener = crate::server::bind(address).await?;
+            port.ready();
+            Ok(Incoming::new(listener, self.security.server(PeerRule::Exactly(self.identity.clone()))))
+        };
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => Ok(None),
+            incoming = open => incoming.map(Some),
+        }
     }
 
     /// Connects to a member when the first request is sent.

@@ -58,6 +58,10 @@ pub use literals::{duration, is_truthy, names, quantity};
 pub use tasks::{BoxError, TaskError, TaskSet, block_on, block_on_with};
 pub use tokio_util::sync::CancellationToken;
 
+/// Time in which a change of a Service reaches kube-proxy. No pod can see when it has. A sidecar that is sent to a pod
+/// that has just ended waits 20 s, so a pod that must stop keeps its streams for this long.
+pub const PROXY_DELAY: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// Version of this control plane, which is that of the Dapr runtime that it belongs to.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
