@@ -1,28 +1,26 @@
-//! No sidecar stays locked longer than the limits of a round allow. If the leader's process is suspended or its clock
-//! leaps, the running limit starts again, so the suspension and one more limit are allowed.
+//! No sidecar stays locked longer than the limits of a round allow. They start again after trouble of the cluster.
 
 use std::time::Duration;
 
-use super::world::{Fault, World};
-use super::{catches, holds};
+use super::world::{Cluster, Seen};
+use super::{Chaos, Fault, Invariant, catches, holds};
 
-/// LOCK 4.5 s and UPDATE 8 s, or 14 s for 1.16, by a clock that is 5 % slow.
+/// LOCK 4.5 s and UPDATE 8 s, or 14 s for 1.16.
 const BOUND: Duration = Duration::from_secs(15);
-/// The longest limit, which may run twice.
-const AGAIN: Duration = Duration::from_secs(8);
 
-pub fn observe(world: &World) -> Result<(), String> {
-    // A round cannot unlock sidecars that are frozen or whose leader is lost.
-    for sidecar in world.sidecars.iter().filter(|s| s.alive && !s.was_frozen && world.has_leader(s)) {
-        let bound = |since| {
-            let (times, stalled) = world.stalls_since(since);
-            BOUND + AGAIN * times + stalled
-        };
-        if let Some(since) = sidecar.locked_since.filter(|since| world.now() > *since + bound(*since)) {
-            return Err(format!("{} is locked since {since:?}", sidecar.name));
+pub struct BoundedLock;
+
+impl Invariant for BoundedLock {
+    fn check(&mut self, cluster: &Cluster, _: &Seen) -> Result<(), String> {
+        let is_overdue = |since: &Duration| cluster.last_trouble().max(*since) + BOUND < cluster.now();
+        // A round cannot unlock sidecars that are frozen.
+        for sidecar in cluster.members.iter().map(|m| &m.sidecar).filter(|sidecar| !sidecar.was_frozen) {
+            if let Some(since) = sidecar.locked_since.filter(is_overdue) {
+                return Err(format!("{} is locked since {since:?}", sidecar.name));
+            }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 #[test]
@@ -32,5 +30,5 @@ fn no_sidecar_stays_locked() {
 
 #[test]
 fn a_lost_unlock_is_noticed() {
-    catches("bounded lock", Fault::LostUnlock);
+    catches("bounded lock", (Fault::LostUnlock, Chaos::Sidecars), 50);
 }

@@ -1,12 +1,27 @@
-//! No later table names a host whose stream was seen to end.
+//! In a steady cluster, the table of a round names no host whose stream was seen to end before its LOCK.
 
-use super::world::{Fault, World};
-use super::{catches, holds};
+use std::time::Duration;
 
-pub fn observe(world: &World) -> Result<(), String> {
-    match world.violation() {
-        Some(violation) if violation.contains("whose end was seen") => Err(violation.clone()),
-        _ => Ok(()),
+use super::world::{Cluster, Member, Seen};
+use super::{Chaos, Fault, Invariant, catches, holds};
+
+/// Above the time in which a follower tells the leader, and the leader's LOCK reaches a sidecar.
+const TRAVEL: Duration = Duration::from_millis(100);
+
+pub struct NeverNamed;
+
+impl Invariant for NeverNamed {
+    fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
+        let Seen::Given { who, table } = seen else { return Ok(()) };
+        let sidecar = &cluster.members[*who].sidecar;
+        let is_new = sidecar.table.as_ref().is_some_and(|last| last.version < table.version);
+        let Some(locked) = sidecar.locked_since.filter(|_| is_new && !sidecar.was_frozen) else { return Ok(()) };
+        let has_left = |m: &&Member| m.left.is_some_and(|left| left + TRAVEL < locked && cluster.is_steady_since(left));
+        let mut departed = cluster.members.iter().filter(|member| !member.was_greedy).filter(has_left);
+        let named = departed.find(|member| table.hosts.contains_key(&member.sidecar.name));
+        named.map_or(Ok(()), |m| {
+            Err(format!("table {} names {}, which left at {:?}", table.version, m.sidecar.name, m.left))
+        })
     }
 }
 
@@ -17,5 +32,5 @@ fn a_departed_host_is_in_no_later_table() {
 
 #[test]
 fn an_end_that_placement_overlooks_is_noticed() {
-    catches("departed hosts", Fault::UnnoticedEnd);
+    catches("departed hosts", (Fault::UnnoticedEnd, Chaos::Sidecars), 100);
 }

@@ -1,12 +1,22 @@
-//! No UPDATE is sent before every connected host of the round acknowledged its LOCK.
+//! In a steady cluster, no sidecar is sent a table before it has the LOCK of that round. Only its first table comes
+//! together with LOCK and UNLOCK, and 1.16 acknowledges nothing.
 
-use super::world::{Fault, World};
-use super::{catches, holds};
+use actor_placement::core::SidecarVersion;
 
-pub fn observe(world: &World) -> Result<(), String> {
-    match world.violation() {
-        Some(violation) if violation.contains("acknowledge") => Err(violation.clone()),
-        _ => Ok(()),
+use super::world::{Cluster, Seen};
+use super::{Chaos, Fault, Invariant, catches, holds};
+
+pub struct AfterLock;
+
+impl Invariant for AfterLock {
+    fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
+        let Seen::Given { who, table } = seen else { return Ok(()) };
+        let sidecar = &cluster.members[*who].sidecar;
+        let is_in_round = sidecar.table.is_some() && sidecar.version != SidecarVersion::V116;
+        if is_in_round && cluster.is_steady_since(sidecar.unlocked_at) && sidecar.lock_version != table.version {
+            return Err(format!("table {} was sent before {} acknowledged its lock", table.version, sidecar.name));
+        }
+        Ok(())
     }
 }
 
@@ -17,5 +27,5 @@ fn no_table_is_sent_before_the_last_lock_acknowledgement() {
 
 #[test]
 fn a_skipped_acknowledgement_check_is_noticed() {
-    catches("no early table", Fault::SkippedAckCheck);
+    catches("no early table", (Fault::SkippedAckCheck, Chaos::Sidecars), 50);
 }

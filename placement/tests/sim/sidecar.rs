@@ -4,7 +4,7 @@
 //! next LOCK both waited for that, no turn starts between them.
 //!
 //! 1.18 remembers for the life of its process which hosts each actor type has and which types are blocked, but only for
-//! the life of a stream which of them the next UNLOCK releases. 1.19 has its rules in `cluster/rendezvous.rs`.
+//! the life of a stream which of them the next UNLOCK releases. 1.19 has its rules in `rendezvous.rs`.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use actor_placement::core::{Host, Operation, Order, Protocol, SidecarVersion, St
 use testkit::ring::Ring;
 use xxhash_rust::xxh64::xxh64;
 
-use super::world::ms;
+use crate::ms;
 
 /// Number of actors of each type whose owners are checked.
 pub const ACTORS: u64 = 16;

@@ -1,310 +1,428 @@
-//! The scheduler: a queue of events with their times, and one seeded random generator.
+//! The scheduler of the simulated cluster: a queue of events in virtual time. The tasks of the replicas run in the same
+//! runtime.
 //!
-//! Streams deliver in order, each message after its own delay. A lost leader takes its state machine and its
-//! uncommitted records with it. The next leader starts from the replicated state.
-//!
-//! The state machine has its own clock. It never goes back, but it runs up to 5 % faster or slower than that of the
-//! sidecars, and may *leap* ahead of it, as in a virtual machine that is moved. The leader's process may be *stalled*:
-//! then messages wait, and limits expire before they are read. Raft may stall as well. Clients may vanish without
-//! closing their connection, which the server notices by keepalive.
+//! Streams deliver in order, each message after its own delay. A replica that dies takes its streams with it. Its
+//! sidecars notice that at once or by keepalive, deactivate their actors, and connect to another replica.
 
-mod clock;
-mod leader;
-mod plan;
+mod replicas;
 mod sidecars;
+mod streams;
+mod trouble;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actor_placement::core::{Dissemination, Event, Ledger, Message, Order, Record, Settings, SidecarVersion, StreamId};
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use actor_placement::core::{SidecarVersion, StreamId, Table};
+use actor_placement::ledgers::Ledgers;
+use grpc_server::LastRead;
+use proto::placement::v1::Host as WireHost;
+use raft::Status as NodeStatus;
+use testkit::disk::{Disk, Harm};
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
 
-use self::clock::Disturbance;
-use super::sidecar::Sidecar;
+use super::chance::{between, roll};
+use super::fleet::{Fleet, MOST};
+use super::plan::Plan;
+use super::replica::Process;
+use super::stream::{Heard, Up};
+use super::suspension::Overdue;
+use super::wire::Network;
+use super::{CHAOS, Chaos, END, Fault, REPLICAS};
+use crate::ms;
+use crate::sidecar::Sidecar;
+
+pub use self::streams::LONGEST_DELAY;
 
 const TYPES: [&str; 3] = ["a", "b", "c"];
-/// Faults happen until this time.
-pub const CHAOS: Duration = Duration::from_mins(1);
-/// All sidecars must have the same table at this time. Holds, limits and reconnects are over by then.
-pub const END: Duration = Duration::from_secs(150);
-
-/// Above the delay of any message.
-const TRAVEL: Duration = Duration::from_millis(25);
-
-pub fn line(at: Duration, what: &impl Debug) -> String {
-    format!("{:>9.3} {what:?}", at.as_secs_f64())
-}
-
-pub fn ms(ms: u64) -> Duration {
-    Duration::from_millis(ms)
-}
-
-/// A fault that is injected to show that an invariant notices it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    None,
-    /// LOCKs are acknowledged before the sidecars have ended their turns.
-    SkippedAckCheck,
-    SkippedHold,
-    SecondLock,
-    /// The state machine is not told that a stream was half-closed.
-    UnnoticedEnd,
-    /// UPDATEs without hosts are acknowledged before the sidecars got them.
-    SkippedTypes,
-    /// Hosts that gain actors from 1.16 sidecars are unlocked at once.
-    SkippedDrain,
-    /// One sidecar in ten gets no UNLOCK.
-    LostUnlock,
-    /// One limit is a little too short for healthy sidecars.
-    HastyLimit,
-}
+/// How often the replicated states are compared.
+const LOOK: Duration = Duration::from_millis(500);
+/// Longer than a replica delays the refusal of a stream.
+const PARKED: Duration = Duration::from_secs(1);
+/// Keepalive detects a dead replica within this time.
+const KEEPALIVE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
-enum Happening {
+pub enum Happening {
     Connect(usize),
-    ToServer(StreamId, Message),
-    ToSidecar(usize, StreamId, Order),
-    /// The sidecar notices the end of its stream.
-    EndSeen(usize, StreamId),
-    /// The server notices the end of the stream.
+    ToServer(StreamId, WireHost),
+    ToSidecar(usize, StreamId, Heard),
+    /// The sidecar notices the end of its stream. True if the replica caused it.
+    EndSeen(usize, StreamId, bool),
     Gone(StreamId),
-    Committed(u64, Record),
-    Tick,
-    LeaderLost,
-    LeaderElected,
+    Heartbeat(usize),
     Crash(usize),
     Restart(usize),
     Reset(usize),
     Freeze(usize, Duration),
-    Retype(usize),
-    Heartbeat(usize),
-    /// The clock of the state machine leaps ahead.
-    Leap(Duration),
-    /// The leader's process is suspended.
-    Stall(Duration),
-    Wake(Duration),
-    /// Raft commits nothing for this time.
-    StallLog(Duration),
+    Retype(usize, Vec<bool>),
+    /// The sidecar changes its actor types all the time until then.
+    Greed(usize, Duration),
+    ReplicaCrash(usize),
+    ReplicaLeave(usize),
+    DiskLost(usize),
+    /// A replica's disk gets a fault, or `None` ends it.
+    Harm(usize, Option<Harm>),
+    ReplicaStart(usize),
+    /// The operator changes the number of replicas.
+    Resize(usize),
+    /// A replica gets a new address at its next start.
+    Move(usize),
+    /// Replicas with outdated flags are restarted one by one.
+    RollOut,
+    /// The replica starts with `--force-new-cluster`, because the others lost their logs.
+    ReplicaForced(usize),
+    Cut(usize, usize),
+    Mend(usize, usize),
+    /// All cuts of the network end.
+    Uncut,
+    /// A replica is suspended.
+    Suspend(usize),
+    Resume(usize),
+    /// A replica's clock leaps ahead.
+    Leap(usize, Duration),
+    Look,
 }
 
-impl Happening {
-    /// Whether the event is handled by the leader's process.
-    fn needs_leader(&self) -> bool {
-        matches!(self, Self::Connect(_) | Self::ToServer(..) | Self::Gone(_) | Self::Committed(..) | Self::Tick)
-    }
+#[derive(Debug)]
+pub enum Report {
+    Ordered(StreamId, Heard),
+    /// The stream has ended with this message.
+    Ended(StreamId, String),
+    Led(usize, bool),
+    Left(usize),
+    /// A task of a replica ended, which ends its process.
+    Died {
+        index: usize,
+        life: u64,
+        why: String,
+    },
+    /// A task of a replica panicked.
+    Panicked {
+        index: usize,
+        why: String,
+    },
 }
 
-fn settings(fault: Fault) -> Settings {
-    // Short, so that it happens during the simulation.
-    let mut settings = Settings { forget: Duration::from_secs(35), ..Settings::default() };
-    match fault {
-        Fault::SkippedHold => settings.hold = Duration::ZERO,
-        Fault::SkippedDrain => settings.limits.v116_drain = Duration::ZERO,
-        Fault::HastyLimit => settings.limits.disseminate = ms(1900),
-        _ => {}
-    }
-    settings
+/// What happened last, for the invariants.
+#[derive(Clone, Debug)]
+pub enum Seen {
+    Nothing,
+    /// A replica sent a table to a sidecar.
+    Given {
+        who: usize,
+        table: Arc<Table>,
+    },
+    /// A replica ended the current stream of this sidecar because it did not answer in time.
+    TimedOut(usize),
+    /// A replica started or stopped acting as the leader.
+    Led,
+    /// A sidecar may run other actors than before.
+    Moved,
+    /// The replicated states are to be compared.
+    Look,
 }
 
-pub struct World {
-    rng: StdRng,
+pub type Noted = (Duration, Box<dyn Debug>);
+
+/// A sidecar and its namespace.
+pub struct Member {
+    pub sidecar: Sidecar,
+    pub namespace: &'static str,
+    /// Its stream ended because its replica was suspended. Holds when the replica's lease began.
+    pub outlived_lease: Option<Duration>,
+    /// A replica had not noticed the end of its earlier stream when it connected again.
+    pub has_two_streams: bool,
+    /// When a replica saw that it closed its last stream.
+    pub left: Option<Duration>,
+    /// It has sent more messages than placement reads at once, so later ones may wait.
+    pub was_greedy: bool,
+    /// It is of 1.19, and has the `version` of the protocol that it uses now.
+    knows_both: bool,
+    streams: u64,
+}
+
+/// A stream that is open at one end or at both.
+struct Line {
+    who: usize,
+    replica: usize,
+    up: Option<Up>,
+    pump: AbortHandle,
+    last_read: LastRead,
+    /// Arrival time of the last message, upwards and downwards.
+    arrivals: [Duration; 2],
+    messages: u64,
+    opened: Duration,
+    /// Whether the replica sent an order, which proves that it accepted the stream.
+    has_orders: bool,
+    /// Whether the replica ended it.
+    ended: bool,
+}
+
+pub struct Cluster {
+    seed: u64,
     fault: Fault,
-    verbose: bool,
-    now: Duration,
-    seq: u64,
+    pub chaos: Chaos,
+    start: Instant,
     queue: BTreeMap<(Duration, u64), Happening>,
-    pub sidecars: Vec<Sidecar>,
-    machine: Option<Dissemination>,
-    ledger: Ledger,
-    leadership: u64,
-    next_stream: u64,
-    tick_at: Option<Duration>,
-    owners: BTreeMap<StreamId, usize>,
-    /// Arrival time of the last message on each stream and direction.
-    arrivals: BTreeMap<(StreamId, bool), Duration>,
-    lock_acks: BTreeMap<StreamId, u64>,
-    /// Hosts whose end the server saw, unless they have a newer stream.
-    departed: BTreeMap<Arc<str>, Duration>,
-    pub rounds: u64,
-    pub timeouts: u64,
-    /// How far the state machine's clock is ahead, and its rate.
-    ahead: Duration,
-    rate: f64,
-    /// Share of sidecars that vanish without closing their connection.
-    silent: f64,
-    stalled_until: Duration,
-    log_stalled_until: Duration,
-    /// When each table was proposed.
-    proposed: BTreeMap<u64, Duration>,
-    disturbances: Vec<Disturbance>,
-    /// A healthy sidecar that lost its stream to a limit.
-    pub punished: Option<String>,
-    violation: Option<String>,
-    history: Vec<(Duration, Happening)>,
-    may_move_actors: bool,
+    queued: u64,
+    /// For when the current event was scheduled. The runtime's clock shows only whole milliseconds.
+    due: Duration,
+    pub members: Vec<Member>,
+    pub replicas: Vec<Option<Process>>,
+    pub fleet: Fleet,
+    /// When a replica was last restarted because of its flags.
+    rolled: Duration,
+    disks: Vec<Disk>,
+    /// Number of processes so far.
+    lives: u64,
+    pub network: Arc<Network>,
+    /// When each replica was last suspended, and when it was resumed.
+    suspended_at: BTreeMap<usize, Duration>,
+    resumed_at: BTreeMap<usize, Duration>,
+    leading: BTreeSet<usize>,
+    /// Replicas whose disks have a fault.
+    harmed: BTreeSet<usize>,
+    /// See [`Self::last_trouble`].
+    troubled: Duration,
+    lines: BTreeMap<StreamId, Line>,
+    pumps: JoinSet<()>,
+    pub(super) overdue: Overdue,
+    /// Replicas that are stopping in order.
+    leaving: BTreeSet<usize>,
+    /// The isolated leader in [`Chaos::Elections`].
+    deposed: Option<usize>,
+    reports: (mpsc::UnboundedSender<Report>, mpsc::UnboundedReceiver<Report>),
+    pub failure: Option<String>,
+    history: Vec<Noted>,
 }
 
-impl World {
-    pub fn new(seed: u64, fault: Fault, verbose: bool) -> Self {
-        let mut world = Self::empty(seed, fault, verbose);
-        (world.rate, world.silent) = (world.rng.random_range(0.95..1.05), 0.25);
-        let count = world.rng.random_range(2..7);
-        for index in 0..count {
-            let sidecar = world.random_sidecar(index);
-            world.sidecars.push(sidecar);
-            let at = ms(world.rng.random_range(0..3000));
-            world.schedule(at, Happening::Connect(index));
-            world.schedule(ms(500), Happening::Heartbeat(index));
-        }
-        world.plan_chaos(count);
-        world
+/// Breaks the reference cycle between replicas and network.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        (0..MOST).for_each(|index| self.network.down(index));
     }
+}
 
-    /// Healthy 1.18 sidecars that connect on request.
-    pub fn of_v118(seed: u64, count: usize) -> Self {
-        let mut world = Self::empty(seed, Fault::None, false);
-        for index in 0..count {
-            let mut sidecar = world.random_sidecar(index);
-            (sidecar.version, sidecar.types, sidecar.drain) = (SidecarVersion::V118, vec!["a".into()], ms(20));
-            world.sidecars.push(sidecar);
-        }
-        world
-    }
-
-    fn empty(seed: u64, fault: Fault, verbose: bool) -> Self {
-        let ledger = Ledger::default();
-        let settings = settings(fault);
-        Self {
-            rng: StdRng::seed_from_u64(seed),
+impl Cluster {
+    pub fn start(seed: u64, fault: Fault, chaos: Chaos) -> Self {
+        let start = Instant::now();
+        let mut cluster = Self {
+            seed,
             fault,
-            verbose,
-            now: Duration::ZERO,
-            seq: 0,
+            chaos,
+            start,
             queue: BTreeMap::new(),
-            sidecars: Vec::new(),
-            machine: Some(Dissemination::new(settings)),
-            ledger,
-            leadership: 0,
-            next_stream: 0,
-            tick_at: None,
-            owners: BTreeMap::new(),
-            arrivals: BTreeMap::new(),
-            lock_acks: BTreeMap::new(),
-            departed: BTreeMap::new(),
-            rounds: 0,
-            timeouts: 0,
-            ahead: Duration::ZERO,
-            rate: 1.0,
-            silent: 0.0,
-            stalled_until: Duration::ZERO,
-            log_stalled_until: Duration::ZERO,
-            proposed: BTreeMap::new(),
-            disturbances: Vec::new(),
-            punished: None,
-            violation: None,
+            queued: 0,
+            due: Duration::ZERO,
+            members: Vec::new(),
+            replicas: (0..MOST).map(|_| None).collect(),
+            fleet: Fleet::of(REPLICAS),
+            rolled: Duration::ZERO,
+            disks: (0..MOST).map(|_| Disk::default()).collect(),
+            lives: 0,
+            network: Network::new(seed, fault, start),
+            suspended_at: BTreeMap::new(),
+            resumed_at: BTreeMap::new(),
+            leading: BTreeSet::new(),
+            harmed: BTreeSet::new(),
+            troubled: Duration::ZERO,
+            lines: BTreeMap::new(),
+            pumps: JoinSet::new(),
+            overdue: Overdue::default(),
+            leaving: BTreeSet::new(),
+            deposed: None,
+            reports: mpsc::unbounded_channel(),
+            failure: None,
             history: Vec::new(),
-            may_move_actors: true,
+        };
+        let sidecars = match chaos {
+            Chaos::Elections => 0,
+            Chaos::Isolation | Chaos::Greed | Chaos::Switch => 6,
+            Chaos::Everything | Chaos::Forgetful | Chaos::Suspensions => 2 + cluster.roll(&[1]) % 4,
+            Chaos::Sidecars => 2 + cluster.roll(&[1]) % 7,
+        };
+        for index in 0..usize::try_from(sidecars).expect("a few") {
+            cluster.add_sidecar(index);
         }
+        let plan = Plan::draw(seed, chaos, cluster.members.len());
+        cluster.fleet = Fleet::of(plan.first);
+        for (at, step) in plan.steps {
+            cluster.schedule(at, step);
+        }
+        for index in 0..plan.first {
+            let at = between(cluster.roll(&[2, index as u64]), Duration::ZERO, ms(400));
+            cluster.schedule(at, Happening::ReplicaStart(index));
+        }
+        cluster.schedule(LOOK, Happening::Look);
+        cluster
+    }
+
+    fn add_sidecar(&mut self, index: usize) {
+        let draw = |what: u64| roll(self.seed, &[3, index as u64, what]);
+        let versions = [SidecarVersion::V116, SidecarVersion::V117, SidecarVersion::V118];
+        let version = versions[usize::try_from(draw(1) % 3).expect("small")];
+        // Isolated hosts are equal, so that each could lose actors to the others.
+        let alike = self.chaos == Chaos::Isolation;
+        let quick = self.chaos == Chaos::Greed;
+        let version = if alike || quick { SidecarVersion::V118 } else { version };
+        // In a third of the seeds sidecars are of 1.19, except perhaps the first one, which comes later.
+        let is_switch = self.chaos == Chaos::Switch;
+        let are_new = is_switch || (self.chaos == Chaos::Everything && self.roll(&[16]).is_multiple_of(3));
+        let knows_both = are_new && (index > 0 || (!is_switch && draw(5).is_multiple_of(3)));
+        let version = if knows_both { SidecarVersion::V119 } else { version };
+        let types = types(if alike || is_switch { u64::MAX } else { draw(2) });
+        // 1.16 ends its turns after 2 s, and placement relies on that.
+        let longest = if version == SidecarVersion::V116 { 2000 } else { 4000 };
+        let drain = if quick { ms(1) } else { between(draw(3), ms(1), ms(longest)) };
+        let sidecar = Sidecar::new(index, version, types, drain);
+        let namespace = if index % 3 == 2 && !alike { "other" } else { "default" };
+        let at =
+            if are_new && !knows_both { between(draw(4), ms(8000), CHAOS) } else { between(draw(4), ms(0), ms(6000)) };
+        self.members.push(Member {
+            sidecar,
+            namespace,
+            outlived_lease: None,
+            has_two_streams: false,
+            left: None,
+            was_greedy: false,
+            knows_both,
+            streams: 0,
+        });
+        self.schedule(at, Happening::Connect(index));
+        self.schedule(ms(500), Happening::Heartbeat(index));
+    }
+
+    fn roll(&self, key: &[u64]) -> u64 {
+        roll(self.seed, key)
     }
 
     pub fn now(&self) -> Duration {
-        self.now
+        self.start.elapsed()
     }
 
-    pub fn history(&self) -> Vec<String> {
-        self.history.iter().map(|(at, what)| line(*at, what)).collect()
+    /// What happened, and when.
+    pub fn into_history(mut self) -> Vec<Noted> {
+        std::mem::take(&mut self.history)
     }
 
-    pub fn machine(&self) -> Option<&Dissemination> {
-        self.machine.as_ref()
+    /// Statuses of the running replicas.
+    pub fn statuses(&self) -> Vec<NodeStatus> {
+        self.replicas.iter().flatten().map(Process::status).collect()
     }
 
-    /// Whether the sidecar's stream belongs to the current leader. After the loss of one, a sidecar may not notice the end
-    /// of its stream for seconds.
-    pub fn has_leader(&self, sidecar: &Sidecar) -> bool {
-        self.machine.is_some() && sidecar.stream.is_some_and(|stream| stream.replica == self.leadership)
+    /// Replicated state of each running replica, by index.
+    pub fn ledgers(&self) -> Vec<(usize, Ledgers)> {
+        self.replicas.iter().flatten().map(|p| (p.index, p.ledgers())).collect()
     }
 
-    /// A rule of the protocol or an invariant that was violated in the last step.
-    pub fn violation(&self) -> Option<&String> {
-        self.violation.as_ref()
+    /// Whether no replica is stopping, and only messages and periodic events are due.
+    pub fn is_calm(&self) -> bool {
+        use Happening::{Heartbeat, Look, ToServer, ToSidecar};
+        let is_usual = |what: &Happening| matches!(what, Heartbeat(_) | Look | ToServer(..) | ToSidecar(..));
+        self.leaving.is_empty() && self.queue.values().all(is_usual)
     }
 
-    /// Whether the last event could change which actors a sidecar runs.
-    pub fn may_move_actors(&self) -> bool {
-        self.may_move_actors
+    fn note(&mut self, what: impl Debug + 'static) {
+        self.history.push((self.now(), Box::new(what)));
     }
 
-    pub fn departed(&self) -> &BTreeMap<Arc<str>, Duration> {
-        &self.departed
+    pub(super) fn schedule(&mut self, at: Duration, what: Happening) {
+        self.queued += 1;
+        self.queue.insert((at.max(self.now()), self.queued), what);
     }
 
-    pub fn connect_at(&mut self, at: Duration, index: usize) {
-        self.schedule(at, Happening::Connect(index));
-    }
-
-    pub fn crash_at(&mut self, at: Duration, index: usize) {
-        self.schedule(at, Happening::Crash(index));
-    }
-
-    fn schedule(&mut self, at: Duration, what: Happening) {
-        self.seq += 1;
-        self.queue.insert((at.max(self.now), self.seq), what);
-    }
-
-    /// Handles one event. Returns false at the end.
-    pub fn advance(&mut self) -> bool {
-        let Some(((at, _), what)) = self.queue.pop_first() else { return false };
-        if at > END {
-            return false;
-        }
-        self.now = at;
-        self.may_move_actors = !matches!(what, Happening::Heartbeat(_) | Happening::Tick | Happening::ToServer(..));
-        if self.verbose {
-            println!("{}", line(at, &what));
-        }
-        if self.may_move_actors {
-            self.history.push((at, what.clone()));
-        }
-        self.happen(what);
-        if let Some(violation) = self.sidecars.iter().find_map(|s| s.violation.clone()) {
-            self.violation.get_or_insert(violation);
-        }
-        true
-    }
-
-    fn happen(&mut self, what: Happening) {
-        if self.now < self.stalled_until && what.needs_leader() {
-            // The process handles its timers when it wakes up.
-            if !matches!(what, Happening::Tick) {
-                self.schedule(self.stalled_until, what);
+    /// Returns what happened next; `None` at the end.
+    pub async fn advance(&mut self) -> Option<Seen> {
+        let next = self.queue.first_key_value().map_or(END, |((at, _), _)| *at);
+        let seen = tokio::select! {
+            biased;
+            Some(report) = self.reports.1.recv() => self.reported(report).await,
+            () = tokio::time::sleep_until(self.start + next) => {
+                let ((at, _), what) = self.queue.pop_first()?;
+                self.due = at;
+                self.happen(what).await
             }
-            return;
+        };
+        self.note_trouble(matches!(seen, Seen::Led));
+        (self.now() < END).then_some(seen)
+    }
+
+    async fn reported(&mut self, report: Report) -> Seen {
+        match report {
+            Report::Ordered(stream, order) => self.ordered(stream, &order),
+            Report::Ended(stream, why) => self.ended(stream, &why),
+            Report::Led(index, leads) => {
+                self.note(Report::Led(index, leads));
+                self.note_lead(index, leads);
+                if leads && self.chaos == Chaos::Elections {
+                    self.contest(index);
+                }
+                Seen::Led
+            }
+            Report::Left(index) => {
+                self.disks[index].unplug();
+                self.stop(index).await
+            }
+            Report::Died { index, life, why } => self.died(index, life, why).await,
+            Report::Panicked { index, why } => {
+                self.failure.get_or_insert(format!("replica {index} panicked: {why}"));
+                Seen::Nothing
+            }
+        }
+    }
+
+    async fn happen(&mut self, what: Happening) -> Seen {
+        if !matches!(what, Happening::Heartbeat(_) | Happening::Look | Happening::ToServer(..) | Happening::Greed(..)) {
+            self.note(what.clone());
         }
         match what {
             Happening::Connect(who) => self.connect(who),
-            Happening::ToServer(stream, message) => self.step(Event::Received { stream, message }),
-            Happening::ToSidecar(who, stream, order) => self.deliver(who, stream, order),
-            Happening::EndSeen(who, stream) => self.end_seen(who, stream),
+            Happening::ToServer(stream, message) => self.hear(stream, message),
+            Happening::ToSidecar(who, stream, order) => return self.deliver(who, stream, &order),
+            Happening::EndSeen(who, stream, lost) => return self.end_seen(who, stream, lost),
             Happening::Gone(stream) => self.gone(stream),
-            Happening::Committed(leadership, record) if leadership == self.leadership => self.committed(&record),
-            Happening::Committed(..) => {}
-            Happening::Tick => self.tick(),
-            Happening::LeaderLost => self.lose_leader(),
-            Happening::LeaderElected => self.elect(),
-            Happening::Crash(who) => self.crash(who),
-            Happening::Restart(who) => self.restart(who),
-            Happening::Reset(who) => self.reset(who),
-            Happening::Freeze(who, length) => self.freeze(who, length),
-            Happening::Retype(who) => self.retype(who),
             Happening::Heartbeat(who) => self.heartbeat(who),
-            Happening::Leap(length) => self.leap(length),
-            Happening::Stall(length) => self.stall(length),
-            Happening::Wake(slept) => self.wake(slept),
-            Happening::StallLog(length) => self.stall_log(length),
+            Happening::Crash(who) => return self.crash(who),
+            Happening::Restart(who) => self.restart(who),
+            Happening::Reset(who) => return self.reset(who),
+            Happening::Freeze(who, length) => self.freeze(who, length),
+            Happening::Retype(who, types) => return self.retype(who, &types),
+            Happening::Greed(who, until) => return self.greed(who, until),
+            Happening::ReplicaCrash(index) if self.fault == Fault::EveryDiskLost => return self.lose_disk(index).await,
+            Happening::ReplicaCrash(index) => return self.crash_replica(index).await,
+            Happening::ReplicaLeave(index) => self.leave(index),
+            Happening::DiskLost(index) => return self.lose_disk(index).await,
+            Happening::Harm(index, harm) => self.harm(index, harm),
+            Happening::ReplicaStart(index) => self.start_replica(index, false).await,
+            Happening::ReplicaForced(index) => {
+                // An operator checks this first.
+                let works = self.statuses().iter().any(|status| status.quorum);
+                self.start_replica(index, !works).await;
+            }
+            Happening::Resize(size) => self.resize(size),
+            Happening::Move(index) => self.fleet.move_away(index),
+            Happening::RollOut => self.roll_out(),
+            Happening::Cut(from, to) => self.network.cut(from, to),
+            Happening::Mend(from, to) if self.fault != Fault::UnmendedCut => self.network.mend(from, to),
+            Happening::Mend(..) => {}
+            Happening::Suspend(index) => self.suspend(index),
+            Happening::Resume(index) => self.resume(index),
+            Happening::Leap(index, length) => self.leap(index, length),
+            Happening::Uncut => self.network.mend_all(),
+            Happening::Look => {
+                self.schedule(self.now() + LOOK, Happening::Look);
+                return Seen::Look;
+            }
         }
+        Seen::Nothing
     }
+}
+
+fn types(draw: u64) -> Vec<Arc<str>> {
+    let named = TYPES.iter().enumerate().filter(|(bit, _)| draw >> bit & 1 == 1);
+    named.map(|(_, name)| Arc::from(*name)).collect()
 }

@@ -1,167 +1,169 @@
-//! Sidecars, their streams and their faults. `who` is the index of a sidecar.
+//! How sidecars handle orders, and their faults. `who` is the index of a sidecar.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use actor_placement::core::{Event, Message, Operation, Order, SidecarVersion, StreamId};
-use rand::Rng;
+use actor_placement::core::{Operation, SidecarVersion, StreamId};
 
-use super::{Fault, Happening, TRAVEL, TYPES, World, ms};
+use super::{Cluster, Happening, KEEPALIVE, Seen, TYPES};
+use crate::Fault;
+use crate::chance::between;
+use crate::ms;
+use crate::replica::Process;
+use crate::stream::{Heard, acknowledgement, report};
 
-/// Keepalive detects a broken connection within this time.
-const KEEPALIVE: Duration = Duration::from_secs(5);
-
-impl World {
-    pub(super) fn delay(&mut self) -> Duration {
-        Duration::from_micros(self.rng.random_range(100..20_000))
-    }
-
-    /// Arrival time of a message that is sent now. Messages of one stream and direction keep their order.
-    pub(super) fn arrival(&mut self, stream: StreamId, upward: bool) -> Duration {
-        let at = self.now + self.delay();
-        let last = self.arrivals.entry((stream, upward)).or_default();
-        *last = at.max(*last + Duration::from_micros(1));
-        *last
-    }
-
-    pub(super) fn connect(&mut self, who: usize) {
-        if !self.sidecars[who].alive || self.sidecars[who].stream.is_some() {
-            return;
-        }
-        if self.machine.is_none() || self.now < self.sidecars[who].frozen_until {
-            let again = self.now + ms(self.rng.random_range(250..750));
-            return self.schedule(again, Happening::Connect(who));
-        }
-        self.next_stream += 1;
-        let stream = StreamId { replica: self.leadership, seq: self.next_stream };
-        self.owners.insert(stream, who);
-        self.sidecars[who].stream = Some(stream);
-        self.sidecars[who].as_introduced = self.log_stalled_until + TRAVEL < self.now;
-        let (host, sidecar_version) = (self.sidecars[who].host(), self.sidecars[who].version);
-        self.departed.remove(&host.name);
-        self.step(Event::Opened { stream, host, sidecar_version });
-    }
-
-    pub(super) fn deliver(&mut self, who: usize, stream: StreamId, order: Order) {
-        let sidecar = &mut self.sidecars[who];
+impl Cluster {
+    /// Whether this is the sidecar's current stream. A frozen sidecar handles the event later.
+    fn concerns(&mut self, who: usize, stream: StreamId, what: &Happening) -> bool {
+        let sidecar = &self.members[who].sidecar;
         if sidecar.stream != Some(stream) || !sidecar.alive {
-            return;
+            return false;
         }
-        // Checks `busy_until` first: waiting orders must not be overtaken by those that arrive during a freeze.
-        let later = [sidecar.busy_until, sidecar.frozen_until].into_iter().find(|until| self.now < *until);
-        if let Some(later) = later {
-            return self.schedule(later, Happening::ToSidecar(who, stream, order));
+        let thawed = sidecar.frozen_until;
+        if self.due < thawed {
+            self.schedule(thawed, what.clone());
+            return false;
         }
-        let Some(reply) = sidecar.obey(self.now, &order) else { return };
-        let at = self.arrival(stream, true).max(self.now + reply.after);
-        self.arrivals.insert((stream, true), at);
-        if reply.operation == Operation::Lock {
-            self.lock_acks.insert(stream, reply.version);
-        }
-        let message = Message { operation: reply.operation, version: Some(reply.version), entities: vec![] };
-        self.schedule(at, Happening::ToServer(stream, message));
+        true
     }
 
-    pub(super) fn end_seen(&mut self, who: usize, stream: StreamId) {
-        let sidecar = &mut self.sidecars[who];
-        if sidecar.stream != Some(stream) || !sidecar.alive {
-            return;
+    pub(super) fn deliver(&mut self, who: usize, stream: StreamId, order: &Heard) -> Seen {
+        if !self.concerns(who, stream, &Happening::ToSidecar(who, stream, order.clone())) {
+            return Seen::Nothing;
         }
-        if self.now < sidecar.frozen_until {
-            let thawed = sidecar.frozen_until;
-            return self.schedule(thawed, Happening::EndSeen(who, stream));
+        let now = self.now();
+        let member = &mut self.members[who];
+        let reply = match order {
+            Heard::Order(order) => member.sidecar.obey(now, order),
+            Heard::Merged(merged) => Some(member.sidecar.assume(now, merged)),
+        };
+        let Some(reply) = reply else { return Seen::Moved };
+        let message = acknowledgement(&member.sidecar, member.namespace, (reply.operation, reply.version));
+        debug_assert_ne!(reply.operation, Operation::Report);
+        if let Some(at) = self.arrival(stream, false, reply.after) {
+            self.schedule(at, Happening::ToServer(stream, message));
         }
-        sidecar.lose_stream();
-        let back = self.now + sidecar.drain + ms(self.rng.random_range(250..750));
-        self.schedule(back, Happening::Connect(who));
+        Seen::Moved
     }
 
-    pub(super) fn note_departed(&mut self, stream: StreamId) {
-        let Some(who) = self.owners.get(&stream) else { return };
-        let name = self.sidecars[*who].name.clone();
-        let has_newer = self.owners.iter().any(|(other, owner)| owner == who && *other > stream);
-        if !has_newer {
-            self.departed.insert(name, self.now);
+    pub(super) fn end_seen(&mut self, who: usize, stream: StreamId, lost: bool) -> Seen {
+        if !self.concerns(who, stream, &Happening::EndSeen(who, stream, lost)) {
+            return Seen::Nothing;
+        }
+        self.lines.remove(&stream);
+        self.come_back(who, stream, lost)
+    }
+
+    /// Deactivates its actors, lets turns end, and reconnects.
+    pub(super) fn come_back(&mut self, who: usize, stream: StreamId, lost: bool) -> Seen {
+        let now = self.now();
+        self.members[who].outlived_lease = self.overdue.streams.get(&stream).map(|(_, leased)| *leased);
+        let sidecar = &mut self.members[who].sidecar;
+        let drain = if sidecar.table.is_some() { sidecar.drain } else { Duration::ZERO };
+        if lost {
+            sidecar.lose_replica(now);
+        } else {
+            sidecar.lose_stream();
+        }
+        let wait = between(self.roll(&[7, stream.seq]), ms(250), ms(750));
+        self.schedule(self.now() + drain + wait, Happening::Connect(who));
+        Seen::Moved
+    }
+
+    /// The sidecar's end of the stream is closed. The replica notices that soon, or by keepalive if the sidecar
+    /// vanished.
+    pub(super) fn hang_up(&mut self, who: usize) {
+        if let Some(stream) = self.members[who].sidecar.stream
+            && let silent = self.vanishes(stream)
+            && let Some(at) = self.arrival(stream, false, if silent { KEEPALIVE } else { Duration::ZERO })
+        {
+            self.schedule(at, Happening::Gone(stream));
         }
     }
 
-    pub(super) fn gone(&mut self, stream: StreamId) {
-        if self.machine.is_none() || stream.replica != self.leadership {
-            return;
-        }
-        self.note_departed(stream);
-        if self.fault != Fault::UnnoticedEnd {
-            self.step(Event::Closed { stream });
-        }
+    /// Whether the sidecar does not close the connection of this stream when it hangs up.
+    pub(super) fn vanishes(&self, stream: StreamId) -> bool {
+        self.roll(&[11, stream.seq]).is_multiple_of(4)
     }
 
-    pub(super) fn crash(&mut self, who: usize) {
-        let stream = self.sidecars[who].stream;
-        let sidecar = &mut self.sidecars[who];
+    pub(super) fn crash(&mut self, who: usize) -> Seen {
+        self.hang_up(who);
+        let sidecar = &mut self.members[who].sidecar;
         sidecar.die();
-        if let Some(stream) = stream {
-            self.hang_up(stream);
-        }
-    }
-
-    /// The server notices the end of the stream: at once, or later if the client vanished.
-    fn hang_up(&mut self, stream: StreamId) {
-        let wait = if self.rng.random_bool(self.silent) { KEEPALIVE } else { Duration::ZERO };
-        let at = self.arrival(stream, true) + wait;
-        self.schedule(at, Happening::Gone(stream));
+        Seen::Moved
     }
 
     pub(super) fn restart(&mut self, who: usize) {
-        let sidecar = &mut self.sidecars[who];
+        let sidecar = &mut self.members[who].sidecar;
         if !sidecar.alive {
             sidecar.alive = true;
             sidecar.frozen_until = Duration::ZERO;
-            self.schedule(self.now, Happening::Connect(who));
+            self.schedule(self.now(), Happening::Connect(who));
         }
     }
 
-    /// The connection breaks, and both ends notice it.
-    pub(super) fn reset(&mut self, who: usize) {
-        let Some(stream) = self.sidecars[who].stream.filter(|_| self.now >= self.sidecars[who].frozen_until) else {
-            return;
+    /// The connection breaks. The sidecar notices it first; placement cannot prevent what runs until then.
+    pub(super) fn reset(&mut self, who: usize) -> Seen {
+        let sidecar = &self.members[who].sidecar;
+        let Some(stream) = sidecar.stream.filter(|_| self.now() >= sidecar.frozen_until) else {
+            return Seen::Nothing;
         };
-        // The sidecar notices it first. Placement cannot prevent what runs until then.
-        self.end_seen(who, stream);
-        self.hang_up(stream);
+        self.hang_up(who);
+        self.come_back(who, stream, false)
     }
 
     pub(super) fn freeze(&mut self, who: usize, length: Duration) {
-        // With a second freeze inside the first, later orders could overtake those that wait for the end of the first.
-        if self.now >= self.sidecars[who].frozen_until {
-            self.sidecars[who].frozen_until = self.now + length;
-            self.sidecars[who].was_frozen = true;
+        let now = self.now();
+        let sidecar = &mut self.members[who].sidecar;
+        if now >= sidecar.frozen_until {
+            sidecar.frozen_until = now + length;
+            sidecar.was_frozen = true;
         }
     }
 
-    pub(super) fn retype(&mut self, who: usize) {
-        let types: Vec<Arc<str>> = TYPES.iter().filter(|_| self.rng.random_bool(0.6)).map(|t| Arc::from(*t)).collect();
-        let sidecar = &mut self.sidecars[who];
-        sidecar.types.clone_from(&types);
-        sidecar.as_introduced = false;
-        if sidecar.alive && self.now >= sidecar.frozen_until {
+    pub(super) fn greed(&mut self, who: usize, until: Duration) -> Seen {
+        let now = self.now();
+        if now >= until {
+            return Seen::Nothing;
+        }
+        self.members[who].was_greedy = true;
+        let draw = self.roll(&[13, who as u64, u64::try_from(now.as_micros()).expect("a minute")]);
+        self.schedule(now + between(draw, ms(2), ms(30)), Happening::Greed(who, until));
+        if self.fault == Fault::Flood {
+            self.replicas.iter_mut().flatten().filter(|process| process.leads()).for_each(Process::flood);
+        }
+        let types: Vec<_> = (0..TYPES.len()).map(|bit| draw >> (20 + bit) & 1 == 1).collect();
+        self.retype(who, &types)
+    }
+
+    pub(super) fn retype(&mut self, who: usize, chosen: &[bool]) -> Seen {
+        let types = TYPES.iter().zip(chosen).filter(|(_, is)| **is).map(|(name, _)| Arc::from(*name)).collect();
+        let now = self.now();
+        let sidecar = &mut self.members[who].sidecar;
+        sidecar.retype(types);
+        if sidecar.alive && now >= sidecar.frozen_until {
             self.report(who);
         }
+        Seen::Moved
     }
 
-    fn report(&mut self, who: usize) {
-        let (stream, sidecar_version) = (self.sidecars[who].stream, self.sidecars[who].version);
-        let Some(stream) = stream else { return };
-        let operation = if sidecar_version == SidecarVersion::V116 { Operation::Unknown } else { Operation::Report };
-        let message = Message { operation, version: None, entities: self.sidecars[who].types.clone() };
-        let at = self.arrival(stream, true);
-        self.schedule(at, Happening::ToServer(stream, message));
+    pub(super) fn report(&mut self, who: usize) {
+        let member = &self.members[who];
+        let message = report(&member.sidecar, member.namespace);
+        if let Some(stream) = member.sidecar.stream
+            && let Some(at) = self.arrival(stream, false, Duration::ZERO)
+        {
+            self.schedule(at, Happening::ToServer(stream, message));
+        }
     }
 
-    /// 1.16 reports every second. The others repeat their report once, in case it was lost in a freeze.
+    /// 1.16 reports every second. The others repeat their report, in case it was lost in a freeze.
     pub(super) fn heartbeat(&mut self, who: usize) {
-        if self.sidecars[who].alive && self.now >= self.sidecars[who].frozen_until {
+        let sidecar = &self.members[who].sidecar;
+        let connected = sidecar.alive && self.now() >= sidecar.frozen_until && sidecar.stream.is_some();
+        if connected && (sidecar.version == SidecarVersion::V116 || sidecar.was_frozen) {
             self.report(who);
         }
-        self.schedule(self.now + ms(1000), Happening::Heartbeat(who));
+        self.schedule(self.now() + ms(1000), Happening::Heartbeat(who));
     }
 }

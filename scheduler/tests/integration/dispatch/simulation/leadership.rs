@@ -2,7 +2,7 @@
 //!
 //! - A replica leads only with the votes of a majority. Without one it acts until its lease ends. Another replica leads
 //!   only after the longer lease of the voters, unless the leader hands over. (`one_leader` in
-//!   `placement/tests/sim/cluster`)
+//!   `placement/tests/sim`)
 //! - All replicas apply the same entries in the same order, or a snapshot of them. A new leader has all that were
 //!   committed, also by earlier leaders. (`one_ledger`)
 //! - Entries that were not committed may be lost with their leader, or committed later.

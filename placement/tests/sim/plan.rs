@@ -9,10 +9,10 @@ use testkit::disk::Harm;
 use super::fleet::MOST;
 use super::world::Happening;
 use super::{CHAOS, Chaos, REPLICAS};
-use crate::world::ms;
+use crate::ms;
 
 /// Time for the first election, in milliseconds.
-const CALM: u64 = 5000;
+pub const CALM: u64 = 5000;
 
 pub struct Plan {
     rng: StdRng,
@@ -29,6 +29,7 @@ impl Plan {
         let mut plan = Self { rng, first: REPLICAS, most: REPLICAS, steps: Vec::new() };
         match chaos {
             Chaos::Everything => plan.everything(sidecars),
+            Chaos::Sidecars => plan.sidecars(sidecars),
             Chaos::Elections | Chaos::Switch => {}
             Chaos::Isolation => plan.isolation(),
             Chaos::Forgetful => plan.forgetful(),
@@ -49,6 +50,15 @@ impl Plan {
             self.harm_replica();
         }
         for _ in 0..self.rng.random_range(1..8) {
+            self.harm_sidecar(sidecars);
+        }
+    }
+
+    fn sidecars(&mut self, sidecars: usize) {
+        if self.rng.random_bool(0.5) {
+            self.harm_replica();
+        }
+        for _ in 0..self.rng.random_range(3..14) {
             self.harm_sidecar(sidecars);
         }
     }

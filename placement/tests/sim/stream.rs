@@ -7,7 +7,7 @@ use std::sync::Arc;
 use actor_placement::core::{Entry, Operation, Order, Protocol, SidecarVersion, StreamId, Table};
 use actor_placement::grpc::{PlacementService, RING_PATH};
 use bytes::{BufMut, Bytes, BytesMut};
-use grpc_server::LastRead;
+use grpc_server::{LastRead, PREFIX};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use identity::Peer;
@@ -22,8 +22,6 @@ use tonic::body::Body;
 use super::rendezvous::{Session, request};
 use super::world::Report;
 use crate::sidecar::{Merged, Sidecar};
-
-const PREFIX: usize = 5;
 
 /// Takes the sidecar's messages. Dropping it half-closes the stream.
 pub type Up = mpsc::UnboundedSender<WireHost>;
@@ -62,13 +60,13 @@ pub async fn carry(
         service.answer(&peer, request.body(body).expect("a request")).await
     };
     let mut body = response.into_body();
-    let mut lost = false;
+    let mut why = String::new();
     while let Some(Ok(frame)) = body.frame().await {
         let mut data = match frame.into_data() {
             Ok(data) => data,
             Err(end) => {
                 let status = end.trailers_ref().and_then(Status::from_header_map);
-                lost = status.is_some_and(|status| status.message().contains(" leader"));
+                why.extend(status.as_ref().map(Status::message));
                 break;
             }
         };
@@ -82,7 +80,7 @@ pub async fn carry(
             drop(reports.send(Report::Ordered(stream, order)));
         }
     }
-    drop(reports.send(Report::Ended(stream, lost)));
+    drop(reports.send(Report::Ended(stream, why)));
 }
 
 fn encode(host: &impl prost::Message) -> Bytes {

@@ -14,7 +14,7 @@ use actor_placement::core::{GRACE, LEASE, StreamId};
 
 use super::world::{Cluster, Member, Seen};
 use super::{Chaos, Fault, HOLD, Invariant, catches, hold_under, holds};
-use crate::world::ms;
+use crate::ms;
 
 /// Time that a resumed replica needs to check its lease and to end its streams.
 const AT_ONCE: Duration = Duration::from_millis(100);

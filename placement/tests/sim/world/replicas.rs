@@ -6,10 +6,10 @@ use actor_placement::core::StreamId;
 use testkit::disk::{Disk, Harm};
 
 use super::{Cluster, Happening, KEEPALIVE, Line, PARKED, Seen};
-use crate::cluster::chance::{between, roll};
-use crate::cluster::replica::{Process, Start};
-use crate::cluster::{CHAOS, Chaos, Fault, REPLICAS};
-use crate::world::ms;
+use crate::chance::{between, roll};
+use crate::ms;
+use crate::replica::{Process, Start};
+use crate::{CHAOS, Chaos, Fault, REPLICAS};
 
 /// Pause before a supervisor restarts a process.
 const RESTART: Duration = Duration::from_secs(1);

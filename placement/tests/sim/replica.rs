@@ -93,6 +93,18 @@ fn bounds(seed: u64) -> Bounds {
     if roll(seed, &[15]).is_multiple_of(2) { Bounds { record_bytes: 1, ..bounds } } else { bounds }
 }
 
+/// Namespaces are never forgotten here, because the invariants identify tables by version.
+fn settings(seed: u64, fault: Fault) -> Settings {
+    let mut settings = Settings { hold: HOLD, bounds: bounds(seed), ..Settings::default() };
+    match fault {
+        Fault::SkippedHold => settings.hold = Duration::ZERO,
+        Fault::SkippedDrain => settings.limits.v116_drain = Duration::ZERO,
+        Fault::HastyLimit => settings.limits.disseminate = Duration::from_millis(3900),
+        _ => {}
+    }
+    settings
+}
+
 impl Process {
     /// Fails if the disk fails.
     pub async fn start(start: Start<'_>) -> Result<Self, BoxError> {
@@ -102,14 +114,11 @@ impl Process {
         let options = options(index, &fleet, forced, network.seed());
         let suspension = Suspension::default();
         let (replica, parts) = suspension.include(Replica::start_on(options, store, network.wire(index))).await?;
-        let hold = if fault == Fault::SkippedHold { Duration::ZERO } else { HOLD };
-        // Namespaces are never forgotten here, because the invariants identify tables by version.
-        let settings = Settings { hold, bounds: bounds(network.seed()), ..Settings::default() };
         let metrics = Metrics::register(&mut Registry::default());
         let clock = Clock::start();
         let refused = metrics.refused.clone();
         let (hub, handle) = Hub::new(
-            HubOptions { settings, replication_factor: 100, replicas: fleet.size },
+            HubOptions { settings: settings(network.seed(), fault), replication_factor: 100, replicas: fleet.size },
             HubParts { gate: Gate::always_open(), member: replica.member().clone(), clock: clock.clone(), metrics },
         );
         let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), mtls: false };

@@ -17,7 +17,8 @@ pub struct NeverFalls {
 impl Invariant for NeverFalls {
     fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
         match seen {
-            Seen::Given { namespace, version } => {
+            Seen::Given { who, table } => {
+                let (namespace, version) = (cluster.members[*who].namespace, &table.version);
                 let highest = self.given.entry(namespace).or_default();
                 if version < highest {
                     return Err(format!("table {version} of {namespace} was sent after {highest}"));
@@ -32,7 +33,7 @@ impl Invariant for NeverFalls {
                     self.compare(leader)?;
                 }
             }
-            Seen::Nothing | Seen::Led | Seen::Moved => {}
+            _ => {}
         }
         Ok(())
     }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use actor_placement::core::{Order, Protocol, SidecarVersion, StreamId};
+use actor_placement::core::{Operation, Order, Protocol, SidecarVersion, StreamId};
 use grpc_server::LastRead;
 use proto::placement::v1::Host as WireHost;
 use tokio::sync::mpsc;
 
 use super::{Cluster, Happening, Line, Seen};
-use crate::cluster::Fault;
-use crate::cluster::chance::{between, roll};
-use crate::cluster::stream::{Client, Heard, carry, report};
-use crate::world::ms;
+use crate::Fault;
+use crate::chance::{between, roll};
+use crate::ms;
+use crate::stream::{Client, Heard, acknowledgement, carry, report};
 
 /// Longest time that a message takes between replica and sidecar.
 pub const LONGEST_DELAY: Duration = Duration::from_millis(20);
@@ -32,6 +32,7 @@ impl Cluster {
         let (now, seed) = (self.now(), self.seed);
         let replicas = self.fleet.size as u64;
         let has_earlier = self.lines.values().any(|line| line.who == who);
+        let may_hold_hosts = self.may_hold_hosts();
         let member = &mut self.members[who];
         if !member.sidecar.alive || member.sidecar.stream.is_some() {
             return;
@@ -53,9 +54,10 @@ impl Cluster {
         drop(up.send(report(&member.sidecar, member.namespace)));
         member.sidecar.stream = Some(stream);
         member.outlived_lease = None;
+        member.left = None;
         member.has_two_streams = has_earlier;
         // While hosts are held, the first table of a new host may lack it (docs/adr/0002-streams-on-followers.md).
-        member.sidecar.as_introduced = false;
+        member.sidecar.as_introduced = !may_hold_hosts;
         let peer = (member.sidecar.version == SidecarVersion::V118).then(crate::peer::of_v118);
         let last_read = LastRead::default();
         let client = Client { stream, peer, protocol: member.sidecar.version.protocol(), last_read: last_read.clone() };
@@ -79,29 +81,47 @@ impl Cluster {
         let Some(line) = self.lines.get_mut(&stream) else { return Seen::Nothing };
         line.has_orders = true;
         let who = line.who;
-        let given = if let Heard::Order(Order::Update(table)) = order {
-            Seen::Given { namespace: self.members[who].namespace, version: table.version }
-        } else {
-            Seen::Nothing
+        let (copies, seen) = match order {
+            Heard::Order(Order::Update(table)) => (1, Seen::Given { who, table: table.clone() }),
+            Heard::Order(order) => (self.tamper(who, stream, order), Seen::Nothing),
+            Heard::Merged(_) => (1, Seen::Nothing),
         };
-        let twice = self.fault == Fault::SecondLock
-            && matches!(order, Heard::Order(Order::Lock(_)))
-            && self.members[who].sidecar.version == SidecarVersion::V116;
-        for _ in 0..=usize::from(twice) {
+        for _ in 0..copies {
             if let Some(at) = self.arrival(stream, true, Duration::ZERO) {
                 self.schedule(at, Happening::ToSidecar(who, stream, order.clone()));
             }
         }
-        given
+        seen
     }
 
-    pub(super) fn ended(&mut self, stream: StreamId, lost: bool) -> Seen {
+    /// Injects the faults of streams. Returns how often the sidecar gets this order.
+    fn tamper(&mut self, who: usize, stream: StreamId, order: &Order) -> usize {
+        let member = &self.members[who];
+        let (forged, copies) = match (self.fault, order, member.sidecar.version) {
+            (Fault::SecondLock, Order::Lock(_), SidecarVersion::V116) => return 2,
+            (Fault::LostUnlock, Order::Unlock(version), _)
+                if self.roll(&[17, stream.seq, *version]) < u64::MAX / 10 =>
+            {
+                (Operation::Unlock, 0)
+            }
+            (Fault::SkippedAckCheck, Order::Lock(_), _) => (Operation::Lock, 1),
+            (Fault::SkippedTypes, Order::Types(_), _) => (Operation::Update, 0),
+            _ => return 1,
+        };
+        if member.sidecar.version != SidecarVersion::V116 {
+            self.hear(stream, acknowledgement(&member.sidecar, member.namespace, (forged, order.version())));
+        }
+        copies
+    }
+
+    pub(super) fn ended(&mut self, stream: StreamId, why: &str) -> Seen {
         let Some(at) = self.arrival(stream, true, Duration::ZERO) else { return Seen::Nothing };
         let Some(line) = self.lines.get_mut(&stream) else { return Seen::Nothing };
         line.ended = true;
         let who = line.who;
-        self.schedule(at, Happening::EndSeen(who, stream, lost));
-        Seen::Nothing
+        self.schedule(at, Happening::EndSeen(who, stream, why.contains(" leader")));
+        let is_current = self.members[who].sidecar.stream == Some(stream);
+        if is_current && why.starts_with("dissemination timeout") { Seen::TimedOut(who) } else { Seen::Nothing }
     }
 
     pub(super) fn hear(&mut self, stream: StreamId, message: WireHost) {
@@ -113,8 +133,13 @@ impl Cluster {
 
     /// The replica notices that the sidecar closed the stream, or that it is silent.
     pub(super) fn gone(&mut self, stream: StreamId) {
-        if let Some(line) = self.lines.remove(&stream).filter(|_| !self.vanishes(stream)) {
-            line.last_read.renew();
+        let Some(line) = self.lines.remove(&stream).filter(|_| !self.vanishes(stream)) else { return };
+        line.last_read.renew();
+        if line.has_orders && !line.ended && self.lines.values().all(|other| other.who != line.who) {
+            self.members[line.who].left = Some(self.now());
+        }
+        if self.fault == Fault::UnnoticedEnd {
+            self.lines.insert(stream, line);
         }
     }
 }

@@ -17,7 +17,7 @@ use tonic::Status;
 use super::Fault;
 use super::chance::{between, roll};
 use super::wire::Network;
-use crate::world::ms;
+use crate::ms;
 
 const DIAL_LIMIT: Duration = Duration::from_secs(1);
 

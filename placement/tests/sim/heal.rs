@@ -1,11 +1,15 @@
 //! After the end of all faults, all replicas are voters under one leader, and every running sidecar is connected,
-//! unlocked, and has a table with exactly the running hosts of its namespace.
+//! unlocked, and has the last table, with exactly the running hosts of its namespace. No actor type stays blocked, whatever
+//! stream a 1.18 sidecar lost between UPDATE and UNLOCK.
 
 use std::collections::BTreeSet;
 
+use actor_placement::core::Protocol;
+use actor_placement::ledgers::Ledgers;
+
 use super::world::{Cluster, Member, Seen};
 use super::{Chaos, END, Fault, Invariant, catches, hold_under, holds};
-use crate::world::ms;
+use crate::ms;
 
 pub struct Heal;
 
@@ -40,6 +44,11 @@ fn is_well(cluster: &Cluster, member: &Member) -> Result<(), String> {
     if sidecar.locked_since.is_some() || !sidecar.stuck().is_empty() {
         return Err(format!("{} is locked, or has types blocked: {:?}", sidecar.name, sidecar.stuck()));
     }
+    let is_last =
+        |(_, ledgers): &(usize, Ledgers)| ledgers.get(member.namespace).map_or(0, |l| l.version) == table.version;
+    if sidecar.version.protocol() == Protocol::Ring && !cluster.ledgers().iter().all(is_last) {
+        return Err(format!("{} holds table {}, which is not the last one", sidecar.name, table.version));
+    }
     let named: BTreeSet<_> = table.hosts.keys().cloned().collect();
     if named == hosting {
         return Ok(());
@@ -60,6 +69,16 @@ fn the_only_replica_with_a_log_continues_by_force_and_the_others_join_it() {
 #[test]
 fn a_permanent_cut_is_noticed() {
     catches("heal", (Fault::UnmendedCut, Chaos::Everything), 50);
+}
+
+#[test]
+fn lost_unlocks_are_noticed() {
+    catches("heal", (Fault::LostUnlock, Chaos::Sidecars), 50);
+}
+
+#[test]
+fn types_that_are_not_sent_before_the_first_table_are_noticed() {
+    catches("heal", (Fault::SkippedTypes, Chaos::Sidecars), 500);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! On each stream LOCK, UPDATE and UNLOCK come in this order, whichever replica sends them, and 1.16 never gets a
-//! second LOCK.
+//! second LOCK. Versions on a stream never decrease. While no hosts are held, a host finds itself in its first table.
 
 use super::world::{Cluster, Seen};
 use super::{Chaos, Fault, Invariant, catches, holds};
@@ -14,11 +14,11 @@ impl Invariant for Orders {
 }
 
 #[test]
-fn orders_are_complete_on_every_stream_of_a_cluster() {
+fn orders_are_complete_on_every_stream() {
     holds("orders");
 }
 
 #[test]
-fn a_second_lock_to_a_1_16_sidecar_of_a_cluster_is_noticed() {
+fn a_second_lock_to_a_1_16_sidecar_is_noticed() {
     catches("orders", (Fault::SecondLock, Chaos::Everything), 20);
 }

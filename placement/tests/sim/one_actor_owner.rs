@@ -62,13 +62,18 @@ impl OneOwner {
 }
 
 #[test]
-fn an_actor_never_runs_on_two_hosts_of_a_cluster() {
+fn an_actor_never_runs_on_two_hosts() {
     holds("one owner");
 }
 
 #[test]
 fn a_follower_that_keeps_streams_without_a_lease_is_noticed() {
     catches("one owner", (Fault::FollowerWithoutLease, Chaos::Isolation), 30);
+}
+
+#[test]
+fn turns_that_1_16_still_runs_are_noticed() {
+    catches("one owner", (Fault::SkippedDrain, Chaos::Sidecars), 50);
 }
 
 #[test]

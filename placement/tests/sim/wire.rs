@@ -27,7 +27,7 @@ use super::chance::{between, per_mille, roll};
 use super::fleet::index;
 use super::link::Line;
 use super::{CHAOS, Fault};
-use crate::world::ms;
+use crate::ms;
 
 /// Lost calls in a thousand.
 const LOST: u64 = 10;
@@ -66,6 +66,8 @@ struct State {
     calls: JoinSet<()>,
     /// When the last lease of each replica began, or when it last led.
     leased: BTreeMap<usize, Duration>,
+    /// When a link last broke by chance.
+    broken: Duration,
 }
 
 impl State {
@@ -134,7 +136,17 @@ impl Network {
     /// Whether the connection of a link breaks at this message, and loses all others on their way.
     pub fn breaks(&self, (from, to): (usize, usize)) -> bool {
         let draw = roll(self.seed, &[7, from as u64, to as u64, self.count(from, to)]);
-        self.start.elapsed() < CHAOS && draw % 10_000 < BREAKS
+        let breaks = self.now() < CHAOS && draw % 10_000 < BREAKS;
+        if breaks {
+            self.state.lock().broken = self.now();
+        }
+        breaks
+    }
+
+    /// When a link last broke by chance, or now during a cut or a suspension.
+    pub fn last_trouble(&self) -> Duration {
+        let state = self.state.lock();
+        if state.suspended.is_empty() && state.cuts.values().all(|cuts| *cuts == 0) { state.broken } else { self.now() }
     }
 
     /// Links lose no messages, because TCP repeats them.

@@ -6,14 +6,14 @@
 //! others, tokio must happen to choose the same again.
 
 use super::{Chaos, Fault, play};
-use crate::world::line;
+use crate::line;
 
 const SEEDS: u64 = 10;
 /// Attempts to replay a seed.
 const ATTEMPTS: usize = 3;
 
 #[test]
-fn most_seeds_of_the_cluster_give_the_same_history_every_time() {
+fn most_seeds_give_the_same_history_every_time() {
     let history = |seed| {
         let (_, history) = play(seed, Fault::None, Chaos::Everything);
         history.iter().map(|(at, what)| line(*at, what)).collect::<Vec<_>>()
