@@ -2,7 +2,7 @@
 //!
 //! Only the state machine runs, because whole replicas would encode 15 million hosts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use actor_placement::core::{
@@ -48,19 +48,18 @@ fn a_rollout_of_five_hundred_replicas_takes_at_most_sixty_rounds() {
     let new = |index| (stream(index), Sidecar::new(index, sidecar_version, vec!["a".into()], Duration::ZERO));
     let mut sidecars: BTreeMap<_, _> = (0..2 * REPLICAS).map(new).collect();
     let opened = |stream| Event::Opened { stream, host: sidecars[&stream].host(), sidecar_version };
-    let (mut queue, mut left) = (Queue::default(), BTreeMap::new());
+    let (mut queue, mut left) = (Queue::default(), VecDeque::new());
     for index in 0..REPLICAS {
         let at = BEGIN + ms(120 * index as u64);
         queue.push(Duration::ZERO, opened(stream(index)));
         queue.push(at, Event::Closed { stream: stream(index) });
         queue.push(at + ms(50), opened(stream(REPLICAS + index)));
-        left.insert(at + LONGEST_GHOST, sidecars[&stream(index)].name.clone());
+        left.push_back((at + LONGEST_GHOST, sidecars[&stream(index)].name.clone()));
     }
     let (mut machine, mut rounds, mut now) = (Dissemination::new(Settings::default()), 0, Duration::ZERO);
     while let Some((at, event)) = queue.pop(machine.next_deadline()) {
         now = now.max(at);
-        while let Some(name) = left.first_entry().filter(|overdue| *overdue.key() < now).map(|overdue| overdue.remove())
-        {
+        while let Some((_, name)) = left.pop_front_if(|(due, _)| *due < now) {
             assert!(!machine.table().hosts.contains_key(&name), "{name} is still in the table at {now:?}");
         }
         for command in machine.step(Moment::at(now), event) {
@@ -75,7 +74,7 @@ fn a_rollout_of_five_hundred_replicas_takes_at_most_sixty_rounds() {
                     }
                 }
                 Command::Propose(Record::Table { version, .. }) => {
-                    queue.push(now + COMMIT, Event::Committed { version })
+                    queue.push(now + COMMIT, Event::Committed { version });
                 }
                 Command::Propose(_) => {}
                 Command::End { reason, .. } => panic!("{reason:?} at {now:?}"),
