@@ -112,7 +112,7 @@ impl Hub {
     pub fn new(parts: HubParts) -> (Self, HubHandle) {
         let (inbox_tx, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (hosts, hosts_rx) = watch::channel(HostList::default());
-        let handle = HubHandle { inbox: inbox_tx, hosts: hosts_rx };
+        let handle = HubHandle { inbox: inbox_tx, hosts: hosts_rx, relisted: Arc::default() };
         let listed = Listed { generation: rand::random(), offer: parts.offer.borrow().clone() };
         let hub = Self {
             leadership: parts.replica.node.leadership(),
@@ -264,6 +264,9 @@ impl Hub {
     fn set_hosts(&mut self, list: HostList) {
         if self.hosts.borrow().replicas != list.replicas {
             tracing::info!(hosts = ?list.replicas.keys(), "list of replicas for sidecars changed");
+            if !self.hosts.borrow().replicas.is_empty() {
+                *self.handle.relisted.lock() = Some(Instant::now());
+            }
         }
         if let Some(leader) = &mut self.leader {
             leader.dispatcher.set_host_list(list.clone());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raft::Leadership;
 
-use crate::core::{Audience, Job, JobView, Jobs, MAX_INLINE, Record, Selection, Sizes, UploadId};
+use crate::core::{Audience, Job, JobView, Jobs, MAX_INLINE, Record, Selection, Sizes, Spec, UploadId, may_repeat};
 use crate::hub::{HubHandle, Input, MAX_WRITE};
 use crate::limits::Limits;
 use crate::replica::Replica;
@@ -115,6 +115,11 @@ impl JobStore {
     pub async fn get(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
         let key = key.to_owned();
         self.search(move |jobs| Ok(jobs.get(&key).and_then(|job| jobs.whole(job)))).await
+    }
+
+    /// Whether the job with this key is probably that of the same call, whose answer its sidecar did not wait for.
+    pub async fn is_repeated(&self, new: &Spec) -> Result<bool, Refusal> {
+        Ok(self.hub.sidecars_reconnect() && self.get(&new.key).await?.is_some_and(|job| may_repeat(new, &job.spec)))
     }
 
     /// Converts the selected jobs, with their whole content and in the order of their keys.

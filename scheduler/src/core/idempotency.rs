@@ -1,6 +1,20 @@
-//! Recognises requests that a replica repeats because it lost the leader before the answer.
+//! Recognises requests that a replica repeats because it lost the leader before the answer, and those that a sidecar
+//! repeats.
 
 use std::collections::{HashSet, VecDeque};
+use std::time::Duration;
+
+use super::job::Spec;
+
+/// After a new list of replicas, a sidecar closes its connections, and within this time repeats the calls that it has
+/// thereby cancelled.
+pub const SIDECARS_REPEAT: Duration = Duration::from_secs(5);
+
+/// Whether the same request may have stored a job moments ago. The requests of sidecars have no id.
+pub fn may_repeat(new: &Spec, stored: &Spec) -> bool {
+    let apart = new.plan.begin.time().duration_since(stored.plan.begin.time()).unsigned_abs();
+    apart <= SIDECARS_REPEAT && new.plan.request == stored.plan.request && new.content == stored.content
+}
 
 /// Number of requests that are remembered: those of 3 s at 20,000 per second. Within this time a replica notices that
 /// the leader is lost, and repeats its requests.
@@ -51,6 +65,20 @@ impl FromIterator<RequestId> for RecentRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_same_job_from_moments_ago_may_be_repeated() {
+        use crate::core::{plan::Begin, sample::spec};
+        let later = |seconds| {
+            let mut later = spec(1);
+            later.plan.begin = Begin::At(later.plan.begin.time() + Duration::from_secs(seconds));
+            later
+        };
+        let mut more_often = spec(1);
+        more_often.plan.request.repeats = Some(77);
+        let verdicts = [later(5), later(6), spec(2), more_often].map(|new| may_repeat(&new, &spec(1)));
+        assert_eq!(verdicts, [true, false, false, false]);
+    }
 
     #[test]
     fn the_oldest_requests_are_forgotten_first() {

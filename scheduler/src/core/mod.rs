@@ -42,7 +42,7 @@ pub use dispatcher::{Dispatcher, IMPORT_PAUSE, MAX_AT_ONCE, SIZE_AT_ONCE, Violat
 pub use event::{Command, Event};
 pub use fair_queue::FairQueue;
 pub use hosts::{Addresses, Hosts, Listed, SentHosts};
-pub use idempotency::{RecentRequests, RequestId};
+pub use idempotency::{RecentRequests, RequestId, SIDECARS_REPEAT, may_repeat};
 pub use job::{Job, MAX_INLINE, PART, Spec, Trigger, Upload, UploadId, Version};
 pub use job_view::{JobView, Portion, Read};
 pub use jobs::{AlreadyExists, Change, Existing, Jobs, Record};

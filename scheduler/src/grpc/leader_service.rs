@@ -1,5 +1,7 @@
 //! Handles the requests of sidecars on the leader. The replica that a sidecar is connected to has authorized them.
 
+use std::sync::Arc;
+
 use prost::Message as _;
 use proto::jobs::v1::forwarding_server::ForwardingServer;
 use proto::scheduler::v1::scheduler_server::{Scheduler, SchedulerServer};
@@ -46,8 +48,13 @@ impl LeaderService {
         };
         let progress = spec.plan.progress(Counter::default(), now);
         let progress = progress.map_err(|error| Refusal::Job(InvalidJob::Schedule(error)))?;
-        for result in self.0.write(vec![Record::Put { spec: spec.into(), progress, existing, request: id }]).await? {
-            result.map_err(Refusal::Exists)?;
+        let spec = Arc::new(spec);
+        for result in self.0.write(vec![Record::Put { spec: spec.clone(), progress, existing, request: id }]).await? {
+            if let Err(exists) = result
+                && !self.0.is_repeated(&spec).await?
+            {
+                return Err(Refusal::Exists(exists).into());
+            }
         }
         Ok(())
     }

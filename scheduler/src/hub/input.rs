@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{Hello, ToLeader};
 use proto::scheduler::v1::WatchJobsRequest;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use crate::codec;
-use crate::core::{Audience, HostList, Outcome, Record, Spec, StreamId, Watch};
+use crate::core::{Audience, HostList, Outcome, Record, SIDECARS_REPEAT, Spec, StreamId, Watch};
 use crate::outbox::Outbox;
 use crate::replicated_state::ApplyResult;
 use crate::status::Refusal;
@@ -123,6 +125,8 @@ impl Write {
 pub struct HubHandle {
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) hosts: watch::Receiver<HostList>,
+    /// When a list last replaced another one.
+    pub(super) relisted: Arc<Mutex<Option<Instant>>>,
 }
 
 impl HubHandle {
@@ -148,6 +152,11 @@ impl HubHandle {
     /// The list of replicas; empty until they are known.
     pub fn hosts(&self) -> watch::Receiver<HostList> {
         self.hosts.clone()
+    }
+
+    /// Whether sidecars may be repeating calls that they cancelled for a new list.
+    pub fn sidecars_reconnect(&self) -> bool {
+        self.relisted.lock().is_some_and(|at| at.elapsed() < SIDECARS_REPEAT)
     }
 
     /// Keeps the audiences without any stream. Returns `None` unless this replica leads, and knows all streams.

@@ -178,6 +178,22 @@ async fn a_replica_whose_address_vanishes_is_in_no_list_before_its_streams_end()
     }
 }
 
+/// A sidecar cancels its calls for a new list, and repeats them, although their jobs may be stored.
+#[tokio::test]
+async fn only_after_a_new_list_the_same_job_is_accepted_twice() {
+    let _alone = ONE_CLUSTER.lock().await;
+    let mut servers = Vec::from(Server::cluster().await);
+    let stops = take(&mut servers, false).await;
+    let mut sidecar = servers[0].sidecar("app").await;
+    let (jobs, mut hosts) = (sidecar.jobs(), sidecar.hosts().await);
+    hosts.until(3).await;
+    let mut schedule = async |due| sidecar.schedule(&jobs, "job", once(due)).await.err().map(|status| status.code());
+    let due = "2100-01-01T00:00:00Z";
+    assert_eq!([schedule(due).await, schedule(due).await], [None, Some(Code::AlreadyExists)]);
+    tokio::join!(stops.scheduler.hub.withdraw(), hosts.until(2));
+    assert_eq!([schedule(due).await, schedule("1h").await], [None, Some(Code::AlreadyExists)]);
+}
+
 /// Each new list cancels the running jobs of all sidecars.
 #[tokio::test]
 async fn a_replica_whose_address_stays_is_listed_until_it_has_stopped() {
