@@ -8,6 +8,7 @@
 //! | `placement.raft-candidacy` | no election while a majority has a leader | peers | Raft | stop |
 //! | `placement.raft-departed` | removal of lost members | Raft | Raft | stop |
 //! | `placement.raft-server` | Raft port | peers | Raft | stop |
+//! | `placement.stale-dns` | when a member last moved | Raft | the shutdown | stop |
 //! | `placement.grpc` | gRPC port | sidecars | readers | stop, then at most 5 s |
 //! | `placement.health`, `placement.metrics` | their ports | probes, scrapes | hub | stop |
 
@@ -16,6 +17,7 @@
 pub mod args;
 pub mod log_metrics;
 pub mod raft;
+mod stale_dns;
 pub mod state;
 
 use std::net::SocketAddr;
@@ -40,8 +42,9 @@ use tonic::service::Routes;
 use crate::args::Config;
 use crate::log_metrics::{Log, LogFile};
 use crate::raft::{Replica, ReplicaTasks};
+use crate::stale_dns::{DNS_CACHE, Observed, StaleDns};
 
-/// Time to hand leadership over, end the streams and stop Raft; below the 30 s of Kubernetes.
+/// Time to hand leadership over, end the streams and stop Raft. With [`DNS_CACHE`] it is below the 60 s of the chart.
 const SHUTDOWN: Duration = Duration::from_secs(20);
 
 pub struct Placement {
@@ -51,6 +54,7 @@ pub struct Placement {
     pub replica: Replica,
     pub metrics: Metrics,
     actors: actor_placement::Placement,
+    stale_dns: Arc<StaleDns>,
 }
 
 /// Runs until SIGTERM or SIGINT.
@@ -58,17 +62,18 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     // Upstream's text.
     tracing::info!("Starting Dapr Placement Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     let host = config.host;
-    let Placement { tasks, replica, actors, .. } = start(config).await?;
-    let leave = Box::pin(hand_over(actors, replica.clone(), host));
-    let outcome = tasks.until_shutdown_after(leave, SHUTDOWN).await;
+    let Placement { tasks, replica, actors, stale_dns, .. } = start(config).await?;
+    let leave = Box::pin(hand_over(actors, replica.clone(), (host == Host::Kubernetes).then_some(stale_dns)));
+    let limit = if host == Host::Kubernetes { DNS_CACHE + SHUTDOWN } else { SHUTDOWN };
+    let outcome = tasks.until_shutdown_after(leave, limit).await;
     replica.node().shutdown().await;
     Ok(outcome?)
 }
 
 /// Hands leadership over before any stream ends, and tells the other members that this one stops.
-async fn hand_over(actors: actor_placement::Placement, replica: Replica, host: Host) {
-    if host == Host::Kubernetes {
-        tokio::time::sleep(runtime::PROXY_DELAY).await;
+async fn hand_over(actors: actor_placement::Placement, replica: Replica, in_kubernetes: Option<Arc<StaleDns>>) {
+    if let Some(stale_dns) = in_kubernetes {
+        tokio::join!(tokio::time::sleep(runtime::PROXY_DELAY), stale_dns.outlast());
     }
     actors.leave().await;
     replica.hand_over().await;
@@ -112,7 +117,9 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
     tasks.spawn("placement.raft-membership", |stop| peers.clone().when_ready(stop.clone(), membership.run(stop)));
     let routes = Routes::new(service.into_server()).add_service(actors.links.clone().server());
     spawn_raft_port(&mut tasks, replica.clone(), routes, peers.clone(), &health);
-    let (service, security) = (actors.service.clone(), peers.security.clone());
+    let stale_dns = StaleDns::new(replica.node().clone(), config.replica.discovery.own_ip);
+    tasks.spawn("placement.stale-dns", |stop| stale_dns.clone().follow_members(stop));
+    let (service, security) = (Observed(actors.service.clone().into(), stale_dns.clone()), peers.security.clone());
     tasks.spawn("placement.grpc", |stop| {
         peers.when_ready(stop.clone(), async move {
             grpc_up.ready();
@@ -120,7 +127,7 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
             grpc_server::serve(incoming, service, admission, stop).await
         })
     });
-    Ok(Placement { tasks, address, health_address, replica, metrics, actors })
+    Ok(Placement { tasks, address, health_address, replica, metrics, actors, stale_dns })
 }
 
 async fn serve_metrics(

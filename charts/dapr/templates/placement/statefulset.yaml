@@ -31,6 +31,8 @@ spec:
     spec:
       serviceAccountName: dapr-placement
       enableServiceLinks: false
+      # A replica may wait 30 s for DNS before it stops.
+      terminationGracePeriodSeconds: 60
       {{- if include "dapr.needsNoToken" .Values.global }}
       automountServiceAccountToken: false
       {{- end }}
