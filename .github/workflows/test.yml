@@ -24,3 +24,5 @@ jobs:
       - run: .ci/run
         env:
           DAPRCP_PULL: auto
+          # Files for incremental builds take gigabytes, and the runner keeps none.
+          CARGO_INCREMENTAL: "0"
