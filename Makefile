@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
 # Starts the local cluster, and builds what it needs.
-E2E := cargo run --quiet --package e2e --
+E2E := e2e/run
 
 # Optimised, because the load of a benchmark must not be slower than the measured service.
 BENCH := cargo run --release --quiet --package e2e -- bench
@@ -18,6 +18,8 @@ ARCHIVES := $(RELEASE) images
 DIST ?= target/dist
 ARCHITECTURES ?= amd64,arm64
 DOWNLOADS ?=
+# With CHECK=no, it does not test its programs on the local cluster.
+CHECK ?= yes
 DIST_FLAGS = --registry '$(REGISTRY)' --folder '$(DIST)' --architectures '$(ARCHITECTURES)' \
 	$(if $(DOWNLOADS),--downloads '$(DOWNLOADS)') $(if $(REVISION),--revision '$(REVISION)')
 
@@ -31,8 +33,11 @@ DIGESTS ?=
 REVISION ?=
 CHART_VERSION = 1.19.0$(if $(REVISION),+$(REVISION))
 
-# Files in e2e/tests that `make e2e` or `make test-compat` runs instead of all: ONLY=compat_nodes.
+# Files in e2e/tests that `make e2e` or `make test-compat` runs instead of all: ONLY=compat_nodes. The start of a
+# test's name may follow: ONLY=compat_nodes::all_nodes. With SHUFFLE=7 the tests run in a random order.
 ONLY ?=
+SHUFFLE ?=
+SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE))
 
 # Seeds that a simulation plays: a number, or a range like 5000..6000.
 SEEDS ?= 10000
@@ -55,21 +60,19 @@ prerequisites:
 
 .PHONY: run
 run: prerequisites ## Bring a kind cluster up, install the chart, call every building block, print the table
-	@echo "building the harness (the first build takes some minutes)"
-	$(E2E) run
+	@$(E2E) run
 
 .PHONY: stop
 stop: ## End the cluster of `make run` and leave nothing behind
 	$(E2E) down
 
 .PHONY: test
-test: prerequisites unit e2e ## All tests: first those without a cluster
+test: prerequisites ## Unit tests, then the short tests on a cluster; all others are in test-compat
+	$(E2E) test --unit $(SELECTION)
 
 .PHONY: unit
 unit: ## Tests that need no cluster
-	cargo test --workspace --exclude e2e --exclude bench --tests --no-fail-fast
-	cargo test --workspace --exclude e2e --exclude bench --doc --no-fail-fast
-	cargo test --package e2e --package bench --lib --bins --no-fail-fast
+	$(E2E) unit
 
 .PHONY: fuzz
 fuzz: ## Property tests with more cases than usual (PROPTEST_CASES)
@@ -77,17 +80,15 @@ fuzz: ## Property tests with more cases than usual (PROPTEST_CASES)
 
 .PHONY: e2e
 e2e: prerequisites ## Tests against a real cluster, which this brings up
-	$(E2E) test $(addprefix --only ,$(ONLY))
+	$(E2E) test $(SELECTION)
 
 .PHONY: test-compat
-test-compat: prerequisites ## Older sidecars, IPv6, failures of nodes and services, upgrades; with the services as released
-	cargo test --package cli --test cluster -- --ignored browser::
-	cargo test --package operator --test integration -- --ignored evaluators::
-	DAPRCP_PROFILE=release $(E2E) test --compat --skip matrix_ $(addprefix --only ,$(ONLY))
+test-compat: prerequisites ## The long tests: older sidecars, IPv6, failures of nodes and services, upgrades, releases
+	$(E2E) test --compat $(SELECTION)
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Every upgrade from upstream's 1.17 to 1.19 and back, and from the former release (two hours)
-	DAPRCP_PROFILE=release $(E2E) test --compat --only compat_upgrade
+test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from the former release
+	$(E2E) test --compat --only compat_upgrade
 
 .PHONY: bench-actors
 bench-actors: prerequisites ## Actors with real sidecars while placement is disturbed (long)
@@ -147,20 +148,21 @@ verify: ## Read-only checks: format, lints, docs, licences, known vulnerabilitie
 	.ci/advisories
 	.ci/lint-scripts
 
-# `cargo test` gets the packages of `make unit`, because for fewer it would build their dependencies again.
+# `cargo test` gets the whole workspace, because for fewer packages it would build their dependencies again.
 .PHONY: fix
 fix: ## Correct the format, and write the generated files
 	cargo fmt --all
 	cargo run --quiet --package crds --bin crdgen
-	UPDATE_GOLDEN=1 cargo test --quiet --workspace --exclude e2e --exclude bench --test repository flags::
+	UPDATE_GOLDEN=1 cargo test --quiet --workspace --test repository flags::
 
 .PHONY: golden
 golden: ## Rewrite golden files; review the diff
-	UPDATE_GOLDEN=1 cargo test --workspace --exclude e2e --no-fail-fast
+	UPDATE_GOLDEN=1 cargo test --workspace --no-fail-fast
 
 .PHONY: release
 release: prerequisites ## Write images, chart, manifests and `kubectl dapr` for amd64 and arm64 to target/dist
 	$(RELEASE) write $(DIST_FLAGS)
+	$(if $(filter no,$(CHECK)),,$(E2E) test --release)
 
 .PHONY: publish
 publish: prerequisites ## The same, then push and sign images and chart: make publish REGISTRY=registry.example.com/dapr

@@ -1,10 +1,12 @@
 //! The command line of the program `e2e`.
 
+use std::process::ExitCode;
+
 use bench::Bench;
 use clap::{Parser, Subcommand};
 use cluster::options::Up;
 
-use crate::suite::Test;
+use crate::suite;
 
 /// Run a local Kubernetes cluster with this control plane, real sidecars and real backends.
 #[derive(Debug, Parser)]
@@ -31,7 +33,9 @@ pub enum Command {
     /// Like `up`, then apply the acceptance manifests, test every building block and print the results.
     Run(Up),
     /// Like `up`, then run the end-to-end tests.
-    Test(Test),
+    Test(suite::Options),
+    /// Run the unit tests of all crates. Needs no cluster.
+    Unit,
     /// Measure actors in the running cluster while their hosts are scaled and placement is disturbed.
     Actors(bench::actors::Options),
     /// Stop the cluster and remove everything that belongs to it.
@@ -57,6 +61,14 @@ pub enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+}
+
+/// `outcome`: whether a command succeeded, or the error to print.
+pub fn exit_code(outcome: anyhow::Result<bool>) -> ExitCode {
+    match outcome.inspect_err(|error| eprintln!("e2e: {error:#}")) {
+        Ok(true) => ExitCode::SUCCESS,
+        _ => ExitCode::FAILURE,
+    }
 }
 
 #[cfg(test)]

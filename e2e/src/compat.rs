@@ -4,10 +4,9 @@
 pub mod app_group;
 pub mod bundle;
 pub mod interruptions;
-pub mod job_load;
 pub mod pages;
 pub mod placement_hosts;
-pub mod schedules;
+pub mod replicas;
 pub mod terminal;
 pub mod webhooks;
 
@@ -22,8 +21,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use programs::command::output;
 use programs::ours::chart_folder;
-use programs::progress::say;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use crate::quickstart::applications::{APPLICATIONS, NAMESPACE, wait_until_ready};
@@ -41,14 +39,9 @@ pub fn values_file(values: &Value) -> Result<NamedTempFile> {
     Ok(file)
 }
 
-/// Options for this control plane with the acceptance values.
-pub fn ours() -> Up {
-    Up::default()
-}
-
 /// Replaces the control plane of the cluster, and waits until the new one is ready.
 pub async fn change_control_plane(to: Up) -> Result<()> {
-    tokio::task::spawn_blocking(move || up::up(&to)).await?.map(drop)
+    tokio::task::spawn_blocking(move || up::install_control_plane(&to, &Cluster::current()?)).await?
 }
 
 /// Upgrades this control plane to the acceptance values and these. The cluster must have the images, as it does since
@@ -56,13 +49,8 @@ pub async fn change_control_plane(to: Up) -> Result<()> {
 pub async fn change_values(values: &Value) -> Result<()> {
     let file = values_file(values)?;
     let values = acceptance_values().into_iter().chain([file.path().to_owned()]).collect();
-    let options = Up { chart: Some(chart_folder()), values, ..ours() };
+    let options = Up { chart: Some(chart_folder()), values, ..Up::default() };
     tokio::task::spawn_blocking(move || up::upgrade(&options)).await?
-}
-
-/// Undoes [`change_values`].
-pub async fn restore_values() -> Result<()> {
-    change_values(&json!({})).await
 }
 
 /// Replaces all pods of the operator with a rolling update, and waits until the new ones are ready.
@@ -133,20 +121,6 @@ pub fn applying_again_changes_nothing(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Prints a failure with all pods, and with the warnings and logs of the control plane, before a test replaces it.
-pub fn print_failure(cluster: &Cluster, failure: &anyhow::Error) {
-    say(format!("{failure:#}"));
-    let namespace = control_plane::NAMESPACE;
-    for look in [
-        &["get", "pods", "--all-namespaces", "--output=wide"][..],
-        &["get", "events", "--namespace", namespace, "--field-selector=type=Warning", "--sort-by=.lastTimestamp"],
-        &["logs", "-n", namespace, "-l=app.kubernetes.io/part-of=dapr", "--prefix", "--ignore-errors", "--tail=40"],
-    ] {
-        say(cluster.kubectl(look).unwrap_or_else(|error| format!("{error:#}")));
-    }
-}
-
 pub fn control_plane_is_rolled_out(cluster: &Cluster) -> Result<()> {
-    let names = ["get", "deploy,statefulset", "-n", control_plane::NAMESPACE, "-o", "name"];
-    cluster.kubectl(&names)?.lines().try_for_each(|workload| wait_for_rollout(cluster, workload))
+    wait_for_rollout(cluster, "deploy,statefulset")
 }

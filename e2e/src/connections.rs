@@ -1,6 +1,4 @@
 //! TCP connections of a pod, to compare them with the chart's NetworkPolicy.
-//!
-//! The network of the local node does not enforce policies.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -5,7 +5,7 @@
 //! | commands | `args`, `suite` | the command line; `e2e test` |
 //! | quick start | `quickstart` | applications for `make run` and for most tests |
 //! | helpers for tests | `trial` | a namespace with small applications for a single test |
-//! | | `disruption` | a load while pods of the control plane are deleted |
+//! | | `traffic` | a load during faults, and the bounds by which it is judged |
 //! | | `compat` | older sidecars and changes of the control plane |
 //! | | `connections` | connections of a pod, to compare them with NetworkPolicies |
 //! | | `standalone` | daprd without Kubernetes |
@@ -18,8 +18,8 @@
 pub mod args;
 pub mod compat;
 pub mod connections;
-pub mod disruption;
 pub mod quickstart;
 pub mod standalone;
 pub mod suite;
+pub mod traffic;
 pub mod trial;

@@ -8,21 +8,14 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use cluster::lock::ClusterLock;
 use cluster::{Cluster, up};
-use e2e::args::{Arguments, Command};
+use e2e::args::{Arguments, Command, exit_code};
 use e2e::{quickstart, suite};
 use programs::cache::Cache;
 use programs::progress;
 
 fn main() -> ExitCode {
     progress::start();
-    match run(Arguments::parse().command) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("e2e: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(run(Arguments::parse().command))
 }
 
 fn run(command: Command) -> Result<bool> {
@@ -37,7 +30,8 @@ fn run(command: Command) -> Result<bool> {
             let works = quickstart::run(&cluster)?;
             Ok(quickstart::check(&cluster)? && works)
         }
-        Command::Test(options) => suite::run(&options),
+        Command::Test(options) => suite::start(&options),
+        Command::Unit => suite::unit::run_alone(),
         Command::Actors(options) => {
             let _lock = ClusterLock::acquire()?;
             bench::actors::run(&Cluster::current()?, &options).map(|()| true)

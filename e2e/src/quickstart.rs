@@ -4,7 +4,6 @@
 pub mod applications;
 mod building_blocks;
 pub mod jobs;
-pub mod load;
 pub mod metrics;
 pub mod services;
 mod table;
@@ -21,7 +20,7 @@ use cluster::control_plane::{self, ServicePod};
 use cluster::mode::Mode;
 use cluster::scrape::Scrape;
 use cluster::state::Record;
-use programs::ours::{DEBUG, build_ours, cluster_profile};
+use programs::ours::{self, DEBUG, cluster_profile};
 
 use self::building_blocks::Samples;
 use self::table::Row;
@@ -43,7 +42,7 @@ pub fn run(cluster: &Cluster) -> Result<bool> {
 
 /// Runs `kubectl dapr check`, and tells how to open the web pages. Returns whether no check failed.
 pub fn check(cluster: &Cluster) -> Result<bool> {
-    let plugin = build_ours(&["cli"], DEBUG)?.join("kubectl-dapr");
+    let plugin = ours::programs()?.join("kubectl-dapr");
     let kubeconfig = cluster.kubeconfig();
     println!("\nkubectl dapr check");
     let status = Command::new(&plugin).args(["check", "--kubeconfig"]).arg(kubeconfig).status();

@@ -1,179 +1,186 @@
-//! Runs the tests of this package in a cluster.
+//! Runs tests. Each declares what it needs, and the runner provides it, so any test runs alone and in any order.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `needs`, `program` | what a test can declare |
+//! | `plan` | which tests run, in which order, and which side by side |
+//! | `test_bed` | brings the cluster into the state that a test needs |
+//! | `child` | each test is a process, with a log and a time limit |
+//! | `unit` | the test programs of all crates |
+//! | `record` | the table at the end |
 
-use std::process::Command;
+mod child;
+pub mod needs;
+mod plan;
+pub mod program;
+mod record;
+mod test_bed;
+pub mod unit;
 
-use anyhow::{Context, Result, ensure};
-use clap::Args;
-use cluster::control_plane_images::sidecar;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail};
+use clap::{Args, Parser};
+use cluster::engine::Machine;
 use cluster::lock::{ClusterLock, LOCK_IS_HELD};
-use cluster::mode::Mode;
 use cluster::options::Up;
-use cluster::{Cluster, nodes, up};
 use programs::cache::Cache;
-use programs::conda::HELM_4;
-use programs::modules::e2e_folder;
-use programs::ours::cargo;
-use programs::progress::side_by_side;
-use programs::upstream::{Part, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_19};
-use programs::{former, packages};
+use programs::command::find;
+use programs::ours::{self, PROGRAMS_VARIABLE};
+use programs::progress::{self, finished, in_turns, say};
 
-use crate::quickstart;
+use self::needs::{Bed, Suite, Test};
+use self::record::Record;
+use self::test_bed::TestBed;
+use crate::args::{self, Arguments};
 
-/// Files whose tests depend on the tests before them. They run after all others, in this order.
-const LAST: [&str; 9] = [
-    // Compares the granted rights with those that the services used in all tests before. Upstream's services use other
-    // ones.
-    "compat_rights",
-    // Expects all streams of the sidecars, of which some may be missing for minutes after `compat_crds`.
-    "compat_disruption",
-    // Run upstream's services for a while.
-    "compat_rotation",
-    "compat_upgrade",
-    // Removes the control plane with its volumes.
-    "compat_release",
-    // Restarts containers.
-    "compat_nodes",
-    // Replaces the cluster.
-    "compat_ip_families",
-    // Fails if a test before it caused a restart of a service.
-    "watch_services",
-    // Deletes a pod of each service.
-    "watch_disruption",
-];
+/// Names the test that this process is.
+pub const TEST_VARIABLE: &str = "DAPRCP_TEST";
+/// The program with the files of `e2e/tests`.
+const PROGRAM: &str = "suite";
+/// Tests in namespaces of their own mostly wait, but two cores start only a few pods at a time.
+const AT_ONCE: usize = 4;
 
-/// The first file of each pair runs at the same time as the second, because neither disturbs the other.
-const BESIDE: [(&str, &str); 3] = [
-    // These need no cluster, and the others mostly wait.
-    ("compat_standalone", "compat_hot_reload"),
-    ("compat_scheduler_processes", "compat_workloads"),
-    // Both leave the control plane as it is.
-    ("compat_resources", "compat_sidecars"),
-];
-
-#[derive(Debug, Clone, Args)]
-pub struct Test {
+#[derive(Debug, Clone, Default, Args)]
+pub struct Options {
     /// Run the long tests, for example with older sidecars and with upgrades from upstream, instead of the usual ones.
     #[arg(long)]
     pub compat: bool,
-    /// Run only this file of tests, for example `watch_services`. Can be repeated. Default: all of these.
+    /// Run the tests of the programs of a release instead, if Docker or Podman is installed.
+    #[arg(long, conflicts_with = "compat")]
+    pub release: bool,
+    /// First run the unit tests of all crates.
+    #[arg(long)]
+    pub unit: bool,
+    /// Run only the tests of this file, such as `watch_services`, or those that begin so, such as
+    /// `watch_services::every`. Can be repeated. Default: all of these.
     #[arg(long = "only", value_name = "FILE")]
     pub only: Vec<String>,
     /// Leave out tests whose path contains this, for example `with_ha`. Can be repeated.
     #[arg(long, value_name = "TEXT")]
     pub skip: Vec<String>,
+    /// Run the tests in a random order, which this number determines.
+    #[arg(long, value_name = "SEED")]
+    pub shuffle: Option<u64>,
     #[command(flatten)]
     pub up: Up,
 }
 
-/// Starts or updates the cluster, and runs the tests in it. Returns whether all succeeded.
-pub fn run(options: &Test) -> Result<bool> {
-    // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
-    let lock = ClusterLock::acquire()?;
-    let files = if options.only.is_empty() { files(options.compat)? } else { options.only.clone() };
-    let is_built = cargo_test(&files).arg("--no-run").status().context("build the tests")?.success();
-    ensure!(is_built, "cargo could not build the tests; its messages are above");
-    let cluster = up::up_with_lock(&options.up, &lock)?;
-    if cluster.mode() != Mode::Processes && !quickstart::run(&cluster)? {
-        return Ok(false);
-    }
-    if options.compat {
-        prepare_long_tests(&cluster)?;
-    }
-    let mut all_succeeded = true;
-    for files in in_order(files) {
-        all_succeeded &= !side_by_side(&files, |file| test(file, options))?.contains(&false);
-    }
-    Ok(all_succeeded)
-}
-
-/// Gets what only the long tests need, and adds the older sidecars to the nodes.
-fn prepare_long_tests(cluster: &Cluster) -> Result<()> {
-    packages::ensure(packages::DOCUMENTS)?;
-    let (cache, registries) = (Cache::of_user()?, cluster.registries()?);
-    HELM_4.install(&cache)?;
-    former::build(&cache)?;
-    for part in [Part::Scheduler, Part::ControlPlane] {
-        V1_18.build(&cache, part)?;
-        V1_19.build(&cache, part)?;
-    }
-    let patched = registries.image(&V1_16_PATCHED.sidecar_image_name(), |cache| V1_16_PATCHED.sidecar_image(cache))?;
-    for image in [sidecar(&V1_17, &registries)?, sidecar(&V1_16, &registries)?, patched] {
-        cluster.load(&image, &nodes::ALL)?;
-    }
-    Ok(())
-}
-
-/// Returns the names of the files with tests: the long ones, or all others.
-fn files(compat: bool) -> Result<Vec<String>> {
-    let entries = std::fs::read_dir(e2e_folder().join("tests")).context("list the tests")?;
-    let paths = entries.flatten().map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|e| e == "rs"));
-    let names = paths.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned()));
-    Ok(names.filter(|name| name.starts_with("compat_") == compat).collect())
-}
-
-/// Returns groups of files that run one after the other. The files of a group run at the same time.
-fn in_order(mut files: Vec<String>) -> Vec<Vec<String>> {
-    files.sort_by_key(|file| (LAST.iter().position(|last| last == file), file.clone()));
-    files.dedup();
-    let mut groups: Vec<_> = files.into_iter().map(|file| vec![file]).collect();
-    for (guest, host) in BESIDE {
-        let place_of = |name: &str| groups.iter().position(|group| group[0] == name);
-        if let (Some(from), Some(to)) = (place_of(guest), place_of(host)) {
-            groups[to].push(guest.to_owned());
-            groups.remove(from);
+impl Options {
+    fn suite(&self) -> Suite {
+        match (self.release, self.compat) {
+            (true, _) => Suite::Release,
+            (_, true) => Suite::Compat,
+            _ => Suite::Test,
         }
     }
-    groups
 }
 
-/// Returns cargo's command for the tests in these files.
-fn cargo_test(files: &[String]) -> Command {
-    let mut tests = Command::new(cargo());
-    tests.args(["test", "--package", "e2e"]).current_dir(e2e_folder()).env(LOCK_IS_HELD, "yes");
-    // Of the key that a test makes for itself.
-    tests.env("COSIGN_PASSWORD", "");
-    for name in files {
-        tests.args(["--test", name]);
+/// Builds the program with the tests, and continues as that one with the same arguments.
+pub fn start(options: &Options) -> Result<bool> {
+    if options.release && (find("docker").or_else(|| find("podman")).is_none() || Machine::look().choose().is_none()) {
+        say("the programs of the release were NOT tested, because neither Docker nor Podman runs on this machine");
+        return Ok(true);
     }
-    tests
+    let built = unit::build(if options.unit { &[] } else { &["--test", PROGRAM] })?;
+    let program = built.iter().find(|program| program.target == PROGRAM).context("cargo has built no tests")?;
+    Err(Command::new(&program.path).args(std::env::args_os().skip(1)).exec()).context("start the tests")
 }
 
-/// Runs the tests in a file. Returns whether all succeeded.
-fn test(file: &str, options: &Test) -> Result<bool> {
-    let mut tests = cargo_test(&[file.to_owned()]);
-    tests.arg("--");
-    if options.compat {
-        tests.args(["--include-ignored", "--nocapture"]);
-    }
-    for text in &options.skip {
-        tests.args(["--skip", text]);
-    }
-    Ok(tests.status().context("start the tests")?.success())
+/// The `main` of that program.
+pub fn main(tests: &[Test]) -> ExitCode {
+    progress::start();
+    let outcome = match (std::env::var(TEST_VARIABLE), Arguments::try_parse()) {
+        (Ok(name), _) => {
+            let test = tests.iter().find(|test| test.name() == name).with_context(|| format!("no test is {name}"));
+            test.and_then(test_bed::run_in_it).map(|()| true)
+        }
+        (_, Ok(Arguments { command: args::Command::Test(options) })) => run(tests, &options),
+        _ => {
+            println!("{} tests were not run: `make e2e` and `make test-compat` provide what they need", tests.len());
+            Ok(true)
+        }
+    };
+    args::exit_code(outcome)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Returns whether all selected tests passed.
+fn run(all: &[Test], options: &Options) -> Result<bool> {
+    let (selected, cache) = (plan::select(all, options)?, Cache::of_user()?);
+    // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
+    let lock = ClusterLock::acquire()?;
+    let record = Record::begin(&format!("{:?}", options.suite()).to_lowercase(), &cache)?;
+    record.expect(all.iter().filter(|test| test.suite() == options.suite()).map(Test::name))?;
+    // A build beside a test would break its bounds.
+    let is_released = selected.iter().any(|test| test.needs.is_released);
+    let programs = if is_released { ours::programs_in(ours::RELEASE) } else { ours::programs() }?;
+    program::prepare(selected.iter().flat_map(|test| test.needs.programs), &cache)?;
+    if options.unit {
+        unit::run_all(&record)?;
+    }
+    let runner = Runner { record: &record, programs };
+    let had_cluster = lock.state().record()?.is_some();
+    let ran = runner.run_all(selected, options, &mut TestBed::new(&options.up, &lock));
+    if options.release && !had_cluster {
+        cluster::cleanup::down(lock.state())?;
+    }
+    let has_passed = record.end();
+    ran.map(|()| has_passed)
+}
 
-    #[test]
-    fn some_files_run_after_all_others_in_their_order() {
-        let order = |files: &[&str]| in_order(files.iter().map(|&file| file.to_owned()).collect());
-        let files = ["watch_disruption", "watch_flows", "compat_rights", "admit_subscriptions"];
-        let groups = [["admit_subscriptions"], ["watch_flows"], ["compat_rights"], ["watch_disruption"]];
-        assert_eq!(order(&files), groups);
-        assert_eq!(order(&["watch_services"]), [["watch_services"]]);
+struct Runner<'a> {
+    record: &'a Record,
+    programs: PathBuf,
+}
+
+impl Runner<'_> {
+    fn run_all(&self, tests: Vec<Test>, options: &Options, bed: &mut TestBed<'_>) -> Result<()> {
+        let plan::Plan { background, stages } = plan::arrange(tests, options.shuffle);
+        thread::scope(|scope| {
+            let work = || background.iter().try_for_each(|test| self.run_one(test, |_| ()).map(drop));
+            let mut background = Some(scope.spawn(work));
+            for stage in &stages {
+                if stage[0].needs.is_timed {
+                    background.take().map_or(Ok(()), finished)?;
+                }
+                self.run_stage(stage, bed)?;
+            }
+            background.map_or(Ok(()), finished)
+        })
     }
 
-    #[test]
-    fn a_file_runs_beside_its_partner_or_alone() {
-        let files = ["compat_resources", "compat_sidecars", "compat_standalone"].map(str::to_owned);
-        assert_eq!(in_order(files.into()), [vec!["compat_sidecars", "compat_resources"], vec!["compat_standalone"]]);
+    fn run_stage(&self, tests: &[Test], bed: &mut TestBed<'_>) -> Result<()> {
+        let (first, began) = (&tests[0], Instant::now());
+        if first.needs.bed == Bed::Processes {
+            return self.run_one(first, |_| ()).map(drop);
+        }
+        let provided = bed.provide(tests);
+        self.record.add_set_up(began.elapsed());
+        if let Err(error) = provided {
+            say(format!("the set-up for {} failed: {error:#}", first.name()));
+            bed.save_evidence(&self.record.folder_of(&first.name())?);
+            if !bed.has_worked() {
+                bail!("no further test is run, because the cluster does not start");
+            }
+            return tests.iter().try_for_each(|test| self.record.lacks_set_up(&test.name()));
+        }
+        let passed = in_turns(tests, AT_ONCE, |test| self.run_one(test, |folder| bed.save_evidence(folder)))?;
+        bed.was_used(&first.needs, !passed.contains(&false))
     }
 
-    #[test]
-    fn every_file_whose_order_matters_exists() {
-        let files = [files(false).unwrap(), files(true).unwrap()].concat();
-        let mut named = LAST.into_iter().chain(BESIDE.into_iter().flat_map(<[&str; 2]>::from));
-        assert!(named.all(|name| files.iter().any(|file| file == name)), "{files:?}");
+    fn run_one(&self, test: &Test, explain: impl Fn(&Path)) -> Result<bool> {
+        // Cargo may replace the file of this program meanwhile.
+        let mut process = Command::new(format!("/proc/{}/exe", std::process::id()));
+        process.env(TEST_VARIABLE, test.name()).env(PROGRAMS_VARIABLE, &self.programs).env(LOCK_IS_HELD, "yes");
+        // Of the key that a test makes for itself.
+        let has_passed = child::run(&test.name(), process.env("COSIGN_PASSWORD", ""), self.record)?;
+        if !has_passed {
+            explain(&self.record.folder_of(&test.name())?);
+        }
+        Ok(has_passed)
     }
 }

@@ -16,9 +16,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::manifests::apply;
-use cluster::pods::{is_ready_with_sidecar, restarts};
+use cluster::pods::is_ready_with_sidecar;
 use cluster::{Cluster, wait_for};
-use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
+use k8s_openapi::api::core::v1::{Event, Namespace};
 use kube::api::{Api, DeleteParams, DynamicObject, GroupVersionKind, ListParams};
 use kube::discovery;
 use programs::progress::say;
@@ -43,17 +43,12 @@ pub struct Trial {
     pub namespace: &'static str,
 }
 
-/// Runs a test in a new namespace, and deletes the namespace afterwards. If the test fails, prints the state of its
-/// pods.
+/// Runs a test in a new namespace. If the test fails, the namespace stays until the runner has saved its logs.
 pub async fn with_namespace(namespace: &'static str, test: impl AsyncFnOnce(&Trial) -> Result<()>) -> Result<()> {
     let trial = Trial { access: Access::running().await?, cluster: Cluster::current()?, namespace };
     trial.create_namespace().await?;
-    let outcome = test(&trial).await;
-    if outcome.is_err() {
-        trial.print_pods().await;
-    }
-    let deleted = trial.delete_namespace().await;
-    outcome.and(deleted)
+    Box::pin(test(&trial)).await?;
+    trial.delete_namespace().await
 }
 
 /// Waits until a deleted namespace has disappeared with its pods.
@@ -89,23 +84,12 @@ impl Trial {
             namespaces.delete(self.namespace, &DeleteParams::default()).await?;
         }
         namespace_is_gone(&self.access, self.namespace).await?;
-        apply(&self.access, json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": self.namespace } }))
-            .await
+        apply(&self.access, cluster::reset::namespace_of_a_test(self.namespace)).await
     }
 
     async fn delete_namespace(&self) -> Result<()> {
         let namespaces = Api::<Namespace>::all(self.access.client());
         namespaces.delete(self.namespace, &DeleteParams::default()).await.map(drop).context("delete the namespace")
-    }
-
-    /// Prints restarts and reloads of each pod.
-    async fn print_pods(&self) {
-        let pods = Api::<Pod>::namespaced(self.access.client(), self.namespace);
-        for pod in pods.list(&ListParams::default()).await.into_iter().flatten() {
-            let sidecar = Sidecar::of(self, &pod);
-            let (restarts, reloads) = (restarts(&pod), sidecar.reloads().await);
-            say(format!("{}/{}: {restarts} restarts, reloads {reloads:?}", self.namespace, sidecar.pod));
-        }
     }
 
     /// Applies an object in the namespace. Fields that an earlier call set and this one omits are removed.

@@ -7,6 +7,10 @@ use cluster::wait_for;
 use e2e::trial::{App, Trial, with_namespace};
 use serde_json::Value;
 
+e2e::tests! {
+    OWN_NAMESPACE => [seven_mistakes_are_named_with_their_fixes_until_they_are_mended],
+}
+
 /// An operator that has just been replaced needs some time to lead.
 const LIMIT: Duration = Duration::from_secs(90);
 const WRONG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mistakes/wrong.yaml");
@@ -88,7 +92,6 @@ async fn conditions_and_events_name_them(trial: &Trial) -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn seven_mistakes_are_named_with_their_fixes_until_they_are_mended() -> Result<()> {
     with_namespace("mistakes", async |trial| {
         // The resources are for an app without pods, because they would end its sidecars.

@@ -7,6 +7,18 @@ use e2e::quickstart::applications::NAMESPACE;
 use e2e::trial::Sidecar;
 use serde_json::{Value, json};
 
+e2e::tests! {
+    OWN_NAMESPACE => [
+        sidecars_get_the_short_form_as_a_rule,
+        a_sidecar_outside_the_scopes_has_no_subscription,
+        both_forms_of_the_route_are_accepted_if_they_agree,
+        contradicting_routes_are_refused_with_the_names_of_both_fields,
+        contradicting_scopes_are_refused,
+        rules_survive_a_change_through_v1alpha1_and_the_annotation_is_not_stored,
+        a_subscription_that_v1alpha1_cannot_express_is_listed_but_cannot_be_changed_there,
+    ],
+}
+
 const COLLECTION: &str = "/apis/dapr.io/v2alpha1/namespaces/fuse/subscriptions";
 const COLLECTION_V1: &str = "/apis/dapr.io/v1alpha1/namespaces/fuse/subscriptions";
 /// Annotation that preserves the v2alpha1 form in v1alpha1.
@@ -28,7 +40,6 @@ async fn subscriptions_of(access: &Access, app: &str) -> Result<Value> {
     Ok(Sidecar::new(access, NAMESPACE, &pod).metadata().await?["subscriptions"].clone())
 }
 
-#[tokio::test]
 async fn sidecars_get_the_short_form_as_a_rule() -> Result<()> {
     let access = Access::running().await?;
     let seen = subscriptions_of(&access, "order-processor").await?;
@@ -39,7 +50,6 @@ async fn sidecars_get_the_short_form_as_a_rule() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
 async fn a_sidecar_outside_the_scopes_has_no_subscription() -> Result<()> {
     let access = Access::running().await?;
     let seen = subscriptions_of(&access, "payment-service").await?;
@@ -47,7 +57,6 @@ async fn a_sidecar_outside_the_scopes_has_no_subscription() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
 async fn both_forms_of_the_route_are_accepted_if_they_agree() -> Result<()> {
     let access = Access::running().await?;
     let spec = json!({ "pubsubname": "pubsub", "topic": "t", "route": "/a", "routes": { "default": "/a" } });
@@ -56,7 +65,6 @@ async fn both_forms_of_the_route_are_accepted_if_they_agree() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
 async fn contradicting_routes_are_refused_with_the_names_of_both_fields() -> Result<()> {
     let access = Access::running().await?;
     let spec = json!({ "pubsubname": "pubsub", "topic": "t", "route": "/a", "routes": { "default": "/b" } });
@@ -66,7 +74,6 @@ async fn contradicting_routes_are_refused_with_the_names_of_both_fields() -> Res
     Ok(())
 }
 
-#[tokio::test]
 async fn contradicting_scopes_are_refused() -> Result<()> {
     let access = Access::running().await?;
     let spec = json!({ "pubsubname": "pubsub", "topic": "t", "route": "/a", "scopes": ["one"] });
@@ -122,7 +129,6 @@ impl<'a> Stored<'a> {
     }
 }
 
-#[tokio::test]
 async fn rules_survive_a_change_through_v1alpha1_and_the_annotation_is_not_stored() -> Result<()> {
     let access = Access::running().await?;
     let rules = json!([{ "match": "event.type == \"a\"", "path": "/a" }, { "match": "", "path": "/b" }]);
@@ -141,7 +147,6 @@ async fn rules_survive_a_change_through_v1alpha1_and_the_annotation_is_not_store
     stored.delete().await
 }
 
-#[tokio::test]
 async fn a_subscription_that_v1alpha1_cannot_express_is_listed_but_cannot_be_changed_there() -> Result<()> {
     let access = Access::running().await?;
     let rules: Vec<_> = (0..300).map(|n| json!({ "match": "x".repeat(1000), "path": format!("/{n}") })).collect();

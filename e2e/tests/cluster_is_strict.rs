@@ -12,13 +12,21 @@ use e2e::trial::{Trial, with_namespace};
 use programs::command::output;
 use serde_json::{Value, json};
 
+e2e::tests! {
+    OWN_NAMESPACE => [
+        the_administrator_is_that_of_kubeadm,
+        the_cluster_is_not_reached_through_a_proxy,
+        names_of_the_cluster_are_cached_for_30_seconds,
+        only_a_pod_with_fs_group_can_write_to_its_volume,
+    ],
+}
+
 const LIMIT: Duration = Duration::from_mins(1);
 /// Asks for the address of `kubernetes.default.svc.cluster.local`, and prints the lowest byte of the answer's TTL.
 const ASK_DNS: &str = r"exec 3<>/dev/udp/10.96.0.10/53
 printf '\0\1\1\0\0\1\0\0\0\0\0\0\12kubernetes\7default\3svc\7cluster\5local\0\0\1\0\1' | dd bs=512 iflag=fullblock status=none >&3
 timeout 2 dd bs=512 count=1 status=none <&3 | tail --bytes=7 | od --address-radix=n --format=u1 --read-bytes=1";
 
-#[tokio::test]
 async fn the_administrator_is_that_of_kubeadm() -> Result<()> {
     Access::running().await?;
     let groups = Cluster::current()?.kubectl(&["auth", "whoami", "--output=jsonpath={.status.userInfo.groups}"])?;
@@ -27,17 +35,14 @@ async fn the_administrator_is_that_of_kubeadm() -> Result<()> {
 }
 
 /// Repeats the test above, which uses the client library and `kubectl`, with a proxy that refuses connections.
-#[test]
 fn the_cluster_is_not_reached_through_a_proxy() -> Result<()> {
-    let mut test = Command::new(std::env::current_exe()?);
-    test.args(["--exact", "the_administrator_is_that_of_kubeadm"]).env_remove("NO_PROXY").env_remove("no_proxy");
-    let printed = output(test.env("HTTPS_PROXY", format!("http://127.0.0.1:{}", testkit::free_port())))?;
-    ensure!(printed.contains("1 passed"), "{printed}");
-    Ok(())
+    let mut test = Command::new("/proc/self/exe");
+    test.env(e2e::suite::TEST_VARIABLE, "cluster_is_strict::the_administrator_is_that_of_kubeadm");
+    test.env_remove("NO_PROXY").env_remove("no_proxy");
+    output(test.env("HTTPS_PROXY", format!("http://127.0.0.1:{}", testkit::free_port()))).map(drop)
 }
 
 /// Only a cache counts the time to live down.
-#[tokio::test]
 async fn names_of_the_cluster_are_cached_for_30_seconds() -> Result<()> {
     let nodes = Cluster::current()?.nodes()?;
     wait_for("an answer comes from the cache", LIMIT, async || {
@@ -66,7 +71,6 @@ async fn write_to_a_volume(trial: &Trial, name: &str, security: Value) -> Result
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn only_a_pod_with_fs_group_can_write_to_its_volume() -> Result<()> {
     with_namespace("volumes", async |trial| {
         trial.load_script_image()?;

@@ -2,15 +2,42 @@
 //! and restarted. No actor may have two owners.
 
 use anyhow::Result;
+use bench::actors::scenarios::{Outcome, Scenario};
+use bench::actors::stage::RATE;
 use bench::actors::{Measurement, RELEASES, measure};
 use cluster::Cluster;
+use e2e::traffic::bounds::Fault;
+use e2e::traffic::timeline::{ACTOR, Call, Event, Tally, Timeline};
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd 1.17 and 1.16, and minutes: run `make test-compat`"]
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed() => [
+        no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturbed,
+    ],
+}
+
 async fn no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturbed() -> Result<()> {
     let measured = measure(&Cluster::current()?, &RELEASES).await?;
     for one in &measured {
         println!("{}", one.print());
     }
-    measured.iter().try_for_each(Measurement::check)
+    measured.iter().try_for_each(Measurement::check)?;
+    measured.iter().try_for_each(|one| one.outcomes.iter().try_for_each(|it| timeline(one.sidecar, it).judge()))
+}
+
+fn timeline(sidecar: &str, outcome: &Outcome) -> Timeline {
+    let fault = match outcome.scenario {
+        Scenario::Scale => Fault::HostsScaled,
+        Scenario::LeaderKilled | Scenario::ReplicasRestarted => Fault::PlacementChanged,
+        Scenario::SidecarStopped => Fault::SidecarSuspended,
+    };
+    let ms = |nanoseconds: i64| nanoseconds / 1_000_000;
+    let troubled = outcome.calls.iter().map(|call| {
+        let error = (!call.ok()).then(|| call.error.clone());
+        Call { at: ms(call.begin), took: ms(call.took), error }
+    });
+    let tally = Tally { calls: outcome.calls.len() as u64, troubled: troubled.collect(), ..Tally::default() };
+    let (began, ended) = (ms(outcome.window.begin), ms(outcome.window.end));
+    let what = format!("{} with daprd {sidecar}", outcome.scenario.name());
+    let events = vec![Event { fault, what, from: began, until: ended }];
+    Timeline { began, ended, rate: RATE, events, calls: [(ACTOR.into(), tally)].into(), series: Vec::new() }
 }

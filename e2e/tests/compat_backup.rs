@@ -7,42 +7,44 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
 use cluster::helm::NAMESPACE;
-use cluster::{Cluster, nodes, wait_for};
+use cluster::{Cluster, wait_for};
 use e2e::compat;
-use e2e::compat::job_load::JobLoad;
 use e2e::quickstart::jobs::{Arrivals, arrivals_at};
-use e2e::trial::{App, Sidecar, Trial, namespace_is_gone, with_namespace};
+use e2e::traffic::Traffic;
+use e2e::traffic::bounds::Fault;
+use e2e::traffic::jobs::JobApp;
+use e2e::trial::{Sidecar, Trial, namespace_is_gone, with_namespace};
 use programs::command::{output, output_with_input};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
+
+e2e::tests! {
+    NEW_INSTALLATION.values(values).with(&[PolicyController]).timed() => [
+        backups_are_restored_before_the_namespace_exists_and_no_finished_tick_comes_again,
+    ],
+}
 
 const APPS: &str = "backup";
 const SCHEDULER: &str = "statefulset/dapr-scheduler-server";
 const PODS: &str = "--selector=app=dapr-scheduler-server";
 const CLAIM: &str = "scheduler-backups";
 const LIMIT: Duration = Duration::from_mins(1);
-/// A job of [`JobLoad`] that is due every second.
-const RECURRING: &str = "recurring-0";
+/// A job of [`JobApp`] that is due every second.
+const RECURRING: &str = "job";
 
 fn kubectl(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
     cluster.kubectl(&[&["--namespace", NAMESPACE], arguments].concat())
 }
 
-/// Turns on backups, which only the test starts, and network policies. Creates the scheduler if it is missing.
-async fn install() -> Result<()> {
+/// Backups, which only the test starts, and network policies.
+fn values() -> Value {
     let backup = json!({ "schedule": "0 0 29 2 *", "existingClaim": CLAIM });
-    let global = json!({ "networkPolicy": { "enabled": true } });
-    compat::change_values(&json!({ "dapr": { "global": global, "dapr_scheduler": { "backup": backup } } })).await
+    json!({ "dapr": { "global": { "networkPolicy": { "enabled": true } }, "dapr_scheduler": { "backup": backup } } })
 }
 
 fn create(cluster: &Cluster, object: &str) -> Result<()> {
     output_with_input(&mut cluster.kubectl_command(["create", "--namespace", NAMESPACE, "--filename=-"]), object)
         .map(drop)
-}
-
-fn remove_jobs_and_claim(cluster: &Cluster) -> Result<()> {
-    let claim = format!("persistentvolumeclaim/{CLAIM}");
-    kubectl(cluster, &["delete", "--ignore-not-found", "--timeout=1m", "job/backup", "job/restore", &claim]).map(drop)
 }
 
 /// Runs `backup` or `restore` in a Job from the CronJob's template, and returns its log.
@@ -73,11 +75,6 @@ fn restore(cluster: &Cluster, file: &Path) -> Result<String> {
     Ok(messages)
 }
 
-/// The application of [`JobLoad`].
-fn app() -> App {
-    App::new("jobs").running("payment-service").on_node(nodes::CONTROL_PLANE).annotated("dapr.io/app-port", "8080")
-}
-
 async fn ask(sidecar: &Sidecar, method: &str, name: &str, job: Option<&Value>) -> Result<()> {
     let answer = sidecar.ask(method, &format!("/v1.0-alpha1/jobs/{name}"), job).await?;
     ensure!(answer.status < 300, "job {name}: {}", answer.body.trim());
@@ -98,15 +95,16 @@ async fn arrivals_after(trial: &Trial, sidecar: &Sidecar, first: &str) -> Result
 
 /// The job `hourly` has a finished tick in both backups. Only the CronJob's has the job `later`.
 async fn take_backups(trial: &Trial, file: &Path) -> Result<()> {
-    let load = JobLoad::start(trial).await?;
-    let sidecar = trial.ready(&app()).await?.remove(0);
+    let app = JobApp::start(trial).await?;
+    let (sidecar, mut traffic) = (app.sidecar.clone(), Traffic::begin(trial, vec![app]).await?);
     ask(&sidecar, "POST", "hourly", Some(&json!({ "schedule": "@every 1h", "dueTime": "0s", "data": "a" }))).await?;
     let (cluster, file) = (trial.cluster.clone(), file.to_owned());
     let work = async {
         arrivals_after(trial, &sidecar, "hourly").await?;
         spawn_blocking(move || save(&cluster, &file)).await?
     };
-    load.loses_nothing_during(work).await?;
+    traffic.through(Fault::Unnoticed, "a backup is taken", work).await?;
+    traffic.end().await?;
     ask(&sidecar, "POST", "later", Some(&json!({ "dueTime": "24h", "data": "b" }))).await?;
     let log = run_job(&trial.cluster, "backup")?;
     ensure!(log.contains("kept: /backups/jobs-"), "{log}");
@@ -114,7 +112,7 @@ async fn take_backups(trial: &Trial, file: &Path) -> Result<()> {
 }
 
 async fn jobs_go_on(trial: &Trial) -> Result<()> {
-    let sidecar = trial.deploy(&app()).await?.remove(0);
+    let sidecar = trial.deploy(&JobApp::app("jobs")).await?.remove(0);
     let arrivals = arrivals_after(trial, &sidecar, RECURRING).await?;
     ensure!(!arrivals.contains_key("hourly"), "a finished tick was delivered again");
     for name in ["hourly", "later", "kept-0"] {
@@ -123,20 +121,21 @@ async fn jobs_go_on(trial: &Trial) -> Result<()> {
     Ok(())
 }
 
-async fn lose_and_restore(cluster: &Cluster) -> Result<()> {
+async fn backups_are_restored_before_the_namespace_exists_and_no_finished_tick_comes_again() -> Result<()> {
+    let cluster = &Cluster::current()?;
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("jobs.backup");
     let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
     let claim =
         json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": CLAIM }, "spec": spec });
     create(cluster, &claim.to_string())?;
-    install().await?;
     with_namespace(APPS, async |trial| take_backups(trial, &file).await).await?;
 
     kubectl(cluster, &["delete", "--timeout=2m", SCHEDULER])?;
     kubectl(cluster, &["delete", "--timeout=2m", "pods,persistentvolumeclaims", PODS])?;
     namespace_is_gone(&Access::running().await?, APPS).await?;
-    install().await?;
+    // This creates the scheduler again.
+    compat::change_values(&values()).await?;
     let messages = restore(cluster, &file)?;
     ensure!(messages.contains(", existing: 0\n") && !messages.contains("stored: 0,"), "{messages}");
     let log = run_job(cluster, "restore")?;
@@ -147,16 +146,4 @@ async fn lose_and_restore(cluster: &Cluster) -> Result<()> {
     })
     .await?;
     with_namespace(APPS, jobs_go_on).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "deletes the volumes of the scheduler: run `make test-compat`"]
-async fn backups_are_restored_before_the_namespace_exists_and_no_finished_tick_comes_again() -> Result<()> {
-    let cluster = Cluster::current()?;
-    remove_jobs_and_claim(&cluster)?;
-    let outcome = Box::pin(lose_and_restore(&cluster)).await;
-    if let Err(failure) = &outcome {
-        compat::print_failure(&cluster, failure);
-    }
-    outcome.and(remove_jobs_and_claim(&cluster)).and(compat::restore_values().await)
 }

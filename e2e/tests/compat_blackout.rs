@@ -14,6 +14,10 @@ use e2e::trial::{App, Trial, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 
+e2e::tests! {
+    WHOLE_CONTROL_PLANE => [no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away],
+}
+
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// A workload of the control plane, such as `deployment/dapr-sentry`, and its number of replicas.
@@ -77,23 +81,18 @@ async fn is_named(trial: &Trial, pod: &str) -> Result<()> {
 async fn black_out(open: &Trial, guarded: &Trial) -> Result<()> {
     let (hasty, patient) = (App::new("hasty").replicas(2), App::new("patient"));
     let (cluster, workloads) = (&open.cluster, workloads(&open.cluster)?);
-    let meanwhile = async {
-        stop(cluster, &workloads, &open.access).await?;
-        guarded.refuses_annotated_pods().await?;
-        guarded.keeps_waiting(&patient).await?;
-        starts_without_sidecars(open, &hasty).await
-    };
-    let bare = meanwhile.await;
+    stop(cluster, &workloads, &open.access).await?;
+    guarded.refuses_annotated_pods().await?;
+    guarded.keeps_waiting(&patient).await?;
+    let bare = starts_without_sidecars(open, &hasty).await?;
     start(cluster, &workloads)?;
-    for pod in bare? {
+    for pod in bare {
         wait_for(&format!("{pod} is named"), LIMIT, async || is_named(open, &pod).await.map(Some)).await?;
     }
     guarded.ready(&patient).await?;
     wait_until_ready(&open.access).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "stops the whole control plane: run `make test-compat`"]
 async fn no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away() -> Result<()> {
     with_namespace("blackout", async |open| {
         with_namespace("blackout-guarded", async |guarded| {

@@ -13,12 +13,18 @@ use e2e::compat::{self, SENTRY, bundle};
 use e2e::quickstart::applications::{self, port_of};
 use e2e::trial::objects::component;
 use e2e::trial::{App, Sidecar, Trial, with_namespace};
-use programs::ours::{DEBUG, build_ours};
 use programs::progress::say;
 use rand::distr::{Alphanumeric, SampleString as _};
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
+
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.spoiling() => [check_names_each_fault_and_passes_again_afterwards],
+    WHOLE_CONTROL_PLANE.values(small_store) => [
+        with_other_values_a_full_store_suspended_backups_and_placements_table_are_seen,
+    ],
+    WHOLE_CONTROL_PLANE => [commands_show_what_sidecars_have_loaded_own_and_miss],
+}
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// A certificate that expired on 2 January 2020.
@@ -31,13 +37,9 @@ L1n0jqMrgCyupucbCQ==
 -----END CERTIFICATE-----
 ";
 
-/// `check` looks at the whole cluster, so one test runs at a time.
-static TURN: Mutex<()> = Mutex::const_new(());
-
 /// Runs the plugin as `kubectl` finds it.
 async fn dapr(trial: &Trial, arguments: &[&str]) -> Result<Output> {
-    static FOLDER: OnceCell<std::path::PathBuf> = OnceCell::const_new();
-    let folder = FOLDER.get_or_try_init(async || build_ours(&["cli"], DEBUG)).await?;
+    let folder = programs::ours::programs()?;
     let mut kubectl = Command::new(trial.cluster.kubectl_command(["version"]).get_program());
     kubectl.arg("dapr").args(arguments).arg("--kubeconfig").arg(trial.cluster.kubeconfig()).env("PATH", folder);
     Ok(tokio::process::Command::from(kubectl).output().await?)
@@ -86,7 +88,7 @@ async fn passes(trial: &Trial, id: &str) -> Result<()> {
     .await
 }
 
-/// `row`: its id, status and a part of its message. The fault is mended also if the row does not come.
+/// `row`: its id, status and a part of its message.
 async fn fault(
     trial: &Trial,
     row: [&str; 3],
@@ -95,12 +97,9 @@ async fn fault(
 ) -> Result<()> {
     let [id, status, part] = row;
     passes(trial, id).await?;
-    let named = match cause().await {
-        Ok(()) => shows(trial, id, status, part).await,
-        failed => failed,
-    };
-    let mended = mend().await;
-    named.and(mended)?;
+    cause().await?;
+    shows(trial, id, status, part).await?;
+    mend().await?;
     passes(trial, id).await
 }
 
@@ -186,11 +185,8 @@ async fn faults(trial: &Trial) -> Result<()> {
     without_pods(trial, ["scheduler-quorum", "failed", "no quorum, so jobs wait: 1 of 3"], &majority).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "breaks the control plane: run `make test-compat`"]
 async fn check_names_each_fault_and_passes_again_afterwards() -> Result<()> {
-    let _turn = TURN.lock().await;
-    with_namespace("check-faults", async |trial| Box::pin(faults(trial)).await).await
+    with_namespace("check-faults", faults).await
 }
 
 /// Returns the status of the answer.
@@ -224,20 +220,19 @@ async fn store_faults(trial: &Trial) -> Result<()> {
     fault(trial, ["backup", "warning", "suspended"], async || suspend(true).await, async || suspend(false).await).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "fills the scheduler: run `make test-compat`"]
-async fn with_other_values_a_full_store_suspended_backups_and_placements_table_are_seen() -> Result<()> {
-    let _turn = TURN.lock().await;
+fn small_store() -> Value {
     let backup = json!({ "schedule": "0 0 29 2 *", "existingClaim": "never-used" });
     let scheduler = json!({ "etcdSpaceQuota": "4Mi", "backup": backup });
     let values = json!({ "dapr_scheduler": scheduler, "dapr_placement": { "metadataEnabled": true } });
-    compat::change_values(&json!({ "dapr": values })).await?;
-    let outcome = with_namespace("check-store", async |trial| {
+    json!({ "dapr": values })
+}
+
+async fn with_other_values_a_full_store_suspended_backups_and_placements_table_are_seen() -> Result<()> {
+    with_namespace("check-store", async |trial| {
         Box::pin(store_faults(trial)).await?;
         owners_are_those_of_the_sidecars(trial, "placement").await
     })
-    .await;
-    outcome.and(compat::restore_values().await)
+    .await
 }
 
 /// `source`: who tells the hosts.
@@ -323,9 +318,6 @@ async fn commands(trial: &Trial) -> Result<()> {
     owners_are_those_of_the_sidecars(trial, "sidecars").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a cluster with nodes: run `make test-compat`"]
 async fn commands_show_what_sidecars_have_loaded_own_and_miss() -> Result<()> {
-    let _turn = TURN.lock().await;
-    with_namespace("check-commands", async |trial| Box::pin(commands(trial)).await).await
+    with_namespace("check-commands", commands).await
 }

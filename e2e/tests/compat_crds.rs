@@ -1,5 +1,5 @@
 //! Helm never upgrades CRDs. With those of upstream's 1.17 everything works but what they lack, and that works soon after
-//! they were upgraded. `make test-compat` runs this test.
+//! they were upgraded.
 
 use std::time::Duration;
 
@@ -11,6 +11,10 @@ use e2e::trial::{App, Sidecar, Trial, with_namespace};
 use programs::ours::chart_folder;
 use programs::upstream::V1_17;
 use serde_json::json;
+
+e2e::tests! {
+    WHOLE_CONTROL_PLANE => [only_what_older_crds_lack_has_to_wait_for_newer_ones],
+}
 
 /// Kinds that 1.17 does not have.
 const NEW_KINDS: [&str; 2] = ["mcpservers.dapr.io", "workflowaccesspolicies.dapr.io"];
@@ -37,13 +41,10 @@ async fn works_with_older_crds(trial: &Trial) -> Result<Sidecar> {
     Ok(sidecar)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "replaces the CRDs and restarts the operator: run `make test-compat`"]
 async fn only_what_older_crds_lack_has_to_wait_for_newer_ones() -> Result<()> {
     with_namespace("older-crds", async |trial| {
-        let outcome = works_with_older_crds(trial).await;
+        let sidecar = works_with_older_crds(trial).await.context("with the CRDs of 1.17")?;
         apply_crds(trial, &chart_folder().join("crds").display().to_string())?;
-        let sidecar = outcome.context("with the CRDs of 1.17")?;
         let transport = json!({ "url": "http://127.0.0.1:9/tools" });
         let spec = json!({ "ignoreErrors": true, "endpoint": { "streamableHTTP": transport } });
         trial.apply_dapr("MCPServer", "tools", json!({ "spec": spec })).await?;

@@ -1,54 +1,20 @@
-//! Deletes each pod of the control plane in turn while applications make calls. `watch_disruption` does so with one pod
-//! of each service, and observes the calls for a shorter time.
-//!
-//! The file has one test, because no other test may run meanwhile.
-
-use std::time::Duration;
+//! Deletes each pod of the control plane in turn while applications make calls and get jobs.
 
 use anyhow::{Result, ensure};
 use cluster::access::Access;
-use cluster::{control_plane, wait_for};
+use e2e::compat::app_group::RELEASES;
 use e2e::compat::bundle::Bundle;
-use e2e::disruption::Disruption;
+use e2e::compat::replicas::replace_in_each_service;
 use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
-use e2e::quickstart::load::Load;
-use e2e::trial::Sidecar;
+use e2e::traffic::Traffic;
+use e2e::traffic::jobs::JobApp;
+use e2e::trial::with_namespace;
+use e2e::trial::{Sidecar, Watched};
+use futures::future::try_join_all;
 use serde_json::Value;
-use tokio::time::sleep;
 
-/// How long the calls are observed after the last deletion. After the others they are observed during the next one.
-const OBSERVED: Duration = Duration::from_secs(30);
-/// daprd waits up to a minute between attempts to reconnect to the operator.
-const RECONNECT_LIMIT: Duration = Duration::from_mins(2);
-const REMINDER_LIMIT: Duration = Duration::from_secs(30);
-
-/// Sum of the sidecars' streams in all replicas of the operator.
-async fn operator_streams(access: &Access) -> Result<f64> {
-    let metrics = control_plane::scrape(access, "dapr-operator").await?;
-    Ok(metrics.sum("dapr_operator_streams").unwrap_or(0.0))
-}
-
-/// Number of streams that the applications' sidecars should have: in 1.18 one for each kind. The current number may
-/// include streams of other tests.
-async fn streams_of_applications(access: &Access) -> Result<f64> {
-    let mut streams = 0.0;
-    for (app, _) in APPLICATIONS {
-        for _pod in access.pod_names(NAMESPACE, app).await? {
-            streams += 7.0;
-        }
-    }
-    Ok(streams)
-}
-
-/// Waits until the operator has as many streams as are due. An earlier test or a deletion may have ended some.
-async fn operator_has_its_streams(access: &Access) -> Result<()> {
-    let due = streams_of_applications(access).await?;
-    wait_for("all sidecars are connected to the operator", RECONNECT_LIMIT, async || {
-        let now = operator_streams(access).await?;
-        ensure!(now >= due, "it has {now} streams, {due} are due");
-        Ok(Some(()))
-    })
-    .await
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed() => [no_call_fails_while_each_control_plane_pod_is_deleted_in_turn],
 }
 
 /// Checks that every sidecar is connected to placement.
@@ -63,32 +29,19 @@ async fn sidecars_are_connected(access: &Access) -> Result<()> {
     Ok(())
 }
 
-/// Checks the reminder that was registered before all restarts.
-async fn reminders_still_fire(load: &Load) -> Result<()> {
-    load.wait_for_reminder(REMINDER_LIMIT).await?;
-    load.stop_reminder().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "deletes each pod of the control plane: run `make test-compat`"]
 async fn no_call_fails_while_each_control_plane_pod_is_deleted_in_turn() -> Result<()> {
-    let access = Access::running().await?;
-    let load = Load::of(access.clone()).await?;
-    let bundle = Bundle::read(&access).await?;
-    operator_has_its_streams(&access).await?;
-    load.start_reminder().await?;
-    let mut disruption = Disruption::begin(&access).await?;
-    for service in control_plane::SERVICES {
-        for pod in access.pod_names(control_plane::NAMESPACE, service.app).await? {
-            disruption.delete(service.app, &pod).await?;
-            load.print().await?;
-        }
-    }
-    sleep(OBSERVED).await;
-    disruption.end().await?;
-
-    assert_eq!(Bundle::read(&access).await?.ca(), bundle.ca(), "the CA changed");
-    sidecars_are_connected(&access).await?;
-    operator_has_its_streams(&access).await?;
-    reminders_still_fire(&load).await
+    with_namespace("each-pod", async |trial| {
+        let access = &trial.access;
+        let apps = try_join_all(RELEASES.map(|release| JobApp::with_actors(trial, release))).await?;
+        // daprd 1.18 has a stream to the operator for each of seven kinds.
+        let watched = Watched::from_now(apps.last().map(|app| app.sidecar.clone()), 7).await?;
+        let (bundle, connected) = (Bundle::read(access).await?, watched.reconnections().await?);
+        let mut traffic = Traffic::begin(trial, apps).await?;
+        replace_in_each_service(access, &mut traffic, usize::MAX).await?;
+        traffic.end().await?;
+        assert_eq!(Bundle::read(access).await?.ca(), bundle.ca(), "the CA changed");
+        sidecars_are_connected(access).await?;
+        watched.reconnect(&connected).await
+    })
+    .await
 }

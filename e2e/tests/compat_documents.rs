@@ -1,25 +1,22 @@
-//! What the documentation tells a user to type is typed, and prints what the page shows. `make test-compat` runs this
-//! test, because it removes the control plane and installs it anew.
+//! What the documentation tells a user to type is typed, and prints what the page shows.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster::access::Access;
-use cluster::helm::NAMESPACE as SYSTEM;
-use cluster::loaded_images::IMAGES_FILE;
 use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::Bundle;
-use e2e::compat::pages::{INSTALL, INSTALLED, README, RELEASE, SECURITY};
+use e2e::compat::pages::{INSTALL, INSTALLED, README, RELEASE, SECURITY, steps};
 use e2e::compat::terminal::{Terminal, remove_control_plane};
-use e2e::compat::{change_control_plane, ours};
-use e2e::quickstart::applications::{NAMESPACE, create_probe_pod, deploy_applications};
+use e2e::quickstart::applications::create_probe_pod;
 use e2e::trial::{Trial, with_namespace};
 use programs::ours::workspace;
-use release::image_archives::{Images, write_images};
 use serde_json::json;
-use tokio::sync::Mutex;
+
+e2e::tests! {
+    EMPTY_CLUSTER.with(&[ShellTools]) => [documented_commands_print_what_the_documentation_shows],
+}
 
 /// The user's files in the documentation.
 const FILES: [(&str, &str); 2] = [
@@ -57,9 +54,6 @@ done
 const RESTORED: Duration = Duration::from_secs(30);
 /// Time limit for the API server to reach a new injector.
 const INJECTED: Duration = Duration::from_secs(30);
-
-/// One test removes the control plane whose images the other one compares.
-static TURN: Mutex<()> = Mutex::const_new(());
 
 /// Opens a shell in the folder of a release, which also has the user's files and the sources of the chart.
 fn open(cluster: &Cluster) -> Result<Terminal> {
@@ -100,7 +94,6 @@ async fn remove_key_from_helm(terminal: &Terminal, access: &Access) -> Result<()
 
 async fn follow_the_documentation(trial: &Trial) -> Result<()> {
     let (terminal, access) = (open(&trial.cluster)?, &trial.access);
-    remove_control_plane(&trial.cluster)?;
     install(&terminal, access).await?;
     remove_key_from_helm(&terminal, access).await?;
     // One of the commands rewrites the short forms of Subscriptions.
@@ -116,43 +109,8 @@ async fn follow_the_documentation(trial: &Trial) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "installs the control plane three times: run `make test-compat`"]
 async fn documented_commands_print_what_the_documentation_shows() -> Result<()> {
-    let _turn = TURN.lock().await;
-    with_namespace("shop", async |trial| {
-        let cluster = &trial.cluster;
-        // The sidecars of the samples trust only the certificate authority that is removed.
-        cluster.kubectl(&["delete", "deployments", "--all", "--namespace", NAMESPACE])?;
-        let outcome = follow_the_documentation(trial).await;
-        // A fresh installation gives placement the volume claims that later tests expect.
-        remove_control_plane(cluster)?;
-        change_control_plane(ours()).await?;
-        deploy_applications(&trial.access, None).await?;
-        outcome
-    })
-    .await
-}
-
-/// `make test-compat` builds the services as for a release.
-#[test]
-#[ignore = "needs services as released: run `make test-compat`"]
-fn the_cluster_has_the_images_that_users_build() -> Result<()> {
-    let _turn = TURN.blocking_lock();
-    let folder = tempfile::tempdir()?;
-    let built =
-        write_images(&Images { registry: "localhost/dapr".parse().unwrap(), folder: folder.path().to_owned() })?;
-    let cluster = Cluster::current()?;
-    let imported: BTreeMap<String, String> =
-        cluster.state().load(IMAGES_FILE)?.context("the cluster has no images of its own")?;
-    // An image that no pod runs may be of an earlier build.
-    let images = "jsonpath={.items[*].spec.containers[*].image}";
-    let running = cluster.kubectl(&["get", "pods", "--namespace", SYSTEM, "--output", images])?;
-    let ours: BTreeSet<&str> = running.split_whitespace().filter(|name| built.contains_key(*name)).collect();
-    ensure!(!ours.is_empty(), "the pods run none of {built:?}, but {running}");
-    for name in ours {
-        let (digest, here) = (&built[name], imported.get(name));
-        ensure!(here == Some(digest), "{name} is {digest}, but the cluster has {here:?}");
-    }
-    Ok(())
+    let all = INSTALLED.iter().map(|page| steps(page)).collect::<Result<Vec<_>>>()?;
+    ensure!(all.iter().flatten().any(|step| step.shown.is_some()), "no page shows an output");
+    with_namespace("shop", follow_the_documentation).await
 }

@@ -1,5 +1,5 @@
 //! Several writers change the objects of the chart: a GitOps controller, which applies the rendered chart repeatedly,
-//! Helm 4, which uses server-side apply, and the services. `make test-compat` runs these tests.
+//! Helm 4, which uses server-side apply, and the services.
 
 use anyhow::{Result, ensure};
 use cluster::Cluster;
@@ -10,6 +10,10 @@ use programs::command::output;
 use programs::conda::HELM_4;
 use programs::ours::chart_folder;
 use serde_json::json;
+
+e2e::tests! {
+    NEW_INSTALLATION.with(&[Helm4]) => [the_chart_and_its_crds_are_applied_by_anybody_without_harm],
+}
 
 /// Applies a Resiliency with a target that has neither `inbound` nor `outbound`. The API server drops policies beside
 /// them.
@@ -48,8 +52,6 @@ fn take_over_crds(cluster: &Cluster) -> Result<()> {
 }
 
 /// One test, because Helm 4 must find what Helm 3 installed.
-#[test]
-#[ignore = "needs the control plane as the acceptance values have it: run `make test-compat`"]
 fn the_chart_and_its_crds_are_applied_by_anybody_without_harm() -> Result<()> {
     let cluster = Cluster::current()?;
     applying_again_changes_nothing(&cluster)?;

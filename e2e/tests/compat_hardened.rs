@@ -1,32 +1,41 @@
 //! The control plane runs in a namespace that enforces the Pod Security level `restricted`, and serves applications:
 //! with default values and user ids as on OpenShift, with hardened values, and with rights in chosen namespaces only.
-//! `make test-compat` runs this test, because it replaces every pod of the control plane several times.
+//! The nodes enforce the NetworkPolicies of the hardened values.
 
 use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, Result, ensure};
 use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT};
 use cluster::{Cluster, control_plane};
-use e2e::compat::{SENTRY, control_plane_is_rolled_out, print_failure, restart, restore_values};
+use e2e::compat::replicas::{PLACEMENT, SCHEDULER};
+use e2e::compat::{SENTRY, control_plane_is_rolled_out, restart};
 use e2e::quickstart::applications::NAMESPACE;
+use e2e::quickstart::test_blocks;
 use e2e::trial::objects::{shared_secret, store_with_prefix_from_secret};
+use e2e::trial::script::script;
 use e2e::trial::{App, Trial, with_namespace};
 use programs::command::output;
 use programs::ours::chart_folder;
 use serde_json::{Value, json};
+
+e2e::tests! {
+    NEW_INSTALLATION.chart_defaults().values(values).with(&[PolicyController]) => [
+        both_profiles_work_where_the_level_restricted_is_enforced,
+    ],
+}
 
 const TRIAL: &str = "compat-hardened";
 /// From the range that OpenShift gives to a namespace.
 const RANDOM_ID: u32 = 1_000_730_000;
 const LEVEL: &str = "pod-security.kubernetes.io/enforce";
 
-fn enforce(cluster: &Cluster, namespace: &str, level: &str) -> Result<()> {
-    cluster.kubectl(&["label", "namespace", namespace, "--overwrite", &format!("{LEVEL}{level}")]).map(drop)
+fn enforce(cluster: &Cluster, namespace: &str) -> Result<()> {
+    cluster.kubectl(&["label", "namespace", namespace, "--overwrite", &format!("{LEVEL}=restricted")]).map(drop)
 }
 
-/// Does to all pods what OpenShift does to those that name no ids. `null` undoes it.
-fn assign_ids(cluster: &Cluster, user: &Value, group: &Value) -> Result<()> {
-    let ids = json!({ "runAsUser": user, "runAsGroup": group, "fsGroup": user });
+/// Does to all pods what OpenShift does to those that name no ids.
+fn assign_ids(cluster: &Cluster) -> Result<()> {
+    let ids = json!({ "runAsUser": RANDOM_ID, "runAsGroup": 0, "fsGroup": RANDOM_ID });
     let patch = json!({ "spec": { "template": { "spec": { "securityContext": ids } } } }).to_string();
     for workload in cluster.kubectl(&["get", "deploy,statefulset", "--namespace", SYSTEM, "--output=name"])?.lines() {
         cluster.kubectl(&["patch", workload, "--namespace", SYSTEM, "--patch", &patch])?;
@@ -35,10 +44,10 @@ fn assign_ids(cluster: &Cluster, user: &Value, group: &Value) -> Result<()> {
 }
 
 /// Adds values to those of the release.
-fn upgrade(cluster: &Cluster, values: &str, wait: &[&str]) -> Result<()> {
+fn upgrade(cluster: &Cluster, values: &str) -> Result<()> {
     let mut helm = cluster.helm();
     helm.args(["upgrade", RELEASE]).arg(chart_folder()).args(["--namespace", SYSTEM]);
-    helm.args(["--reuse-values", "--set", values]).args(wait);
+    helm.args(["--reuse-values", "--set", values]).args(WAIT);
     output(&mut helm).map(drop)
 }
 
@@ -56,45 +65,63 @@ async fn serves(trial: &Trial, id: &str) -> Result<()> {
     sidecars[0].keeps_state("store").await
 }
 
+fn values() -> Value {
+    json!({
+        "dapr_placement": { "replicas": 3, "fsGroup": null },
+        "dapr_scheduler": { "securityContext": { "fsGroup": null } },
+    })
+}
+
+/// Tries the ports of placement and the scheduler for sidecars and for Raft from a new pod.
+async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
+    let mut attempts = Vec::new();
+    for (app, ports) in [(PLACEMENT, [50005, 8201]), (SCHEDULER, [50006, 2380])] {
+        let address = trial.access.pods(SYSTEM, app).await?.pop().and_then(|pod| pod.status?.pod_ip);
+        let address = address.with_context(|| format!("{app} has no address"))?;
+        let connect =
+            |port| format!("read -t 3 < <(exec 2>&- 3<>/dev/tcp/{address}/{port} && echo) && printf '{port} '");
+        attempts.extend(ports.map(connect));
+    }
+    trial.load_script_image()?;
+    let spec =
+        json!({ "restartPolicy": "Never", "containers": [script("connect", &(attempts.join("\n") + "\necho"))] });
+    trial.apply(json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name }, "spec": spec })).await?;
+    let kubectl = |arguments: &[&str]| trial.cluster.kubectl(&[&["--namespace", TRIAL], arguments].concat());
+    kubectl(&["wait", "pod", name, "--for=jsonpath={.status.phase}=Succeeded", "--timeout=1m"])?;
+    let reached = kubectl(&["logs", name])?;
+    ensure!(reached.trim() == open, "{name} the policies, a pod reaches {reached:?} instead of {open:?}");
+    Ok(())
+}
+
 async fn both_profiles_work(trial: &Trial) -> Result<()> {
     let cluster = &trial.cluster;
     trial.apply(shared_secret("one")).await?;
     trial.apply_dapr("Component", "store", store_with_prefix_from_secret(trial)?).await?;
-    enforce(cluster, SYSTEM, "=restricted")?;
-    upgrade(cluster, "dapr_placement.fsGroup=null,dapr_scheduler.securityContext.fsGroup=null", &[])?;
-    assign_ids(cluster, &json!(RANDOM_ID), &json!(0))?;
+    enforce(cluster, SYSTEM)?;
+    assign_ids(cluster)?;
     control_plane_is_rolled_out(cluster)?;
     for pod in control_plane::pods(&trial.access).await? {
         let user = std::fs::metadata(pod.process.with_context(|| format!("{} has no process", pod.name))?)?.uid();
         ensure!(user == RANDOM_ID && pod.restarts == 0, "{} runs as {user}, after {} restarts", pod.name, pod.restarts);
     }
     serves(trial, "default").await.context("with default values")?;
+    reaches(trial, "before", "50005 8201 50006 2380").await?;
 
     // Namespaces of other tests may still exist.
     let allowed = "global.allowDisruptiveUpgrade=true";
     let namespaces = format!("{{{NAMESPACE},{TRIAL}}}");
-    upgrade(cluster, &format!("global.hardened=true,dapr_operator.secretNamespaces={namespaces},{allowed}"), &WAIT)?;
-    enforce(cluster, TRIAL, "=restricted")?;
+    upgrade(cluster, &format!("global.hardened=true,dapr_operator.secretNamespaces={namespaces},{allowed}"))?;
+    reaches(trial, "after", "50005 50006").await?;
+    ensure!(test_blocks(&trial.access).await?, "a building block failed with NetworkPolicies");
+    enforce(cluster, TRIAL)?;
     serves(trial, "restricted").await.context("with hardened values")?;
 
-    upgrade(cluster, &format!("global.rbac.namespaces={namespaces}"), &WAIT)?;
+    upgrade(cluster, &format!("global.rbac.namespaces={namespaces}"))?;
     // The chart changes only the roles of sentry, and running watches keep their rights.
     restart(cluster, SENTRY)?;
     serves(trial, "namespaced").await.context("with rights in chosen namespaces")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "replaces every pod of the control plane several times: run `make test-compat`"]
 async fn both_profiles_work_where_the_level_restricted_is_enforced() -> Result<()> {
-    with_namespace(TRIAL, async |trial| {
-        let outcome = both_profiles_work(trial).await;
-        if let Err(failure) = &outcome {
-            print_failure(&trial.cluster, failure);
-        }
-        enforce(&trial.cluster, SYSTEM, "-")?;
-        assign_ids(&trial.cluster, &Value::Null, &Value::Null)?;
-        restore_values().await?;
-        outcome
-    })
-    .await
+    with_namespace(TRIAL, both_profiles_work).await
 }

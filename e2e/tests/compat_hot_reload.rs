@@ -10,14 +10,31 @@ use cluster::process::{Identity, Suspended};
 use cluster::{control_plane, wait_for, wait_until};
 use e2e::compat::{restart_operator, scale_operator};
 use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
-use e2e::quickstart::load::Load;
+use e2e::traffic::Traffic;
+use e2e::traffic::bounds::Fault;
 use e2e::trial::objects::{self, component, shared_secret, store_with_prefix_from_secret, subscription};
 use e2e::trial::{App, Sidecar, Trial, Watched, holds_for, with_namespace};
 use futures::future::try_join_all;
 use programs::progress::say;
 use serde_json::{Value, json};
-use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until};
+
+e2e::tests! {
+    OWN_NAMESPACE => [
+        components_subscriptions_mcp_servers_and_policies_apply_without_a_reload,
+        configurations_endpoints_and_resiliencies_reload_once_for_a_change_and_never_for_a_label,
+        a_component_comes_and_goes_with_its_scopes,
+        a_rotated_secret_reaches_its_components_and_reloads_nobody,
+    ],
+    WHOLE_CONTROL_PLANE => [
+        changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_they_concern,
+        no_sidecar_reloads_when_the_operator_is_suspended_for_a_minute,
+        no_sidecar_reloads_when_the_api_server_is_suspended_for_a_minute,
+        changes_behind_an_expired_version_arrive_and_reload_nobody,
+        a_missing_secret_delays_no_other_change_after_a_restart_of_the_operator,
+    ],
+    WHOLE_CONTROL_PLANE.timed() => [a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidecar],
+}
 
 /// Time limit for a change to reach a sidecar with open streams.
 const ARRIVES: Duration = Duration::from_secs(20);
@@ -29,11 +46,7 @@ const ABSENCE: Duration = Duration::from_mins(1);
 const API_SERVER_READY: Duration = Duration::from_mins(1);
 /// daprd 1.18 opens one stream for each kind.
 const STREAMS: usize = 7;
-const RATE: u32 = 20;
 const OPERATORS: usize = 2;
-
-/// A test that stops the operator or the API server runs alone.
-static TURN: RwLock<()> = RwLock::const_new(());
 
 fn mcp_server(path: &str) -> Value {
     let transport = json!({ "url": format!("http://127.0.0.1:9/{path}") });
@@ -162,10 +175,7 @@ async fn applies_while_it_runs(trial: &Trial, sidecar: &Sidecar, applied: Applie
     sidecar.is_undisturbed().await.with_context(|| format!("after changes of a {kind}"))
 }
 
-#[tokio::test]
-#[ignore = "long: run `make test-compat`"]
 async fn components_subscriptions_mcp_servers_and_policies_apply_without_a_reload() -> Result<()> {
-    let _turn = TURN.read().await;
     with_namespace("hot-applied", async |trial| {
         trial.apply_dapr("Component", "bus", component("pubsub.in-memory", json!([]))).await?;
         let actors = json!([{ "name": "actorStateStore", "value": "true" }]);
@@ -185,10 +195,7 @@ fn label(trial: &Trial, kind: &str, name: &str, value: &str) -> Result<()> {
     trial.cluster.kubectl(&["label", "--overwrite", "-n", trial.namespace, kind, name, &label]).map(drop)
 }
 
-#[tokio::test]
-#[ignore = "long: run `make test-compat`"]
 async fn configurations_endpoints_and_resiliencies_reload_once_for_a_change_and_never_for_a_label() -> Result<()> {
-    let _turn = TURN.read().await;
     with_namespace("hot-reloaded", async |trial| {
         prepare_reloading_kinds(trial).await?;
         let app = App::new("watcher").configured("settings");
@@ -216,10 +223,7 @@ async fn configurations_endpoints_and_resiliencies_reload_once_for_a_change_and_
     .await
 }
 
-#[tokio::test]
-#[ignore = "long: run `make test-compat`"]
 async fn a_component_comes_and_goes_with_its_scopes() -> Result<()> {
-    let _turn = TURN.read().await;
     with_namespace("hot-scopes", async |trial| {
         let first = trial.deploy(&App::new("first")).await?.remove(0);
         let second = trial.deploy(&App::new("second")).await?.remove(0);
@@ -254,10 +258,7 @@ async fn a_component_comes_and_goes_with_its_scopes() -> Result<()> {
     .await
 }
 
-#[tokio::test]
-#[ignore = "long: run `make test-compat`"]
 async fn a_rotated_secret_reaches_its_components_and_reloads_nobody() -> Result<()> {
-    let _turn = TURN.read().await;
     with_namespace("hot-rotated", async |trial| {
         prepare_reloading_kinds(trial).await?;
         trial.apply_dapr("Component", "rotating", store_with_prefix_from_secret(trial)?).await?;
@@ -292,39 +293,36 @@ async fn with_applications(access: &Access, sidecars: Vec<Sidecar>) -> Result<Wa
     Watched::from_now(all, STREAMS).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts the operator under load: run `make test-compat`"]
+/// The second operator starts with objects that it cannot read.
 async fn a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidecar() -> Result<()> {
-    let _turn = TURN.write().await;
     with_namespace("hot-restart", async |trial| {
         prepare_reloading_kinds(trial).await?;
-        let plain = json!({ "spec": { "tracing": { "samplingRate": "0" } } });
-        trial.apply_dapr("Configuration", "plain", plain).await?;
-        let apps = [App::new("watcher").configured("settings"), App::new("plain").configured("plain")];
-        let watchers = try_join_all(apps.iter().map(|app| trial.deploy(app))).await?.concat();
+        // `plain` has no references, so the operator may send it again to a sidecar that it does not know.
+        trial.apply_dapr("Configuration", "plain", objects::configuration("10s")).await?;
+        let (app, plain) = (App::new("watcher").configured("settings"), App::new("plain").configured("plain"));
+        let watchers = try_join_all([&app, &plain].map(|app| trial.deploy(app))).await?.concat();
         let all = with_applications(&trial.access, watchers).await?;
-        let load = Load::of(trial.access.clone()).await?;
-        load.start_without_failures(RATE).await?;
-        for _ in 0..2 {
+        let mut traffic = Traffic::of_default_sidecar(trial).await?;
+        let restart = async || {
             let before = all.reconnections().await?;
             restart_operator(&trial.cluster)?;
             all.reconnect(&before).await?;
-            holds_for(WATCHED, async || all.are_undisturbed().await).await?;
-        }
-        load.stop().await?;
-        for (kind, tally) in load.tallies().await? {
-            say(format!("{kind}: {} calls, {} failed", tally.calls, tally.failed));
-            tally.check(&kind, u64::from(RATE) * WATCHED.as_secs(), &[])?;
-        }
-        Ok(())
+            holds_for(WATCHED, async || all.are_undisturbed().await).await
+        };
+        traffic.cause(Fault::Unnoticed, "the operator restarts", restart()).await?;
+        let mut unreadable = configuration("0");
+        unreadable["spec"]["tracing"]["otel"]["timeout"] = "10".into();
+        trial.apply_dapr("Configuration", "settings", unreadable).await?;
+        trial.apply_dapr("Configuration", "plain", objects::configuration("10")).await?;
+        traffic.cause(Fault::Unnoticed, "it restarts with unreadable objects", restart()).await?;
+        traffic.end().await?;
+        trial.deploy(&app.replicas(2)).await.context("a new pod of the application")?;
+        all.are_undisturbed().await
     })
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes the operator away: run `make test-compat`"]
 async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_they_concern() -> Result<()> {
-    let _turn = TURN.write().await;
     with_namespace("hot-away", async |trial| {
         prepare_reloading_kinds(trial).await?;
         trial.apply_dapr("Component", "old", component("state.in-memory", json!([]))).await?;
@@ -398,41 +396,35 @@ async fn recovers_from(trial: &Trial, processes: Vec<Identity>, name: &str) -> R
     holds_for(WATCHED, async || all.are_undisturbed().await).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "stops the operator for a minute: run `make test-compat`"]
 async fn no_sidecar_reloads_when_the_operator_is_suspended_for_a_minute() -> Result<()> {
-    let _turn = TURN.write().await;
     with_namespace("hot-stopped", async |trial| {
-        let outcome = recovers_from(trial, processes_of_the_operator(trial).await?, "the operator").await;
-        // The kubelet may have restarted the containers, and later tests fail if a container was restarted.
-        restart_operator(&trial.cluster)?;
-        outcome
+        recovers_from(trial, processes_of_the_operator(trial).await?, "the operator").await
     })
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "stops the API server for a minute: run `make test-compat`"]
 async fn no_sidecar_reloads_when_the_api_server_is_suspended_for_a_minute() -> Result<()> {
-    let _turn = TURN.write().await;
     with_namespace("hot-outage", async |trial| {
         recovers_from(trial, trial.cluster.api_server_processes()?, "the API server").await
     })
     .await
 }
 
+async fn lists_of_components(trial: &Trial) -> Result<f64> {
+    let metrics = control_plane::scrape(&trial.access, "dapr-operator").await?;
+    metrics.sum(r#"dapr_operator_lists_total{kind="Component"}"#).context("the operator counts no lists")
+}
+
 /// A restarted API server does not know older resource versions and answers with code 410. The operator is suspended
 /// during the changes, so it gets them only from its next list.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts the API server: run `make test-compat`"]
 async fn changes_behind_an_expired_version_arrive_and_reload_nobody() -> Result<()> {
-    let _turn = TURN.write().await;
     with_namespace("hot-expired", async |trial| {
         prepare_reloading_kinds(trial).await?;
         trial.apply_dapr("Component", "old", component("state.in-memory", json!([]))).await?;
         let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
         let all = with_applications(&trial.access, vec![watcher.clone()]).await?;
-        let suspended = Suspended::suspend(processes_of_the_operator(trial).await?);
+        let (operators, lists) = (processes_of_the_operator(trial).await?, lists_of_components(trial).await?);
+        let suspended = Suspended::suspend(operators.clone());
         // The kubelet starts it again.
         trial.cluster.api_server_processes()?.iter().try_for_each(Identity::kill)?;
         ensure!(wait_until(API_SERVER_READY, || trial.cluster.admin().is_ready()), "the API server does not return");
@@ -444,41 +436,15 @@ async fn changes_behind_an_expired_version_arrive_and_reload_nobody() -> Result<
             watcher.lacks("components", "old").await.map(Some)
         })
         .await?;
+        ensure!(operators.iter().all(Identity::is_alive), "the operator was restarted, so it had no old version");
+        ensure!(lists_of_components(trial).await? > lists, "the operator did not list, so its watch had not expired");
         holds_for(WATCHED, async || all.are_undisturbed().await).await
     })
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts the operator: run `make test-compat`"]
-async fn no_sidecar_reloads_when_the_operator_restarts_with_an_unreadable_object() -> Result<()> {
-    let _turn = TURN.write().await;
-    with_namespace("hot-unreadable", async |trial| {
-        prepare_reloading_kinds(trial).await?;
-        // `plain` has no references, so the operator may send it again to a sidecar that it does not know.
-        trial.apply_dapr("Configuration", "plain", objects::configuration("10s")).await?;
-        let (app, plain) = (App::new("watcher").configured("settings"), App::new("plain").configured("plain"));
-        let watchers = try_join_all([&app, &plain].map(|app| trial.deploy(app))).await?.concat();
-        let mut unreadable = configuration("0");
-        unreadable["spec"]["tracing"]["otel"]["timeout"] = "10".into();
-        trial.apply_dapr("Configuration", "settings", unreadable).await?;
-        trial.apply_dapr("Configuration", "plain", objects::configuration("10")).await?;
-        let all = Watched::from_now(watchers, STREAMS).await?;
-        let before = all.reconnections().await?;
-        restart_operator(&trial.cluster)?;
-        all.reconnect(&before).await?;
-        holds_for(WATCHED, async || all.are_undisturbed().await).await?;
-        trial.deploy(&app.replicas(2)).await.context("a new pod of the application")?;
-        all.are_undisturbed().await
-    })
-    .await
-}
-
 /// The new operator does not know the value that the sidecar has, so it cannot answer the sidecar's polls.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts the operator: run `make test-compat`"]
 async fn a_missing_secret_delays_no_other_change_after_a_restart_of_the_operator() -> Result<()> {
-    let _turn = TURN.write().await;
     with_namespace("hot-missing", async |trial| {
         trial.apply(shared_secret("one")).await?;
         trial.apply_dapr("Component", "kept", store_with_prefix_from_secret(trial)?).await?;

@@ -11,6 +11,10 @@ use e2e::trial::{Sidecar, Trial, Watched, holds_for, on_older_releases, with_nam
 use futures::future::try_join_all;
 use serde_json::json;
 
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]) => [older_sidecars_apply_every_change_and_replace_only_changed_resources],
+}
+
 /// Time limit for a change to reach a sidecar with open streams.
 const ARRIVES: Duration = Duration::from_secs(20);
 /// A sidecar lists and compares its resources within a second after it has reopened its streams.
@@ -125,8 +129,6 @@ async fn a_restart_of_the_operator_replaces_nothing(trial: &Trial, sidecars: &[S
     all_have("a change after the restart", sidecars, async |sidecar| sidecar.keeps_state("later").await).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd 1.17 and 1.16, minutes to build: run `make test-compat`"]
 async fn older_sidecars_apply_every_change_and_replace_only_changed_resources() -> Result<()> {
     with_namespace("hot-older", async |trial| {
         trial.apply(shared_secret("one")).await?;

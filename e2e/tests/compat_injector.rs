@@ -1,20 +1,22 @@
-//! Values of the chart for the injector change real pods. The test is long, because it upgrades the chart twice.
+//! Values of the chart for the injector change real pods.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster::access::{Access, Answer};
 use cluster::control_plane::NAMESPACE;
-use cluster::manifests::apply;
 use cluster::pods::has_sidecar;
 use cluster::wait_for;
-use e2e::compat;
 use e2e::quickstart::applications::probe_pod;
 use e2e::trial::script::{CALL_SIDECAR, script};
 use e2e::trial::{App, Trial, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use serde_json::{Value, json};
+
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.values(values) => [values_for_sidecars_take_effect_in_real_pods],
+}
 
 const INJECTOR: &str = "app=dapr-sidecar-injector";
 /// A pod that stops answers for up to 20 s.
@@ -72,9 +74,7 @@ async fn a_workload_whose_pods_would_lack_a_sidecar_is_refused(trial: &Trial) ->
 
 /// The pod's own container meets the Pod Security level, so only the sidecar can violate it.
 async fn sidecars_meet_the_restricted_level(trial: &Trial) -> Result<()> {
-    let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
-    let metadata = json!({ "name": trial.namespace, "labels": labels });
-    apply(&trial.access, json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata })).await?;
+    trial.cluster.kubectl(&["label", "namespace", trial.namespace, "pod-security.kubernetes.io/enforce=restricted"])?;
     let mut pod = probe_pod("restricted");
     wait_for("the level is enforced", TAKES_EFFECT, async || {
         let answer = trial.dry_run(&pod).await?;
@@ -90,7 +90,7 @@ async fn sidecars_meet_the_restricted_level(trial: &Trial) -> Result<()> {
     Ok(())
 }
 
-async fn the_values_take_effect() -> Result<()> {
+async fn values_for_sidecars_take_effect_in_real_pods() -> Result<()> {
     only_new_ones_are_left(&Access::running().await?).await?;
     with_namespace("first", async |trial| {
         an_init_container_can_call_the_sidecar(trial).await?;
@@ -99,16 +99,4 @@ async fn the_values_take_effect() -> Result<()> {
     })
     .await?;
     with_namespace("restricted", async |trial| sidecars_meet_the_restricted_level(trial).await).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "upgrades the chart twice: run `make test-compat`"]
-async fn values_for_sidecars_take_effect_in_real_pods() -> Result<()> {
-    let changed = async {
-        compat::change_values(&values()).await?;
-        the_values_take_effect().await
-    };
-    let outcome = changed.await;
-    compat::restore_values().await?;
-    outcome
 }

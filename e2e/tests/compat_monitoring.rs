@@ -1,7 +1,6 @@
 //! A real Prometheus scrapes the cluster as the chart's PodMonitors say, and evaluates its alerts and dashboards.
 //!
-//! Prometheus runs on this machine, and reaches the pods through the API server. The file has one test, because no
-//! other test may run meanwhile.
+//! Prometheus runs on this machine, and reaches the pods through the API server.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -15,7 +14,7 @@ use cluster::helm::{RELEASE, acceptance_values};
 use cluster::{Cluster, control_plane, http, wait_for};
 use e2e::compat::restart_applications;
 use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
-use e2e::quickstart::load::Load;
+use e2e::traffic::calls::Caller;
 use programs::cache::Cache;
 use programs::command::output;
 use programs::conda::PROMETHEUS;
@@ -26,14 +25,18 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::process::Process;
 
+e2e::tests! {
+    NEW_INSTALLATION.with(&[PrometheusServer]) => [
+        dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar,
+    ],
+}
+
 const LIMIT: Duration = Duration::from_secs(90);
 const VALUES: &str = r#"global.prometheus={"podMonitor":{"enabled":true},"dashboards":{"enabled":true},
     "alerts":{"enabled":true,"runbookBaseUrl":"https://git.example/dapr"}}"#;
 /// Has a series for each such pod, so a healthy cluster has only its description.
 const WITHOUT_SERIES: &str = "dapr_operator_pods_without_sidecar";
 
-#[tokio::test]
-#[ignore = "takes two minutes: run `make test-compat`"]
 async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar() -> Result<()> {
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
     let objects = monitoring_objects(&cluster)?;
@@ -43,7 +46,7 @@ async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar()
 
     // New pods give the injector, sentry and placement something to do.
     restart_applications(&access, &cluster).await?;
-    let load = Load::of(access).await?;
+    let load = Caller::of(access).await?;
     load.start(5).await?;
     load.start_reminder().await?;
     let shown = wait_for("every query has data", LIMIT, async || prometheus.shows(&objects).await.map(Some)).await;

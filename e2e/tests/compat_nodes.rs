@@ -1,8 +1,6 @@
-//! Nodes fail while applications call actors, run workflows and get jobs. Each test prints the longest pauses and the
-//! number of failed calls.
+//! Nodes fail while applications call actors, run workflows and get jobs.
 //!
-//! Every node has a replica of placement, one of the scheduler, and a host of actors. The callers run on the
-//! control-plane node.
+//! Every node has a replica of the scheduler and a host of actors. The callers run on the control-plane node.
 
 use std::time::Duration;
 
@@ -10,87 +8,31 @@ use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::nodes::{self, CONTROL_PLANE, WORKERS};
 use cluster::{Cluster, control_plane, wait_for};
-use e2e::compat::schedules::{self, FOLLOWER_LOST, LEADER_LOST, Loss, now};
-use e2e::compat::{change_values, control_plane_is_rolled_out, print_failure};
+use e2e::compat::control_plane_is_rolled_out;
+use e2e::compat::replicas::{self, PLACEMENT};
 use e2e::quickstart::applications::{NAMESPACE, port_of};
-use e2e::quickstart::load::Load;
 use e2e::quickstart::{jobs, workflows};
+use e2e::traffic::Traffic;
+use e2e::traffic::bounds::Fault;
+use e2e::traffic::calls::Caller;
+use e2e::traffic::timeline::now;
 use e2e::trial::{Trial, with_namespace};
 use programs::progress::say;
+use serde_json::Value;
 use serde_json::json;
-use time::OffsetDateTime;
-use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-const RATE: u32 = 5;
+e2e::tests! {
+    NEW_INSTALLATION.chart_defaults().with(&[AllSidecars]).timed() => [
+        workers_are_drained_cut_off_and_stopped_with_default_values,
+    ],
+    NEW_INSTALLATION.values(short_keepalives).with(&[AllSidecars]).timed() => [
+        a_worker_is_drained_and_one_is_stopped_with_ha_and_short_keepalives,
+    ],
+    WHOLE_CONTROL_PLANE.timed().spoiling() => [all_nodes_restart],
+}
+
 const LIMIT: Duration = Duration::from_mins(5);
-/// How long a worker is away: longer than any pause that is allowed, so that its return ends none.
-const AWAY: Duration = Duration::from_secs(100);
-/// Time within which actors work again while a worker is silent. Placement holds the actors of its sidecars for 30 s.
-/// Other sidecars that used its replica need a Service to find another one.
-const ACTORS_RETURN: Duration = Duration::from_millis(STILL_IN_SERVICES.unsigned_abs());
-/// The same after a drain, in which every pod says that it stops.
-const ACTORS_MOVE: Duration = Duration::from_secs(10);
-/// Longest time in which a sidecar gets no answer from a silent replica, in milliseconds: it closes the connection
-/// after 15 s, and then waits up to 20 s for a new one.
-const UNANSWERED: i64 = 15_000 + 20_000;
-/// Longest time in which Services, DNS among them, lead to a silent node: Kubernetes waits 50 s for it and looks every
-/// 5 s. The last attempt to connect then takes 20 s, and the next one follows after a second.
-const STILL_IN_SERVICES: i64 = 50_000 + 5_000 + 20_000 + 1_000;
-/// Time within which invocations work again if the silent worker has a DNS server. Sidecars look the other application
-/// up every 20 s. The acceptance manifests end such a call after 30 s, and then open their circuit breaker for 60 s.
-const INVOCATIONS_RETURN: Duration = Duration::from_secs(55 + 30 + 60);
-
-static TURN: Mutex<()> = Mutex::const_new(());
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fault {
-    Drain,
-    PowerFailure,
-    Partition,
-}
-
-impl Fault {
-    /// Takes a worker away, and brings it back.
-    async fn strike(self, cluster: &Cluster, worker: &str) -> Result<()> {
-        let nodes = cluster.nodes()?;
-        match self {
-            Self::Drain => {
-                let flags = ["--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=3m"];
-                let drained = cluster.kubectl(&[&["drain", worker], &flags[..]].concat());
-                cluster.kubectl(&["uncordon", worker]).and(drained).map(drop)
-            }
-            Self::PowerFailure => {
-                let before = addresses_on(cluster, worker)?;
-                nodes.power_off(&[worker])?;
-                sleep(AWAY).await;
-                nodes.power_on(&[worker])?;
-                wait_for(&format!("the replicas on {worker} have new addresses"), LIMIT, async || {
-                    let after = addresses_on(cluster, worker)?;
-                    Ok((after.len() == before.len() && after.iter().all(|one| !before.contains(one))).then_some(()))
-                })
-                .await
-            }
-            Self::Partition => {
-                let _partition = nodes.cut_off(worker)?;
-                sleep(AWAY).await;
-                Ok(())
-            }
-        }
-    }
-
-    fn loss(self, at: i64) -> Loss {
-        let (lists, actors) = (STILL_IN_SERVICES, STILL_IN_SERVICES);
-        let silent = |event| Loss { event, at, deliveries: LEADER_LOST, answers: UNANSWERED, lists, actors };
-        match self {
-            Self::Drain => {
-                Loss { event: "a worker was drained", at, deliveries: FOLLOWER_LOST, answers: 0, lists: 0, actors: 0 }
-            }
-            Self::PowerFailure => silent("a worker lost power"),
-            Self::Partition => silent("a worker was cut off"),
-        }
-    }
-}
 
 /// Returns the addresses of the replicas of placement and the scheduler on a node.
 fn addresses_on(cluster: &Cluster, node: &str) -> Result<Vec<String>> {
@@ -103,15 +45,12 @@ fn addresses_on(cluster: &Cluster, node: &str) -> Result<Vec<String>> {
     Ok(list)
 }
 
-/// Puts a pod of order-processor on each node, and payment-service on the control-plane node. Returns the load of the
-/// pod there.
-async fn spread_applications(access: &Access, cluster: &Cluster) -> Result<Load> {
+/// Puts a pod of order-processor on each node, and payment-service on the control-plane node.
+fn spread_applications(cluster: &Cluster) -> Result<()> {
     let spread = json!({
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": { "matchLabels": { "app": "order-processor" } }, "matchLabelKeys": ["pod-template-hash"],
     });
-    // Without it, the test fails if the caller's replica of placement is on the worker.
-    change_values(&json!({ "dapr_sidecar_injector": { "tcpKeepalive": true } })).await?;
     let pod = json!({ "topologySpreadConstraints": [spread] });
     let processor = json!({ "replicas": 3, "template": { "spec": pod } });
     let payment = json!({ "template": { "spec": { "nodeSelector": { "kubernetes.io/hostname": CONTROL_PLANE } } } });
@@ -119,14 +58,7 @@ async fn spread_applications(access: &Access, cluster: &Cluster) -> Result<Load>
         let patch = json!({ "spec": spec }).to_string();
         cluster.kubectl(&["patch", "deploy", app, "--namespace", NAMESPACE, "--type=merge", "--patch", &patch])?;
     }
-    // Pods from an earlier run may have the same template, but lack the sysctls.
-    cluster.kubectl(&["rollout", "restart", "deploy/order-processor", "--namespace", NAMESPACE])?;
-    applications_are_rolled_out(cluster)?;
-    let pods = access.pods(NAMESPACE, "order-processor").await?.into_iter();
-    let mut here =
-        pods.filter(|pod| pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) == Some(CONTROL_PLANE));
-    let caller = here.next().and_then(|pod| pod.metadata.name).context("no caller is on the control-plane node")?;
-    Ok(Load::in_pod(access.clone(), caller))
+    applications_are_rolled_out(cluster)
 }
 
 fn applications_are_rolled_out(cluster: &Cluster) -> Result<()> {
@@ -153,63 +85,86 @@ async fn has_recovered(access: &Access, cluster: &Cluster) -> Result<()> {
     applications_are_rolled_out(cluster)
 }
 
-/// Nothing is lost, and only calls that need the worker's actors or its DNS server fail, for a limited time.
-async fn survives(trial: &Trial, fault: Fault, worker: &str) -> Result<()> {
-    let (access, cluster) = (&trial.access, &trial.cluster);
-    let load = spread_applications(access, cluster).await?;
-    load.start_without_failures(RATE).await?;
-    let applications = schedules::start(trial).await?;
-    let loses_dns = fault != Fault::Drain && has_dns_server(cluster, worker)?;
-    let (loss, began, clock) = (fault.loss(now()), OffsetDateTime::now_utc(), Instant::now());
-    say(format!("{fault:?} of {worker}"));
-    fault.strike(cluster, worker).await?;
-    let back = OffsetDateTime::now_utc();
-    has_recovered(access, cluster).await?;
-    say(format!("{worker} and its pods are ready {:.0?} after the fault", clock.elapsed()));
-    let arrived = schedules::have_lost_nothing(&applications, &[loss]).await;
-    let expected = u64::from(RATE) * clock.elapsed().as_secs() * 8 / 10;
-    load.stop().await?;
-    load.print().await?;
-    let actors = match fault {
-        Fault::Drain => began..=back + ACTORS_MOVE,
-        Fault::PowerFailure | Fault::Partition => began..=began + ACTORS_RETURN,
-    };
-    for (kind, tally) in load.tallies().await? {
-        let allowed = match kind.as_str() {
-            "actor" => Some(actors.clone()),
-            "invoke" if loses_dns => Some(began..=began + INVOCATIONS_RETURN),
-            _ => None,
-        };
-        tally.check(&kind, expected, allowed.as_slice())?;
-    }
-    arrived
+async fn drain(trial: &Trial, worker: &str) -> Result<()> {
+    let flags = ["--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=3m"];
+    trial.cluster.kubectl(&[&["drain", worker], &flags[..]].concat())?;
+    trial.cluster.kubectl(&["uncordon", worker])?;
+    has_recovered(&trial.access, &trial.cluster).await
 }
 
-async fn with_fault(namespace: &'static str, fault: Fault, worker: &str) -> Result<()> {
-    let _turn = TURN.lock().await;
-    with_namespace(namespace, async |trial| {
-        let outcome = Box::pin(survives(trial, fault, worker)).await;
-        outcome.inspect_err(|failure| print_failure(&trial.cluster, failure))
+/// The worker stays silent until Kubernetes has noticed and the applications have recovered, so its return ends no pause.
+async fn recovers_without(trial: &Trial, traffic: &Traffic, worker: &str) -> Result<()> {
+    trial.cluster.kubectl(&["wait", "node", worker, "--for=condition=Ready=Unknown", "--timeout=2m"])?;
+    traffic.recovers().await
+}
+
+/// The worker must have no replica of placement.
+async fn cut_off(trial: &Trial, traffic: &mut Traffic, worker: &str) -> Result<()> {
+    let fault = Fault::NodeSilent { has_dns: has_dns_server(&trial.cluster, worker)?, strands_sidecars: false };
+    let partition =
+        traffic.cause(fault, "a worker is cut off", async { trial.cluster.nodes()?.cut_off(worker) }).await?;
+    recovers_without(trial, traffic, worker).await?;
+    drop(partition);
+    has_recovered(&trial.access, &trial.cluster).await?;
+    traffic.recovers().await
+}
+
+async fn lose_power(trial: &Trial, traffic: &mut Traffic, worker: &str, fault: impl Fn(bool) -> Fault) -> Result<()> {
+    let (cluster, nodes) = (&trial.cluster, trial.cluster.nodes()?);
+    let (before, fault) = (addresses_on(cluster, worker)?, fault(has_dns_server(cluster, worker)?));
+    traffic.cause(fault, "a worker loses power", async { nodes.power_off(&[worker]) }).await?;
+    recovers_without(trial, traffic, worker).await?;
+    nodes.power_on(&[worker])?;
+    wait_for(&format!("the replicas on {worker} have new addresses"), LIMIT, async || {
+        let after = addresses_on(cluster, worker)?;
+        Ok((after.len() == before.len() && after.iter().all(|one| !before.contains(one))).then_some(()))
+    })
+    .await?;
+    has_recovered(&trial.access, cluster).await?;
+    traffic.recovers().await
+}
+
+/// The only replica of placement is on the first worker, and the drain moves it to the second.
+async fn workers_are_drained_cut_off_and_stopped_with_default_values() -> Result<()> {
+    with_namespace("nodes-default", async |trial| {
+        let (cluster, [first, second]) = (&trial.cluster, WORKERS);
+        cluster.kubectl(&["cordon", CONTROL_PLANE, second])?;
+        replicas::replace(&trial.access, PLACEMENT, &format!("{PLACEMENT}-0")).await?;
+        cluster.kubectl(&["uncordon", CONTROL_PLANE, second])?;
+        spread_applications(cluster)?;
+        let mut traffic = Traffic::of_all_sidecars(trial).await?;
+        cluster.kubectl(&["cordon", CONTROL_PLANE])?;
+        let fault = Fault::NodeDrained { has_only_placement: true };
+        traffic.through(fault, "a worker is drained", drain(trial, first)).await?;
+        cluster.kubectl(&["uncordon", CONTROL_PLANE])?;
+        ensure!(addresses_on(cluster, second)?.len() == 2, "placement has not moved to {second}");
+        cut_off(trial, &mut traffic, first).await?;
+        lose_power(trial, &mut traffic, second, |has_dns| Fault::NodeSilent { has_dns, strands_sidecars: true })
+            .await?;
+        traffic.end().await?;
+        // As the manual says.
+        cluster.kubectl(&["rollout", "restart", "deploy/order-processor", "--namespace", NAMESPACE])?;
+        applications_are_rolled_out(cluster)?;
+        Caller::of(trial.access.clone()).await?.works().await
     })
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "drains a worker: run `make test-compat`"]
-async fn a_worker_is_drained() -> Result<()> {
-    with_fault("node-drained", Fault::Drain, WORKERS[0]).await
+fn short_keepalives() -> Value {
+    json!({ "dapr_sidecar_injector": { "tcpKeepalive": true } })
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "stops a worker: run `make test-compat`"]
-async fn a_worker_is_stopped_and_returns_with_new_addresses() -> Result<()> {
-    with_fault("node-stopped", Fault::PowerFailure, WORKERS[1]).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "cuts a worker off: run `make test-compat`"]
-async fn a_worker_is_cut_off() -> Result<()> {
-    with_fault("node-cut-off", Fault::Partition, WORKERS[0]).await
+async fn a_worker_is_drained_and_one_is_stopped_with_ha_and_short_keepalives() -> Result<()> {
+    with_namespace("nodes-production", async |trial| {
+        spread_applications(&trial.cluster)?;
+        let mut traffic = Traffic::of_all_sidecars(trial).await?;
+        let fault = Fault::NodeDrained { has_only_placement: false };
+        traffic.through(fault, "a worker is drained", drain(trial, WORKERS[0])).await?;
+        let fault = |has_dns| Fault::NodeSilent { has_dns, strands_sidecars: false };
+        lose_power(trial, &mut traffic, WORKERS[1], fault).await?;
+        traffic.end().await
+    })
+    .await
 }
 
 /// Calls an actor every half second until it has answered ten times in a row. The applications restart too, so the calls
@@ -235,9 +190,9 @@ async fn actors_return(access: &Access, stopped: Instant) -> Result<()> {
 }
 
 /// A job, a reminder and a workflow continue.
-async fn survives_a_restart(access: &Access, cluster: &Cluster) -> Result<()> {
-    let (load, id) = (Load::of(access.clone()).await?, format!("restarted-{}", rand::random::<u32>()));
-    load.start_without_failures(RATE).await?;
+async fn all_nodes_restart() -> Result<()> {
+    let (access, cluster) = (&Access::running().await?, &Cluster::current()?);
+    let (load, id) = (Caller::of(access.clone()).await?, format!("restarted-{}", rand::random::<u32>()));
     load.start_reminder().await?;
     workflows::begin(access, &id).await?;
     jobs::schedule(access, &id, &json!({ "schedule": "@every 1s", "repeats": 900, "data": "often" })).await?;
@@ -250,18 +205,10 @@ async fn survives_a_restart(access: &Access, cluster: &Cluster) -> Result<()> {
     });
     say(format!("job: longest pause {} ms", first.await? - at));
     has_recovered(access, cluster).await?;
-    let load = Load::of(access.clone()).await?;
+    let load = Caller::of(access.clone()).await?;
     load.wait_for_reminder(LIMIT).await?;
     workflows::end(access, &id).await?;
     load.stop_reminder().await?;
-    load.start_without_failures(RATE).await?;
-    load.stop().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts all nodes: run `make test-compat`"]
-async fn all_nodes_restart() -> Result<()> {
-    let _turn = TURN.lock().await;
-    let (access, cluster) = (Access::running().await?, Cluster::current()?);
-    survives_a_restart(&access, &cluster).await.inspect_err(|failure| print_failure(&cluster, failure))
+    load.works().await?;
+    load.stop().await.map(drop)
 }

@@ -1,6 +1,5 @@
 //! Values of the chart that need a running control plane to be tested, and that no other test sets: mTLS off, and an
-//! external etcd with a password for upstream's scheduler. `make test-compat` runs these tests, because they replace the
-//! control plane and restart the applications.
+//! external etcd with a password for upstream's scheduler.
 
 use std::time::Duration;
 
@@ -10,9 +9,7 @@ use cluster::control_plane::NAMESPACE as SYSTEM;
 use cluster::helm::acceptance_values_with;
 use cluster::options::Up;
 use cluster::{Cluster, wait_for};
-use e2e::compat::{
-    change_control_plane, change_values, ours, print_failure, restart_applications, restore_values, values_file,
-};
+use e2e::compat::{change_control_plane, restart_applications, values_file};
 use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications};
 use e2e::quickstart::test_blocks;
 use e2e::trial::{Trial, with_namespace};
@@ -20,20 +17,24 @@ use programs::cache::Cache;
 use programs::conda::ETCD;
 use programs::images::Image;
 use serde_json::{Value, json};
-use tokio::sync::Mutex;
+
+e2e::tests! {
+    NEW_INSTALLATION.chart_defaults().values(|| mtls(false)) => [
+        every_building_block_works_without_mtls_between_sidecars,
+    ],
+    EMPTY_CLUSTER.with(&[ExternalEtcd, Upstream119]) => [upstreams_scheduler_uses_an_external_etcd_with_a_password],
+}
 
 const ETCD_IMAGE: &str = "localhost/dapr/etcd:test";
 const ETCD_READY: Duration = Duration::from_mins(1);
 const PASSWORD: &str = "a password with $(HOME) and 'quotes'";
 
-/// Only one test can change the control plane at a time.
-static TURN: Mutex<()> = Mutex::const_new(());
+/// The chart switches mTLS between sidecars only on request.
+fn mtls(enabled: bool) -> Value {
+    json!({ "global": { "mtls": { "enabled": enabled }, "allowDisruptiveUpgrade": true } })
+}
 
-/// Switches mTLS between sidecars, which the chart only does on request.
-async fn switch_mtls(access: &Access, enabled: bool) -> Result<()> {
-    let global = json!({ "mtls": { "enabled": enabled }, "allowDisruptiveUpgrade": true });
-    change_values(&json!({ "dapr": { "global": global } })).await?;
-    restart_applications(access, &Cluster::current()?).await?;
+async fn sidecars_have_mtls(access: &Access, enabled: bool) -> Result<()> {
     for (app, _) in APPLICATIONS {
         for pod in access.pods(NAMESPACE, app).await? {
             let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
@@ -44,22 +45,14 @@ async fn switch_mtls(access: &Access, enabled: bool) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts all applications twice: run `make test-compat`"]
 async fn every_building_block_works_without_mtls_between_sidecars() -> Result<()> {
-    let _turn = TURN.lock().await;
     let access = Access::running().await?;
-    deploy_applications(&access, None).await?;
-    let outcome = async {
-        switch_mtls(&access, false).await?;
-        ensure!(test_blocks(&access).await?, "a building block failed without mTLS");
-        Ok(())
-    };
-    let outcome = outcome.await;
-    switch_mtls(&access, true).await?;
-    // Later upgrades must be refused again if they are disruptive.
-    restore_values().await?;
-    outcome
+    sidecars_have_mtls(&access, false).await?;
+    ensure!(test_blocks(&access).await?, "a building block failed without mTLS");
+    let values = values_file(&mtls(true))?;
+    change_control_plane(Up { values: vec![values.path().to_owned()], ..Up::default() }).await?;
+    restart_applications(&access, &Cluster::current()?).await?;
+    sidecars_have_mtls(&access, true).await
 }
 
 /// An etcd whose only user is `root`.
@@ -134,6 +127,7 @@ async fn upstreams_scheduler_uses_etcd(trial: &Trial) -> Result<()> {
         "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "etcd", "namespace": SYSTEM },
         "stringData": { "password": PASSWORD },
     });
+    trial.cluster.kubectl(&["create", "namespace", SYSTEM])?;
     trial.cluster.admin().apply(&secret)?;
     let scheduler = json!({
         "etcdEmbed": false, "etcdClientEndpoints": [etcd.url()], "etcdClientUsername": "root",
@@ -141,26 +135,14 @@ async fn upstreams_scheduler_uses_etcd(trial: &Trial) -> Result<()> {
     });
     let file = values_file(&json!({ "dapr": { "dapr_scheduler": scheduler } }))?;
     let values = acceptance_values_with(Some("upstream")).into_iter().chain([file.path().to_owned()]).collect();
-    change_control_plane(Up { values, ..ours() }).await?;
+    change_control_plane(Up { values, ..Up::default() }).await?;
+    deploy_applications(&trial.access, None).await?;
     ensure!(test_blocks(&trial.access).await?, "a building block failed with an external etcd");
     let keys = etcd.keys().await?;
     ensure!(keys > 0, "the scheduler stored nothing in the external etcd");
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "replaces the scheduler: run `make test-compat`"]
 async fn upstreams_scheduler_uses_an_external_etcd_with_a_password() -> Result<()> {
-    let _turn = TURN.lock().await;
-    with_namespace("compat-etcd", async |trial| {
-        deploy_applications(&trial.access, None).await?;
-        let outcome = upstreams_scheduler_uses_etcd(trial).await;
-        if let Err(failure) = &outcome {
-            print_failure(&trial.cluster, failure);
-        }
-        change_control_plane(ours()).await?;
-        trial.cluster.kubectl(&["delete", "secret", "etcd", "--namespace", SYSTEM, "--ignore-not-found"])?;
-        outcome
-    })
-    .await
+    with_namespace("compat-etcd", upstreams_scheduler_uses_etcd).await
 }

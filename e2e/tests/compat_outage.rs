@@ -18,7 +18,6 @@ use cluster::pods::{container_statuses, is_ready_with_sidecar, restarts};
 use cluster::process::Suspended;
 use cluster::scrape::Scrape;
 use cluster::{control_plane, wait_for};
-use e2e::compat;
 use e2e::trial::{App, Sidecar, Trial, namespace_is_gone, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use programs::cache::Cache;
@@ -27,6 +26,10 @@ use programs::progress::say;
 use programs::upstream::{Part, V1_18};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
+
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.with(&[Daprd]).timed() => [no_sidecar_exits_while_the_api_server_is_away_for_ten_seconds],
+}
 
 const NAMESPACE: &str = "outage";
 const APP: &str = "waiting";
@@ -201,17 +204,8 @@ impl<'a> Outage<'a> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "starts 25 sidecars and suspends the API server: run `make test-compat`"]
 async fn no_sidecar_exits_while_the_api_server_is_away_for_ten_seconds() -> Result<()> {
-    let outcome = with_namespace(NAMESPACE, async |trial| {
-        let outage = Outage::prepare(trial)?;
-        let outcome = outage.run().await;
-        // `sign_trust` fails if sentry has counted failures.
-        outcome.and(compat::restart(&trial.cluster, compat::SENTRY))
-    })
-    .await;
+    with_namespace(NAMESPACE, async |trial| Outage::prepare(trial)?.run().await).await?;
     // The end of so many pods would delay the pods of the next test.
-    let gone = namespace_is_gone(&Access::running().await?, NAMESPACE).await;
-    outcome.and(gone)
+    namespace_is_gone(&Access::running().await?, NAMESPACE).await
 }

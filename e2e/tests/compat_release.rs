@@ -14,56 +14,40 @@ use cluster::processes::{Processes, Program, StopOnDrop};
 use cluster::state::State;
 use cluster::{Cluster, http};
 use e2e::compat::bundle::Bundle;
-use e2e::compat::job_load::JobLoad;
 use e2e::compat::pages::README;
-use e2e::compat::terminal::{Terminal, programs_for, remove_control_plane};
-use e2e::compat::{change_control_plane, control_plane_is_rolled_out, ours, print_failure, values_file};
-use e2e::quickstart::applications::{NAMESPACE, deploy_applications};
+use e2e::compat::terminal::Terminal;
+use e2e::compat::{change_control_plane, control_plane_is_rolled_out, values_file};
 use e2e::quickstart::test_sidecar;
-use e2e::trial::{Trial, with_namespace};
+use e2e::traffic::jobs::JobApp;
+use e2e::trial::with_namespace;
 use programs::cache::Cache;
 use programs::command::output;
-use programs::conda::{COSIGN, CRANE};
-use programs::ours::{CONTROL_PLANE, cargo, workspace};
-use programs::progress::{say, step};
-use programs::{former, packages};
+use programs::conda::{COSIGN, CRANE, HELM_4};
+use programs::former;
+use programs::ours::{CONTROL_PLANE, OTHER_ARCHITECTURE, cargo_installed, cross_compiled, workspace};
+use programs::progress::say;
 use release::VERSION;
 use release::architecture::Architecture;
-use release::compile::compile;
 use release::dist::Dist;
 use release::publish::Publish;
 use serde_json::{Value, json};
 use testkit::free_port;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Mutex;
 use tokio::task::JoinSet;
+
+e2e::tests! {
+    EMPTY_CLUSTER.with(&[FormerRelease, Helm4]) => [
+        the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
+    ],
+    EMPTY_CLUSTER => [the_static_manifest_installs_the_control_plane],
+    EMPTY_CLUSTER.with(&[Crane, Cosign]) => [a_published_release_is_signed_and_runs_from_its_registry],
+    EMPTY_CLUSTER.with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
+    WHOLE_CONTROL_PLANE.with(&[OtherArchitecture]) => [the_commands_of_the_other_architecture_work_under_qemu],
+    PROCESSES.with(&[OtherArchitecture]) => [the_services_of_the_other_architecture_work_under_qemu],
+}
 
 const LIMIT: Duration = Duration::from_mins(1);
 const VERIFY: &str = "cosign verify --key cosign.pub --insecure-ignore-tlog";
-
-static TURN: Mutex<()> = Mutex::const_new(());
-
-/// Runs a test in a cluster without a control plane, and then installs the usual one again.
-async fn in_empty_cluster(namespace: &'static str, test: impl AsyncFn(&Trial) -> Result<()>) -> Result<()> {
-    let _turn = TURN.lock().await;
-    with_namespace(namespace, async |trial| {
-        empty(&trial.cluster)?;
-        let outcome = Box::pin(test(trial)).await.inspect_err(|failure| print_failure(&trial.cluster, failure));
-        empty(&trial.cluster)?;
-        change_control_plane(ours()).await?;
-        deploy_applications(&trial.access, None).await?;
-        outcome
-    })
-    .await
-}
-
-fn empty(cluster: &Cluster) -> Result<()> {
-    // The sidecars of the samples trust only the certificate authority that is removed.
-    cluster.kubectl(&["delete", "deployments", "--all", "--namespace", NAMESPACE])?;
-    cluster.kubectl(&["delete", "deployment", "hello", "--ignore-not-found"])?;
-    remove_control_plane(cluster)?;
-    cluster.kubectl(&["delete", "namespace", SYSTEM, "--ignore-not-found", "--timeout=5m"]).map(drop)
-}
 
 fn images_of_the_control_plane(cluster: &Cluster) -> Result<Vec<String>> {
     let images = "--output=jsonpath={.items[*].spec.template.spec.containers[*].image}";
@@ -81,19 +65,20 @@ fn runs_the_images_of(cluster: &Cluster, release: &Path) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds a release, and installs it: run `make test-compat`"]
 async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade() -> Result<()> {
-    in_empty_cluster("release-readme", async |trial| {
+    with_namespace("release-readme", async |trial| {
         let (cluster, terminal) = (&trial.cluster, Terminal::in_release(&trial.cluster)?);
         fs::write(terminal.folder().join("values.yaml"), "global: {logAsJson: true}")?;
+        // `compat_documents` uses Helm 3.
+        terminal.install(&tool(&HELM_4, "helm")?)?;
         terminal.follow(README)?;
-        empty(cluster)?;
+        cluster::reset::remove_dapr(cluster)?;
 
         let (built, values) = (former::build(&Cache::of_user()?)?, values_file(&json!({}))?);
         let values = vec![values.path().to_owned()];
-        change_control_plane(Up { chart: Some(built.join("chart")), binaries: Some(built), values, ..ours() }).await?;
-        let (jobs, bundle) = (JobLoad::start(trial).await?, Bundle::read(&trial.access).await?);
+        change_control_plane(Up { chart: Some(built.join("chart")), binaries: Some(built), values, ..Up::default() })
+            .await?;
+        let (jobs, bundle) = (JobApp::start(trial).await?, Bundle::read(&trial.access).await?);
         terminal.follow_section(README, "Upgrade")?;
         runs_the_images_of(cluster, &terminal.folder())?;
         jobs.keeps_its_jobs().await?;
@@ -107,18 +92,14 @@ async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrad
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds a release, and installs it: run `make test-compat`"]
 async fn the_static_manifest_installs_the_control_plane() -> Result<()> {
-    in_empty_cluster("release-manifest", async |trial| {
+    with_namespace("release-manifest", async |trial| {
         let terminal = Terminal::in_release(&trial.cluster)?;
         terminal.run(r#"for image in *.oci.tar; do kind load image-archive "$image"; done"#)?;
         terminal.run("kubectl apply --server-side --force-conflicts --filename crds.yaml")?;
-        let checked = terminal.run("kubectl apply --server-side --filename dapr.yaml").and_then(|_| {
-            control_plane_is_rolled_out(&trial.cluster)?;
-            terminal.follow_section(README, "Check")
-        });
-        checked.and(terminal.run("kubectl delete --ignore-not-found --filename dapr.yaml").map(drop))
+        terminal.run("kubectl apply --server-side --filename dapr.yaml")?;
+        control_plane_is_rolled_out(&trial.cluster)?;
+        terminal.follow_section(README, "Check")
     })
     .await
 }
@@ -165,10 +146,8 @@ fn only_the_published_is_signed(terminal: &Terminal, registry: &str, release: &P
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds a release, and installs it: run `make test-compat`"]
 async fn a_published_release_is_signed_and_runs_from_its_registry() -> Result<()> {
-    in_empty_cluster("release-published", async |trial| {
+    with_namespace("release-published", async |trial| {
         let (cluster, scratch, port) = (&trial.cluster, tempfile::tempdir()?, free_port());
         let (_running, terminal) = (start_registry(scratch.path(), port)?, Terminal::of(cluster)?);
         terminal.install(&tool(&COSIGN, "cosign")?)?;
@@ -178,7 +157,7 @@ async fn a_published_release_is_signed_and_runs_from_its_registry() -> Result<()
         let registry = format!("{host}/dapr");
         let dist = Dist::of(registry.parse().map_err(anyhow::Error::msg)?, scratch.path().join("dist"));
         let publish = Publish { dist: dist.clone(), key: Some(key) };
-        publish.run(|| programs_for(&dist))?;
+        publish.run(e2e::compat::terminal::programs)?;
         only_the_published_is_signed(&terminal, &registry, &dist.folder)?;
 
         // The tag of sentry now names the changed image, which the chart does not take.
@@ -201,28 +180,14 @@ async fn a_published_release_is_signed_and_runs_from_its_registry() -> Result<()
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds the last commit from nothing: run `make test-compat`"]
 async fn programs_from_cargo_install_name_their_commit_and_work() -> Result<()> {
-    let scratch = tempfile::tempdir()?;
-    let mut install = Command::new(cargo());
-    // Debug builds, for the time. In the shared target folder, cargo would take these sources for the current ones.
-    install.args(["install", "--locked", "--debug", "--git", &format!("file://{}", workspace().display()), "cli"]);
-    install
-        .args(CONTROL_PLANE)
-        .arg("--root")
-        .arg(scratch.path())
-        .arg("--target-dir")
-        .arg(scratch.path().join("target"));
-    step("running cargo install", || output(install.env("CARGO_INCREMENTAL", "0").env_remove("DAPRCP_COMMIT")))?;
-    let (programs, mut head) = (scratch.path().join("bin"), Command::new("git"));
-    let head = output(head.args(["rev-parse", "HEAD"]).current_dir(workspace()))?;
+    let (programs, head) = cargo_installed(&Cache::of_user()?)?;
     for name in CONTROL_PLANE.iter().chain(&["kubectl-dapr"]) {
         let version = output(Command::new(programs.join(name)).arg("--version"))?;
         ensure!(version.contains(&head[..7]), "{version} does not name {head}");
     }
-    in_empty_cluster("release-installed", async |trial| {
-        change_control_plane(Up { binaries: Some(programs.clone()), ..ours() }).await?;
+    with_namespace("release-installed", async |trial| {
+        change_control_plane(Up { binaries: Some(programs.clone()), ..Up::default() }).await?;
         ensure!(test_sidecar(&trial.access, None).await?, "a building block failed");
         let terminal = Terminal::of(&trial.cluster)?;
         terminal.install(&programs.join("kubectl-dapr"))?;
@@ -233,16 +198,10 @@ async fn programs_from_cargo_install_name_their_commit_and_work() -> Result<()> 
 
 /// Returns the folder with the programs for the other architecture, and the name of its emulator.
 fn for_the_other_architecture() -> Result<(PathBuf, String)> {
-    let other = if Architecture::HOST == Architecture::Amd64 { Architecture::Arm64 } else { Architecture::Amd64 };
-    packages::ensure(packages::QEMU)?;
-    compile(&CONTROL_PLANE, other)?;
-    Ok((compile(&["cli"], other)?, format!("qemu-{}", other.machine())))
+    Ok((cross_compiled()?, format!("qemu-{}", OTHER_ARCHITECTURE.machine())))
 }
 
-#[test]
-#[ignore = "builds the programs for the other architecture: run `make test-compat`"]
 fn the_commands_of_the_other_architecture_work_under_qemu() -> Result<()> {
-    let _turn = TURN.blocking_lock();
     let (programs, qemu) = for_the_other_architecture()?;
     let run = |name: &str, arguments: &[&str]| output(Command::new(&qemu).arg(programs.join(name)).args(arguments));
     ensure!(run("operator", &["--version"])?.contains(VERSION));
@@ -258,10 +217,7 @@ fn the_commands_of_the_other_architecture_work_under_qemu() -> Result<()> {
 }
 
 /// Sentry makes a certificate authority, and the other two elect a leader and write their store.
-#[test]
-#[ignore = "builds the programs for the other architecture: run `make test-compat`"]
 fn the_services_of_the_other_architecture_work_under_qemu() -> Result<()> {
-    let _turn = TURN.blocking_lock();
     let ((programs, qemu), scratch) = (for_the_other_architecture()?, tempfile::tempdir()?);
     fs::create_dir(scratch.path().join("ca"))?;
     let processes = StopOnDrop(Processes::of_command(&State::at(scratch.path().into()))?);

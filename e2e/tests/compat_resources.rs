@@ -15,6 +15,15 @@ use programs::upstream::{V1_17, V1_18};
 use prost::Message;
 use serde_json::{Value, json};
 
+e2e::tests! {
+    OWN_NAMESPACE => [
+        every_field_of_a_v1alpha1_subscription_works,
+        a_call_to_an_http_endpoint_needs_its_root,
+        a_workflow_access_policy_limits_who_may_start_workflows,
+    ],
+    OWN_NAMESPACE.with(&[AllSidecars]) => [exported_traces_have_plain_and_secret_headers],
+}
+
 /// daprd sends traces every five seconds, and needs some seconds to find actors.
 const ARRIVES: Duration = Duration::from_mins(1);
 
@@ -36,8 +45,6 @@ fn has_traces_of(collector: &Peer, app: &str) -> Result<()> {
 }
 
 /// 1.16 does not support such headers.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd 1.17, minutes to build: run `make test-compat`"]
 async fn exported_traces_have_plain_and_secret_headers() -> Result<()> {
     with_namespace("sees-traces", async |trial| {
         let collector = Peer::start(trial, |_| json!({})).await?;
@@ -96,8 +103,6 @@ fn was_sent(app: &Peer, path: &str, pointer: &str, content: &Value) -> Result<()
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: run `make test-compat`"]
 async fn every_field_of_a_v1alpha1_subscription_works() -> Result<()> {
     with_namespace("sees-messages", async |trial| {
         let app = Peer::start(trial, drops_orders).await?;
@@ -130,8 +135,6 @@ async fn every_field_of_a_v1alpha1_subscription_works() -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: run `make test-compat`"]
 async fn a_call_to_an_http_endpoint_needs_its_root() -> Result<()> {
     with_namespace("sees-roots", async |trial| {
         let authority = Authority::generate()?;
@@ -202,8 +205,6 @@ async fn start_workflow(caller: &Sidecar, namespace: &str) -> Result<(u16, Strin
     Ok((answer.status, answer.body))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: run `make test-compat`"]
 async fn a_workflow_access_policy_limits_who_may_start_workflows() -> Result<()> {
     with_namespace("sees-policies", async |trial| {
         let actors = json!([{ "name": "actorStateStore", "value": "true" }]);

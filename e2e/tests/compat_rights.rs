@@ -1,26 +1,35 @@
-//! The chart grants its services only rights that they use. The audit log of the API server has their requests since
-//! the start of the cluster, so this test runs after those that cause the requests.
+//! The chart grants its services only rights that they use. The test gives a new installation a reason for each request,
+//! and finds the requests in the audit log of the API server.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
+use cluster::helm::NAMESPACE;
 use cluster::nodes::{AUDIT_LOG, CONTROL_PLANE};
+use cluster::wait_for;
+use e2e::compat::bundle;
+use e2e::compat::replicas::{self, SCHEDULER};
+use e2e::trial::objects::{component, configuration, shared_secret, store_with_prefix_from_secret, subscription};
+use e2e::trial::{App, Trial, with_namespace};
 use serde_json::Value;
+use serde_json::json;
+
+e2e::tests! {
+    NEW_INSTALLATION.chart_defaults() => [every_right_is_used],
+}
 
 const ACCOUNTS: [&str; 4] = ["dapr-operator", "dapr-sentry", "dapr-injector", "dapr-scheduler"];
 
-/// Endings of rights that services need rarely.
-const RARE: [&str; 5] = [
-    // If a watch is forbidden or too old, and before a deletion.
-    "/get",
-    // Events report only problems.
-    " events/create",
-    // When a workload changes its annotations or is deleted.
-    " services/update",
-    " services/delete",
-    // An admission plugin checks this right.
-    "/finalizers/update",
+/// The operator deletes a Service 30 s after its workload has given it up.
+const LIMIT: Duration = Duration::from_secs(90);
+
+/// Rights for which a test cannot give a reason.
+const RARE: &[&str] = &[
+    // An admission plugin checks these.
+    "dapr-operator deployments/finalizers/update",
+    "dapr-operator statefulsets/finalizers/update",
 ];
 
 /// Each right as `account resource/verb`.
@@ -44,7 +53,8 @@ fn texts(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-fn used(log: &str) -> BTreeSet<String> {
+/// `since`: a time in RFC 3339.
+fn used(log: &str, since: &str) -> BTreeSet<String> {
     let events = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let right = |event: Value| {
         let account = event["user"]["username"].as_str()?.rsplit(':').next()?;
@@ -52,18 +62,88 @@ fn used(log: &str) -> BTreeSet<String> {
         let part = object["subresource"].as_str().map(|part| format!("/{part}")).unwrap_or_default();
         Some(format!("{account} {}{part}/{}", object["resource"].as_str()?, event["verb"].as_str()?))
     };
-    events.filter_map(right).collect()
+    events.filter(|event| event["requestReceivedTimestamp"].as_str() > Some(since)).filter_map(right).collect()
 }
 
-#[test]
-#[ignore = "needs a cluster that was in use since its start: run `make test-compat`"]
-fn every_right_is_used() -> Result<()> {
-    let cluster = Cluster::current()?;
-    let log = cluster.nodes()?.run(CONTROL_PLANE, &["cat", AUDIT_LOG])?;
-    let (granted, used) = (granted(&cluster)?, used(&log));
-    ensure!(!granted.is_empty(), "no roles were found");
-    let unused = granted.difference(&used).filter(|right| !RARE.iter().any(|rare| right.ends_with(rare)));
-    let unused: Vec<_> = unused.collect();
-    ensure!(unused.is_empty(), "no service used these rights: {unused:#?}");
+/// Each gets a status. The unreadable Configuration also gets an Event.
+async fn apply_each_kind(trial: &Trial) -> Result<()> {
+    trial.apply(shared_secret("one")).await?;
+    let rule = json!({ "callers": [{ "appID": "a" }], "workflows": [{ "name": "w", "operations": ["schedule"] }] });
+    for (kind, name, fields) in [
+        ("Component", "bus", component("pubsub.in-memory", json!([]))),
+        ("Component", "store", store_with_prefix_from_secret(trial)?),
+        ("Configuration", "unreadable", configuration("10")),
+        ("Subscription", "orders", subscription("orders")),
+        ("HTTPEndpoint", "plain", json!({ "spec": { "baseUrl": "http://127.0.0.1:9" } })),
+        (
+            "MCPServer",
+            "tools",
+            json!({ "spec": { "endpoint": { "streamableHTTP": { "url": "http://127.0.0.1:9" } } } }),
+        ),
+        ("WorkflowAccessPolicy", "guard", json!({ "spec": { "rules": [rule] } })),
+    ] {
+        trial.apply_dapr(kind, name, fields).await?;
+    }
     Ok(())
+}
+
+/// The injector reads the controller of a pod that gets no sidecar.
+async fn apply_each_controller(trial: &Trial) -> Result<()> {
+    for (version, kind) in [
+        ("v1", "ReplicationController"),
+        ("apps/v1", "DaemonSet"),
+        ("apps/v1", "ReplicaSet"),
+        ("apps/v1", "StatefulSet"),
+        ("batch/v1", "Job"),
+    ] {
+        let app = App::new(&kind.to_lowercase()).annotated("dapr.io/enabled", "yes").on_node(CONTROL_PLANE);
+        let mut all = app.deployment();
+        let mut spec = json!({ "template": all["spec"]["template"].take() });
+        match version {
+            "apps/v1" => spec["selector"] = all["spec"]["selector"].take(),
+            "batch/v1" => spec["template"]["spec"]["restartPolicy"] = "Never".into(),
+            _ => {}
+        }
+        trial.apply(json!({ "apiVersion": version, "kind": kind, "metadata": all["metadata"], "spec": spec })).await?;
+    }
+    Ok(())
+}
+
+async fn change_and_give_up_a_service(trial: &Trial, kind: &str) -> Result<()> {
+    let app = App::new(&format!("leaving-{}", kind.to_lowercase())).replicas(0);
+    let apply = async |name: &str, value: &str| {
+        let mut workload = app.clone().annotated(name, value).deployment();
+        workload["kind"] = kind.into();
+        trial.apply(workload).await
+    };
+    for port in ["9091", "9092"] {
+        apply("dapr.io/metrics-port", port).await?;
+        let service = || trial.cluster.kubectl(&["get", "service", &format!("{}-dapr", app.id), "-n", trial.namespace]);
+        wait_for("the Service has the port", LIMIT, async || Ok(service()?.contains(port).then_some(()))).await?;
+    }
+    apply("dapr.io/enabled", "false").await
+}
+
+async fn every_right_is_used() -> Result<()> {
+    with_namespace("rights", async |trial| {
+        let (cluster, granted) = (&trial.cluster, granted(&trial.cluster)?);
+        let rare: BTreeSet<_> = RARE.iter().map(ToString::to_string).collect();
+        ensure!(rare.is_subset(&granted), "these are not granted: {:?}", &rare - &granted);
+        change_and_give_up_a_service(trial, "Deployment").await?;
+        change_and_give_up_a_service(trial, "StatefulSet").await?;
+        apply_each_kind(trial).await?;
+        apply_each_controller(trial).await?;
+        bundle::command(&trial.access, "start").await?;
+        replicas::replace(&trial.access, SCHEDULER, &format!("{SCHEDULER}-0")).await?;
+        let installed =
+            cluster.kubectl(&["get", "namespace", NAMESPACE, "-ojsonpath={.metadata.creationTimestamp}"])?;
+        wait_for("every right is used", LIMIT, async || {
+            let log = cluster.nodes()?.run(CONTROL_PLANE, &["tail", "--lines=5000", AUDIT_LOG])?;
+            let unused = &(&granted - &rare) - &used(&log, &installed);
+            ensure!(unused.is_empty(), "no service used {unused:#?}");
+            Ok(Some(()))
+        })
+        .await
+    })
+    .await
 }

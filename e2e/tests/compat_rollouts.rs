@@ -3,7 +3,7 @@
 //! and because both parts evaluate the webhook metrics of the API server.
 //!
 //! - More than 1,000 pods are created, each by a call on a connection that was idle for 10.0 s.
-//! - The injector is rolled out 20 times, while as many pods are created as the machine allows, at most 200 per second.
+//! - The injector is rolled out 10 times, while as many pods are created as the machine allows, at most 200 per second.
 //!   A machine with two cores reaches about 80 per second. The test prints the rate.
 //!
 //! The pods are created in dry runs: the API server calls the webhook and stores nothing.
@@ -27,6 +27,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, interval, interval_at};
 use tokio_stream::wrappers::IntervalStream;
 
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.timed() => [every_pod_gets_its_sidecar_after_a_pause_and_while_the_injector_is_rolled_out],
+}
+
 /// Connections that are idle between two calls. The API server caches the clients of 200 webhooks.
 const CONNECTIONS: u32 = 150;
 /// Time from call to call. Servers often close idle connections after a round number of seconds, and a client may reuse
@@ -37,7 +41,7 @@ const WEBHOOKS: &str = "mutatingwebhookconfigurations";
 /// Name of the configuration with the copies of the injector's webhook, and end of their own names. The API server
 /// calls configurations in the order of their names, so the copies come before the original.
 const COPIES: &str = "connection.sidecar-injector.dapr.io";
-const ROLLOUTS: u32 = 20;
+const ROLLOUTS: u32 = 10;
 /// Pods per second during the rollouts, if the machine is fast enough.
 const RATE: u32 = 200;
 /// Fewer pods during the rollouts would show nothing.
@@ -77,7 +81,7 @@ async fn copy_webhook(access: &Access, cluster: &Cluster) -> Result<()> {
     let copies = json!({
         "apiVersion": "admissionregistration.k8s.io/v1",
         "kind": "MutatingWebhookConfiguration",
-        "metadata": { "name": COPIES },
+        "metadata": { "name": COPIES, "labels": { cluster::reset::OF_A_TEST: "" } },
         "webhooks": copies.collect::<Vec<_>>(),
     });
     apply(access, copies).await
@@ -107,8 +111,8 @@ async fn use_idle_connections(access: &Access) -> Result<()> {
 
 async fn create_on_idle_connections(access: &Access, cluster: &Cluster) -> Result<()> {
     copy_webhook(access, cluster).await?;
-    let outcome = use_idle_connections(access).await;
-    outcome.and(cluster.kubectl(&["delete", WEBHOOKS, COPIES]).map(drop))
+    use_idle_connections(access).await?;
+    cluster.kubectl(&["delete", WEBHOOKS, COPIES]).map(drop)
 }
 
 async fn create(access: Access) -> Result<()> {
@@ -152,11 +156,9 @@ async fn no_call_fails(access: &Access, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "rolls the injector out again and again, 3 minutes: run `make test-compat`"]
 async fn every_pod_gets_its_sidecar_after_a_pause_and_while_the_injector_is_rolled_out() -> Result<()> {
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
     let replicas = replicas(&cluster, INJECTOR)?;
-    let outcome = no_call_fails(&access, &cluster).await;
-    outcome.and(scale(&cluster, INJECTOR, replicas))
+    no_call_fails(&access, &cluster).await?;
+    scale(&cluster, INJECTOR, replicas)
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster::access::Access;
 use cluster::control_plane::{self, SERVICES, is_ours};
 use cluster::pods::{is_ready_with_sidecar, restarts};
@@ -16,26 +16,30 @@ use cluster::scrape::Scrape;
 use cluster::{Cluster, wait_for};
 use e2e::compat::app_group::{self, Member, call_each_other, deploy, generation};
 use e2e::compat::bundle::{self, Bundle};
-use e2e::compat::{
-    SENTRY, applying_again_changes_nothing, control_plane_is_rolled_out, restart, restart_applications,
-    wait_for_rollout,
-};
-use e2e::disruption::replace_pod;
-use e2e::quickstart::applications::{NAMESPACE, create_in_dry_run, created, deploy_applications, probe_pod};
-use e2e::quickstart::load::{Load, Tally};
+use e2e::compat::{SENTRY, applying_again_changes_nothing, restart, restart_applications, wait_for_rollout};
+use e2e::compat::{change_values, replicas};
+use e2e::quickstart::applications::{NAMESPACE, create_in_dry_run, created, probe_pod};
+use e2e::traffic::bounds::Fault;
+use e2e::traffic::calls::Caller;
+use e2e::traffic::timeline::{Event, Tally, Timeline, now};
 use programs::cache::Cache;
 use programs::images::Image;
 use programs::progress::say;
 use programs::upstream::{Part, V1_18};
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep, sleep_until};
 
+e2e::tests! {
+    NEW_INSTALLATION.values(short_lifetimes).with(&[AllSidecars, Upstream118]).timed() => [
+        no_call_fails_and_no_pod_restarts_during_a_root_rotation,
+    ],
+}
+
 /// Sets how long sentry only announces the new root, by default ten minutes.
 const SETTLE: &str = "DAPRCP_SENTRY_ROOT_ROTATION_SETTLE";
-/// Validity of certificates. Sidecars and services renew them after half of it, so several times in each phase.
-const TTL: Duration = Duration::from_mins(2);
 /// All certificates are renewed within this time.
-const RENEWED: Duration = Duration::from_secs(80);
+const RENEWED: Duration = Duration::from_secs(40);
 /// How long DNS may name a replaced pod of an application. A call to it in that time would open a circuit breaker, so a
 /// test cannot ask whether the time is over.
 const DNS_CACHED: Duration = Duration::from_secs(35);
@@ -46,12 +50,9 @@ const RATE: f64 = 6.0;
 const UPSTREAMS_SENTRY: &str = "localhost/upstream/sentry:1.18.3";
 const SCHEDULER: &str = "dapr-scheduler-server";
 
-/// Results of all calls of one kind.
-#[derive(Default)]
-struct Sum {
-    calls: u64,
-    failures: Vec<String>,
-    slowest_ns: u64,
+/// Sidecars and services renew their certificates after half of this time, so in each phase.
+fn short_lifetimes() -> Value {
+    json!({ "dapr": { "global": { "mtls": { "workloadCertTTL": "60s", "allowedClockSkew": "10s" } } } })
 }
 
 /// The state of a pod, for noticing whether it was replaced or restarted.
@@ -68,8 +69,8 @@ type Pods = BTreeMap<String, PodState>;
 struct Rotation {
     access: Access,
     cluster: Cluster,
-    began: Instant,
-    sums: Mutex<BTreeMap<String, Sum>>,
+    began: i64,
+    sums: Mutex<BTreeMap<String, Tally>>,
 }
 
 impl Rotation {
@@ -78,39 +79,15 @@ impl Rotation {
         let cache = Cache::of_user()?;
         let upstreams = V1_18.build(&cache, Part::ControlPlane)?.join("sentry");
         cluster.load_image(&Image::of_program(UPSTREAMS_SENTRY, "sentry", &upstreams)?)?;
-        Ok(Self { access, cluster, began: Instant::now(), sums: Mutex::default() })
-    }
-
-    /// Prints a text with the seconds since the start of the test.
-    fn print(&self, text: impl std::fmt::Display) {
-        say(format!("[{:>3} s] {text}", self.began.elapsed().as_secs()));
+        Ok(Self { access, cluster, began: now(), sums: Mutex::default() })
     }
 
     fn kubectl(&self, line: &str) -> Result<String> {
         self.cluster.kubectl(&line.split(' ').collect::<Vec<_>>())
     }
 
-    /// Sets the validity of certificates in the Configuration, which sentry reads at its start.
-    fn set_lifetimes(&self, ttl: &str, skew: &str) -> Result<()> {
-        let patch = format!(r#"{{"spec":{{"mtls":{{"workloadCertTTL":"{ttl}","allowedClockSkew":"{skew}"}}}}}}"#);
-        let target = ["patch", "configuration", "daprsystem", "-n", control_plane::NAMESPACE, "--type=merge", "-p"];
-        self.cluster.kubectl(&[&target[..], &[&patch]].concat()).map(drop)
-    }
-
-    /// Sets a short validity, and replaces all pods, so that no certificate with the former validity is in use.
-    async fn prepare(&self) -> Result<()> {
-        self.set_lifetimes(&format!("{}s", TTL.as_secs()), "10s")?;
-        restart(&self.cluster, SENTRY)?;
-        for kind in ["deploy", "statefulset"] {
-            self.kubectl(&format!("rollout restart -n {} {kind}", control_plane::NAMESPACE))?;
-        }
-        control_plane_is_rolled_out(&self.cluster)?;
-        deploy_applications(&self.access, None).await?;
-        restart_applications(&self.access, &self.cluster).await
-    }
-
     /// Starts a load in each member, which includes calls to all others.
-    async fn load(&self, members: &[&[Member]]) -> Result<Vec<Load>> {
+    async fn load(&self, members: &[&[Member]]) -> Result<Vec<Caller>> {
         let all = members.concat();
         let rate = RATE / f64::from(u32::try_from(all.len())?);
         let mut loads = Vec::new();
@@ -123,51 +100,27 @@ impl Rotation {
         Ok(loads)
     }
 
-    /// Stops the loads, waits for the last calls, and adds the results.
-    async fn collect(&self, loads: Vec<Load>) -> Result<()> {
-        for load in &loads {
-            load.stop().await?;
-        }
-        for load in loads {
-            let mut last = None;
-            let tallies = wait_for("the last calls end", PODS_LIMIT, async || {
-                let tallies = load.tallies().await?;
-                let calls: u64 = tallies.values().map(|tally| tally.calls).sum();
-                Ok((last.replace(calls) == Some(calls)).then_some(tallies))
-            })
-            .await?;
-            self.add(tallies);
-        }
-        let sums = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
-        let calls: u64 = sums.values().map(|sum| sum.calls).sum();
-        let failed: Vec<_> = sums.values().flat_map(|sum| &sum.failures).collect();
-        self.print(format!("{calls} calls so far, {} failed {:?}", failed.len(), failed.last()));
-        Ok(())
-    }
-
-    fn add(&self, tallies: BTreeMap<String, Tally>) {
-        let mut sums = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
-        for (kind, tally) in tallies {
+    /// Stops the loads, and adds their results.
+    async fn collect(&self, loads: Vec<Caller>) -> Result<()> {
+        for (kind, tally) in futures::future::try_join_all(loads.iter().map(Caller::stop)).await?.into_iter().flatten()
+        {
+            let mut sums = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
             let sum = sums.entry(kind).or_default();
             sum.calls += tally.calls;
-            sum.slowest_ns = sum.slowest_ns.max(tally.slowest_ns);
-            sum.failures.extend(tally.failures.into_iter().map(|failure| format!("{}: {}", failure.at, failure.error)));
-        }
-    }
-
-    /// Fails if a call failed, or if there were too few calls of a kind.
-    fn check_calls(&self) -> Result<()> {
-        let sums = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
-        for (kind, sum) in sums.iter() {
-            let slowest = sum.slowest_ns / 1_000_000;
-            say(format!("{kind}: {} calls, {} failed, slowest {slowest} ms", sum.calls, sum.failures.len()));
-        }
-        for kind in ["state", "publish", "invoke", "actor", "peer"] {
-            let sum = sums.get(kind).with_context(|| format!("no call of kind {kind} was made"))?;
-            ensure!(sum.calls > 500, "only {} calls of kind {kind} were made", sum.calls);
-            ensure!(sum.failures.is_empty(), "{} {kind} calls failed: {:#?}", sum.failures.len(), sum.failures);
+            sum.unlisted += tally.unlisted;
+            sum.troubled.extend(tally.troubled);
         }
         Ok(())
+    }
+
+    fn check_calls(&self) -> Result<()> {
+        let (calls, began, ended) =
+            (self.sums.lock().unwrap_or_else(PoisonError::into_inner).clone(), self.began, now());
+        ensure!(calls.contains_key("peer"), "the members did not call each other");
+        let events =
+            vec![Event { fault: Fault::Unnoticed, what: "the root rotates".into(), from: began, until: ended }];
+        // Half of `RATE`, because the calls pause while applications are replaced.
+        Timeline { began, ended, rate: 3, events, calls, series: Vec::new() }.judge()
     }
 
     /// Deletes the pods of sentry one after the other, each when the one before is replaced.
@@ -175,9 +128,9 @@ impl Rotation {
         let app = "dapr-sentry";
         let names = self.access.pod_names(control_plane::NAMESPACE, app).await?;
         for name in &names {
-            replace_pod(&self.access, app, name).await?;
+            replicas::replace(&self.access, app, name).await?;
         }
-        self.print(format!("deleted sentry's {} pods, one after the other", names.len()));
+        say(format!("deleted sentry's {} pods, one after the other", names.len()));
         Ok(())
     }
 
@@ -185,7 +138,7 @@ impl Rotation {
     async fn bundle(&self, what: &str, wanted: impl Fn(&Bundle) -> bool) -> Result<Bundle> {
         let found = wait_for(what, STEP_LIMIT, async || Ok(Some(Bundle::read(&self.access).await?).filter(&wanted)));
         let found = found.await?;
-        self.print(what);
+        say(what);
         Ok(found)
     }
 
@@ -204,7 +157,7 @@ impl Rotation {
             Ok((bundle::anchors_of(&pod).as_deref() == Some(anchors)).then_some(()))
         })
         .await?;
-        self.print(format!("new pods get {} trust anchors", anchors.len()));
+        say(format!("new pods get {} trust anchors", anchors.len()));
         Ok(())
     }
 
@@ -217,7 +170,7 @@ impl Rotation {
             Ok(Some(found))
         });
         let found = found.await?;
-        self.print(format!("{found} pods have only the old trust anchor, as sentry reports"));
+        say(format!("{found} pods have only the old trust anchor, as sentry reports"));
         Ok(found)
     }
 
@@ -225,7 +178,7 @@ impl Rotation {
     fn use_sentry(&self, image: &str) -> Result<()> {
         self.kubectl(&format!("set image -n {} {SENTRY} dapr-sentry={image}", control_plane::NAMESPACE))?;
         wait_for_rollout(&self.cluster, SENTRY)?;
-        self.print(format!("sentry is {image}"));
+        say(format!("sentry is {image}"));
         Ok(())
     }
 
@@ -236,8 +189,8 @@ impl Rotation {
 
     /// Waits until the reminder has fired several times.
     async fn reminders_fire(&self) -> Result<()> {
-        Load::of(self.access.clone()).await?.wait_for_reminder(Duration::from_secs(40)).await?;
-        self.print("the reminder fires");
+        Caller::of(self.access.clone()).await?.wait_for_reminder(Duration::from_secs(40)).await?;
+        say("the reminder fires");
         Ok(())
     }
 
@@ -269,26 +222,12 @@ impl Rotation {
         ensure!(signed >= 3.0, "upstream's sentry signed {signed} certificates");
         let all = [old, others].concat();
         let calls = call_each_other(&self.access, &all, &all).await?;
-        self.print(format!("upstream's sentry signed {signed} certificates; {calls} calls afterwards, none failed"));
+        say(format!("upstream's sentry signed {signed} certificates; {calls} calls afterwards, none failed"));
         self.use_sentry(&ours)
     }
 
-    /// Restores the cluster for other tests, even after a failure.
-    async fn restore(&self, image: &str) -> Result<()> {
-        let members = ["old", "announce", "sign", "done"].map(generation).concat();
-        app_group::remove(&self.access, &members).await?;
-        self.set_lifetimes("24h", "15m")?;
-        if self.image_of_sentry()? != image {
-            self.use_sentry(image)?;
-        }
-        self.kubectl(&format!("set env -n {} {SENTRY} {SETTLE}-", control_plane::NAMESPACE))?;
-        restart(&self.cluster, SENTRY)?;
-        control_plane_is_rolled_out(&self.cluster)?;
-        restart_applications(&self.access, &self.cluster).await
-    }
-
     /// Checks the phase `announce`: both trust anchors are published, and the old issuer signs.
-    async fn announce(&self, old: &[Member]) -> Result<(Bundle, Vec<Member>, Vec<Load>)> {
+    async fn announce(&self, old: &[Member]) -> Result<(Bundle, Vec<Member>, Vec<Caller>)> {
         let (before, written) = (Bundle::read(&self.access).await?, self.anchors_written().await?);
         let loads = self.load(&[old]).await?;
         bundle::command(&self.access, "start").await?;
@@ -307,7 +246,7 @@ impl Rotation {
         deploy(&self.access, &newcomers).await?;
         let all = [old, &newcomers].concat();
         let calls = call_each_other(&self.access, &all, &all).await?;
-        self.print(format!("announce: new sidecars of every version are ready; {calls} calls, none failed"));
+        say(format!("announce: new sidecars of every version are ready; {calls} calls, none failed"));
         self.reminders_fire().await?;
         self.end_announcement()?;
         Ok((bundle, newcomers, loads))
@@ -317,7 +256,7 @@ impl Rotation {
     fn end_announcement(&self) -> Result<()> {
         self.kubectl(&format!("set env -n {} {SENTRY} {SETTLE}=20s", control_plane::NAMESPACE))?;
         wait_for_rollout(&self.cluster, SENTRY)?;
-        self.print("sentry's pods were replaced, and may end the announcement");
+        say("sentry's pods were replaced, and may end the announcement");
         Ok(())
     }
 
@@ -332,7 +271,7 @@ impl Rotation {
         let others = [announced, &newcomers].concat();
         let all = [old, &others].concat();
         let calls = call_each_other(&self.access, &all, &all).await?;
-        self.print(format!("sign: new sidecars of every version are ready; {calls} calls, none failed"));
+        say(format!("sign: new sidecars of every version are ready; {calls} calls, none failed"));
         sleep_until(since + RENEWED).await;
         self.collect(loads).await?;
         // The old members are restarted and get no calls meanwhile, because a starting sidecar cannot answer.
@@ -361,7 +300,7 @@ impl Rotation {
             now.phase() == Some("sign") && now.anchors.len() == 2,
             "sentry removed the old root while pods needed it"
         );
-        self.print("the certificates of the old issuer have expired; the old root stays, because some pods need it");
+        say("the certificates of the old issuer have expired; the old root stays, because some pods need it");
         Ok(())
     }
 
@@ -371,7 +310,7 @@ impl Rotation {
             return Ok(());
         }
         restart(&self.cluster, &format!("statefulset/{SCHEDULER}"))?;
-        self.print("the scheduler's pods were restarted, one after the other");
+        say("the scheduler's pods were restarted, one after the other");
         Ok(())
     }
 
@@ -404,7 +343,7 @@ impl Rotation {
         let loads = self.load(&[others, &newcomers]).await?;
         let all = [others, &newcomers].concat();
         let calls = call_each_other(&self.access, &all, &all).await?;
-        self.print(format!("done: new sidecars of every version are ready; {calls} calls, none failed"));
+        say(format!("done: new sidecars of every version are ready; {calls} calls, none failed"));
         sleep_until(Instant::now() + RENEWED).await;
         self.reminders_fire().await?;
         self.collect(loads).await?;
@@ -416,12 +355,11 @@ impl Rotation {
     }
 
     async fn run(&self) -> Result<()> {
-        self.prepare().await?;
         let old = generation("old");
         deploy(&self.access, &old).await?;
         let before = self.control_plane().await?;
         ensure!(before.values().all(|pod| pod.restarts == 0), "a container was restarted before the test: {before:?}");
-        Load::of(self.access.clone()).await?.start_reminder().await?;
+        Caller::of(self.access.clone()).await?.start_reminder().await?;
         let (announcement, announced, loads) = self.announce(&old).await?;
         let new_root = &announcement.anchors[0];
         let bundle = self.bundle("the new issuer signs", |b| b.phase() == Some("sign")).await?;
@@ -434,7 +372,7 @@ impl Rotation {
             ensure!(count == 1, "{} was restarted {count} times", member.app);
         }
         self.retire(&old, &others, new_root).await?;
-        Load::of(self.access.clone()).await?.stop_reminder().await?;
+        Caller::of(self.access.clone()).await?.stop_reminder().await?;
         let after = self.control_plane().await?;
         ensure!(before == after, "the control plane was restarted: {before:?} became {after:?}");
         for pod in self.access.pods(NAMESPACE, "order-processor").await? {
@@ -444,16 +382,9 @@ impl Rotation {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd 1.17 and 1.16 and upstream's sentry, minutes to build: run `make test-compat`"]
 async fn no_call_fails_and_no_pod_restarts_during_a_root_rotation() -> Result<()> {
     let rotation = Rotation::start().await?;
-    let image = rotation.image_of_sentry()?;
-    let result = rotation.run().await;
-    if let Err(error) = &result {
-        rotation.print(format!("failed: {error:#}"));
-    }
-    let restored = rotation.restore(&image).await;
-    result.and(restored)?;
+    Box::pin(rotation.run()).await?;
+    change_values(&json!({})).await?;
     applying_again_changes_nothing(&rotation.cluster)
 }

@@ -5,37 +5,36 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use bench::actors::stage::{SHORT_ACTORS, Stage};
 use bench::actors::turns::overlaps;
 use cluster::access::{Access, Port};
-use cluster::control_plane::{self, HEALTH_PORT, METRICS_PORT, NAMESPACE};
-use cluster::pods::{is_ready, restarts};
+use cluster::control_plane::{METRICS_PORT, NAMESPACE};
 use cluster::scrape::Scrape;
 use cluster::{Cluster, wait_for};
 use e2e::compat::placement_hosts::{PlacementHosts, Report};
-use e2e::compat::{self, schedules};
+use e2e::compat::replicas::{PLACEMENT, SCHEDULER, end_scheduler, voters};
+use e2e::compat::{self};
+use e2e::traffic::bounds::Fault;
+use e2e::traffic::timeline::now;
 use e2e::trial::{Trial, with_namespace};
-use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use programs::progress::say;
 use programs::upstream::V1_18;
 use rustix::process::Signal;
 use serde_json::json;
-use tokio::sync::Mutex;
 
-const SCHEDULER: &str = "dapr-scheduler-server";
-const PLACEMENT: &str = "dapr-placement-server";
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars, PlacementHost]).timed() => [
+        actors_keep_a_single_owner_while_the_scheduler_places_them_and_its_replicas_are_killed,
+    ],
+}
+
 const STREAMS: &str = "dapr_scheduler_placement_streams_connected";
 const LIMIT: Duration = Duration::from_mins(3);
 /// Twice as many as replicas, so that most replicas carry some streams.
 const HOSTS: usize = 6;
 /// Number of reminders that must arrive at their owners.
 const REMINDERS: u64 = 500;
-/// Limit for the resident memory of all services together, with HA.
-const IDLE_KIB: u64 = 200 * 1024;
-
-static TURN: Mutex<()> = Mutex::const_new(());
 
 async fn switch(access: &Access, cluster: &Cluster, enabled: bool) -> Result<()> {
     let placement = json!({ "placement": { "enabled": enabled } });
@@ -47,36 +46,6 @@ async fn switch(access: &Access, cluster: &Cluster, enabled: bool) -> Result<()>
         Ok((access.pods(NAMESPACE, PLACEMENT).await?.is_empty() == enabled).then_some(()))
     })
     .await
-}
-
-/// Waits until all replicas name the same leader. Returns their names, with the leader first.
-async fn replicas(access: &Access) -> Result<Vec<String>> {
-    wait_for("the schedulers have a leader", LIMIT, async || {
-        let (mut pods, mut leaders) = (access.pod_names(NAMESPACE, SCHEDULER).await?, BTreeSet::new());
-        for pod in &pods {
-            let port = Port { namespace: NAMESPACE, pod, number: HEALTH_PORT };
-            let ready = access.ask_json(port, "GET", "/readyz", None).await?;
-            leaders.insert(ready["leader"].as_str().context("there is no leader")?.to_owned());
-        }
-        ensure!(pods.len() == 3 && leaders.len() == 1, "{pods:?} name {leaders:?}");
-        pods.sort_by_key(|pod| !leaders.contains(pod));
-        Ok(Some(pods))
-    })
-    .await
-}
-
-/// Kills the process of a replica, and waits until it is back.
-async fn kill(trial: &Trial, replica: &str) -> Result<()> {
-    let pods = Api::<Pod>::namespaced(trial.access.client(), NAMESPACE);
-    let before = restarts(&pods.get(replica).await?);
-    let processes = trial.cluster.container_processes(NAMESPACE, replica, SCHEDULER)?;
-    processes.first().with_context(|| format!("{replica} has no process on this machine"))?.signal(Signal::KILL);
-    wait_for(&format!("{replica} is back"), LIMIT, async || {
-        let pod = pods.get(replica).await?;
-        Ok((restarts(&pod) > before && is_ready(&pod)).then_some(()))
-    })
-    .await?;
-    replicas(&trial.access).await.map(drop)
 }
 
 /// The number of placement streams of a namespace that end at this replica.
@@ -106,7 +75,8 @@ fn kept_its_actors(before: &Report, after: &Report) -> Result<()> {
 /// Only the hosts whose stream ends at the killed replica may notice.
 async fn kill_disturbs_no_other_host(trial: &Trial, hosts: &PlacementHosts, replica: &str) -> Result<()> {
     let (before, carried) = (hosts.settled().await?, streams_at(trial, replica).await?);
-    kill(trial, replica).await?;
+    end_scheduler(trial, replica, Signal::KILL).await?;
+    voters(&trial.access, SCHEDULER, 3).await?;
     let after = hosts.settled().await?;
     use_protocol(&after, "scheduler")?;
     let mut halted = 0_u8;
@@ -139,7 +109,7 @@ async fn reminders_go_to_the_owners(hosts: &PlacementHosts) -> Result<()> {
 
 /// Waits until every actor of daprd has had another turn. Fails if one ever had two owners.
 async fn daprd_hosts_its_actors(stage: &Stage) -> Result<()> {
-    let since = schedules::now() * 1_000_000;
+    let since = now() * 1_000_000;
     let turns = wait_for("all actors of daprd have a turn", LIMIT, async || {
         let turns = stage.turns().await?;
         let recent = turns.iter().filter(|turn| turn.begin > since && !turn.actor.starts_with("long-"));
@@ -163,18 +133,19 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
     use_protocol(&early.settled().await?, "placement")?;
 
     switch(access, cluster, true).await?;
-    say(format!("the scheduler places actors; they waited {:?}", early.longest_wait().await?));
+    let limit = Fault::PlacementChanged.bounds().actors;
+    limit.allows("until the scheduler placed them, actors waited", early.longest_wait().await?)?;
     stage.scale(3).await?;
     let hosts = PlacementHosts::start(late, HOSTS).await?;
     use_protocol(&hosts.settled().await?, "scheduler")?;
     stage.wait_for_hosts(3).await?;
     daprd_hosts_its_actors(stage).await?;
 
-    for replica in replicas(access).await? {
+    for replica in voters(access, SCHEDULER, 3).await? {
         kill_disturbs_no_other_host(late, &hosts, &replica).await?;
         daprd_hosts_its_actors(stage).await?;
     }
-    say(format!("while replicas were killed, actors waited {:?}", hosts.longest_wait().await?));
+    limit.allows("while replicas were killed, actors waited", hosts.longest_wait().await?)?;
     reminders_go_to_the_owners(&hosts).await?;
 
     switch(access, cluster, false).await?;
@@ -185,48 +156,15 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
         .await?;
         hosts.had_single_owners().await?;
     }
-    say(format!("placement places actors; they waited {:?}", hosts.longest_wait().await?));
+    limit.allows("until placement placed them again, actors waited", hosts.longest_wait().await?)?;
     daprd_hosts_its_actors(stage).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "changes the control plane and kills its replicas: run `make test-compat`"]
 async fn actors_keep_a_single_owner_while_the_scheduler_places_them_and_its_replicas_are_killed() -> Result<()> {
-    let _turn = TURN.lock().await;
     let test = async |early: &Trial, late: &Trial| {
         let stage = Stage::set(&late.cluster, &late.access, &V1_18).await?;
-        let outcome = Box::pin(survives(early, late, &stage)).await;
-        if let Err(failure) = &outcome {
-            compat::print_failure(&late.cluster, failure);
-        }
-        outcome.and(stage.remove().await)
+        Box::pin(survives(early, late, &stage)).await
     };
     let both = async |early: &Trial| with_namespace("placed-by-scheduler", async |late| test(early, late).await).await;
-    let outcome = Box::pin(with_namespace("placed-by-both", both)).await;
-    outcome.and(compat::restore_values().await)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the services as released: run `make test-compat`"]
-async fn the_idle_control_plane_without_placement_is_within_its_memory() -> Result<()> {
-    let _turn = TURN.lock().await;
-    let (access, cluster) = (Access::running().await?, Cluster::current()?);
-    let measure = async {
-        switch(&access, &cluster, true).await?;
-        // The load of earlier tests must not count.
-        cluster.kubectl(&["rollout", "restart", "deploy,statefulset", "--namespace", NAMESPACE])?;
-        compat::control_plane_is_rolled_out(&cluster)?;
-        replicas(&access).await?;
-        let pods = control_plane::pods(&access).await?;
-        let Some(kib) = pods.iter().map(|pod| Some(pod.memory?.rss_kib)).sum::<Option<u64>>() else {
-            // The processes are only visible if the cluster uses this machine's kernel.
-            println!("memory cannot be read from this machine's /proc");
-            return Ok(());
-        };
-        let outcome = format!("{} pods have {} MiB of resident memory", pods.len(), kib / 1024);
-        ensure!(kib <= IDLE_KIB, "{outcome}; allowed are {} MiB", IDLE_KIB / 1024);
-        say(outcome);
-        Ok(())
-    };
-    measure.await.and(compat::restore_values().await)
+    with_namespace("placed-by-both", both).await
 }

@@ -3,6 +3,7 @@
 //! jobs above 2 MiB.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,7 +19,6 @@ use cluster::processes::{Processes, Program, StopOnDrop};
 use cluster::state::State;
 use cluster::wait_for;
 use programs::cache::Cache;
-use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
 use programs::progress::say;
 use programs::upstream::{Part, V1_18};
 use programs::{former, samples};
@@ -26,6 +26,20 @@ use serde_json::{Value, json};
 use testkit::free_port;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
+
+e2e::tests! {
+    PROCESSES.with(&[Daprd, SlowSync]) => [no_job_is_acknowledged_before_its_fsync_has_returned],
+    PROCESSES.with(&[Daprd]) => [
+        jobs_with_data_of_5_and_64_mib_arrive,
+        workflows_with_activity_inputs_of_5_and_64_mib_complete,
+    ],
+    PROCESSES.with(&[Daprd]).timed() => [
+        a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_running_job,
+    ],
+    PROCESSES.with(&[Daprd, FormerRelease]) => [
+        a_rollback_works_until_all_replicas_are_upgraded_and_then_harms_nothing,
+    ],
+}
 
 const LIMIT: Duration = Duration::from_mins(2);
 const REPLICAS: usize = 3;
@@ -53,9 +67,6 @@ kind: Component
 metadata: { name: actors }
 spec: { type: state.in-memory, version: v1, metadata: [{ name: actorStateStore, value: 'true' }] }
 ";
-
-/// Large jobs take the processor time that the other test needs to be punctual.
-static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 #[derive(Debug, Clone, Copy)]
 struct Delivery {
@@ -152,7 +163,7 @@ impl Stage {
     /// Starts all programs. The application listens at this port.
     fn start(app_port: u16, scheduler: &Path) -> Result<Self> {
         let (cache, folder) = (Cache::of_user()?, tempfile::tempdir()?);
-        let ours = build_ours(&CONTROL_PLANE, &cluster_profile())?;
+        let ours = programs::ours::programs()?;
         let stop = StopOnDrop(Processes::of_command(&State::at(folder.path().to_owned()))?);
         let replicas = std::array::from_fn(|_| Ports::free());
         let stage = Self { stop, folder, inbox: Inbox::default(), http_port: free_port(), replicas };
@@ -259,13 +270,12 @@ impl Stage {
 async fn with_stage(test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
     let folder = match std::env::var(SCHEDULER_VARIABLE).as_deref() {
         Ok("upstream") => V1_18.build(&Cache::of_user()?, Part::Scheduler)?,
-        _ => build_ours(&CONTROL_PLANE, &cluster_profile())?,
+        _ => programs::ours::programs()?,
     };
     with_scheduler(&folder, test).await
 }
 
 async fn with_scheduler(folder: &Path, test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
-    let _turn = TURN.lock().await;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let stage = Stage::start(listener.local_addr()?.port(), folder)?;
     let outcome = tokio::select! {
@@ -275,8 +285,6 @@ async fn with_scheduler(folder: &Path, test: impl AsyncFnOnce(&Stage) -> Result<
     outcome.inspect_err(|_| stage.print_logs())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd: run `make test-compat`"]
 async fn jobs_with_data_of_5_and_64_mib_arrive() -> Result<()> {
     with_stage(async |stage| {
         for bytes in [5 * MIB, 64 * MIB] {
@@ -292,8 +300,6 @@ async fn jobs_with_data_of_5_and_64_mib_arrive() -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd: run `make test-compat`"]
 async fn workflows_with_activity_inputs_of_5_and_64_mib_complete() -> Result<()> {
     with_stage(async |stage| {
         wait_for("the worker is connected", LIMIT, async || stage.start_workflow(1).await.map(Some)).await?;
@@ -302,6 +308,31 @@ async fn workflows_with_activity_inputs_of_5_and_64_mib_complete() -> Result<()>
             stage.start_workflow(bytes).await?;
             stage.workflow_completes(bytes).await?;
             say(format!("a workflow with {bytes} bytes completed"));
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// A killed process loses nothing that it has written, so only the time shows whether it waits for the disk.
+async fn no_job_is_acknowledged_before_its_fsync_has_returned() -> Result<()> {
+    const FSYNC: Duration = Duration::from_millis(150);
+    let (folder, slow_sync) = (tempfile::tempdir()?, bench::go_programs::build("slow-sync")?);
+    let (script, real) = (folder.path().join("scheduler"), programs::ours::programs()?.join("scheduler"));
+    std::fs::write(
+        &script,
+        format!("#!/bin/sh\nexec '{}' {FSYNC:?} '{}' \"$@\"\n", slow_sync.display(), real.display()),
+    )?;
+    std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755))?;
+    with_scheduler(folder.path(), async |stage| {
+        for id in 0..REPLICAS {
+            let is_raised = async || Ok((stage.readiness(id).await?["format"] == 2).then_some(()));
+            wait_for("the store has its current format", LIMIT, is_raised).await?;
+        }
+        for number in 0..20 {
+            let began = Instant::now();
+            stage.schedule(&format!("durable-{number}"), &json!({ "dueTime": "1h", "data": "kept" })).await?;
+            ensure!(began.elapsed() >= FSYNC, "a job was acknowledged after {:?}, before any fsync", began.elapsed());
         }
         Ok(())
     })
@@ -325,8 +356,6 @@ async fn delay_beyond_pause(stage: &Stage, spared: usize) -> Result<Duration> {
     Ok(delay.saturating_sub(pause))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd, and more than a minute: run `make test-compat`"]
 async fn a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_running_job() -> Result<()> {
     with_stage(async |stage| {
         stage.schedule("often", &json!({ "schedule": "@every 1s", "data": "often" })).await?;
@@ -370,10 +399,8 @@ async fn replace(stage: &Stage, id: usize, folder: &Path, jobs: &mut Vec<String>
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs daprd and the former release: run `make test-compat`"]
 async fn a_rollback_works_until_all_replicas_are_upgraded_and_then_harms_nothing() -> Result<()> {
-    let (old, new) = (former::build(&Cache::of_user()?)?, build_ours(&CONTROL_PLANE, &cluster_profile())?);
+    let (old, new) = (former::build(&Cache::of_user()?)?, programs::ours::programs()?);
     with_scheduler(&old, async |stage| {
         let mut jobs = Vec::new();
         // After the third step, a new replica leads.

@@ -3,11 +3,16 @@
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::pods::sidecar_image;
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications};
+use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
 use e2e::quickstart::test_sidecar;
 use e2e::trial::{App, with_namespace};
 use programs::upstream::{V1_16, V1_16_PATCHED, V1_17, V1_18};
 use serde_json::json;
+
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]) => [every_building_block_works_with_older_sidecars],
+    OWN_NAMESPACE.with(&[AllSidecars]) => [every_sidecar_starts_with_headers_and_a_time_limit_for_traces],
+}
 
 async fn works_with(access: &Access, image: &str) -> Result<()> {
     let worked = test_sidecar(access, Some(image)).await.with_context(|| format!("with {image}"))?;
@@ -21,25 +26,16 @@ async fn works_with(access: &Access, image: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-#[ignore = "needs daprd 1.17 and 1.16, minutes to build: run `make test-compat`"]
 async fn every_building_block_works_with_older_sidecars() -> Result<()> {
     let access = Access::running().await?;
-    let older = async {
-        works_with(&access, &V1_17.sidecar_image_name()).await?;
-        works_with(&access, &V1_16.sidecar_image_name()).await?;
-        works_with(&access, &V1_16_PATCHED.sidecar_image_name()).await
-    };
-    let worked = older.await;
-    // Other tests expect the sidecar in the chart.
-    let restored = deploy_applications(&access, None).await;
-    worked.and(restored)
+    for release in [V1_17, V1_16, V1_16_PATCHED] {
+        works_with(&access, &release.sidecar_image_name()).await?;
+    }
+    Ok(())
 }
 
 /// 1.16 expects these headers as a single text and this time limit as a number. It exits if it gets the forms for 1.17
 /// and later.
-#[tokio::test]
-#[ignore = "needs daprd 1.17 and 1.16, minutes to build: run `make test-compat`"]
 async fn every_sidecar_starts_with_headers_and_a_time_limit_for_traces() -> Result<()> {
     let images = [
         V1_18.sidecar_image_name(),

@@ -17,11 +17,14 @@ use cluster::{http, wait_until};
 use e2e::compat::app_group::RELEASES;
 use e2e::standalone::StandaloneSidecar;
 use programs::cache::Cache;
-use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
 use programs::progress::say;
 use programs::samples;
 use programs::upstream::{Part, Release, V1_18};
 use testkit::free_port;
+
+e2e::tests! {
+    PROCESSES.with(&[Daprd, AllSidecars, Upstream118]) => [no_call_fails_during_a_root_rotation_in_standalone_mode],
+}
 
 const READY: Duration = Duration::from_mins(1);
 /// Certificates are valid for 30 s, so all are renewed within this time.
@@ -87,7 +90,7 @@ struct Calls {
 impl Mesh {
     fn prepare() -> Result<Self> {
         let cache = Cache::of_user()?;
-        let ours = build_ours(&CONTROL_PLANE, &cluster_profile())?.join("sentry");
+        let ours = programs::ours::programs()?.join("sentry");
         let image = samples::images(&cache)?.into_iter().find(|image| image.entrypoint == "/order-processor");
         let application = image.and_then(|mut image| image.files.remove("/order-processor"));
         let sidecars = RELEASES.map(|release| Ok((release, release.build(&cache, Part::Daprd)?.join("daprd"))));
@@ -301,8 +304,6 @@ fn rotate(mesh: &Mesh, tallies: &Tallies) -> Result<()> {
     Ok(())
 }
 
-#[test]
-#[ignore = "needs daprd 1.17 and 1.16 and upstream's sentry, minutes to build: run `make test-compat`"]
 fn no_call_fails_during_a_root_rotation_in_standalone_mode() -> Result<()> {
     let tallies = Tallies::default();
     let result = Mesh::prepare().and_then(|mesh| rotate(&mesh, &tallies));

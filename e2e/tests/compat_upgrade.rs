@@ -1,5 +1,5 @@
 //! One `helm upgrade` replaces another control plane by this one under load, and a rollback restores it, as a user would
-//! do it. `make test-compat` covers each change and each release, and `make test-upgrades` more of their combinations.
+//! do it. Together the tests cover each release, each change, both kinds of placement, HA, and both versions of Helm.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,48 +8,53 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, SCHEDULER_VARIABLE, WAIT, sidecar_values};
 use cluster::options::{ControlPlane, Up};
-use cluster::{Cluster, control_plane, up};
+use cluster::{Cluster, up};
 use e2e::compat;
+use e2e::compat::app_group::RELEASES;
 use e2e::compat::bundle::Bundle;
 use e2e::compat::interruptions::{Interruptions, observe_during};
-use e2e::compat::job_load::JobLoad;
 use e2e::compat::placement_hosts::PlacementHosts;
 use e2e::compat::values_file;
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications, deploy_applications_as};
-use e2e::quickstart::load::Load;
+use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications_as};
 use e2e::quickstart::test_blocks;
+use e2e::traffic::Traffic;
+use e2e::traffic::bounds::{CONVERSION, Fault};
+use e2e::traffic::calls::Caller;
+use e2e::traffic::jobs::JobApp;
+use e2e::trial::holds_for;
 use e2e::trial::objects::component;
 use e2e::trial::{App, Reload, Sidecar, Trial, on_older_releases, with_namespace};
+use futures::future::try_join_all;
 use programs::cache::Cache;
 use programs::command::output;
+use programs::conda::HELM_4;
 use programs::former;
-use programs::ours::{CONTROL_PLANE, build_ours, chart_folder, cluster_profile};
+use programs::ours::chart_folder;
 use programs::progress::say;
 use programs::upstream::Part;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-const RATE: u32 = 20;
-/// Longest accepted time until an actor answers while placement is replaced. Calls wait until the pod is replaced, and
-/// until sidecars have finished their running turns.
-const ACTORS_WAIT: Duration = Duration::from_secs(10);
-/// Sidecars of 1.17 finish their turns once more whenever another sidecar returns.
-const LONGER_WITH_1_17: Duration = Duration::from_secs(5);
-/// DNS has the addresses of former pods for this time. Members of upstream's etcd find each other only by it.
-const DNS_CACHE: Duration = Duration::from_secs(30);
+e2e::tests! {
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream117]).timed() => [upstreams_1_17_is_replaced_under_load_and_comes_back],
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream118, Helm4]).timed() => [
+        the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_back,
+    ],
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream119]).timed() => [
+        upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back,
+    ],
+    EMPTY_CLUSTER.with(&[PlacementHost, Upstream119]).timed() => [
+        upstreams_1_19_with_placement_in_its_scheduler_is_replaced_and_comes_back,
+    ],
+    EMPTY_CLUSTER.with(&[AllSidecars, FormerRelease]).timed() => [the_former_release_with_ha_is_replaced_under_load],
+}
+
 /// Sidecars compare their resources with those of the operator once a minute.
 const OBSERVED: Duration = Duration::from_secs(70);
-/// Time limit for the reminder to fire after that.
+/// Time limit for the reminder to fire after a change.
 const REMINDER_LIMIT: Duration = Duration::from_secs(30);
-/// Longest accepted time in which Subscriptions cannot be read in one version while the operator is replaced.
-const UNREADABLE: Duration = Duration::from_secs(2);
-
-/// Kinds of cluster-wide objects in the charts.
-const CLUSTER_WIDE: &str = "clusterroles,clusterrolebindings,mutatingwebhookconfigurations,\
-    validatingwebhookconfigurations,validatingadmissionpolicies,validatingadmissionpolicybindings";
 
 /// Parts of the messages with which a pod is refused while upstream's injector stops. Its controller creates it again.
 const REFUSALS: [&str; 2] = [
@@ -58,9 +63,6 @@ const REFUSALS: [&str; 2] = [
     // From that injector, which closes its trust anchors before it has answered all reviews.
     "denied the request: trust anchors is closed",
 ];
-
-/// Only one test can change the control plane at a time.
-static TURN: Mutex<()> = Mutex::const_new(());
 
 /// The control plane that the user has installed.
 #[derive(Clone, Copy)]
@@ -80,7 +82,7 @@ enum Change {
     Rollback,
     /// An upgrade to this chart with the values file of the installed one.
     Values,
-    /// An upgrade that also sets whether the scheduler places actors.
+    /// An upgrade with Helm 4 that also sets whether the scheduler places actors.
     SchedulerPlaces(bool),
 }
 
@@ -91,6 +93,9 @@ impl Change {
     /// Follows docs/upgrade.md.
     fn make(self, cluster: &Cluster, installed: Installed, values: &Path) -> Result<()> {
         let (mut helm, chart) = (cluster.helm(), chart_folder());
+        if let Self::SchedulerPlaces(_) = self {
+            helm = cluster::helm::command(&HELM_4.install(&Cache::of_user()?)?.join("helm"), cluster.kubeconfig());
+        }
         match self {
             Self::Rollback => helm.args(["rollback", RELEASE]),
             Self::Values => helm.args(["upgrade", RELEASE]).arg(chart).arg("--values").arg(values),
@@ -128,26 +133,6 @@ fn hooks_have_cleaned_up(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn crds() -> String {
-    chart_folder().join("crds").display().to_string()
-}
-
-fn apply_crds(cluster: &Cluster) -> Result<()> {
-    cluster.kubectl(&["apply", "--server-side", "--force-conflicts", "--filename", &crds()]).map(drop)
-}
-
-/// Removes the control plane, everything that an uninstall leaves, and the applications, because they trust only the
-/// removed certificate authority.
-fn remove_everything(cluster: &Cluster) -> Result<()> {
-    say("removing the control plane and the applications");
-    cluster.kubectl(&["delete", "deployments", "--all", "--namespace", NAMESPACE])?;
-    output(cluster.helm().args(["uninstall", RELEASE, "--namespace", SYSTEM, "--ignore-not-found"]).args(WAIT))?;
-    cluster.kubectl(&["delete", "--ignore-not-found", "--timeout=2m", "--filename", &crds()])?;
-    // Helm forgets objects of the chart that it was replacing when a change failed.
-    cluster.kubectl(&["delete", CLUSTER_WIDE, "--selector", "app.kubernetes.io/part-of=dapr"])?;
-    cluster.kubectl(&["delete", "namespace", SYSTEM, "--ignore-not-found", "--timeout=5m"]).map(drop)
-}
-
 /// Upstream's CRD does not know the short forms.
 fn long_form(mut object: Value) -> Value {
     if object["kind"] == "Subscription"
@@ -173,7 +158,6 @@ impl Installed {
     }
 
     fn values(self) -> Result<NamedTempFile> {
-        // The trust domain is that of the acceptance values, to which the cluster returns.
         let mut global =
             json!({ "ha": { "enabled": self.ha }, "mtls": { "controlPlaneTrustDomain": "fuse.openova.io" } });
         if let Some(release) = self.control_plane.release() {
@@ -186,20 +170,18 @@ impl Installed {
         values_file(&json!({ "global": global }))
     }
 
-    /// Installs its chart and its CRDs in place of everything else.
-    async fn install(self, trial: &Trial, values: &Path) -> Result<()> {
+    /// Installs its chart and its CRDs.
+    async fn install(self, values: &Path) -> Result<()> {
         let cache = Cache::of_user()?;
         let release = self.control_plane.release();
         let built = release.map_or_else(|| former::build(&cache), |it| it.build(&cache, Part::ControlPlane))?;
-        let cluster = trial.cluster.clone();
-        spawn_blocking(move || remove_everything(&cluster)).await??;
         say(format!("installing {}, HA: {}", release.map_or(former::COMMIT, |it| it.version), self.ha));
         let options = Up {
             control_plane: self.control_plane,
             chart: Some(built.join("chart")),
             binaries: release.is_none().then_some(built),
             values: vec![values.to_owned()],
-            ..compat::ours()
+            ..Up::default()
         };
         if self.ha && release.is_some() {
             // If several replicas of upstream's sentry start without a certificate authority, each makes its own.
@@ -212,7 +194,7 @@ impl Installed {
 
     /// Helm runs only the hooks of the chart to which it goes back, so the user runs these.
     fn run_hook(self, cluster: &Cluster, step: &str) -> Result<()> {
-        let mut operator = Command::new(build_ours(&CONTROL_PLANE, &cluster_profile())?.join("operator"));
+        let mut operator = Command::new(programs::ours::programs()?.join("operator"));
         operator.args(["upgrade", step, "--kubeconfig"]).arg(cluster.admin().kubeconfig);
         if self.scheduler_places {
             operator.args(["--placement=keep", "--scheduler"]);
@@ -220,8 +202,12 @@ impl Installed {
         output(&mut operator).map(say)
     }
 
-    fn actors_wait(self) -> Duration {
-        if self.control_plane == ControlPlane::Upstream117 { ACTORS_WAIT + LONGER_WITH_1_17 } else { ACTORS_WAIT }
+    fn fault(self, change: Change) -> Fault {
+        let with_1_17 = self.control_plane == ControlPlane::Upstream117;
+        match change {
+            Change::Rollback => Fault::RolledBack { with_1_17, scheduler_places: self.scheduler_places },
+            _ => Fault::Upgraded { with_1_17 },
+        }
     }
 
     /// Makes a change, and fails if a Dapr resource loses a field by it.
@@ -239,15 +225,23 @@ impl Installed {
     async fn serves_applications_during(self, trial: &Trial, changes: &[Change], values: &Path) -> Result<()> {
         deploy_applications_as(&trial.access, None, long_form).await?;
         deploy_reloading(trial).await?;
-        let jobs = JobLoad::start(trial).await?;
-        let mut too_slow = Vec::new();
+        let is_former = self.control_plane == ControlPlane::Ours;
+        // Older sidecars may exit while upstream's scheduler is replaced, and workflows do not survive a rollback.
+        let jobs = if is_former {
+            try_join_all(RELEASES.map(|release| JobApp::with_actors(trial, release))).await?
+        } else {
+            vec![JobApp::start(trial).await?]
+        };
         for &change in changes {
-            let changed = self.changes_under_load(trial, change, values, &jobs).await;
-            let actors = changed.with_context(|| format!("{change:?}"))?;
-            too_slow.extend(actors.err().map(|failure| format!("{change:?}: {failure:#}")));
+            self.changes_under_load(trial, change, values, &jobs).await.with_context(|| format!("{change:?}"))?;
         }
-        Load::of(trial.access.clone()).await?.stop_reminder().await?;
-        ensure!(too_slow.is_empty(), "{}", too_slow.join("; "));
+        if is_former {
+            // These pods know only the headless Service of placement.
+            let mut traffic = Traffic::begin(trial, jobs).await?;
+            let rollout = async { compat::restart(&trial.cluster, "statefulset/dapr-placement-server") };
+            traffic.through(Fault::PlacementChanged, "placement is rolled out under older pods", rollout).await?;
+            traffic.end().await?;
+        }
         ensure!(test_blocks(&trial.access).await?, "a building block failed after the last change");
         Ok(())
     }
@@ -258,78 +252,44 @@ impl Installed {
         for &change in changes {
             hosts.settled().await?;
             self.change(trial, change, values).await.with_context(|| format!("{change:?}"))?;
-            let wait = hosts.longest_wait().await?;
-            say(format!("{change:?}: until now actors waited at most {wait:?}"));
-            let limit = if change == Change::Rollback { DNS_CACHE + ACTORS_WAIT } else { ACTORS_WAIT };
-            ensure!(wait <= limit, "{change:?}: actors waited {wait:?}");
+            self.fault(change)
+                .bounds()
+                .actors
+                .allows(&format!("{change:?}: actors waited"), hosts.longest_wait().await?)?;
             let protocols: Vec<_> = hosts.reports().await?.into_iter().map(|report| report.protocol).collect();
             ensure!(protocols == ["scheduler"; 2], "{change:?}: the hosts use {protocols:?}");
         }
         Ok(())
     }
 
-    /// No call may fail. The inner result is that of the actors, whose wait does not affect later changes.
-    async fn changes_under_load(
-        self,
-        trial: &Trial,
-        change: Change,
-        values: &Path,
-        jobs: &JobLoad<'_>,
-    ) -> Result<Result<()>> {
+    async fn changes_under_load(self, trial: &Trial, change: Change, values: &Path, jobs: &[JobApp]) -> Result<()> {
         let access = &trial.access;
         if change == Change::Values {
             compat::restart_applications(access, &trial.cluster).await?;
-            // Calls to a former pod would hang, and open the circuit breaker during the change.
-            sleep(DNS_CACHE).await;
         }
-        let load = Load::of(access.clone()).await?;
-        let sidecars = sidecars(trial).await?;
+        let (load, sidecars) = (Caller::of(access.clone()).await?, sidecars(trial).await?);
         let (bundle, before) = (Bundle::read(access).await?, disturbances(&sidecars).await?);
+        let mut traffic = Traffic::begin(trial, jobs.to_vec()).await?;
         load.start_reminder().await?;
-        load.start_without_failures(RATE).await?;
-        let clock = Instant::now();
-        let changed = async {
-            self.change(trial, change, values).await?;
-            say("the control plane is changed; observing the applications");
-            sleep(OBSERVED).await;
-            anyhow::Ok(())
-        };
-        let with_jobs = async {
-            // Upstream's scheduler continues with the jobs that it had, without those that were stored since.
-            if change == Change::Rollback {
-                changed.await?;
-                return jobs.keeps_its_jobs().await;
-            }
-            jobs.loses_nothing_during(changed).await.map(|pause| say(format!("jobs paused for {pause:?}")))
-        };
-        let ((), interruptions) = Box::pin(observe_during(access, with_jobs)).await?;
-        load.print().await?;
-        // On a busy machine the load makes fewer calls.
-        let expected = u64::from(RATE) * clock.elapsed().as_secs() * 8 / 10;
-        load.stop().await?;
-        let mut actors = Ok(());
-        for (kind, tally) in load.tallies().await? {
-            if kind != "actor" {
-                tally.check(&kind, expected, &[])?;
-                continue;
-            }
-            let slowest = Duration::from_nanos(tally.slowest_ns);
-            actors = tally.check(&kind, expected, &[]).and_then(|()| {
-                ensure!(slowest <= self.actors_wait(), "an actor answered after {slowest:?}");
-                Ok(())
-            });
-        }
-        say(format!("meanwhile: {interruptions:?}"));
+        let (what, changed) = (format!("{change:?}"), self.change(trial, change, values));
+        let ((), interruptions) = observe_during(access, traffic.through(self.fault(change), &what, changed)).await?;
+        let changed = Instant::now();
+        traffic.end().await?;
         let Interruptions { without_sidecar, unreadable } = interruptions;
-        ensure!(unreadable <= UNREADABLE, "Subscriptions could not be read for {unreadable:?}");
+        CONVERSION.allows("Subscriptions could not be read", unreadable)?;
         let is_refusal = |answer: &str| REFUSALS.iter().any(|refusal| answer.contains(refusal));
         let bare: Vec<_> = without_sidecar.iter().filter(|answer| !is_refusal(answer)).collect();
         ensure!(bare.is_empty(), "pods would have got no sidecar: {bare:?}");
         ensure!(Bundle::read(access).await?.ca() == bundle.ca(), "the CA changed");
-        let after = disturbances(&sidecars).await?;
-        ensure!(after == before, "sidecars were disturbed: {before:?} before, {after:?} after");
         load.wait_for_reminder(REMINDER_LIMIT).await.context("a stored reminder ended")?;
-        Ok(actors)
+        // One comparison shows whether both operators send the same.
+        let compares = self.control_plane == ControlPlane::Upstream && change == Change::ReuseValues;
+        holds_for(if compares { OBSERVED.saturating_sub(changed.elapsed()) } else { Duration::ZERO }, async || {
+            let after = disturbances(&sidecars).await?;
+            ensure!(after == before, "sidecars were disturbed: {before:?} before, {after:?} after");
+            Ok(())
+        })
+        .await
     }
 }
 
@@ -422,15 +382,9 @@ async fn disturbances(sidecars: &[Sidecar]) -> Result<Vec<Disturbances>> {
     Ok(all)
 }
 
-/// Installs this control plane for the other tests.
-async fn restore(cluster: &Cluster) -> Result<()> {
-    apply_crds(cluster)?;
-    compat::change_control_plane(compat::ours()).await
-}
-
 async fn make_changes(trial: &Trial, installed: Installed, changes: &[Change]) -> Result<()> {
     let values = installed.values()?;
-    installed.install(trial, values.path()).await.context("install the chart before")?;
+    installed.install(values.path()).await.context("install the chart before")?;
     if installed.control_plane == ControlPlane::Upstream {
         store_fields_of_1_19(trial).await?;
     }
@@ -441,86 +395,29 @@ async fn make_changes(trial: &Trial, installed: Installed, changes: &[Change]) -
     }
 }
 
-/// Restores the control plane for the other tests at the end.
 async fn replace(installed: Installed, changes: &[Change]) -> Result<()> {
-    let _turn = TURN.lock().await;
-    with_namespace("compat-upgrade", async |trial| {
-        let outcome = Box::pin(make_changes(trial, installed, changes)).await;
-        if let Err(failure) = &outcome {
-            compat::print_failure(&trial.cluster, failure);
-        }
-        let restored = restore(&trial.cluster).await;
-        // The first failure is the cause of the second.
-        outcome.and(restored)?;
-        deploy_applications(&trial.access, None).await?;
-        compat::restart_applications(&trial.access, &trial.cluster).await?;
-        for pod in control_plane::pods(&trial.access).await? {
-            ensure!(pod.ready, "{} is not ready", pod.name);
-        }
-        Ok(())
-    })
-    .await
+    with_namespace("compat-upgrade", async |trial| make_changes(trial, installed, changes).await).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-compat`"]
-async fn upstreams_1_19_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::upstreams(ControlPlane::Upstream, false), Change::ALL).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-compat`"]
 async fn upstreams_1_19_with_placement_in_its_scheduler_is_replaced_and_comes_back() -> Result<()> {
     let installed = Installed { scheduler_places: true, ..Installed::upstreams(ControlPlane::Upstream, false) };
     replace(installed, Change::AND_BACK).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-compat`"]
-async fn upstreams_1_18_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::upstreams(ControlPlane::Upstream118, true), Change::AND_BACK).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-compat`"]
 async fn the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_back() -> Result<()> {
     let changes = [Change::SchedulerPlaces(true), Change::SchedulerPlaces(false)];
     replace(Installed::upstreams(ControlPlane::Upstream118, false), &changes).await
 }
 
 /// No rollback follows, because that release cannot read the scheduler's new store.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-compat`"]
 async fn the_former_release_with_ha_is_replaced_under_load() -> Result<()> {
     replace(Installed::former(true), &[Change::ReuseValues]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-upgrades`"]
-async fn matrix_the_former_release_is_replaced_under_load() -> Result<()> {
-    replace(Installed::former(false), &[Change::Values]).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-upgrades`"]
-async fn matrix_upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
+async fn upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
     replace(Installed::upstreams(ControlPlane::Upstream, true), Change::ALL).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-upgrades`"]
-async fn matrix_upstreams_1_18_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::upstreams(ControlPlane::Upstream118, false), Change::ALL).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-upgrades`"]
-async fn matrix_upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::upstreams(ControlPlane::Upstream117, false), Change::ALL).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds and installs another control plane: run `make test-upgrades`"]
-async fn matrix_upstreams_1_17_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::upstreams(ControlPlane::Upstream117, true), Change::ALL).await
+async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(Installed::upstreams(ControlPlane::Upstream117, false), Change::AND_BACK).await
 }

@@ -6,16 +6,22 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 use programs::cache::Cache;
 use programs::command::output;
 use programs::conda::HELM;
 use programs::modules::{e2e_folder, go_compiling};
-use programs::ours::{CONTROL_PLANE, build_ours, chart_folder, cluster_profile, target_folder, workspace};
-use programs::progress::{say, side_by_side};
+use programs::ours::{CONTROL_PLANE, chart_folder, target_folder, workspace};
+use programs::progress::{in_turns, say};
 use programs::upstream::{Part, Release, V1_18_POLICY, V1_18_SQLITE, V1_19};
+
+e2e::tests! {
+    PROCESSES.with(&[UpstreamsCases]) => [
+        upstreams_cases_pass_except_for_the_listed_differences,
+        the_programs_around_upstreams_packages_pass_go_vet,
+    ],
+}
 
 const DIFFERENCES: &str = "docs/compatibility/upstream-tests.md";
 /// These cases look only at daprd, or at the files of upstream's chart.
@@ -40,7 +46,7 @@ fn script(name: &str) -> PathBuf {
 impl Suites {
     fn build() -> Result<Self> {
         let cache = Cache::of_user()?;
-        let ours = build_ours(&CONTROL_PLANE, &cluster_profile())?;
+        let ours = programs::ours::programs()?;
         let others = [
             ("daprd", V1_18_SQLITE.build(&cache, Part::Daprd)?.join("daprd")),
             ("helmtemplate", script("helm-template.sh")),
@@ -82,17 +88,8 @@ impl Suites {
     }
 
     fn failing(&self, cases: &BTreeSet<String>, at_once: usize) -> Result<BTreeSet<String>> {
-        let waiting = Mutex::new(cases.iter());
-        let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
-        let failing = side_by_side(0..at_once, |_| {
-            let mut failing = Vec::new();
-            while let Some(case) = next() {
-                if !self.passes(case)? {
-                    failing.push(case.clone());
-                }
-            }
-            Ok(failing)
-        })?;
+        let failing =
+            in_turns(&Vec::from_iter(cases), at_once, |&case| Ok((!self.passes(case)?).then(|| case.clone())))?;
         Ok(failing.into_iter().flatten().collect())
     }
 }
@@ -104,8 +101,6 @@ fn listed(page: &Path) -> Result<BTreeSet<String>> {
     Ok(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).map(str::to_owned).collect())
 }
 
-#[test]
-#[ignore = "builds and runs upstream's cases: run `make test-compat`"]
 fn upstreams_cases_pass_except_for_the_listed_differences() -> Result<()> {
     let suites = Suites::build()?;
     let (mut cases, mut listed) = (suites.cases()?, listed(&workspace().join(DIFFERENCES))?);
@@ -129,8 +124,6 @@ fn upstreams_cases_pass_except_for_the_listed_differences() -> Result<()> {
     Ok(())
 }
 
-#[test]
-#[ignore = "compiles packages of upstream 1.19: run `make test-compat`"]
 fn the_programs_around_upstreams_packages_pass_go_vet() -> Result<()> {
     [V1_19, V1_18_POLICY, V1_18_SQLITE].iter().try_for_each(Release::vet)?;
     let mut vet = go_compiling("vet");

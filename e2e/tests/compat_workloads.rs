@@ -7,12 +7,17 @@ use anyhow::{Context, Result, ensure};
 use cluster::manifests::objects;
 use cluster::pods::is_ready;
 use cluster::wait_for;
-use e2e::compat::{change_values, restore_values};
+use e2e::compat::change_values;
 use e2e::trial::{App, Trial, holds_for, with_namespace};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::Api;
 use programs::modules::e2e_folder;
 use serde_json::{Value, json};
+
+e2e::tests! {
+    OWN_NAMESPACE => [services_select_their_pods_have_one_owner_and_are_deleted_with_the_annotation],
+    WHOLE_CONTROL_PLANE => [the_watchdog_evicts_only_pods_whose_controller_replaces_them],
+}
 
 /// The operator may be restarted meanwhile. It deletes a Service 30 s after the workload no longer needs it.
 const LIMIT: Duration = Duration::from_mins(2);
@@ -114,8 +119,6 @@ async fn a_service_that_was_given_up_goes(trial: &Trial) -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: run `make test-compat`"]
 async fn services_select_their_pods_have_one_owner_and_are_deleted_with_the_annotation() -> Result<()> {
     with_namespace("workloads", async |trial| {
         tokio::try_join!(
@@ -170,13 +173,6 @@ async fn forgotten_pods_come_back_with_a_sidecar(trial: &Trial) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "upgrades the chart twice: run `make test-compat`"]
 async fn the_watchdog_evicts_only_pods_whose_controller_replaces_them() -> Result<()> {
-    with_namespace("forgotten", async |trial| {
-        let outcome = forgotten_pods_come_back_with_a_sidecar(trial).await;
-        let restored = restore_values().await;
-        outcome.and(restored)
-    })
-    .await
+    with_namespace("forgotten", forgotten_pods_come_back_with_a_sidecar).await
 }

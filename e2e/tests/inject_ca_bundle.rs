@@ -1,10 +1,13 @@
-//! The injector restores trust anchors that were removed from a webhook configuration. The file has one test, because
-//! the API server cannot call the injector meanwhile.
+//! The injector restores trust anchors that were removed from a webhook configuration.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster::{Cluster, wait_for};
+
+e2e::tests! {
+    WHOLE_CONTROL_PLANE => [a_removed_ca_bundle_is_written_back],
+}
 
 const NAME: &str = "dapr-sidecar-injector";
 const REPAIRED: Duration = Duration::from_secs(20);
@@ -13,7 +16,6 @@ fn ca_bundle(cluster: &Cluster, kind: &str) -> Result<String> {
     cluster.kubectl(&["get", kind, NAME, "-o", "jsonpath={.webhooks[0].clientConfig.caBundle}"])
 }
 
-#[tokio::test]
 async fn a_removed_ca_bundle_is_written_back() -> Result<()> {
     let cluster = Cluster::current()?;
     for kind in ["mutatingwebhookconfigurations", "validatingwebhookconfigurations"] {

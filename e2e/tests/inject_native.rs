@@ -11,6 +11,10 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::api::Api;
 use serde_json::{Value, json};
 
+e2e::tests! {
+    OWN_NAMESPACE => [a_native_sidecar_serves_whoever_starts_after_it_and_lets_a_job_end],
+}
+
 const ENDS: Duration = Duration::from_mins(2);
 
 fn native(id: &str) -> App {
@@ -73,7 +77,6 @@ async fn components_are_found(trial: &Trial) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
 async fn a_native_sidecar_serves_whoever_starts_after_it_and_lets_a_job_end() -> Result<()> {
     with_namespace("native", async |trial| {
         trial.load_script_image()?;

@@ -12,6 +12,20 @@ use e2e::trial::{App, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
+e2e::tests! {
+    OWN_NAMESPACE => [
+        a_pod_without_the_annotation_is_untouched,
+        an_annotated_pod_of_a_listed_requester_gets_its_sidecar,
+        a_pod_of_an_unlisted_requester_is_admitted_bare_and_the_caller_is_told_why,
+        the_controller_of_a_pod_without_a_sidecar_gets_an_event_with_the_reason,
+        the_user_who_applies_a_workload_of_any_kind_gets_warnings_about_its_pods,
+        a_controller_manager_without_accounts_for_its_controllers_has_sidecars_injected,
+        the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it,
+        a_pod_without_annotations_for_resources_gets_those_in_the_users_values,
+        the_users_annotations_take_effect_on_the_sidecar_of_order_service,
+    ],
+}
+
 /// Time limit for the API server to apply a new role.
 const ROLE_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit for the injector to notice a changed Namespace.
@@ -25,7 +39,6 @@ async fn create(access: &Access, user: Option<&str>, pod: &Value) -> Result<(Ans
     Ok((answer, pod))
 }
 
-#[tokio::test]
 async fn a_pod_without_the_annotation_is_untouched() -> Result<()> {
     let access = Access::running().await?;
     let mut plain = probe_pod("plain");
@@ -40,7 +53,6 @@ async fn a_pod_without_the_annotation_is_untouched() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
 async fn an_annotated_pod_of_a_listed_requester_gets_its_sidecar() -> Result<()> {
     let access = Access::running().await?;
     let listed = Some("system:serviceaccount:kube-system:replicaset-controller");
@@ -69,7 +81,6 @@ async fn create_as(access: &Access, user: &str, pod: &Value) -> Result<(Answer, 
     .await
 }
 
-#[tokio::test]
 async fn a_pod_of_an_unlisted_requester_is_admitted_bare_and_the_caller_is_told_why() -> Result<()> {
     let name = "unlisted-creator";
     let user = format!("system:serviceaccount:{NAMESPACE}:{name}");
@@ -84,7 +95,6 @@ async fn a_pod_of_an_unlisted_requester_is_admitted_bare_and_the_caller_is_told_
 }
 
 /// The controller drops the warning.
-#[tokio::test]
 async fn the_controller_of_a_pod_without_a_sidecar_gets_an_event_with_the_reason() -> Result<()> {
     with_namespace("reported", async |trial| {
         trial.apply(App::new("almost").annotated("dapr.io/enabled", "yes").deployment()).await?;
@@ -111,7 +121,6 @@ async fn warnings_about(access: &Access, workload: &Value) -> Result<String> {
     Ok(answer.warnings.join("\n"))
 }
 
-#[tokio::test]
 async fn the_user_who_applies_a_workload_of_any_kind_gets_warnings_about_its_pods() -> Result<()> {
     let access = Access::running().await?;
     let mut odd = App::new("odd").annotated("dapr.io/app-port", "eighty").deployment();
@@ -140,7 +149,6 @@ async fn the_user_who_applies_a_workload_of_any_kind_gets_warnings_about_its_pod
     Ok(())
 }
 
-#[tokio::test]
 async fn a_controller_manager_without_accounts_for_its_controllers_has_sidecars_injected() -> Result<()> {
     let user = "system:kube-controller-manager";
     let (_, created) = create_as(&Access::running().await?, user, &probe_pod("managed")).await?;
@@ -152,11 +160,9 @@ fn arguments(pod: &Pod) -> Vec<String> {
     sidecar(pod).and_then(|container| container.args.clone()).unwrap_or_default()
 }
 
-#[tokio::test]
 async fn the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it() -> Result<()> {
     with_namespace("defaults", async |trial| {
-        let metadata = json!({ "name": trial.namespace, "annotations": { "dapr.io/log-level": "warn" } });
-        apply(&trial.access, json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata })).await?;
+        trial.cluster.kubectl(&["annotate", "namespace", trial.namespace, "dapr.io/log-level=warn"])?;
         let mut pod = probe_pod("defaulted");
         pod["metadata"]["namespace"] = trial.namespace.into();
         wait_for("a sidecar has the Namespace's log level", NAMESPACE_LIMIT, async || {
@@ -170,7 +176,6 @@ async fn the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it() -> Resu
     .await
 }
 
-#[tokio::test]
 async fn a_pod_without_annotations_for_resources_gets_those_in_the_users_values() -> Result<()> {
     let (_, created) = create(&Access::running().await?, None, &probe_pod("unannotated")).await?;
     let sidecar = sidecar(&created).context("the pod got no sidecar")?;
@@ -179,7 +184,6 @@ async fn a_pod_without_annotations_for_resources_gets_those_in_the_users_values(
     Ok(())
 }
 
-#[tokio::test]
 async fn the_users_annotations_take_effect_on_the_sidecar_of_order_service() -> Result<()> {
     let access = Access::running().await?;
     let pods = access.pods(NAMESPACE, "order-service").await?;

@@ -15,6 +15,15 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+e2e::tests! {
+    OWN_NAMESPACE => [
+        each_golden_pod_with_its_sidecar_is_valid,
+        a_pod_for_windows_is_valid_with_its_sidecar,
+        an_app_id_that_is_no_valid_label_is_refused_with_the_reason,
+        a_pod_is_valid_with_every_combination_of_annotations_that_interact,
+    ],
+}
+
 /// Cases with invalid pods, and a part of the API server's error. The pod itself is invalid, or an annotation whose
 /// value the injector copies.
 const REFUSED: [(&str, &str); 6] = [
@@ -75,7 +84,6 @@ fn patched_pods() -> Result<Vec<(String, Value)>> {
     Ok(patched)
 }
 
-#[tokio::test]
 async fn each_golden_pod_with_its_sidecar_is_valid() -> Result<()> {
     let access = Access::running().await?;
     let (pods, mut wrong) = (patched_pods()?, Vec::new());
@@ -102,7 +110,6 @@ async fn each_golden_pod_with_its_sidecar_is_valid() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
 async fn a_pod_for_windows_is_valid_with_its_sidecar() -> Result<()> {
     let access = Access::running().await?;
     let systems =
@@ -122,7 +129,6 @@ async fn a_pod_for_windows_is_valid_with_its_sidecar() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
 async fn an_app_id_that_is_no_valid_label_is_refused_with_the_reason() -> Result<()> {
     let mut pod = probe_pod("dashed");
     pod["metadata"]["annotations"]["dapr.io/app-id"] = json!("dashed-");
@@ -132,7 +138,6 @@ async fn an_app_id_that_is_no_valid_label_is_refused_with_the_reason() -> Result
     Ok(())
 }
 
-#[tokio::test]
 async fn a_pod_is_valid_with_every_combination_of_annotations_that_interact() -> Result<()> {
     with_namespace("combined", async |trial| trial.accepts_every_combination().await).await
 }

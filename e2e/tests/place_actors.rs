@@ -10,6 +10,10 @@ use e2e::quickstart::applications::{NAMESPACE, port_of, wait_until_ready};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams};
 
+e2e::tests! {
+    WHOLE_CONTROL_PLANE => [actors_of_a_deleted_host_move_with_their_state],
+}
+
 /// Sidecars drain for up to 5 s, and the host's stream must end before its actors move.
 const MOVE_LIMIT: Duration = Duration::from_secs(30);
 
@@ -19,7 +23,6 @@ async fn touch(access: &Access, pod: &str, actor: &str) -> Result<(u64, String)>
     Ok((state["calls"].as_u64().context("the actor counts no calls")?, host.to_owned()))
 }
 
-#[tokio::test]
 async fn actors_of_a_deleted_host_move_with_their_state() -> Result<()> {
     let access = Access::running().await?;
     let pods = access.pod_names(NAMESPACE, "order-processor").await?;

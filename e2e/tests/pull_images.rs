@@ -17,6 +17,13 @@ use programs::conda::CRANE;
 use programs::images::Image;
 use serde_json::json;
 
+e2e::tests! {
+    OWN_NAMESPACE.with(&[Crane]) => [
+        a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled,
+        a_silent_registry_is_waited_for_once_and_for_seconds,
+    ],
+}
+
 const PUBLISHED: &str = "registry.example.com/tools/true:1";
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -41,7 +48,6 @@ fn start_registry(folder: &Path, port: u16) -> Result<StopOnDrop> {
     Ok(processes)
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled() -> Result<()> {
     with_namespace("pulled", async |trial| {
         let (cluster, folder, port) = (&trial.cluster, tempfile::tempdir()?, testkit::free_port());
@@ -66,7 +72,6 @@ async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assemble
     .await
 }
 
-#[test]
 fn a_silent_registry_is_waited_for_once_and_for_seconds() -> Result<()> {
     let (silent, folder) = (TcpListener::bind("127.0.0.1:0")?, tempfile::tempdir()?);
     let registries = registries(&Cluster::current()?, folder.path(), silent.local_addr()?.port())?;

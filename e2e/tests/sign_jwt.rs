@@ -16,10 +16,13 @@ use e2e::standalone::StandaloneSidecar;
 use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use programs::cache::Cache;
-use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
 use programs::upstream::{Part, V1_18};
 use serde::Deserialize;
 use tokio::task::JoinSet;
+
+e2e::tests! {
+    PROCESSES.with(&[Daprd]) => [a_peer_of_daprd_gets_a_jwt_svid_for_its_own_audience_only],
+}
 
 const READY: Duration = Duration::from_mins(1);
 const HOST: &str = "127.0.0.1";
@@ -86,7 +89,7 @@ impl Peer {
 
 /// Starts sentry as an OIDC provider.
 fn start_sentry(processes: &Processes, root: &Path, [grpc, health, oidc]: [u16; 3]) -> Result<()> {
-    let program = Program::new("sentry", build_ours(&CONTROL_PLANE, &cluster_profile())?.join("sentry")).args([
+    let program = Program::new("sentry", programs::ours::programs()?.join("sentry")).args([
         format!("--config={}", root.join("configuration.yaml").display()),
         format!("--issuer-credentials={}", root.join("credentials").display()),
         format!("--listen-address={HOST}"),
@@ -139,7 +142,6 @@ fn verify(token: &str, provider: u16, audience: &str) -> Result<Claims> {
     Ok(decode(token, &key, &rules)?.claims)
 }
 
-#[tokio::test(flavor = "multi_thread")]
 async fn a_peer_of_daprd_gets_a_jwt_svid_for_its_own_audience_only() -> Result<()> {
     let peer = Peer::start().await?;
     let folder = tempfile::tempdir()?;

@@ -7,10 +7,18 @@ use cluster::helm::RELEASE;
 use cluster::{Cluster, control_plane};
 use e2e::compat::bundle::{Bundle, anchors_of, published};
 use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
+use e2e::trial::{App, with_namespace};
 use programs::command::output;
 use programs::ours::chart_folder;
 
-#[tokio::test]
+e2e::tests! {
+    OWN_NAMESPACE => [
+        secret_config_map_and_sidecars_have_the_same_anchors,
+        upgrades_that_would_disconnect_sidecars_are_refused,
+    ],
+    WHOLE_CONTROL_PLANE => [sentry_counts_the_certificate_of_a_new_pod_and_refuses_it_nothing],
+}
+
 async fn secret_config_map_and_sidecars_have_the_same_anchors() -> Result<()> {
     let access = Access::running().await?;
     let anchors = Bundle::read(&access).await?.anchors;
@@ -24,20 +32,26 @@ async fn secret_config_map_and_sidecars_have_the_same_anchors() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn sentry_counts_certificates_and_no_failure() -> Result<()> {
-    let access = Access::running().await?;
-    let metrics = control_plane::scrape(&access, "dapr-sentry").await?;
-    let received = metrics.sum("dapr_sentry_cert_sign_request_received_total").unwrap_or(0.0);
-    let signed = metrics.sum("dapr_sentry_cert_sign_success_total").unwrap_or(0.0);
-    let failed = metrics.sum("dapr_sentry_cert_sign_failure_total").unwrap_or(0.0);
-    ensure!(signed > 0.0, "sentry counts no certificate");
-    ensure!(failed == 0.0, "sentry counts {failed} failures of {received} requests");
-    Ok(())
+/// Sentry's counter of failures does not tell whose they are, but its log does.
+async fn sentry_counts_the_certificate_of_a_new_pod_and_refuses_it_nothing() -> Result<()> {
+    with_namespace("certified", async |trial| {
+        let signed = async || {
+            let metrics = control_plane::scrape(&trial.access, "dapr-sentry").await?;
+            anyhow::Ok(metrics.sum("dapr_sentry_cert_sign_success_total").unwrap_or(0.0))
+        };
+        let (before, app) = (signed().await?, App::new(&format!("new-{}", rand::random::<u32>())));
+        trial.deploy(&app).await?.remove(0).is_undisturbed().await?;
+        ensure!(signed().await? > before, "sentry counts no certificate");
+        let log =
+            trial.cluster.kubectl(&["logs", "-n", control_plane::NAMESPACE, "-l=app=dapr-sentry", "--tail=-1"])?;
+        let refusal = log.lines().find(|line| line.contains(&app.id) && !line.contains("level=info"));
+        ensure!(refusal.is_none(), "{refusal:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Helm only simulates the upgrades.
-#[test]
 fn upgrades_that_would_disconnect_sidecars_are_refused() -> Result<()> {
     let cluster = Cluster::current()?;
     let authority = "dapr.dapr_sentry.tls.root.certPEM=r,dapr.dapr_sentry.tls.issuer.certPEM=i,\

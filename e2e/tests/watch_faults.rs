@@ -9,6 +9,18 @@ use e2e::trial::objects::{component, configuration};
 use e2e::trial::{App, Sidecar, Trial, holds_for, with_namespace};
 use serde_json::{Value, json};
 
+e2e::tests! {
+    OWN_NAMESPACE => [
+        an_http_endpoint_with_a_header_from_the_environment_is_one_reload_and_no_more,
+        an_http_endpoint_with_a_header_from_another_secret_store_is_one_reload_and_no_more,
+        an_unreadable_edit_of_a_configuration_disturbs_none_of_its_sidecars,
+        an_unreadable_edit_of_an_mcp_server_takes_it_from_no_sidecar,
+        an_object_that_cannot_be_read_has_a_warning_that_names_the_field_and_what_is_in_it,
+        secrets_that_cannot_be_fetched_keep_no_other_sidecar_from_its_own,
+        another_key_of_a_secret_in_use_reaches_a_running_sidecar,
+    ],
+}
+
 /// Time limit for a change to reach a sidecar.
 const ARRIVES: Duration = Duration::from_secs(30);
 /// How long a sidecar is observed. A reload takes about 2 s, the exit of a container less than 1 s.
@@ -38,14 +50,12 @@ async fn one_reload_for(namespace: &'static str, endpoint: Value) -> Result<()> 
     .await
 }
 
-#[tokio::test]
 async fn an_http_endpoint_with_a_header_from_the_environment_is_one_reload_and_no_more() -> Result<()> {
     let headers = json!([{ "name": "X-Region", "envRef": "HOME" }]);
     one_reload_for("faults-environment", json!({ "spec": { "baseUrl": "http://region.example", "headers": headers } }))
         .await
 }
 
-#[tokio::test]
 async fn an_http_endpoint_with_a_header_from_another_secret_store_is_one_reload_and_no_more() -> Result<()> {
     let headers = json!([{ "name": "X-Region", "secretKeyRef": { "name": "HOME", "key": "HOME" } }]);
     let spec = json!({ "baseUrl": "http://region.example", "headers": headers });
@@ -109,19 +119,16 @@ async fn an_unreadable_edit_disturbs_nobody(namespace: &'static str, edited: Edi
     .await
 }
 
-#[tokio::test]
 async fn an_unreadable_edit_of_a_configuration_disturbs_none_of_its_sidecars() -> Result<()> {
     an_unreadable_edit_disturbs_nobody("faults-configuration", CONFIGURATION).await
 }
 
 /// There are no such tests for Component and HTTPEndpoint, because the operator can parse all objects that their
 /// schemas allow.
-#[tokio::test]
 async fn an_unreadable_edit_of_an_mcp_server_takes_it_from_no_sidecar() -> Result<()> {
     an_unreadable_edit_disturbs_nobody("faults-mcp", MCP_SERVER).await
 }
 
-#[tokio::test]
 async fn an_object_that_cannot_be_read_has_a_warning_that_names_the_field_and_what_is_in_it() -> Result<()> {
     with_namespace("faults-told", async |trial| {
         for Edited { kind, name, fields, .. } in [CONFIGURATION, MCP_SERVER] {
@@ -167,7 +174,6 @@ async fn works_with_a_new_secret(trial: &Trial, app: &str) -> Result<()> {
     trial.deploy(&App::new(app)).await?.remove(0).keeps_state("orders").await
 }
 
-#[tokio::test]
 async fn secrets_that_cannot_be_fetched_keep_no_other_sidecar_from_its_own() -> Result<()> {
     with_namespace("faults-secrets", async |trial| {
         let neighbour = trial.deploy(&App::new("neighbour")).await?.remove(0);
@@ -192,7 +198,6 @@ async fn secrets_that_cannot_be_fetched_keep_no_other_sidecar_from_its_own() -> 
     .await
 }
 
-#[tokio::test]
 async fn another_key_of_a_secret_in_use_reaches_a_running_sidecar() -> Result<()> {
     with_namespace("faults-key", async |trial| {
         trial.apply_secret("prefixes", json!({ "one": "1", "two": "2" })).await?;

@@ -16,6 +16,10 @@ use programs::ours::chart_folder;
 use serde::Deserialize;
 use serde_json::Value;
 
+e2e::tests! {
+    OWN_NAMESPACE => [network_policies_allow_every_connection_of_the_control_plane],
+}
+
 /// Maps IP addresses to pods and Services.
 struct Addresses {
     /// Label `app` of the pod.
@@ -71,16 +75,12 @@ fn policies() -> Result<BTreeMap<String, Value>> {
     Ok(all)
 }
 
-#[tokio::test]
 async fn network_policies_allow_every_connection_of_the_control_plane() -> Result<()> {
     let access = Access::running().await?;
     let (addresses, policies) = (Addresses::read(&access).await?, policies()?);
     let mut seen = BTreeMap::new();
     for pod in control_plane::pods(&access).await? {
-        let Some(process) = pod.process else {
-            println!("{}: its connections cannot be read from this machine's /proc", pod.name);
-            return Ok(());
-        };
+        let process = pod.process.with_context(|| format!("{} has no process in this machine's /proc", pod.name))?;
         let app = pod.service.app;
         let policy = policies.get(app).with_context(|| format!("{app} has no NetworkPolicy"))?;
         for flow in connections::of_process(&process)? {

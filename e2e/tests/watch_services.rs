@@ -1,27 +1,27 @@
-//! The state of the control plane after the other tests, none of which may cause a restart.
+//! The pods of the control plane. The runner also checks that no test in a namespace of its own restarts one.
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use cluster::access::Access;
 use cluster::control_plane;
+use e2e::quickstart::applications::create_probe_pod;
 use e2e::quickstart::metrics::INJECTIONS;
 
-#[tokio::test]
-async fn every_service_is_ready_and_none_was_restarted() -> Result<()> {
+e2e::tests! {
+    OWN_NAMESPACE => [the_replicas_of_placement_and_of_the_scheduler_are_on_different_nodes, every_service_is_ready],
+    WHOLE_CONTROL_PLANE => [the_injector_counts_its_requests],
+}
+
+async fn every_service_is_ready() -> Result<()> {
     let access = Access::running().await?;
     for pod in control_plane::pods(&access).await? {
         ensure!(pod.ready, "{} is not ready", pod.name);
-        if pod.restarts > 0 {
-            let log = control_plane::previous_log(&access, &pod.name).await?;
-            bail!("{} was restarted {} times; its log ended with: {log}", pod.name, pod.restarts);
-        }
     }
     Ok(())
 }
 
 /// The other services may share a node after a rollout, because their new pods also avoid the old ones.
-#[tokio::test]
 async fn the_replicas_of_placement_and_of_the_scheduler_are_on_different_nodes() -> Result<()> {
     let mut places = BTreeSet::new();
     let pods = control_plane::pods(&Access::running().await?).await?;
@@ -31,11 +31,12 @@ async fn the_replicas_of_placement_and_of_the_scheduler_are_on_different_nodes()
     Ok(())
 }
 
-#[tokio::test]
 async fn the_injector_counts_its_requests() -> Result<()> {
     let access = Access::running().await?;
-    let metrics = control_plane::scrape(&access, "dapr-sidecar-injector").await?;
-    let counted = metrics.sum(INJECTIONS);
-    ensure!(counted.is_some_and(|count| count >= 4.0), "{INJECTIONS} is {counted:?} after four pods were injected");
+    let counted = async || anyhow::Ok(control_plane::scrape(&access, "dapr-sidecar-injector").await?.sum(INJECTIONS));
+    let before = counted().await?.unwrap_or(0.0);
+    create_probe_pod(&access, "counted").await?;
+    let after = counted().await?;
+    ensure!(after.is_some_and(|after| after > before), "{INJECTIONS} was {before}, and is {after:?}");
     Ok(())
 }

@@ -1,10 +1,11 @@
 //! Compiles the programs as users get them: optimised, with their commit, and static, so that they run on any Linux.
 
 use std::ffi::OsString;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use provision::cache::Cache;
 use provision::command::output;
 use provision::progress::{say, step};
@@ -26,16 +27,21 @@ pub struct Programs {
 
 /// Builds the programs of these packages, and returns their folder.
 pub fn compile(names: &[&str], architecture: Architecture) -> Result<PathBuf> {
+    let mut build = static_build(names, architecture)?;
+    build.arg("--release").envs(commit().map(|commit| (COMMIT_VARIABLE, commit)));
+    run(&mut build, &format!("building {} for {}", names.join(", "), architecture.name()))?;
+    Ok(target_folder()?.join(architecture.target()).join("release"))
+}
+
+/// Returns the command that builds static programs, and installs the compilers for it.
+pub fn static_build(names: &[&str], architecture: Architecture) -> Result<Command> {
     let target = architecture.target();
     let setting = |name: &str| format!("CARGO_TARGET_{}_{name}", target.to_uppercase().replace('-', "_"));
     let mut build = cargo_build(names);
-    build.args(["--release", "--target", &target]);
+    build.args(["--target", &target]);
     // The general variables would replace the one for the target, and the programs would not be static.
     build.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
     build.env(setting("RUSTFLAGS"), "-C target-feature=+crt-static");
-    if let Some(commit) = commit() {
-        build.env(COMMIT_VARIABLE, commit);
-    }
     if architecture != Architecture::HOST {
         packages::ensure(match architecture {
             Architecture::Amd64 => packages::CROSS_TO_AMD64,
@@ -48,8 +54,7 @@ pub fn compile(names: &[&str], architecture: Architecture) -> Result<PathBuf> {
             build.env("RUSTC", rust.install(&Cache::of_user()?)?.join("rustc")).arg("--ignore-rust-version");
         }
     }
-    run(&mut build, &format!("building {} for {}", names.join(", "), architecture.name()))?;
-    Ok(target_folder()?.join(target).join("release"))
+    Ok(build)
 }
 
 fn has_standard_library(target: &str) -> Result<bool> {
@@ -73,11 +78,20 @@ pub fn cargo_build(names: &[&str]) -> Command {
     build
 }
 
-/// Runs a build, whose progress goes to the terminal.
-pub fn run(build: &mut Command, doing: &str) -> Result<()> {
-    let status = step(doing, || build.status()).context("start cargo")?;
-    ensure!(status.success(), "cargo failed while {doing} ({status}); its messages are above");
-    Ok(())
+/// Runs a build, and returns its standard output. Cargo's messages go to a log, and into the error if it fails.
+pub fn run(build: &mut Command, doing: &str) -> Result<String> {
+    let folder = target_folder()?;
+    let log = folder.join("build.log");
+    let file = fs::create_dir_all(&folder).and_then(|()| File::create(&log));
+    build.stderr(file.with_context(|| format!("create {}", log.display()))?);
+    let ended = step(doing, || build.output()).context("start cargo")?;
+    if !ended.status.success() {
+        let text = fs::read_to_string(&log)?;
+        let is_progress = |line: &str| ["Compiling ", "Download"].iter().any(|it| line.trim_start().starts_with(it));
+        let messages: Vec<_> = text.lines().filter(|line| !is_progress(line)).collect();
+        bail!("cargo failed while {doing} ({}); {} says:\n{}", ended.status, log.display(), messages.join("\n"));
+    }
+    Ok(String::from_utf8(ended.stdout)?)
 }
 
 /// The folder in which cargo builds this repository.

@@ -64,7 +64,7 @@ fn finish(command: &mut Command, input: Option<&str>) -> Result<String> {
     }
     let Output { status, stdout, stderr } = child.wait_with_output().with_context(|| format!("wait for `{shown}`"))?;
     if !status.success() {
-        bail!("`{shown}` exited with {status}: {}", tail(&stderr));
+        bail!("`{shown}` exited with {status}: {}", tail(if stderr.is_empty() { &stdout } else { &stderr }));
     }
     String::from_utf8(stdout).with_context(|| format!("`{shown}` wrote invalid UTF-8"))
 }

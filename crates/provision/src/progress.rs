@@ -55,6 +55,18 @@ pub fn side_by_side<I: Send, T: Send>(
     })
 }
 
+/// The same with at most `at_once` items at a time. The results are in any order.
+pub fn in_turns<I: Sync, T: Send>(
+    items: &[I],
+    at_once: usize,
+    work: impl Fn(&I) -> anyhow::Result<T> + Sync,
+) -> anyhow::Result<Vec<T>> {
+    let waiting = Mutex::new(items.iter());
+    let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let results: Vec<Vec<T>> = side_by_side(0..at_once, |_| std::iter::from_fn(next).map(&work).collect())?;
+    Ok(results.into_iter().flatten().collect())
+}
+
 fn running() -> MutexGuard<'static, Vec<String>> {
     static RUNNING: Mutex<Vec<String>> = Mutex::new(Vec::new());
     RUNNING.lock().unwrap_or_else(PoisonError::into_inner)

@@ -24,7 +24,7 @@
 pub mod actors;
 mod cost;
 mod fleet;
-mod go_programs;
+pub mod go_programs;
 mod grpc;
 mod hostile;
 pub mod injector;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use programs::cache::Cache;
-use programs::ours::{RELEASE, build_ours};
+use programs::ours::build_released;
 use programs::upstream::{Part, V1_19};
 
 /// Folders with the programs of both sides.
@@ -53,7 +53,7 @@ impl Programs {
         let upstreams_scheduler = V1_19.build(&cache, Part::Scheduler)?;
         let ours = match ours {
             Some(folder) => folder.to_path_buf(),
-            None => build_ours(services, RELEASE)?,
+            None => build_released(services)?,
         };
         Ok(Self { ours, upstream, upstreams_scheduler })
     }

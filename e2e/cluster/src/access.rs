@@ -7,7 +7,6 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::api::{Api, ListParams};
 use kube::client::Body;
-use programs::progress::say;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -66,8 +65,7 @@ impl Access {
     /// Connects to a cluster and queries the version of its API server.
     pub async fn to(cluster: &Cluster) -> Result<Self> {
         let client = cluster.admin().connect().await?;
-        let version = client.apiserver_version().await.context("ask the API server for its version")?;
-        say(format!("the API server has version {}", version.git_version));
+        client.apiserver_version().await.context("ask the API server for its version")?;
         Ok(Self { client })
     }
 

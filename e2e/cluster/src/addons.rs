@@ -3,13 +3,14 @@
 use anyhow::{Context, Result};
 use programs::command::output;
 use programs::modules::e2e_folder;
+use programs::progress::side_by_side;
 use serde_json::{Value, json};
 
 use crate::api_server::Admin;
 use crate::nodes::{self, Nodes};
 
-/// For each node. The control plane takes two. The rest is for tests that install it again, because none is reused.
-const VOLUMES: usize = 40;
+/// For each node. The control plane takes two. The rest is for tests that scale it or install it again.
+const VOLUMES: usize = 20;
 /// Nominal capacity of a volume. The chart requests up to 16Gi.
 const VOLUME_SIZE: &str = "20Gi";
 const STORAGE_CLASS: &str = "standard";
@@ -47,6 +48,21 @@ pub fn replace_storage(admin: &Admin, nodes: &Nodes) -> Result<()> {
         items.extend(folders.iter().enumerate().map(|(number, folder)| volume(node, number, folder)));
     }
     admin.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }))
+}
+
+/// Empties the volumes whose claims were deleted, and offers them again.
+pub fn recycle_volumes(admin: &Admin, nodes: &Nodes) -> Result<()> {
+    let released = "--output=jsonpath={.items[?(@.status.phase=='Released')].metadata.name}";
+    let released = output(admin.kubectl().args(["get", "persistentvolumes", released]))?;
+    let recycle = |name: &str| {
+        let Some((node, number)) = name.rsplit_once('-').filter(|(node, _)| nodes::ALL.contains(node)) else {
+            return Ok(());
+        };
+        nodes.run(node, &["sh", "-ec", r#"rm -rf "$0"; mkdir "$0""#, &format!("/var/volumes/{number}")])?;
+        output(admin.kubectl().args(["patch", "persistentvolume", name, r#"--patch={"spec":{"claimRef":null}}"#]))
+            .map(drop)
+    };
+    side_by_side(released.split_whitespace(), recycle).map(drop)
 }
 
 fn volume(node: &str, number: usize, folder: &str) -> Value {

@@ -5,8 +5,6 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
-use kube::api::LogParams;
 
 use crate::access::{Access, Port};
 use crate::process::{in_cgroup, status_kib};
@@ -77,12 +75,6 @@ pub async fn pods(access: &Access) -> Result<Vec<ServicePod>> {
         all.extend(pods.iter().map(|pod| describe(service, pod)));
     }
     Ok(all)
-}
-
-/// Returns the end of the log of the pod's previous container.
-pub async fn previous_log(access: &Access, pod: &str) -> Result<String> {
-    let previous = LogParams { previous: true, tail_lines: Some(3), ..LogParams::default() };
-    Ok(Api::<Pod>::namespaced(access.client(), NAMESPACE).logs(pod, &previous).await?)
 }
 
 /// Whether a pod of the control plane is of this repository, not upstream's.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use programs::cache::Cache;
 use programs::images::Image;
-use programs::ours::{CONTROL_PLANE, build_ours, cluster_profile};
+use programs::ours::{self, CONTROL_PLANE};
 use programs::progress::{say, side_by_side};
 use programs::upstream::{Part, Release, V1_16, V1_17, V1_18, V1_19};
 use serde::Deserialize;
@@ -47,6 +47,7 @@ pub fn sidecar(release: &Release, registries: &Registries) -> Result<Loadable> {
 /// Gets the sidecar of a release. Returns values that name another one if it has to be 1.18's: daprd 1.19 cannot be built
 /// from its Go module, and the services choose what they send by the tag of a sidecar.
 pub fn sidecar_values(release: &Release, registries: &Registries) -> Result<Option<Value>> {
+    static TOLD: std::sync::Once = std::sync::Once::new();
     if release.version != V1_19.version {
         return sidecar(release, registries).map(|_| None);
     }
@@ -54,7 +55,10 @@ pub fn sidecar_values(release: &Release, registries: &Registries) -> Result<Opti
     if registries.pull(&published).is_some() {
         return Ok(None);
     }
-    say(format!("{published} is not available and cannot be built, so the sidecars are daprd {}", V1_18.version));
+    let version = V1_18.version;
+    TOLD.call_once(|| {
+        say(format!("{published} is not available and cannot be built, so the sidecars are daprd {version}"))
+    });
     sidecar(&V1_18, registries)?;
     Ok(Some(json!({ "dapr_sidecar_injector": { "image": { "name": V1_18.sidecar_image_name() } } })))
 }
@@ -72,7 +76,7 @@ impl Binaries {
         let upstream = options.control_plane.release();
         let folder = match (&options.binaries, upstream) {
             (Some(folder), _) => folder.clone(),
-            (None, None) => build_ours(&CONTROL_PLANE, &cluster_profile())?,
+            (None, None) => ours::programs()?,
             (None, Some(release)) => release.build(cache, Part::ControlPlane)?,
         };
         Ok(Self { folder, upstream, cache: cache.clone() })

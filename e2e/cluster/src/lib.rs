@@ -15,7 +15,8 @@
 //! | access | [`Cluster`], `access` | `kubectl`, Helm, containers; Kubernetes objects and ports of pods |
 //! | | `manifests`, `pods`, `control_plane` | applies objects; status of pods and of the services |
 //! | | `http`, `scrape`, [`wait_for`], [`wait_until`] | requests, metrics, conditions |
-//! | removal | `cleanup` | stops everything |
+//! | for tests | `network_policies`, `evidence` | enforces policies; saves logs and Events |
+//! | removal | `reset`, `cleanup` | removes what tests have left; stops everything |
 //!
 //! Tests start with [`Cluster::current`].
 
@@ -30,6 +31,7 @@ pub mod control_plane;
 pub mod control_plane_images;
 pub mod control_plane_processes;
 pub mod engine;
+pub mod evidence;
 pub mod helm;
 pub mod http;
 pub mod kernel;
@@ -39,6 +41,7 @@ pub mod lock;
 pub mod manifests;
 pub mod mode;
 pub mod netns;
+pub mod network_policies;
 pub mod nodes;
 pub mod options;
 pub mod pki;
@@ -46,6 +49,7 @@ pub mod pods;
 pub mod process;
 pub mod processes;
 pub mod registry;
+pub mod reset;
 mod running;
 pub mod scrape;
 pub mod state;

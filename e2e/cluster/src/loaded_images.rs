@@ -1,7 +1,7 @@
 //! Adds images to the nodes, and remembers which ones they have.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::fs::File;
 
 use anyhow::{Context, Result};
 
@@ -38,8 +38,8 @@ pub fn load(image: &Loadable, to: &[&str], nodes: &Nodes, state: &State) -> Resu
 /// Calls `import`, unless the nodes have this version of the image.
 fn record(state: &State, reference: &str, version: &str, import: impl FnOnce() -> Result<()>) -> Result<Before> {
     // Tests load images concurrently, also the same one.
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let turn = File::create(state.path("images.lock"))?;
+    turn.lock().context("lock the list of images")?;
     let mut known: BTreeMap<String, String> = state.load(IMAGES_FILE)?.unwrap_or_default();
     let before = match known.insert(reference.to_owned(), version.to_owned()) {
         Some(loaded) if loaded == version => return Ok(Before::Same),

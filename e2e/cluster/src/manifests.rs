@@ -43,7 +43,6 @@ pub async fn apply(access: &Access, object: Value) -> Result<()> {
         }
         tokio::time::sleep(POLL).await;
     }
-    say(format!("applied {name}"));
     Ok(())
 }
 

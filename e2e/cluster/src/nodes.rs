@@ -87,6 +87,13 @@ impl Nodes {
         output(self.engine.command().arg("start").args(nodes)).map(drop)
     }
 
+    /// Ends the power failures and partitions that an interrupted test has left.
+    pub fn recover(&self) -> Result<()> {
+        self.power_on(&ALL)?;
+        let chains = ["raw --flush PREROUTING", "mangle --flush POSTROUTING", "mangle --flush FORWARD"];
+        self.run_on_all(&["sh", "-ec", &chains.map(|chain| format!("iptables --wait --table {chain}")).join("\n")])
+    }
+
     /// The IPv4 address at which pods reach this machine.
     pub fn host_address(&self) -> Result<String> {
         if self.engine.provider == Provider::Podman {
@@ -119,7 +126,7 @@ impl Nodes {
         self.run(node, &["sh", "-ec", &commands.collect::<Vec<_>>().join("\n")]).map(drop)
     }
 
-    fn exec(&self, node: &str) -> Command {
+    pub(crate) fn exec(&self, node: &str) -> Command {
         let mut exec = self.engine.command();
         exec.args(["exec", "--interactive", node]);
         exec

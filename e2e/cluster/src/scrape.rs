@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Sums for each metric name, over all labels and pods.
+/// Sums over all pods: for each series with its labels, and for each metric name.
 #[derive(Debug, Default, Clone)]
 pub struct Scrape {
     sums: BTreeMap<String, f64>,
@@ -12,8 +12,10 @@ impl Scrape {
     /// Parses the metrics of one pod.
     pub fn of(text: &str) -> Self {
         let mut all = Self::default();
-        for (name, value) in text.lines().filter(|line| !line.starts_with('#')).filter_map(sample) {
-            *all.sums.entry(name.to_owned()).or_insert(0.0) += value;
+        for (series, value) in text.lines().filter(|line| !line.starts_with('#')).filter_map(sample) {
+            for key in series.split_once('{').map(|(name, _)| name).into_iter().chain([series]) {
+                *all.sums.entry(key.to_owned()).or_insert(0.0) += value;
+            }
         }
         all
     }
@@ -39,11 +41,10 @@ impl Scrape {
     }
 }
 
-/// Returns name and value of a line such as `name{label="a b"} 3 1700000000`.
+/// Returns series and value of a line such as `name{label="a b"} 3 1700000000`.
 fn sample(line: &str) -> Option<(&str, f64)> {
-    let end = line.find(['{', ' '])?;
-    let rest = if line.as_bytes()[end] == b'{' { &line[line.rfind('}')? + 1..] } else { &line[end..] };
-    let value = rest.split_whitespace().next()?.parse().ok()?;
+    let end = line.rfind('}').map(|brace| brace + 1).or_else(|| line.find(' '))?;
+    let value = line[end..].split_whitespace().next()?.parse().ok()?;
     Some((&line[..end], value))
 }
 
@@ -56,6 +57,7 @@ mod tests {
         let one = Scrape::of("# HELP a x\na{l=\"1 }\"} 2\na{l=\"2\"} 3 1700000000\nh_sum 10\nh_count 4\n");
         let scrape = one.with(Scrape::of("a 5\n"));
         assert_eq!(scrape.sum("a"), Some(10.0));
+        assert_eq!(scrape.sum("a{l=\"2\"}"), Some(3.0));
         assert_eq!(scrape.sum("h"), Some(4.0));
         assert_eq!(scrape.mean("h"), Some(2.5));
         assert_eq!(scrape.sum("b"), None);

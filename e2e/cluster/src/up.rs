@@ -13,7 +13,7 @@ use programs::images::Image;
 use programs::progress::{finished, say, side_by_side, step};
 use programs::upstream::V1_19;
 use programs::{packages, samples};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api_server::Admin;
 use crate::control_plane_images::{Binaries, Imported, sidecar_values};
@@ -26,7 +26,7 @@ use crate::options::Up;
 use crate::processes::Processes;
 use crate::registry::{Loadable, Registries};
 use crate::state::{Record, State};
-use crate::{Cluster, addons, backends, cleanup, kind, netns, wait_until, without_node};
+use crate::{Cluster, addons, backends, cleanup, kind, netns, reset, wait_until, without_node};
 
 /// Interval of progress messages while waiting.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
@@ -71,6 +71,26 @@ pub fn upgrade(options: &Up) -> Result<()> {
     install(&mut chart, options, &Imported::default(), &cluster)
 }
 
+/// Installs or upgrades a control plane in the running cluster, with its images.
+pub fn install_control_plane(options: &Up, cluster: &Cluster) -> Result<()> {
+    let (mut chart, imported) = import(options, cluster)?;
+    install(&mut chart, options, &imported, cluster)
+}
+
+/// Only adds its images to the nodes.
+pub fn load_control_plane(options: &Up, cluster: &Cluster) -> Result<()> {
+    import(options, cluster).map(drop)
+}
+
+fn import(options: &Up, cluster: &Cluster) -> Result<(Chart, Imported)> {
+    let registries = cluster.registries()?;
+    let sidecar = sidecar_values(options.control_plane.release().unwrap_or(&V1_19), &registries)?;
+    cluster.state().write(SIDECAR_VALUES, sidecar.unwrap_or_else(|| json!({})).to_string())?;
+    let chart = chart(options, Mode::Kind, cluster.record().helm.clone(), &cluster.admin())?;
+    let imported = Binaries::build(options, &Cache::of_user()?)?.import(&chart.render()?, cluster, &registries)?;
+    Ok((chart, imported))
+}
+
 /// Stops the cluster in any mode, and removes its files.
 pub fn down() -> Result<()> {
     let lock = ClusterLock::acquire()?;
@@ -87,9 +107,6 @@ struct Parts {
     helm: PathBuf,
     backends: Vec<Loadable>,
     samples: Vec<Image>,
-    services: Option<Binaries>,
-    /// Values that name the sidecar, if it is not the chart's default.
-    sidecar: Option<Value>,
 }
 
 impl Parts {
@@ -103,17 +120,10 @@ impl Parts {
             let kind = scope.spawn(|| kind::Sources::get(cache, registries));
             let backends = scope.spawn(|| backends::images(registries));
             // The samples need many of the packages that Go compiles for the sidecar.
-            let sidecar = sidecar_values(options.control_plane.release().unwrap_or(&V1_19), registries)?;
+            sidecar_values(options.control_plane.release().unwrap_or(&V1_19), registries)?;
             let samples = samples::images(cache)?;
-            Ok(Self {
-                kind: finished(kind)?,
-                kubectl,
-                helm,
-                backends: finished(backends)?,
-                samples,
-                services: finished(services)?,
-                sidecar,
-            })
+            finished(services)?;
+            Ok(Self { kind: finished(kind)?, kubectl, helm, backends: finished(backends)?, samples })
         })
     }
 }
@@ -135,16 +145,14 @@ fn up_kind(options: &Up, provider: Provider, state: &State) -> Result<()> {
     let parts = Parts::get(options, &registries)?;
     if is_running {
         say("the cluster is already running");
+        reset::tidy(&Cluster::in_state(state.clone())?)?;
     } else {
         create(&engine, &parts, options, state)?;
     }
     let cluster = Cluster::in_state(state.clone())?;
     backends::start(&cluster, &parts.backends)?;
-    state.write(SIDECAR_VALUES, parts.sidecar.unwrap_or_else(|| json!({})).to_string())?;
-    if let Some(services) = &parts.services {
-        let mut chart = chart(options, Mode::Kind, parts.helm.clone(), &cluster.admin())?;
-        let imported = services.import(&chart.render()?, &cluster, &registries)?;
-        install(&mut chart, options, &imported, &cluster)?;
+    if !options.no_chart {
+        install_control_plane(options, &cluster)?;
     }
     side_by_side(&parts.samples, |image| cluster.load_image(image))?;
     step("waiting for Valkey, Kafka, OpenBao and MinIO", || backends::wait_until_ready(&cluster))

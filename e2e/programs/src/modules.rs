@@ -37,12 +37,21 @@ pub fn go_compiling(verb: &str) -> Command {
 
 /// Returns the program `kind`, and builds it if it is not in the cache.
 pub fn kind(cache: &Cache) -> Result<PathBuf> {
-    let module = e2e_folder().join("modules/kind");
-    let recipe = std::fs::read(module.join("go.sum")).context("read the pinned version of kind")?;
-    let folder = cache.get(&Entry { name: "kind", version: "0.33.0", recipe: &recipe }, |to, log| {
-        command::logged(go_build("-s -w", &to.join("kind")).arg(KIND).current_dir(&module), log)
+    tool(cache, "kind", "0.33.0", KIND)
+}
+
+/// The same for `kube-router`. This version has known vulnerabilities, so it is only for the nodes of tests.
+pub fn kube_router(cache: &Cache) -> Result<PathBuf> {
+    tool(cache, "kube-router", "2.1.0", "github.com/cloudnativelabs/kube-router/v2/cmd/kube-router")
+}
+
+fn tool(cache: &Cache, name: &str, version: &str, package: &str) -> Result<PathBuf> {
+    let module = e2e_folder().join("modules").join(name);
+    let recipe = std::fs::read(module.join("go.sum")).with_context(|| format!("read the pinned version of {name}"))?;
+    let folder = cache.get(&Entry { name, version, recipe: &recipe }, |to, log| {
+        command::logged(go_build("-s -w", &to.join(name)).arg(package).current_dir(&module), log)
     })?;
-    Ok(folder.join("kind"))
+    Ok(folder.join(name))
 }
 
 /// Returns the folder of kind's module in Go's module cache.

@@ -30,6 +30,7 @@ const PACKAGES: &[&str] = &[
     "etcd-server",
     "ethtool",
     "iproute2",
+    "ipset",
     "iptables",
     "jq",
     "mount",

@@ -1,12 +1,22 @@
 //! Builds the services of this repository.
 
 use std::path::PathBuf;
+use std::process::Command;
+use std::sync::OnceLock;
 
 use anyhow::Result;
 use release::architecture::Architecture;
 pub use release::compile::{cargo, target_folder};
-use release::compile::{cargo_build, compile, run};
+use release::compile::{cargo_build, compile, run, static_build};
 pub use release::{CONTROL_PLANE, workspace};
+
+use crate::cache::{Cache, Entry};
+use crate::command::{logged, output};
+
+/// Tells a test where the programs are, so that it calls no cargo.
+pub const PROGRAMS_VARIABLE: &str = "DAPRCP_PROGRAMS";
+/// The package of `kubectl-dapr`.
+const PLUGIN: &str = "cli";
 
 /// The cargo profile of the programs that users install.
 pub const RELEASE: &str = "release";
@@ -20,20 +30,72 @@ pub fn cluster_profile() -> String {
     std::env::var("DAPRCP_PROFILE").unwrap_or_else(|_| DEBUG.into())
 }
 
-/// Builds programs of this repository, and returns their folder. Only those of [`RELEASE`] name their commit, because
-/// each new one links all of them again.
-pub fn build_ours(names: &[&str], profile: &str) -> Result<PathBuf> {
-    if profile == RELEASE {
-        return compile(names, Architecture::HOST);
+/// Returns the folder with the services and `kubectl-dapr` in the [`cluster_profile`]. The first call builds them.
+pub fn programs() -> Result<PathBuf> {
+    programs_in(&cluster_profile())
+}
+
+/// The same with this profile, which then holds for all later calls.
+pub fn programs_in(profile: &str) -> Result<PathBuf> {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    if let Some(folder) = std::env::var_os(PROGRAMS_VARIABLE).map(PathBuf::from).or_else(|| BUILT.get().cloned()) {
+        return Ok(folder);
     }
-    let mut build = cargo_build(names);
-    build.args(["--profile", profile]);
-    if profile == DEBUG {
-        // With the harness, libraries have the same features as in the tests, which have already compiled them.
-        build.arg("--package=e2e");
-    }
-    run(&mut build, &format!("building {} (profile {profile})", names.join(", ")))?;
-    Ok(target_folder()?.join(if profile == DEBUG { "debug" } else { profile }))
+    let folder = match profile {
+        RELEASE => build_released(&CONTROL_PLANE).and_then(|_| build_released(&[PLUGIN]))?,
+        profile => {
+            // With the whole workspace, libraries have the same features as in the harness and in the tests.
+            let mut build = cargo_build(&[]);
+            build.args(["--workspace", "--profile", profile, "--bin=kubectl-dapr"]);
+            run(build.args(CONTROL_PLANE.map(|name| format!("--bin={name}"))), "building the services and the plugin")?;
+            target_folder()?.join(if profile == DEBUG { "debug" } else { profile })
+        }
+    };
+    Ok(BUILT.get_or_init(|| folder).clone())
+}
+
+/// Builds programs as for a release, and returns their folder. Each new commit links them again.
+pub fn build_released(names: &[&str]) -> Result<PathBuf> {
+    compile(names, Architecture::HOST)
+}
+
+pub const OTHER_ARCHITECTURE: Architecture = match Architecture::HOST {
+    Architecture::Amd64 => Architecture::Arm64,
+    Architecture::Arm64 => Architecture::Amd64,
+};
+
+/// Writes debug builds for the [`OTHER_ARCHITECTURE`] to [`cross_compiled`].
+pub fn cross_compile() -> Result<()> {
+    let mut build = static_build(&[&CONTROL_PLANE[..], &[PLUGIN]].concat(), OTHER_ARCHITECTURE)?;
+    run(unoptimised(&mut build)?, &format!("building the programs for {}", OTHER_ARCHITECTURE.name())).map(drop)
+}
+
+pub fn cross_compiled() -> Result<PathBuf> {
+    Ok(target_folder()?.join(OTHER_ARCHITECTURE.target()).join("debug"))
+}
+
+/// Turns off the optimisation that some packages have in debug builds, which takes most of their time.
+fn unoptimised(cargo: &mut Command) -> Result<&mut Command> {
+    let manifest = std::fs::read_to_string(workspace().join("Cargo.toml"))?;
+    let lines = manifest.lines().skip_while(|line| *line != "[profile.dev.package]").skip(1);
+    let packages = lines.map_while(|line| line.split_once(" = ")).map(|(package, _)| package);
+    Ok(cargo.args(packages.map(|package| format!("--config=profile.dev.package.{package}.opt-level=0"))))
+}
+
+/// Runs `cargo install --git` with the last commit that changed the programs. Returns their folder and the commit.
+pub fn cargo_installed(cache: &Cache) -> Result<(PathBuf, String)> {
+    let mut log = Command::new("git");
+    log.args(["log", "-1", "--format=%H", "--", "*/src/*", "*Cargo.*", "*/build.rs", ":!e2e"]).current_dir(workspace());
+    let commit = output(&mut log)?.trim_end().to_owned();
+    let folder = cache.get(&Entry { name: "cargo-install", version: &commit, recipe: b"" }, |to, log| {
+        let mut install = Command::new(cargo());
+        install.args(["install", "--locked", "--debug", "--git", &format!("file://{}", workspace().display())]);
+        install.args(["--rev", &commit, PLUGIN]).args(CONTROL_PLANE).arg("--root").arg(to);
+        // In the shared target folder, cargo would take these sources for the current ones.
+        install.arg("--target-dir").arg(target_folder()?.join("cargo-install"));
+        logged(unoptimised(&mut install)?.env("CARGO_INCREMENTAL", "0").env_remove("DAPRCP_COMMIT"), log)
+    })?;
+    Ok((folder.join("bin"), commit))
 }
 
 /// The folder of this repository's chart.

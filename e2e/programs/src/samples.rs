@@ -58,7 +58,7 @@ fn add_sources(folder: &Path, recipe: &mut Vec<u8>) -> Result<()> {
         if path.is_dir() {
             add_sources(&path, recipe)?;
         } else if path.extension().is_some_and(|kind| ["go", "mod", "sum"].iter().any(|known| kind == *known)) {
-            recipe.extend(path.display().to_string().into_bytes());
+            recipe.extend(path.strip_prefix(e2e_folder())?.display().to_string().into_bytes());
             recipe.extend(fs::read(&path).with_context(|| format!("read {}", path.display()))?);
         }
     }

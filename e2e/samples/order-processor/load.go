@@ -13,10 +13,13 @@ import (
 	"samples/internal/web"
 )
 
-// maxFailures limits the recorded failures of each kind. At 20 calls per second it is reached after three minutes.
-const maxFailures = 3600
+// maxTroubled limits the recorded calls of each kind. At 10 calls per second it is reached after six minutes.
+const maxTroubled = 3600
 
-// load makes calls of each kind at a fixed rate, and records every failure with
+// slow is the time from which a successful call is recorded.
+const slow = time.Second
+
+// load makes calls of each kind at a fixed rate, and records every failed or slow one with
 // its time. Tests disturb the cluster meanwhile.
 type load struct {
 	client *sidecar.Client
@@ -26,15 +29,19 @@ type load struct {
 }
 
 type tally struct {
-	Calls    int           `json:"calls"`
-	Failed   int           `json:"failed"`
-	Slowest  time.Duration `json:"slowest_ns"`
-	Failures []failure     `json:"failures"`
+	Calls    int        `json:"calls"`
+	Troubled []troubled `json:"troubled"`
+	// Unlisted counts the failed or slow calls beyond maxTroubled.
+	Unlisted int `json:"unlisted"`
+	// Running has the start of each call that has not ended, by its number.
+	Running map[int]int64 `json:"running"`
 }
 
-type failure struct {
-	At    time.Time `json:"at"`
-	Error string    `json:"error"`
+// troubled is a failed or slow call. Times are in milliseconds.
+type troubled struct {
+	At    int64  `json:"at"`
+	Took  int64  `json:"took"`
+	Error string `json:"error,omitempty"`
 }
 
 func newLoad(client *sidecar.Client) *load {
@@ -113,7 +120,7 @@ func (l *load) start(rate float64, peers []string) {
 		calls["peer"] = func(ctx context.Context, n int) error { return l.callPeer(ctx, peers[n%len(peers)]) }
 	}
 	for kind, call := range calls {
-		counts := &tally{Failures: []failure{}}
+		counts := &tally{Troubled: []troubled{}, Running: map[int]int64{}}
 		l.mu.Lock()
 		l.kinds[kind] = counts
 		l.mu.Unlock()
@@ -132,20 +139,28 @@ func (l *load) run(ctx context.Context, rate float64, counts *tally, call func(c
 			return
 		case <-tick.C:
 		}
+		began := time.Now()
+		l.mu.Lock()
+		counts.Running[n] = began.UnixMilli()
+		l.mu.Unlock()
 		go func() {
-			began := time.Now()
 			limited, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 			defer cancel()
 			err := call(limited, n)
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			counts.Calls++
-			counts.Slowest = max(counts.Slowest, time.Since(began))
+			delete(counts.Running, n)
+			ended := troubled{At: began.UnixMilli(), Took: time.Since(began).Milliseconds()}
 			if err != nil {
-				counts.Failed++
-				if len(counts.Failures) < maxFailures {
-					counts.Failures = append(counts.Failures, failure{At: began.UTC(), Error: err.Error()})
-				}
+				ended.Error = err.Error()
+			} else if time.Since(began) < slow {
+				return
+			}
+			if len(counts.Troubled) < maxTroubled {
+				counts.Troubled = append(counts.Troubled, ended)
+			} else {
+				counts.Unlisted++
 			}
 		}()
 	}

@@ -17,7 +17,7 @@ use programs::upstream::{Release, V1_16, V1_17, V1_18};
 use serde_json::{Value, json};
 
 use crate::quickstart::applications::{NAMESPACE, port_of};
-use crate::quickstart::load::Load;
+use crate::traffic::calls::Caller;
 use crate::trial::Sidecar;
 
 /// Releases whose sidecars the control plane supports.
@@ -127,8 +127,8 @@ impl Member {
     }
 
     /// Starts a steady load in its pod.
-    pub async fn load(&self, access: &Access) -> Result<Load> {
-        Ok(Load::in_pod(access.clone(), self.ready_pod(access).await?))
+    pub async fn load(&self, access: &Access) -> Result<Caller> {
+        Ok(Caller::in_pod(access.clone(), self.ready_pod(access).await?))
     }
 
     pub async fn restarts(&self, access: &Access) -> Result<i32> {

@@ -11,7 +11,7 @@ use cluster::{Cluster, kind};
 use programs::cache::Cache;
 use programs::command::output;
 use programs::modules;
-use programs::ours::{self, CONTROL_PLANE, build_ours, cluster_profile};
+use programs::ours;
 use programs::progress::say;
 use release::architecture::Architecture;
 use release::compile::Programs;
@@ -31,14 +31,9 @@ const HERE: [(&str, &str); 3] = [
 /// Time limit for a block of commands, because one that never ends would hold up all later tests.
 const ENDS: &str = "10m";
 
-/// The programs of `make release`. With another profile than that of releases, only for this machine.
-pub fn programs_for(dist: &Dist) -> Result<Vec<Programs>> {
-    let profile = cluster_profile();
-    if profile == ours::RELEASE {
-        return dist.compile();
-    }
-    let folder = build_ours(&[&CONTROL_PLANE[..], &["cli"]].concat(), &profile)?;
-    Ok(vec![Programs { architecture: Architecture::HOST, folder }])
+/// The programs of the cluster, in place of those that `make release` compiles.
+pub fn programs() -> Result<Vec<Programs>> {
+    Ok(vec![Programs { architecture: Architecture::HOST, folder: ours::programs()? }])
 }
 
 /// Removes the control plane and its certificate authority, which a command on a page keeps.
@@ -77,7 +72,7 @@ impl Terminal {
     pub fn in_release(cluster: &Cluster) -> Result<Self> {
         let terminal = Self::of(cluster)?;
         let dist = Dist::of(Registry::DEFAULT.parse().map_err(anyhow::Error::msg)?, terminal.folder());
-        dist.write(&programs_for(&dist)?)?;
+        dist.write(&programs()?)?;
         Ok(terminal)
     }
 
@@ -86,10 +81,14 @@ impl Terminal {
         self.home.path().join("work")
     }
 
-    /// Puts a program on the `PATH`.
+    /// Puts a program on the `PATH`, in place of one with the same name.
     pub fn install(&self, program: &Path) -> Result<()> {
         let name = program.file_name().context("a program has a name")?;
-        Ok(symlink(program, self.home.path().join("bin").join(name))?)
+        let link = self.home.path().join("bin").join(name);
+        if link.exists() {
+            fs::remove_file(&link)?;
+        }
+        Ok(symlink(program, link)?)
     }
 
     pub fn run(&self, commands: &str) -> Result<String> {
@@ -121,7 +120,10 @@ impl Terminal {
     fn take(&self, page: &str, step: &Step) -> Result<()> {
         let commands = HERE.iter().fold(step.commands.clone(), |text, (page, here)| text.replace(page, here));
         say(format!("{page}: {commands}"));
-        let printed = self.run(&commands).with_context(|| format!("{page}, {}", step.heading))?;
+        // A user also sees warnings.
+        let typed = if step.shown.is_some() { format!("exec 2>&1\n{commands}") } else { commands.clone() };
+        let printed = self.run(&typed).with_context(|| format!("{page}, {}", step.heading))?;
+        say(&printed);
         if let Some(shown) = &step.shown {
             ensure!(is_as_shown(shown, &printed), "{page} shows\n{shown}\nbut\n{commands}prints\n{printed}");
         }

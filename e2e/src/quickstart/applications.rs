@@ -45,6 +45,7 @@ pub async fn deploy_applications_as(
     sidecar_image: Option<&str>,
     convert: fn(Value) -> Value,
 ) -> Result<()> {
+    say("applying the acceptance manifests and the samples");
     let mut files = yaml_files("acceptance", |name| name != "values.yaml" && !name.starts_with("deployment-"))?;
     files.extend(yaml_files("samples/manifests", |name| !name.starts_with("30-"))?);
     for file in files {

@@ -1,84 +1,41 @@
-//! A steady load of all kinds of calls from a pod of order-processor, which records each failure with its time. Tests
-//! disturb the cluster meanwhile and evaluate the failures.
+//! A pod of order-processor that makes calls of all kinds at a steady rate, and records the failed and the slow ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
+use cluster::nodes::CONTROL_PLANE;
 use cluster::wait_for;
-use programs::progress::say;
-use serde::Deserialize;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-use tokio::time::{Instant, sleep};
 
-use super::applications::{NAMESPACE, port_of};
+use super::timeline::{Tally, now};
+use crate::quickstart::applications::{NAMESPACE, port_of};
 
-/// Calls must succeed for this time before a measurement starts.
-const WITHOUT_FAILURES: Duration = Duration::from_secs(15);
-/// Time limit for that: twice the time for which the circuit breaker in the acceptance manifests stays open.
-const FAILURES_LIMIT: Duration = Duration::from_mins(2);
+/// Calls of a kind work if so many have succeeded in a row.
+const IN_A_ROW: u64 = 50;
+/// Longer than any bound, so that the timeline is judged.
+pub(super) const RECOVERY_LIMIT: Duration = Duration::from_mins(3);
 /// Number of times that a reminder must fire to count as working.
 const FIRED_MORE: u64 = 3;
 
-/// Results for one kind of call.
-#[derive(Debug, Deserialize)]
-pub struct Tally {
-    pub calls: u64,
-    pub failed: u64,
-    pub slowest_ns: u64,
-    pub failures: Vec<Failure>,
-}
-
-#[derive(Debug, Deserialize)]
-pub struct Failure {
-    /// Time in RFC 3339.
-    pub at: String,
-    pub error: String,
-}
-
-pub type Period = std::ops::RangeInclusive<OffsetDateTime>;
-
-impl Tally {
-    /// Fails if fewer than `expected` calls were made, or if one failed outside of the periods in which failures are
-    /// allowed.
-    pub fn check(&self, kind: &str, expected: u64, allowed: &[Period]) -> Result<()> {
-        ensure!(self.calls >= expected, "only {} {kind} calls were made, expected {expected}", self.calls);
-        for failure in &self.failures {
-            let at = OffsetDateTime::parse(&failure.at, &Rfc3339).with_context(|| format!("time {}", failure.at))?;
-            ensure!(allowed.iter().any(|period| period.contains(&at)), "{kind} call failed at {at}: {}", failure.error);
-        }
-        // Each failure is in the list, so none was lost.
-        ensure!(
-            self.failures.len() as u64 == self.failed,
-            "{} {kind} failures, but {} in the list",
-            self.failed,
-            self.failures.len()
-        );
-        Ok(())
-    }
-}
-
-/// Controls the load of one pod.
 #[derive(Clone)]
-pub struct Load {
+pub struct Caller {
     access: Access,
-    caller: String,
+    pod: String,
 }
 
-impl Load {
-    /// Uses a pod of order-processor.
+impl Caller {
+    /// Prefers a pod on the control-plane node, which stays when workers fail.
     pub async fn of(access: Access) -> Result<Self> {
-        let pods = access.pod_names(NAMESPACE, "order-processor").await?;
-        let caller = pods.into_iter().next_back().context("order-processor has no pod")?;
-        Ok(Self::in_pod(access, caller))
+        let pods = access.pods(NAMESPACE, "order-processor").await?.into_iter();
+        let pod = pods.max_by_key(|pod| pod.spec.iter().any(|spec| spec.node_name.as_deref() == Some(CONTROL_PLANE)));
+        Ok(Self::in_pod(access, pod.and_then(|pod| pod.metadata.name).context("order-processor has no pod")?))
     }
 
     /// Uses this pod, which must run the program of order-processor.
     pub fn in_pod(access: Access, pod: String) -> Self {
-        Self { access, caller: pod }
+        Self { access, pod }
     }
 
     /// Resets the results, and starts `rate` calls per second of each kind.
@@ -91,41 +48,51 @@ impl Load {
         self.ask("POST", &format!("/load/start?rate={rate}&peers={}", peers.join(","))).await.map(drop)
     }
 
-    /// Likewise, and waits until all calls have succeeded for a while. A circuit breaker that an earlier test opened
-    /// stays open for a minute, and would distort the results.
-    pub async fn start_without_failures(&self, rate: u32) -> Result<()> {
-        let deadline = Instant::now() + FAILURES_LIMIT;
-        loop {
-            self.start(rate).await?;
-            sleep(WITHOUT_FAILURES).await;
-            let tallies = self.tallies().await?;
-            let Some((kind, bad)) = tallies.iter().find(|(_, tally)| tally.failed > 0) else { return Ok(()) };
-            let example = bad.failures.first();
-            ensure!(Instant::now() < deadline, "{kind} calls already fail before the test: {example:?}");
-            say(format!("{} of {} {kind} calls fail, waiting: {example:?}", bad.failed, bad.calls));
-        }
+    /// Starts the calls, and waits until all kinds work.
+    pub async fn works(&self) -> Result<()> {
+        // DNS may still name a replaced pod. Many calls to it at once would open the circuit breaker for a minute.
+        let single = async || self.ask("POST", "/call/payment-service").await.map(Some);
+        wait_for("payment-service answers", RECOVERY_LIMIT, single).await?;
+        self.start(super::RATE).await?;
+        self.succeeds(|_| true).await
     }
 
-    pub async fn stop(&self) -> Result<()> {
-        self.ask("POST", "/load/stop").await.map(drop)
+    /// Waits until the calls of each of these kinds work, and no earlier one still hangs.
+    pub async fn succeeds(&self, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
+        let mut before = self.tallies().await?;
+        wait_for("calls succeed", RECOVERY_LIMIT, async || {
+            let (asked, tallies) = (now(), self.tallies().await?);
+            let mut wanted = tallies.iter().filter(|(kind, _)| is_wanted(kind));
+            let failing = wanted.clone().find(|(kind, tally)| tally.failed().count() > before[*kind].failed().count());
+            if let Some((kind, tally)) = failing {
+                before.clone_from(&tallies);
+                anyhow::bail!("{kind}: {:?}", tally.failed().last());
+            }
+            wanted.try_for_each(|(kind, tally)| {
+                ensure!(tally.calls >= before[kind].calls + IN_A_ROW, "{kind}: {:?}", tally.troubled.last());
+                ensure!(tally.running.values().all(|began| asked - began < 1_000), "{kind} calls hang");
+                Ok(())
+            })?;
+            Ok(Some(()))
+        })
+        .await
     }
 
-    /// Returns the results for each kind of call.
-    pub async fn tallies(&self) -> Result<BTreeMap<String, Tally>> {
-        let report = self.ask("GET", "/load/report").await?;
-        serde_json::from_value(report["kinds"].clone()).context("parse the load report")
+    /// Waits for the end of the running calls, and returns the results.
+    pub async fn stop(&self) -> Result<BTreeMap<String, Tally>> {
+        self.ask("POST", "/load/stop").await?;
+        wait_for("the last calls end", RECOVERY_LIMIT, async || {
+            Ok(Some(self.tallies().await?).filter(|tallies| tallies.values().all(|tally| tally.running.is_empty())))
+        })
+        .await
     }
 
-    /// Prints the results so far, so that a failure appears next to its cause.
-    pub async fn print(&self) -> Result<()> {
-        for (kind, Tally { calls, failed, slowest_ns, failures }) in self.tallies().await? {
-            let slowest = slowest_ns / 1_000_000;
-            say(format!("{kind}: {calls} calls, slowest {slowest} ms, {failed} failed {:?}", failures.last()));
-        }
-        Ok(())
+    async fn tallies(&self) -> Result<BTreeMap<String, Tally>> {
+        let mut report = self.ask("GET", "/load/report").await?;
+        serde_json::from_value(report["kinds"].take()).context("parse the load report")
     }
 
-    /// Registers a reminder of an actor, which fires every second until [`Load::stop_reminder`].
+    /// Registers a reminder of an actor, which fires every second until [`Caller::stop_reminder`].
     pub async fn start_reminder(&self) -> Result<()> {
         self.call_actor("start").await.map(drop)
     }
@@ -156,38 +123,6 @@ impl Load {
     }
 
     async fn ask(&self, method: &str, path: &str) -> Result<Value> {
-        self.access.ask_json(port_of(&self.caller), method, path, None).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const AT: &str = "2026-01-01T00:00:30Z";
-
-    fn tally(calls: u64, failures: &[&str]) -> Tally {
-        let failure = |at: &&str| Failure { at: (*at).to_owned(), error: "refused".to_owned() };
-        let failures: Vec<_> = failures.iter().map(failure).collect();
-        Tally { calls, failed: failures.len() as u64, slowest_ns: 0, failures }
-    }
-
-    fn period(from: i64, to: i64) -> Period {
-        let at = OffsetDateTime::parse(AT, &Rfc3339).unwrap();
-        at + time::Duration::seconds(from)..=at + time::Duration::seconds(to)
-    }
-
-    #[test]
-    fn a_failure_outside_of_the_allowed_periods_is_an_error() {
-        assert!(tally(10, &[AT]).check("state", 10, &[]).is_err());
-        assert!(tally(10, &[AT]).check("actor", 10, &[period(-20, -10), period(1, 10)]).is_err());
-        tally(10, &[AT]).check("actor", 10, &[period(-20, -10), period(-1, 9)]).unwrap();
-    }
-
-    #[test]
-    fn too_few_calls_and_unlisted_failures_are_errors() {
-        assert!(tally(9, &[]).check("state", 10, &[]).is_err());
-        assert!(Tally { failed: 1, ..tally(10, &[]) }.check("state", 10, &[]).is_err());
-        tally(10, &[]).check("state", 10, &[]).unwrap();
+        self.access.ask_json(port_of(&self.pod), method, path, None).await
     }
 }

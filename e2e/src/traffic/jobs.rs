@@ -1,142 +1,181 @@
-//! An application that schedules and gets jobs all the time. Tests replace the pods of the scheduler meanwhile.
+//! An application that needs the scheduler all the time, and records what arrives.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::access::Port;
+use cluster::access::{Access, Port};
 use cluster::{nodes, wait_for};
-use programs::progress::say;
+use programs::upstream::Release;
 use serde_json::{Value, json};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::interval;
 
-use super::schedules::now;
+use super::RATE;
+use super::calls::RECOVERY_LIMIT;
+use super::timeline::{Call, Recurring, Series, Tally, now};
 use crate::quickstart::jobs::{Arrivals, arrivals_at};
+use crate::trial::objects::component;
 use crate::trial::{App, Sidecar, Trial};
 
-const LIMIT: Duration = Duration::from_mins(2);
-/// Time limit for the answer to a new job. A job without an answer may be lost.
-const ANSWER: Duration = Duration::from_secs(5);
-/// Time between two new jobs.
-const STEP: Duration = Duration::from_millis(200);
-/// Jobs that are due every second, each a [`STEP`] after the other.
-const RECURRING: usize = 5;
-const PERIOD_MS: i64 = 1_000;
-/// Jobs that are not due during a test.
-const KEPT: usize = 20;
-/// When the jobs are due that are scheduled meanwhile. They are stored during about one rollout.
-const DUE: &str = "15s";
+/// Number of jobs that are not due during a test, and of those that are due once in its first seconds.
+const STORED: usize = 10;
+/// New jobs stay in the store for longer than a pod needs to be replaced.
+const DUE: &str = "10s";
 
-pub struct JobLoad<'a> {
-    trial: &'a Trial,
-    sidecar: Sidecar,
+/// Has one pod, whose node stays when workers fail.
+#[derive(Clone)]
+pub struct JobApp {
+    access: Access,
+    namespace: &'static str,
+    pub sidecar: Sidecar,
+    version: &'static str,
+    gets: &'static [Recurring],
 }
 
-fn names(prefix: &str, count: usize) -> impl Iterator<Item = String> {
-    (0..count).map(move |number| format!("{prefix}-{number}"))
+/// Jobs that are being scheduled one after the other.
+pub struct NewJobs {
+    app: JobApp,
+    stop: oneshot::Sender<()>,
+    /// One task, which returns each name with its request.
+    scheduling: JoinSet<Vec<(String, Call)>>,
 }
 
-impl<'a> JobLoad<'a> {
-    /// Starts the application, and waits until its recurring jobs arrive.
-    pub async fn start(trial: &'a Trial) -> Result<Self> {
-        let app = App::new("jobs").running("payment-service").on_node(nodes::CONTROL_PLANE);
-        let sidecar = trial.deploy(&app.annotated("dapr.io/app-port", "8080")).await?.remove(0);
-        let load = Self { trial, sidecar };
-        for name in names("kept", KEPT) {
-            let job = json!({ "dueTime": "24h", "data": name, "overwrite": true });
-            wait_for("a job is taken", LIMIT, async || load.schedule(&name, &job).await.map(Some)).await?;
-        }
-        let mut due = interval(STEP);
-        for name in names("recurring", RECURRING) {
-            due.tick().await;
-            load.schedule(&name, &json!({ "schedule": "@every 1s", "dueTime": "1s", "data": name })).await?;
-        }
-        load.arrivals_after(now(), &[]).await?;
-        Ok(load)
+/// The name of the job or reminder, or the id of the workflow.
+pub fn name_of(recurring: Recurring) -> String {
+    format!("{recurring:?}").to_lowercase()
+}
+
+fn names(prefix: &str) -> impl Iterator<Item = String> {
+    (0..STORED).map(move |number| format!("{prefix}-{number}"))
+}
+
+impl JobApp {
+    pub fn app(id: &str) -> App {
+        App::new(id).running("payment-service").on_node(nodes::CONTROL_PLANE).annotated("dapr.io/app-port", "8080")
     }
 
-    /// Schedules jobs during `work`, and fails if one is lost that was acknowledged. Returns the longest pause of the
-    /// recurring jobs.
-    pub async fn loses_nothing_during(&self, work: impl Future<Output = Result<()>>) -> Result<Duration> {
-        let (began, mut acknowledged, mut failed) = (now(), Vec::new(), 0);
-        tokio::select! {
-            done = work => done?,
-            never = self.keep_scheduling(&mut acknowledged, &mut failed) => match never {},
+    /// Starts the application `jobs` with the chart's sidecar, and waits until its recurring job arrives.
+    pub async fn start(trial: &Trial) -> Result<Self> {
+        Self::deploy(trial, &Self::app("jobs"), "the chart's sidecar", &[Recurring::Job]).await
+    }
+
+    /// Starts one that also gets the reminder of an actor and the activities of a workflow.
+    pub async fn with_actors(trial: &Trial, release: &'static Release) -> Result<Self> {
+        let id = format!("jobs-{}", release.version.replace('.', "-"));
+        let mut store = component("state.in-memory", json!([{ "name": "actorStateStore", "value": "true" }]));
+        store["scopes"] = json!([id]);
+        trial.apply_dapr("Component", &id, store).await?;
+        let app = Self::app(&id).with_env("ACTOR_TYPE", &id);
+        let app = app.annotated("dapr.io/sidecar-image", &release.sidecar_image_name());
+        Self::deploy(trial, &app, release.version, &[Recurring::Job, Recurring::Reminder, Recurring::Workflow]).await
+    }
+
+    async fn deploy(trial: &Trial, app: &App, version: &'static str, gets: &'static [Recurring]) -> Result<Self> {
+        let sidecar = trial.deploy(app).await?.remove(0);
+        let started = Self { access: trial.access.clone(), namespace: trial.namespace, sidecar, version, gets };
+        let job = |name: &str, field: &str, time: &str| {
+            (format!("/v1.0-alpha1/jobs/{name}"), json!({ field: time, "data": name, "overwrite": true }))
+        };
+        let recurring =
+            gets.iter().map(|&recurring| match (recurring, name_of(recurring), recurring.period() / 1_000) {
+                (Recurring::Job, name, seconds) => job(&name, "schedule", &format!("@every {seconds}s")),
+                (Recurring::Reminder, name, seconds) => {
+                    let path = format!("/v1.0/actors/{}/keeper/reminders/{name}", app.id);
+                    (path, json!({ "dueTime": "1s", "period": format!("{seconds}s") }))
+                }
+                (Recurring::Workflow, id, seconds) => {
+                    let path = format!("/v1.0/workflows/dapr/instalments/start?instanceID={id}");
+                    (path, json!({ "count": 10_000, "seconds": seconds }))
+                }
+            });
+        let kept = names("kept").map(|name| job(&name, "dueTime", "24h"));
+        let single = names("single").zip(1..).map(|(name, nth)| job(&name, "dueTime", &format!("{}s", 3 * nth)));
+        for (path, body) in recurring.chain(kept).chain(single) {
+            // A new sidecar waits for the scheduler and for its actor types.
+            wait_for(&path, RECOVERY_LIMIT, async || started.ask("POST", &path, Some(&body)).await.map(Some)).await?;
         }
-        say(format!("{} jobs were acknowledged, and {failed} were not", acknowledged.len()));
-        ensure!(acknowledged.len() > failed, "most jobs were not acknowledged");
-        let arrivals = self.arrivals_after(now(), &acknowledged).await?;
-        self.keeps_its_jobs().await?;
-        let recurring: Vec<_> = names("recurring", RECURRING).map(|name| arrivals[&name].clone()).collect();
-        Ok(Duration::from_millis(longest_pause(&recurring, began).try_into()?))
+        started.gets_everything_after(0, true).await.map(|()| started)
+    }
+
+    async fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Result<()> {
+        let answer = self.sidecar.ask(method, path, body).await?;
+        ensure!(answer.status < 300, "{}", answer.body.trim());
+        Ok(())
+    }
+
+    async fn arrivals(&self) -> Result<Arrivals> {
+        arrivals_at(&self.access, Port { namespace: self.namespace, pod: &self.sidecar.pod, number: 8080 }).await
+    }
+
+    pub(super) async fn series(&self) -> Result<Vec<Series>> {
+        let (mut all, sidecar) = (self.arrivals().await?, self.version);
+        let series = |&of| Series { of, sidecar, arrivals: all.remove(&name_of(of)).unwrap_or_default() };
+        Ok(self.gets.iter().map(series).collect())
+    }
+
+    pub(super) async fn gets_everything_after(&self, time: i64, with_actors: bool) -> Result<()> {
+        wait_for(&format!("everything arrives with {}", self.version), RECOVERY_LIMIT, async || {
+            for Series { of, arrivals, .. } in self.series().await? {
+                let is_expected = with_actors || of == Recurring::Job;
+                ensure!(!is_expected || arrivals.last().is_some_and(|last| *last > time), "its {of:?} has stopped");
+            }
+            Ok(Some(()))
+        })
+        .await
     }
 
     /// Fails if one of the jobs from the start is lost, or no longer arrives.
     pub async fn keeps_its_jobs(&self) -> Result<()> {
-        self.arrivals_after(now(), &[]).await?;
-        for name in names("kept", KEPT) {
-            let answer = self.sidecar.ask("GET", &format!("/v1.0-alpha1/jobs/{name}"), None).await?;
-            ensure!(answer.status == 200, "job {name} is lost: {}", answer.body.trim());
+        self.gets_everything_after(now(), false).await?;
+        for name in names("kept") {
+            let path = format!("/v1.0-alpha1/jobs/{name}");
+            self.ask("GET", &path, None).await.with_context(|| format!("{name} of {} is lost", self.version))?;
         }
-        Ok(())
+        self.gets_jobs(&names("single").collect::<Vec<_>>()).await
     }
 
-    async fn keep_scheduling(&self, acknowledged: &mut Vec<String>, failed: &mut usize) -> Infallible {
-        let (mut due, job) = (interval(STEP), json!({ "dueTime": DUE, "data": "once" }));
-        due.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            due.tick().await;
-            let name = format!("once-{}", acknowledged.len() + *failed);
-            match self.schedule(&name, &job).await {
-                Ok(()) => acknowledged.push(name),
-                Err(_) => *failed += 1,
-            }
-        }
-    }
-
-    async fn schedule(&self, name: &str, job: &Value) -> Result<()> {
-        let path = format!("/v1.0-alpha1/jobs/{name}");
-        let answer = timeout(ANSWER, self.sidecar.ask("POST", &path, Some(job))).await.context("no answer")??;
-        ensure!(answer.status < 300, "job {name}: {}", answer.body.trim());
-        Ok(())
-    }
-
-    /// Waits until each recurring job has arrived after a time, and each of the others at any time.
-    async fn arrivals_after(&self, time: i64, others: &[String]) -> Result<Arrivals> {
-        let port = Port { namespace: self.trial.namespace, pod: &self.sidecar.pod, number: 8080 };
-        wait_for("all acknowledged jobs arrive", LIMIT, async || {
-            let arrivals = arrivals_at(&self.trial.access, port).await?;
-            for name in names("recurring", RECURRING) {
-                let last = arrivals.get(&name).and_then(|times| times.last());
-                ensure!(last.is_some_and(|last| *last > time), "{name} has stopped");
-            }
-            let missing: Vec<_> = others.iter().filter(|name| !arrivals.contains_key(*name)).collect();
+    async fn gets_jobs(&self, names: &[String]) -> Result<()> {
+        wait_for(&format!("all acknowledged jobs of {} arrive", self.version), RECOVERY_LIMIT, async || {
+            let arrivals = self.arrivals().await?;
+            let missing: Vec<_> = names.iter().filter(|name| !arrivals.contains_key(*name)).collect();
             ensure!(missing.is_empty(), "{} are missing, first {:?}", missing.len(), missing.first());
-            Ok(Some(arrivals))
+            Ok(Some(()))
         })
         .await
     }
+
+    /// No request waits for the one before, because one that hangs would hide the failures of later ones.
+    pub(super) fn keep_scheduling(&self) -> NewJobs {
+        let ((stop, mut stopped), mut scheduling, app) = (oneshot::channel(), JoinSet::new(), self.clone());
+        scheduling.spawn(async move {
+            let (mut due, mut requests) = (interval(Duration::from_secs(1) / RATE), JoinSet::new());
+            loop {
+                tokio::select! {
+                    _ = &mut stopped => return requests.join_all().await,
+                    _ = due.tick() => requests.spawn(app.clone().schedule_one(requests.len())),
+                };
+            }
+        });
+        NewJobs { app: self.clone(), stop, scheduling }
+    }
+
+    async fn schedule_one(self, number: usize) -> (String, Call) {
+        let (at, job) = (now(), json!({ "dueTime": DUE, "data": "once" }));
+        let name = format!("once-{at}-{number}");
+        let answer = self.ask("POST", &format!("/v1.0-alpha1/jobs/{name}"), Some(&job)).await;
+        (name, Call { at, took: now() - at, error: answer.err().map(|error| format!("{error:#}")) })
+    }
 }
 
-/// Returns the longest time in which no job came, or by which a single job was late. Only pauses that end after `from`
-/// count.
-fn longest_pause(jobs: &[Vec<i64>], from: i64) -> i64 {
-    let longest_gap = |times: &[i64]| {
-        times.windows(2).filter(|pair| pair[1] > from).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
-    };
-    let mut all = jobs.concat();
-    all.sort_unstable();
-    jobs.iter().map(|times| longest_gap(times) - PERIOD_MS).fold(longest_gap(&all), i64::max)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pause_is_one_of_all_jobs_or_the_delay_of_one() {
-        assert_eq!(longest_pause(&[vec![0, 1_000, 5_000], vec![500, 1_500, 5_000]], 0), 3_500);
-        assert_eq!(longest_pause(&[vec![0, 1_000, 2_000, 3_000, 4_000], vec![500, 4_500]], 0), 3_000);
-        assert_eq!(longest_pause(&[vec![0, 9_000, 10_000]], 9_000), 1_000);
+impl NewJobs {
+    /// Returns the requests. Fails if an acknowledged job does not arrive, unless the scheduler may forget it.
+    pub(super) async fn stop(self, may_forget: bool) -> Result<Tally> {
+        drop(self.stop);
+        let requests = self.scheduling.join_all().await.concat();
+        let acknowledged = requests.iter().filter(|(_, call)| call.error.is_none() && !may_forget);
+        self.app.gets_jobs(&acknowledged.map(|(name, _)| name.clone()).collect::<Vec<_>>()).await?;
+        let troubled: Vec<_> = requests.into_iter().map(|(_, call)| call).collect();
+        Ok(Tally { calls: troubled.len() as u64, troubled, ..Tally::default() })
     }
 }

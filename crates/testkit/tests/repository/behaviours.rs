@@ -52,6 +52,9 @@ fn exists(test: &str) -> bool {
         let name = name.replace('\\', r"\\").replace('"', r#"\""#);
         return source.contains(&format!("\"name\": \"{name}\","));
     }
+    if let Some((list, _)) = source.split_once("\ne2e::tests! {").and_then(|(_, rest)| rest.split_once("\n}")) {
+        return list.split([' ', '[', ']', ',']).any(|listed| listed == name);
+    }
     let head = format!("fn {name}(");
     let lines: Vec<&str> = source.lines().map(str::trim).collect();
     let Some(place) = lines.iter().position(|line| line.trim_start_matches("async ").starts_with(&head)) else {

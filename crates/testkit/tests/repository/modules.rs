@@ -8,7 +8,8 @@ use crate::{files, root};
 /// Whether the file is a program or library of its own, or the module above it has a `mod` line for it.
 fn is_compiled(file: &Path) -> bool {
     let folder = file.parent().expect("a file lies in a folder");
-    let is_program = folder.ends_with("tests") && folder.with_file_name("Cargo.toml").exists();
+    let manifest = fs::read_to_string(folder.with_file_name("Cargo.toml"));
+    let is_program = folder.ends_with("tests") && manifest.is_ok_and(|text| !text.contains("autotests = false"));
     if is_program || ["build.rs", "lib.rs", "main.rs"].iter().any(|root| file.ends_with(root)) {
         return true;
     }

@@ -58,8 +58,7 @@ impl Stage {
         stage.remove().await?;
         stage.wait_until_removed().await?;
         let password = &cluster.credentials()?.valkey_password;
-        apply(access, json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": stage.namespace } }))
-            .await?;
+        apply(access, cluster::reset::namespace_of_a_test(&stage.namespace)).await?;
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret",
             "metadata": { "name": "valkey-credentials", "namespace": stage.namespace },

@@ -1,0 +1,81 @@
+//! Removes what tests have left in the cluster, which is faster than creating another one.
+
+use std::fs;
+
+use anyhow::Result;
+use programs::ours::chart_folder;
+use programs::progress::{side_by_side, step};
+use serde_json::{Value, json};
+
+use crate::backends::APPLICATION_NAMESPACE;
+use crate::helm::NAMESPACE;
+use crate::mode::Mode;
+use crate::state::State;
+use crate::{Cluster, addons, backends, network_policies, nodes};
+
+/// Key of a label on the namespaces and cluster-wide objects that tests create.
+pub const OF_A_TEST: &str = "e2e.dapr.io/test";
+/// Exists in the state folder while the control plane cannot be used again.
+const DEMANDED: &str = "needs-reset";
+/// Kinds that the charts have outside of their namespace.
+const ELSEWHERE: &str = "mutatingwebhookconfigurations,validatingwebhookconfigurations,validatingadmissionpolicies,\
+    validatingadmissionpolicybindings,clusterroles,clusterrolebindings,roles,rolebindings";
+
+pub fn namespace_of_a_test(name: &str) -> Value {
+    json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name, "labels": { OF_A_TEST: "" } } })
+}
+
+/// Sets whether [`tidy`] removes Dapr, also in a later command.
+pub fn demand(state: &State, is_demanded: bool) -> Result<()> {
+    match (is_demanded && state.record()?.is_some(), state.path(DEMANDED).exists()) {
+        (true, false) => state.write(DEMANDED, "").map(drop),
+        (false, true) => Ok(fs::remove_file(state.path(DEMANDED))?),
+        _ => Ok(()),
+    }
+}
+
+/// Removes the objects of tests, and Dapr if that was demanded.
+pub fn tidy(cluster: &Cluster) -> Result<()> {
+    let namespaces =
+        kubectl(cluster, &format!("get namespaces -l {OF_A_TEST} -o jsonpath={{.items[*].metadata.name}}"))?;
+    side_by_side(namespaces.split_whitespace(), |namespace| discard(cluster, namespace))?;
+    kubectl(cluster, &format!("delete mutatingwebhookconfigurations -l {OF_A_TEST}"))?;
+    if cluster.mode() == Mode::Kind && cluster.state().path(DEMANDED).exists() {
+        step("removing Dapr and the samples, for a new installation", || {
+            cluster.nodes()?.recover()?;
+            kubectl(cluster, &format!("uncordon {}", nodes::ALL.join(" ")))?;
+            kubectl(cluster, "wait nodes --all --for=condition=Ready --timeout=2m")?;
+            network_policies::stop_enforcing(cluster)?;
+            remove_dapr(cluster)?;
+            backends::wait_until_ready(cluster)
+        })?;
+    }
+    demand(cluster.state(), false)
+}
+
+/// Removes any control plane with its CRDs and volumes, and the samples, which trust only its certificate authority.
+pub fn remove_dapr(cluster: &Cluster) -> Result<()> {
+    kubectl(cluster, &format!("delete {ELSEWHERE} --all-namespaces --wait=false -l app.kubernetes.io/part-of=dapr"))?;
+    kubectl(
+        cluster,
+        &format!("delete deployments,replicasets,services,pods --all --force -n {APPLICATION_NAMESPACE}"),
+    )?;
+    let crds = chart_folder().join("crds").display().to_string();
+    cluster.kubectl(&["delete", "--ignore-not-found", "--timeout=2m", "--filename", &crds])?;
+    discard(cluster, NAMESPACE)?;
+    kubectl(cluster, &format!("delete services,persistentvolumeclaims --all --wait=false -n {NAMESPACE}"))?;
+    // Otherwise the next control plane would get the addresses of this one's Services for 30 s.
+    addons::configure_dns(&cluster.admin())?;
+    kubectl(cluster, &format!("wait --for=delete namespace/{NAMESPACE} --timeout=2m"))?;
+    addons::recycle_volumes(&cluster.admin(), &cluster.nodes()?)
+}
+
+/// Deletes a namespace, and gives its pods no time to stop.
+fn discard(cluster: &Cluster, namespace: &str) -> Result<()> {
+    kubectl(cluster, &format!("delete namespace {namespace} --ignore-not-found --wait=false"))?;
+    kubectl(cluster, &format!("delete pods --all --force --wait=false -n {namespace}")).map(drop)
+}
+
+fn kubectl(cluster: &Cluster, line: &str) -> Result<String> {
+    cluster.kubectl(&line.split(' ').collect::<Vec<_>>())
+}

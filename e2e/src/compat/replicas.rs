@@ -1,0 +1,90 @@
+//! Finds, replaces and kills the replicas of a service. `app` is the label of its pods.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster::access::{Access, Port};
+use cluster::control_plane::{HEALTH_PORT, NAMESPACE};
+use cluster::pods::{is_ready, restarts};
+use cluster::wait_for;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, DeleteParams};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::traffic::Traffic;
+use crate::traffic::bounds::Fault;
+use crate::trial::Trial;
+
+pub const PLACEMENT: &str = "dapr-placement-server";
+pub const SCHEDULER: &str = "dapr-scheduler-server";
+/// Time limit for a pod to be replaced, and for new members to get their votes one after the other.
+const LIMIT: Duration = Duration::from_mins(2);
+
+pub async fn readiness(access: &Access, pod: &str) -> Result<Value> {
+    access.ask_json(Port { namespace: NAMESPACE, pod, number: HEALTH_PORT }, "GET", "/readyz", None).await
+}
+
+/// Waits until exactly `count` replicas vote in one cluster. Returns their names, with the leader first.
+pub async fn voters(access: &Access, app: &str, count: usize) -> Result<Vec<String>> {
+    wait_for(&format!("{count} voters of {app} have a leader"), LIMIT, async || {
+        let (mut pods, mut views) = (access.pod_names(NAMESPACE, app).await?, BTreeSet::new());
+        ensure!(pods.len() == count, "there are {pods:?}");
+        for pod in &pods {
+            let ready = readiness(access, pod).await?;
+            ensure!(ready["voters"] == count, "{pod}: {ready}");
+            views.insert((ready["leader"].as_str().context("no leader")?.to_owned(), ready["cluster"].to_string()));
+        }
+        ensure!(views.len() == 1, "they disagree: {views:?}");
+        pods.sort_by_key(|pod| views.iter().all(|(leader, _)| leader != pod));
+        Ok(Some(pods))
+    })
+    .await
+}
+
+/// Deletes a pod, and waits until all pods of its service are ready.
+pub async fn replace(access: &Access, app: &str, pod: &str) -> Result<()> {
+    let pods = Api::<Pod>::namespaced(access.client(), NAMESPACE);
+    let wanted = access.pods(NAMESPACE, app).await?.len();
+    let uid = pods.get(pod).await?.metadata.uid;
+    pods.delete(pod, &DeleteParams::default()).await?;
+    wait_for(&format!("{pod} is replaced"), LIMIT, async || {
+        let now = access.pods(NAMESPACE, app).await?;
+        let ready = now.iter().filter(|pod| is_ready(pod) && pod.metadata.uid != uid).count();
+        ensure!(ready == wanted, "{ready} of {wanted} other pods are ready");
+        Ok(Some(()))
+    })
+    .await
+}
+
+/// Replaces up to `most` pods of each service, one after the other.
+pub async fn replace_in_each_service(access: &Access, traffic: &mut Traffic, most: usize) -> Result<()> {
+    for service in cluster::control_plane::SERVICES {
+        let fault = match service.app {
+            PLACEMENT => Fault::PlacementChanged,
+            SCHEDULER => Fault::SchedulerRolled,
+            _ => Fault::Unnoticed,
+        };
+        let pods = access.pod_names(NAMESPACE, service.app).await?;
+        ensure!(!pods.is_empty(), "{} has no pod", service.name);
+        for pod in pods.iter().take(most) {
+            traffic.cause(fault, &format!("{pod} is deleted"), replace(access, service.app, pod)).await?;
+        }
+        traffic.recovers().await?;
+    }
+    Ok(())
+}
+
+/// Ends the process of a scheduler, and waits until the kubelet has started it again.
+pub async fn end_scheduler(trial: &Trial, pod: &str, signal: Signal) -> Result<()> {
+    let pods = Api::<Pod>::namespaced(trial.access.client(), NAMESPACE);
+    let before = restarts(&pods.get(pod).await?);
+    let processes = trial.cluster.container_processes(NAMESPACE, pod, SCHEDULER)?;
+    processes.first().with_context(|| format!("{pod} has no process on this machine"))?.signal(signal);
+    wait_for(&format!("{pod} is back"), LIMIT, async || {
+        let pod = pods.get(pod).await?;
+        Ok((restarts(&pod) > before && is_ready(&pod)).then_some(()))
+    })
+    .await
+}

@@ -1,0 +1,161 @@
+//! A test, and what it declares.
+
+use anyhow::Result;
+use cluster::kind::IpFamily;
+use serde_json::{Value, json};
+
+use super::program::Program;
+
+/// Lists the tests of a file, each after what it needs. The compiler warns of a test that is not listed.
+#[macro_export]
+macro_rules! tests {
+    ($($needs:expr => [$($test:ident),+ $(,)?]),+ $(,)?) => {
+        pub const TESTS: &[$crate::suite::needs::Test] = {
+            #[allow(unused_imports, clippy::enum_glob_use, reason = "the words for needs, of which a file uses few")]
+            use $crate::suite::{needs::*, program::Program::*};
+            &[$($(Test { module: module_path!(), function: stringify!($test), needs: $needs, run: || $test().finish() },)+)+]
+        };
+    };
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Test {
+    pub module: &'static str,
+    pub function: &'static str,
+    pub needs: Needs,
+    pub run: fn() -> Result<()>,
+}
+
+/// Whether `make test`, `make test-compat` or `make release` runs a test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Suite {
+    Test,
+    Compat,
+    Release,
+}
+
+impl Test {
+    pub fn file(&self) -> &'static str {
+        self.module.rsplit("::").next().unwrap_or(self.module)
+    }
+
+    pub fn name(&self) -> String {
+        format!("{}::{}", self.file(), self.function)
+    }
+
+    pub fn suite(&self) -> Suite {
+        match self.file().starts_with("compat_") {
+            _ if self.needs.is_released => Suite::Release,
+            true => Suite::Compat,
+            false => Suite::Test,
+        }
+    }
+}
+
+/// What the function of a test returns.
+pub trait Outcome<const IS_ASYNC: bool> {
+    fn finish(self) -> Result<()>;
+}
+
+impl Outcome<false> for Result<()> {
+    fn finish(self) -> Result<()> {
+        self
+    }
+}
+
+impl<F: Future<Output = Result<()>>> Outcome<true> for F {
+    fn finish(self) -> Result<()> {
+        tokio::runtime::Runtime::new()?.block_on(self)
+    }
+}
+
+/// Where a test runs. The constants of the same names say more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Bed {
+    Namespace,
+    ControlPlane,
+    Installation,
+    EmptyCluster,
+    Processes,
+}
+
+#[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a declaration of its own")]
+pub struct Needs {
+    pub bed: Bed,
+    pub programs: &'static [Program],
+    /// The values that are added to the acceptance values or to the chart's defaults.
+    pub values: fn() -> Value,
+    pub has_acceptance_values: bool,
+    /// Without one, that of the command line.
+    pub ip_family: Option<IpFamily>,
+    pub is_timed: bool,
+    pub spoils: bool,
+    pub is_released: bool,
+}
+
+/// No cluster.
+pub const PROCESSES: Needs = Needs {
+    bed: Bed::Processes,
+    programs: &[],
+    values: || json!({}),
+    has_acceptance_values: true,
+    ip_family: None,
+    is_timed: false,
+    spoils: false,
+    is_released: false,
+};
+/// The control plane and the samples, beside other tests. The test changes neither.
+pub const OWN_NAMESPACE: Needs = Needs { bed: Bed::Namespace, ..PROCESSES };
+/// The same alone. The test may replace pods, change values and apply the samples again.
+pub const WHOLE_CONTROL_PLANE: Needs = Needs { bed: Bed::ControlPlane, ..PROCESSES };
+/// A control plane and samples that were just installed. The test may do anything to them.
+pub const NEW_INSTALLATION: Needs = Needs { bed: Bed::Installation, spoils: true, ..PROCESSES };
+/// Nodes with the backends and the images, but without Dapr.
+pub const EMPTY_CLUSTER: Needs = Needs { bed: Bed::EmptyCluster, ..NEW_INSTALLATION };
+
+impl Needs {
+    #[must_use]
+    pub const fn with(self, programs: &'static [Program]) -> Self {
+        Self { programs, ..self }
+    }
+
+    #[must_use]
+    pub const fn values(self, values: fn() -> Value) -> Self {
+        Self { values, ..self }
+    }
+
+    /// Without the acceptance values, so without HA.
+    #[must_use]
+    pub const fn chart_defaults(self) -> Self {
+        Self { has_acceptance_values: false, ..self }
+    }
+
+    #[must_use]
+    pub const fn on(self, ip_family: IpFamily) -> Self {
+        Self { ip_family: Some(ip_family), ..self }
+    }
+
+    /// The test has bounds in seconds, so no other one may use the processors.
+    #[must_use]
+    pub const fn timed(self) -> Self {
+        Self { is_timed: true, ..self }
+    }
+
+    /// The test leaves changes that `helm upgrade` does not undo.
+    #[must_use]
+    pub const fn spoiling(self) -> Self {
+        Self { spoils: true, ..self }
+    }
+
+    /// The services must be compiled as for a release, which takes half an hour.
+    #[must_use]
+    pub const fn released(self) -> Self {
+        Self { is_released: true, ..self }
+    }
+
+    /// Equal for tests that can use the same Helm release.
+    pub(super) fn release(&self) -> (bool, String) {
+        (self.has_acceptance_values, (self.values)().to_string())
+    }
+}

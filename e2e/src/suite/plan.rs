@@ -1,0 +1,98 @@
+//! Decides which tests run, and arranges them so that the cluster changes rarely.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+
+use super::Options;
+use super::needs::{Bed, Test};
+
+pub struct Plan {
+    /// These run one after the other, beside the stages before the first timed one.
+    pub background: Vec<Test>,
+    /// The tests of a stage run side by side.
+    pub stages: Vec<Vec<Test>>,
+}
+
+pub fn select(all: &[Test], options: &Options) -> Result<Vec<Test>> {
+    let names = |only: &str, test: &Test| test.file() == only || only.contains("::") && test.name().starts_with(only);
+    for only in &options.only {
+        let files = Vec::from_iter(all.iter().map(Test::file).collect::<BTreeSet<_>>()).join(", ");
+        ensure!(all.iter().any(|test| names(only, test)), "ONLY: no test is {only:?}; the files are {files}");
+    }
+    let is_wanted = |test: &&Test| match &options.only[..] {
+        [] => test.suite() == options.suite(),
+        only => only.iter().any(|only| names(only, test)),
+    };
+    let is_kept = |test: &&Test| !options.skip.iter().any(|text| test.name().contains(text));
+    let selected: Vec<_> = all.iter().filter(is_wanted).filter(is_kept).copied().collect();
+    ensure!(!selected.is_empty(), "--skip {:?} leaves no test", options.skip);
+    Ok(selected)
+}
+
+pub fn arrange(mut tests: Vec<Test>, shuffle: Option<u64>) -> Plan {
+    match shuffle {
+        Some(seed) => tests.shuffle(&mut StdRng::seed_from_u64(seed)),
+        // Other IP families come first, so that the usual cluster remains.
+        None => tests.sort_by_cached_key(|Test { needs, .. }| {
+            (needs.ip_family.is_none(), needs.is_timed, needs.bed, needs.spoils, Reverse(needs.release()))
+        }),
+    }
+    let (background, others): (Vec<_>, Vec<_>) =
+        tests.into_iter().partition(|test| test.needs.bed == Bed::Processes && !test.needs.is_timed);
+    let shares = |test: &Test| test.needs.bed == Bed::Namespace && !test.needs.is_timed;
+    let place = |test: &Test| (test.needs.ip_family, test.needs.release());
+    let stages = others.chunk_by(|one, next| shares(one) && shares(next) && place(one) == place(next));
+    Plan { background, stages: stages.map(<[Test]>::to_vec).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::needs::{Needs, OWN_NAMESPACE, PROCESSES, WHOLE_CONTROL_PLANE};
+    use super::*;
+
+    fn test(module: &'static str, function: &'static str, needs: Needs) -> Test {
+        Test { module, function, needs, run: || Ok(()) }
+    }
+
+    fn functions(tests: &[Test]) -> String {
+        tests.iter().map(|test| test.function).collect()
+    }
+
+    #[test]
+    fn a_file_or_the_start_of_a_name_selects_tests_and_a_typo_is_an_error() {
+        let all =
+            [("suite::quick", "a"), ("suite::compat_x", "b"), ("suite::compat_x", "c"), ("suite::compat_xy", "d")]
+                .map(|(module, function)| test(module, function, PROCESSES));
+        let selected = |only: &[&str]| {
+            let only = only.iter().map(ToString::to_string).collect();
+            select(&all, &Options { compat: true, only, ..Options::default() }).map(|tests| functions(&tests))
+        };
+        assert_eq!(selected(&[]).unwrap(), "bcd");
+        assert_eq!(selected(&["compat_x"]).unwrap(), "bc");
+        assert_eq!(selected(&["compat_x::c", "quick"]).unwrap(), "ac");
+        assert!(selected(&["quick", "compat"]).unwrap_err().to_string().ends_with("compat_x, compat_xy, quick"));
+    }
+
+    #[test]
+    fn only_tests_in_namespaces_with_the_same_values_share_a_stage_and_timed_ones_come_last() {
+        let tests = [
+            ("a", PROCESSES.timed()),
+            ("b", WHOLE_CONTROL_PLANE.spoiling()),
+            ("c", OWN_NAMESPACE),
+            ("d", OWN_NAMESPACE.values(|| json!({ "other": 1 }))),
+            ("e", WHOLE_CONTROL_PLANE),
+            ("f", OWN_NAMESPACE),
+            ("g", PROCESSES),
+        ];
+        let plan = arrange(tests.map(|(function, needs)| test("file", function, needs)).into(), None);
+        assert_eq!(functions(&plan.background), "g");
+        assert_eq!(plan.stages.iter().map(|stage| functions(stage)).collect::<Vec<_>>(), ["cf", "d", "e", "b", "a"]);
+    }
+}

@@ -1,0 +1,107 @@
+//! Programs that only some tests need. All are built before the first test starts.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use cluster::control_plane_images::sidecar;
+use cluster::{Cluster, network_policies, nodes};
+use programs::cache::Cache;
+use programs::conda::{COSIGN, CRANE, ETCD, HELM, HELM_4, PROMETHEUS};
+use programs::upstream::{Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_POLICY, V1_18_SQLITE, V1_19};
+use programs::{former, modules, ours, packages, samples};
+
+use super::unit::{self, TestProgram};
+
+const SIDECARS: [&Release; 4] = [&V1_18, &V1_17, &V1_16, &V1_16_PATCHED];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Program {
+    /// daprd 1.18 and the samples, as plain programs.
+    Daprd,
+    /// daprd 1.16 to 1.18, also as images.
+    AllSidecars,
+    Upstream117,
+    Upstream118,
+    Upstream119,
+    UpstreamsCases,
+    PlacementHost,
+    FormerRelease,
+    CargoInstalled,
+    OtherArchitecture,
+    /// The test programs of other crates, and what their ignored tests need.
+    IgnoredTests,
+    /// Runs on the nodes, and enforces NetworkPolicies.
+    PolicyController,
+    /// Delays the calls of fsync in another program.
+    SlowSync,
+    Helm4,
+    Crane,
+    Cosign,
+    ExternalEtcd,
+    PrometheusServer,
+    /// What the commands in the manual use.
+    ShellTools,
+}
+
+pub(super) fn prepare<'a>(programs: impl Iterator<Item = &'a Program>, cache: &Cache) -> Result<()> {
+    programs.collect::<BTreeSet<_>>().into_iter().try_for_each(|program| program.build(cache))
+}
+
+impl Program {
+    fn build(self, cache: &Cache) -> Result<()> {
+        let go = |parts: &[(&Release, Part)]| parts.iter().try_for_each(|(of, part)| of.build(cache, *part).map(drop));
+        match self {
+            Self::Daprd => go(&[(&V1_18, Part::Daprd)]).and_then(|()| samples::build(cache)).map(drop),
+            Self::AllSidecars => go(&SIDECARS.map(|release| (release, Part::Daprd))),
+            Self::Upstream117 => go(&[(&V1_17, Part::ControlPlane), (&V1_18, Part::Scheduler)]),
+            Self::Upstream118 => go(&[(&V1_18, Part::ControlPlane), (&V1_18, Part::Scheduler)]),
+            Self::Upstream119 => go(&[(&V1_19, Part::ControlPlane), (&V1_19, Part::Scheduler)]),
+            Self::UpstreamsCases => {
+                HELM.install(cache)?;
+                go(&[(&V1_19, Part::Suites), (&V1_18_SQLITE, Part::Daprd)])
+            }
+            Self::PlacementHost => go(&[(&V1_19, Part::PlacementHost)]),
+            Self::FormerRelease => former::build(cache).map(drop),
+            Self::CargoInstalled => ours::cargo_installed(cache).map(drop),
+            Self::OtherArchitecture => packages::ensure(packages::QEMU).and_then(|()| ours::cross_compile()),
+            Self::IgnoredTests => {
+                packages::ensure(packages::BROWSER)?;
+                go(&[(&V1_19, Part::Policy), (&V1_18_POLICY, Part::Policy)])?;
+                Ok(fs::write(list_of_test_programs()?, serde_json::to_vec(&unit::build(&[])?)?)?)
+            }
+            Self::PolicyController => modules::kube_router(cache).map(drop),
+            Self::SlowSync => bench::go_programs::build("slow-sync").map(drop),
+            Self::Helm4 => HELM_4.install(cache).map(drop),
+            Self::Crane => CRANE.install(cache).map(drop),
+            Self::Cosign => COSIGN.install(cache).map(drop),
+            Self::ExternalEtcd => ETCD.install(cache).map(drop),
+            Self::PrometheusServer => PROMETHEUS.install(cache).map(drop),
+            Self::ShellTools => packages::ensure(packages::DOCUMENTS),
+        }
+    }
+
+    /// Does nothing for programs that run outside of the cluster, or that a test installs.
+    pub(super) fn add_to(self, cluster: &Cluster) -> Result<()> {
+        match self {
+            Self::AllSidecars => {
+                let registries = cluster.registries()?;
+                SIDECARS.iter().try_for_each(|of| cluster.load(&sidecar(of, &registries)?, &nodes::ALL).map(drop))
+            }
+            Self::PolicyController => network_policies::enforce(cluster),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn list_of_test_programs() -> Result<PathBuf> {
+    Ok(ours::programs()?.join("test-programs.json"))
+}
+
+/// Returns one of [`Program::IgnoredTests`].
+pub fn test_program(package: &str, target: &str) -> Result<TestProgram> {
+    let all: Vec<TestProgram> = serde_json::from_slice(&fs::read(list_of_test_programs()?)?)?;
+    let found = all.into_iter().find(|program| program.package.as_os_str() == package && program.target == target);
+    found.with_context(|| format!("{package} has no test program {target}"))
+}

@@ -1,0 +1,116 @@
+//! Brings the cluster into the state that the next tests need, whatever those before have done to it.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::Result;
+use cluster::access::Access;
+use cluster::helm::{NAMESPACE, acceptance_values};
+use cluster::lock::ClusterLock;
+use cluster::mode::Mode;
+use cluster::options::Up;
+use cluster::{Cluster, cleanup, evidence, reset, up};
+use programs::progress::{say, step};
+
+use super::needs::{Bed, Needs, Outcome, Test};
+use crate::compat::{control_plane_is_rolled_out, values_file};
+use crate::quickstart::applications::deploy_applications;
+
+pub struct TestBed<'a> {
+    options: &'a Up,
+    lock: &'a ClusterLock,
+    /// Once it has run with the current images.
+    cluster: Option<Cluster>,
+    /// The values of the last installation, and Helm's revisions after it.
+    installed: Option<((bool, String), String)>,
+}
+
+impl<'a> TestBed<'a> {
+    pub fn new(options: &'a Up, lock: &'a ClusterLock) -> Self {
+        Self { options, lock, cluster: None, installed: None }
+    }
+
+    pub fn has_worked(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    /// The needs of the tests differ only in their programs.
+    pub fn provide(&mut self, tests: &[Test]) -> Result<()> {
+        let needs = &tests[0].needs;
+        let cluster = self.clean_cluster(needs)?;
+        if cluster.mode() == Mode::Processes {
+            return up::up_with_lock(self.options, self.lock).map(drop);
+        }
+        // Until the tests have passed, because the run may be interrupted.
+        reset::demand(cluster.state(), true)?;
+        evidence::keep_logs_from_now(&cluster)?;
+        for program in tests.iter().flat_map(|test| test.needs.programs).collect::<BTreeSet<_>>() {
+            program.add_to(&cluster)?;
+        }
+        if needs.bed == Bed::EmptyCluster {
+            return up::load_control_plane(self.options, &cluster);
+        }
+        if self.installed != Some((needs.release(), revisions(&cluster)?)) {
+            self.install(needs, &cluster)?;
+            self.installed = Some((needs.release(), revisions(&cluster)?));
+        }
+        control_plane_is_rolled_out(&cluster)?;
+        async { deploy_applications(&Access::to(&cluster).await?, None).await }.finish()
+    }
+
+    pub fn was_used(&self, needs: &Needs, has_passed: bool) -> Result<()> {
+        reset::demand(self.lock.state(), needs.spoils || !has_passed && needs.bed != Bed::Namespace)
+    }
+
+    pub fn save_evidence(&self, folder: &Path) {
+        match Cluster::current().and_then(|cluster| evidence::save(&cluster, folder)) {
+            Ok(()) => say(format!("pods, Events and logs are in {}", folder.display())),
+            Err(error) => say(format!("not all logs could be saved in {}: {error:#}", folder.display())),
+        }
+    }
+
+    /// Returns a cluster without the remains of other tests.
+    fn clean_cluster(&mut self, needs: &Needs) -> Result<Cluster> {
+        let (state, ip_family) = (self.lock.state(), needs.ip_family.unwrap_or(self.options.ip_family));
+        if needs.bed >= Bed::Installation {
+            reset::demand(state, true)?;
+        }
+        if let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.record().ip_family == ip_family) {
+            match reset::tidy(cluster) {
+                Ok(()) => return Ok(cluster.clone()),
+                Err(error) => step(&format!("replacing the cluster: {error:#}"), || cleanup::down(state))?,
+            }
+        }
+        let cluster = up::up_with_lock(&Up { ip_family, no_chart: true, ..self.options.clone() }, self.lock)?;
+        Ok(self.cluster.insert(cluster).clone())
+    }
+
+    fn install(&self, needs: &Needs, cluster: &Cluster) -> Result<()> {
+        let (own, mut values) = (values_file(&(needs.values)())?, self.options.values.clone());
+        if values.is_empty() && needs.has_acceptance_values {
+            values = acceptance_values();
+        }
+        values.push(own.path().to_owned());
+        up::install_control_plane(&Up { values, ..self.options.clone() }, cluster)
+    }
+}
+
+fn revisions(cluster: &Cluster) -> Result<String> {
+    let ids = "--output=jsonpath={.items[*].metadata.uid}";
+    cluster.kubectl(&["get", "secrets", "--namespace", NAMESPACE, "--selector=owner=helm,status=deployed", ids])
+}
+
+/// Runs a test in this process. What it does in its own namespace must not end a service.
+pub fn run_in_it(test: &Test) -> Result<()> {
+    if test.needs.bed != Bed::Namespace {
+        return (test.run)();
+    }
+    let each = "--output=jsonpath={range .items[*]}{.metadata.name} {.status.containerStatuses[*].restartCount},{end}";
+    let restarts = || Cluster::current()?.kubectl(&["get", "pods", "--namespace", NAMESPACE, each]);
+    let before = restarts()?;
+    (test.run)()?;
+    let after = restarts()?;
+    let are_same = after.split(',').all(|pod| before.split(',').any(|earlier| earlier == pod));
+    anyhow::ensure!(are_same, "a service was restarted: {before} became {after}");
+    Ok(())
+}

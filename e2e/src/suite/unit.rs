@@ -1,0 +1,79 @@
+//! The test programs of all crates. Cargo would run one at a time, although most of them wait for timeouts.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Result;
+use programs::cache::Cache;
+use programs::ours::{cargo, workspace};
+use programs::progress::in_turns;
+use release::compile::run;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::child;
+use super::record::Record;
+
+const AT_ONCE: usize = 3;
+const EXAMPLES: &str = "unit::examples_in_comments";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TestProgram {
+    /// Relative to the repository.
+    pub package: PathBuf,
+    pub target: String,
+    pub path: PathBuf,
+}
+
+impl TestProgram {
+    fn in_message(line: &str) -> Option<Self> {
+        let message = serde_json::from_str::<Value>(line).ok().filter(|message| message["profile"]["test"] == true)?;
+        let (manifest, target) = (PathBuf::from(message["manifest_path"].as_str()?), &message["target"]);
+        Some(Self {
+            package: manifest.parent()?.strip_prefix(workspace()).ok()?.into(),
+            target: if target["kind"][0] == "lib" { "lib" } else { target["name"].as_str()? }.into(),
+            path: message["executable"].as_str()?.into(),
+        })
+    }
+
+    fn name(&self) -> String {
+        format!("unit::{}::{}", self.package.display(), self.target)
+    }
+
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        command.current_dir(workspace().join(&self.package));
+        command
+    }
+}
+
+/// For fewer packages than the workspace, cargo would compile their libraries again with other features.
+fn cargo_test() -> Command {
+    let mut test = Command::new(cargo());
+    test.args(["test", "--locked", "--workspace"]).current_dir(workspace());
+    test
+}
+
+/// Builds the test programs that these flags of cargo select.
+pub fn build(targets: &[&str]) -> Result<Vec<TestProgram>> {
+    let mut build = cargo_test();
+    build.args(["--no-run", "--message-format=json-render-diagnostics"]).args(targets);
+    Ok(run(&mut build, "building the tests")?.lines().filter_map(TestProgram::in_message).collect())
+}
+
+/// `e2e unit`. Returns whether all passed.
+pub fn run_alone() -> Result<bool> {
+    let record = Record::begin("unit", &Cache::of_user()?)?;
+    run_all(&record).map(|()| record.end())
+}
+
+pub(super) fn run_all(record: &Record) -> Result<()> {
+    let mut programs = build(&[])?;
+    programs.retain(|program| program.target != super::PROGRAM);
+    anyhow::ensure!(!programs.is_empty(), "cargo has named no test program in {}", workspace().display());
+    // The short ones fill the gaps at the end.
+    programs.sort_by_key(|program| (program.target == "lib", program.name()));
+    record.expect(programs.iter().map(TestProgram::name).chain([EXAMPLES.into()]))?;
+    child::run(EXAMPLES, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
+    in_turns(&programs, AT_ONCE, |program| child::run(&program.name(), &mut program.command(), record)).map(drop)
+}
