@@ -236,8 +236,9 @@ impl Installed {
             self.changes_under_load(trial, change, values, &jobs).await.with_context(|| format!("{change:?}"))?;
         }
         if is_former {
-            // These pods know only the headless Service of placement.
-            let mut traffic = Traffic::begin(trial, jobs).await?;
+            // These pods know only the headless Service of placement. The first has daprd 1.16, which keeps the
+            // addresses of deleted pods: docs/limits.md#actors.
+            let mut traffic = Traffic::begin(trial, jobs[1..].to_vec()).await?;
             let rollout = async { compat::restart(&trial.cluster, "statefulset/dapr-placement-server") };
             traffic.through(Fault::PlacementChanged, "placement is rolled out under older pods", rollout).await?;
             traffic.end().await?;
@@ -271,8 +272,9 @@ impl Installed {
         let (bundle, before) = (Bundle::read(access).await?, disturbances(&sidecars).await?);
         let mut traffic = Traffic::begin(trial, jobs.to_vec()).await?;
         load.start_reminder().await?;
-        let (what, changed) = (format!("{change:?}"), self.change(trial, change, values));
-        let ((), interruptions) = observe_during(access, traffic.through(self.fault(change), &what, changed)).await?;
+        let (what, changed) = (format!("{change:?}"), Box::pin(self.change(trial, change, values)));
+        let ((), interruptions) =
+            observe_during(access, Box::pin(traffic.through(self.fault(change), &what, changed))).await?;
         let changed = Instant::now();
         traffic.end().await?;
         let Interruptions { without_sidecar, unreadable } = interruptions;

@@ -63,10 +63,14 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     tracing::info!("Starting Dapr Placement Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     let host = config.host;
     let Placement { tasks, replica, actors, stale_dns, .. } = start(config).await?;
-    let leave = Box::pin(hand_over(actors, replica.clone(), (host == Host::Kubernetes).then_some(stale_dns)));
+    let stale_dns = (host == Host::Kubernetes).then_some(stale_dns);
+    let leave = Box::pin(hand_over(actors, replica.clone(), stale_dns.clone()));
     let limit = if host == Host::Kubernetes { DNS_CACHE + SHUTDOWN } else { SHUTDOWN };
     let outcome = tasks.until_shutdown_after(leave, limit).await;
     replica.node().shutdown().await;
+    if let (Ok(()), Some(stale_dns)) = (&outcome, stale_dns) {
+        stale_dns.keep_address().await;
+    }
     Ok(outcome?)
 }
 

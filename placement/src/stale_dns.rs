@@ -2,6 +2,7 @@
 //!
 //! DNS names a deleted pod for 30 s, and a sidecar waits 20 s there. But it only asks DNS when its stream ends. So a
 //! replica that has such sidecars keeps serving them until DNS has forgotten the pod that was replaced before it.
+//! Afterwards it keeps its own address until they have reconnected.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,16 +10,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actor_placement::grpc::PlacementService;
+use futures::future::join_all;
 use grpc_server::{Connection, End, RequestBody, Service};
 use http::{Request, Response};
 use identity::Peer;
 use parking_lot::Mutex;
 use raft::Node;
 use runtime::{BoxError, CancellationToken};
-use tokio::time::{Instant, sleep};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
 
 /// For how long clusters cache a name. A pod has left its Service before its successor tells its address.
 pub const DNS_CACHE: Duration = Duration::from_secs(30);
+/// A sidecar finishes its turns, and then tries the addresses one after the other.
+const RECONNECTING: Duration = Duration::from_secs(5);
 /// Raft announces no change of an address.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const HEADLESS_SERVICE: &str = "dapr-placement-server";
@@ -40,7 +45,7 @@ impl StaleDns {
     pub async fn follow_members(self: Arc<Self>, stop: CancellationToken) -> Result<(), BoxError> {
         let mut known = Vec::new();
         while stop.run_until_cancelled(sleep(LOOK_EVERY)).await.is_some() {
-            let addresses: Vec<_> = self.node.members().values().map(|member| self.node.address_of(member)).collect();
+            let addresses = self.other_members();
             if addresses != known {
                 (known, *self.changed.lock()) = (addresses, Instant::now());
             }
@@ -64,6 +69,24 @@ impl StaleDns {
                 sleep(LOOK_EVERY).await;
             }
         }
+    }
+
+    /// For a replica that has closed its ports: while its pod exists, sidecars are refused at once and try the next
+    /// address. If no other replica runs, they need the next pod instead.
+    pub async fn keep_address(&self) {
+        let (others, until) = (self.other_members(), Instant::now() + RECONNECTING);
+        let listens = async |address| matches!(timeout(LOOK_EVERY, TcpStream::connect(address)).await, Ok(Ok(_)));
+        while self.matters.load(Ordering::Relaxed)
+            && Instant::now() < until
+            && join_all(others.iter().cloned().map(listens)).await.contains(&true)
+        {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn other_members(&self) -> Vec<String> {
+        let others = self.node.members().into_values().filter(|member| member.name != self.node.member().name);
+        others.map(|member| self.node.address_of(&member)).collect()
     }
 }
 

@@ -89,6 +89,9 @@
 - object: "*/dapr-trust-bundle"
   path: /data/*
   why: sentry looks for the authority under the names of global.issuerFilenames
+- object: StatefulSet/dapr-placement-server
+  path: /spec/template/spec/terminationGracePeriodSeconds
+  why: a replica may wait 30 s until DNS has forgotten the pod that was replaced before it
 
 # Pods are hardened by default.
 - object: "*"
