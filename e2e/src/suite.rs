@@ -162,13 +162,13 @@ impl Runner<'_> {
         self.record.add_set_up(began.elapsed());
         if let Err(error) = provided {
             say(format!("the set-up for {} failed: {error:#}", first.name()));
-            bed.save_evidence(&self.record.folder_of(&first.name())?);
+            test_bed::save_evidence(&self.record.folder_of(&first.name())?);
             if !bed.has_worked() {
                 bail!("no further test is run, because the cluster does not start");
             }
             return tests.iter().try_for_each(|test| self.record.lacks_set_up(&test.name()));
         }
-        let passed = in_turns(tests, AT_ONCE, |test| self.run_one(test, |folder| bed.save_evidence(folder)))?;
+        let passed = in_turns(tests, AT_ONCE, |test| self.run_one(test, test_bed::save_evidence))?;
         bed.was_used(&first.needs, !passed.contains(&false))
     }
 

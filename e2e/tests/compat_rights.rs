@@ -11,6 +11,8 @@ use cluster::nodes::{AUDIT_LOG, CONTROL_PLANE};
 use cluster::wait_for;
 use e2e::compat::bundle;
 use e2e::compat::replicas::{self, SCHEDULER};
+use e2e::quickstart::applications::probe_pod;
+use e2e::traffic::jobs::JobApp;
 use e2e::trial::objects::{component, configuration, shared_secret, store_with_prefix_from_secret, subscription};
 use e2e::trial::{App, Trial, with_namespace};
 use serde_json::Value;
@@ -30,6 +32,14 @@ const RARE: &[&str] = &[
     // An admission plugin checks these.
     "dapr-operator deployments/finalizers/update",
     "dapr-operator statefulsets/finalizers/update",
+    // Only while its watch does not work.
+    "dapr-injector configurations/get",
+    // Only if a pod asks before its watch has delivered it.
+    "dapr-sentry pods/get",
+    // For a scheduler that places actors, and for upstream's, which has the same role.
+    "dapr-scheduler pods/get",
+    "dapr-scheduler pods/list",
+    "dapr-scheduler pods/watch",
 ];
 
 /// Each right as `account resource/verb`.
@@ -39,8 +49,9 @@ fn granted(cluster: &Cluster) -> Result<BTreeSet<String>> {
     let roles: Value = serde_json::from_str(&roles).context("understand the roles")?;
     let mut rights = BTreeSet::new();
     for role in roles["items"].as_array().into_iter().flatten() {
-        let account = role["metadata"]["name"].as_str().unwrap_or_default().trim_end_matches("-admin");
-        for rule in role["rules"].as_array().into_iter().flatten().filter(|_| ACCOUNTS.contains(&account)) {
+        let name = role["metadata"]["name"].as_str().unwrap_or_default();
+        let Some(account) = ACCOUNTS.iter().find(|account| name.starts_with(*account)) else { continue };
+        for rule in role["rules"].as_array().into_iter().flatten() {
             for resource in texts(&rule["resources"]) {
                 rights.extend(texts(&rule["verbs"]).map(|verb| format!("{account} {resource}/{verb}")));
             }
@@ -131,6 +142,10 @@ async fn every_right_is_used() -> Result<()> {
         ensure!(rare.is_subset(&granted), "these are not granted: {:?}", &rare - &granted);
         change_and_give_up_a_service(trial, "Deployment").await?;
         change_and_give_up_a_service(trial, "StatefulSet").await?;
+        // The scheduler reads a namespace before it deletes its jobs.
+        with_namespace("rights-gone", async |gone| JobApp::start(gone).await.map(drop)).await?;
+        // The operator reads a pod before it reports that it has no sidecar, as those of the administrator have.
+        trial.apply(probe_pod("bare")).await?;
         apply_each_kind(trial).await?;
         apply_each_controller(trial).await?;
         bundle::command(&trial.access, "start").await?;

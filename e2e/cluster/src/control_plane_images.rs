@@ -57,7 +57,7 @@ pub fn sidecar_values(release: &Release, registries: &Registries) -> Result<Opti
     }
     let version = V1_18.version;
     TOLD.call_once(|| {
-        say(format!("{published} is not available and cannot be built, so the sidecars are daprd {version}"))
+        say(format!("{published} is not available and cannot be built, so the sidecars are daprd {version}"));
     });
     sidecar(&V1_18, registries)?;
     Ok(Some(json!({ "dapr_sidecar_injector": { "image": { "name": V1_18.sidecar_image_name() } } })))

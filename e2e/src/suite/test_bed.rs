@@ -62,13 +62,6 @@ impl<'a> TestBed<'a> {
         reset::demand(self.lock.state(), needs.spoils || !has_passed && needs.bed != Bed::Namespace)
     }
 
-    pub fn save_evidence(&self, folder: &Path) {
-        match Cluster::current().and_then(|cluster| evidence::save(&cluster, folder)) {
-            Ok(()) => say(format!("pods, Events and logs are in {}", folder.display())),
-            Err(error) => say(format!("not all logs could be saved in {}: {error:#}", folder.display())),
-        }
-    }
-
     /// Returns a cluster without the remains of other tests.
     fn clean_cluster(&mut self, needs: &Needs) -> Result<Cluster> {
         let (state, ip_family) = (self.lock.state(), needs.ip_family.unwrap_or(self.options.ip_family));
@@ -113,4 +106,11 @@ pub fn run_in_it(test: &Test) -> Result<()> {
     let are_same = after.split(',').all(|pod| before.split(',').any(|earlier| earlier == pod));
     anyhow::ensure!(are_same, "a service was restarted: {before} became {after}");
     Ok(())
+}
+
+pub fn save_evidence(folder: &Path) {
+    match Cluster::current().and_then(|cluster| evidence::save(&cluster, folder)) {
+        Ok(()) => say(format!("pods, Events and logs are in {}", folder.display())),
+        Err(error) => say(format!("not all logs could be saved in {}: {error:#}", folder.display())),
+    }
 }

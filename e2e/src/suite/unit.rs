@@ -1,5 +1,6 @@
 //! The test programs of all crates. Cargo would run one at a time, although most of them wait for timeouts.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -71,9 +72,13 @@ pub(super) fn run_all(record: &Record) -> Result<()> {
     let mut programs = build(&[])?;
     programs.retain(|program| program.target != super::PROGRAM);
     anyhow::ensure!(!programs.is_empty(), "cargo has named no test program in {}", workspace().display());
-    // The short ones fill the gaps at the end.
-    programs.sort_by_key(|program| (program.target == "lib", program.name()));
+    // Those of the services take minutes. The short ones fill the gaps at the end.
+    programs.sort_by_key(|it| (it.target == "lib" || it.package.starts_with("crates"), Reverse(it.name())));
     record.expect(programs.iter().map(TestProgram::name).chain([EXAMPLES.into()]))?;
     child::run(EXAMPLES, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
-    in_turns(&programs, AT_ONCE, |program| child::run(&program.name(), &mut program.command(), record)).map(drop)
+    let run = |program: &TestProgram| child::run(&program.name(), &mut program.command(), record);
+    // These flood a server and bound its answers in seconds, so they need the processors for themselves.
+    let (floods, others): (Vec<_>, Vec<_>) = programs.into_iter().partition(|it| it.target.starts_with("hostile"));
+    in_turns(&floods, 1, run)?;
+    in_turns(&others, AT_ONCE, run).map(drop)
 }
