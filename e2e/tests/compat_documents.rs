@@ -10,6 +10,7 @@ use e2e::compat::bundle::Bundle;
 use e2e::compat::pages::{INSTALL, INSTALLED, README, RELEASE, SECURITY, steps};
 use e2e::compat::terminal::{Terminal, remove_control_plane};
 use e2e::quickstart::applications::create_probe_pod;
+use e2e::trial::objects::component;
 use e2e::trial::{Trial, with_namespace};
 use programs::ours::workspace;
 use serde_json::json;
@@ -97,6 +98,7 @@ async fn follow_the_documentation(trial: &Trial) -> Result<()> {
     install(&terminal, access).await?;
     remove_key_from_helm(&terminal, access).await?;
     // One of the commands rewrites the short forms of Subscriptions.
+    trial.apply_dapr("Component", "bus", component("pubsub.in-memory", json!([]))).await?;
     let short = json!({ "pubsubname": "bus", "topic": "orders", "route": "/orders" });
     trial.apply_dapr("Subscription", "orders", json!({ "spec": short })).await?;
     INSTALLED.iter().try_for_each(|page| terminal.follow(page))?;
