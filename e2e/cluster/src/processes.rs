@@ -100,7 +100,8 @@ impl Processes {
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().with_context(|| format!("start {}", program.name))?;
         let pid = i32::try_from(child.id()).context("process id")?;
-        let identity = Identity::of(pid).with_context(|| format!("{} exited at once", program.name))?;
+        let identity = Identity::of(pid)
+            .with_context(|| format!("{} exited at once:\n{}", program.name, self.log_tail(&program.name)))?;
         let record = self.record(&program.name);
         fs::write(&record, serde_json::to_vec(&identity)?).with_context(|| format!("write {}", record.display()))?;
         reap_in_background(child);
@@ -255,8 +256,8 @@ mod tests {
     fn the_error_for_a_program_that_exits_early_has_its_log() {
         let folder = tempfile::tempdir().unwrap();
         let all = processes(folder.path());
-        all.start(&Program::new("short", "sh").args(["-c", "echo why; exit 1"])).unwrap();
-        let error = all.wait_ready("short", Duration::from_secs(20), || false).unwrap_err();
+        let started = all.start(&Program::new("short", "sh").args(["-c", "echo why; exit 1"]));
+        let error = started.and_then(|()| all.wait_ready("short", Duration::from_secs(20), || false)).unwrap_err();
         assert!(error.to_string().contains("why"), "{error}");
     }
 }
