@@ -44,7 +44,7 @@ mod quantity;
 mod readiness;
 pub mod replica;
 pub mod replicated_state;
-mod scaling;
+pub mod scaling;
 pub mod status;
 pub mod stopping;
 pub mod takeover;
@@ -86,10 +86,9 @@ use crate::volume::{Folder, Volume};
 /// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
 /// expect.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(14);
-/// Before that, how long a replica waits for others that leave for good. They need up to 6 s for their sidecars, an
-/// election and some commits, and the leader waits up to 3 s for one that has already ended. Kubernetes ends the process
-/// after 30 s.
-const OTHERS_LEAVE_LIMIT: Duration = Duration::from_secs(12);
+/// Before that, how long a replica waits for the API server, and for others that leave for good. Those need up to 12 s,
+/// and their leader as long again. The chart lets Kubernetes end the process after 60 s.
+const OTHERS_LEAVE_LIMIT: Duration = Duration::from_secs(40);
 /// Upstream's keepalive. A sidecar that gets PINGs this often sends none itself.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);

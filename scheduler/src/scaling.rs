@@ -9,12 +9,15 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::{Api, Client};
-use raft::{Node, Roster, Shrinking};
+use raft::{Node, Roster, Shrinking, Status};
 use runtime::BoxError;
 use runtime::args::KubeArgs;
+use tokio::time::{Instant, sleep, timeout};
 
-/// Time limit for the API server.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// Time limit for one answer of the API server. A replica that leaves waits as long for its leader.
+const ANSWER_LIMIT: Duration = Duration::from_secs(8);
+/// Pause before the API server or Raft is asked again.
+const RETRY: Duration = Duration::from_millis(500);
 
 /// Voters are removed only if fewer replicas are wanted: an acknowledged job must survive the loss of any disk.
 pub fn shrinking(kube: Option<&KubeArgs>, pod: &str) -> Shrinking {
@@ -34,21 +37,43 @@ struct Pods {
 impl Roster for Pods {
     fn unwanted(&self, mut names: Vec<String>) -> BoxFuture<'_, Vec<String>> {
         Box::pin(async move {
-            let replicas = ask(&self.kube, &self.set).await;
+            let replicas = ask(&self.kube, &self.set, ANSWER_LIMIT).await;
             names.retain(|pod| replicas.is_some_and(|replicas| is_surplus(pod, replicas)));
             names
         })
     }
 }
 
-/// Call this before `node` stops. Returns at once if the replicas that remain are a majority, and otherwise when the
-/// others have left, but at the latest after `limit`.
+/// Call this before `node` stops. Waits for the API server, without which no leader takes a vote away, and then for the
+/// replicas that must stop first. Returns at the latest after `limit`.
 pub async fn let_others_leave(kube: &KubeArgs, node: &Node, limit: Duration) {
-    let Some((set, ordinal)) = split(&node.member().name).filter(|_| node.status().voters > 1) else { return };
-    let Some(remaining) = ask(kube, set).await.filter(|replicas| ordinal < *replicas) else { return };
-    if tokio::time::timeout(limit, node.until_majority(remaining)).await.is_err() {
+    let Some((set, _)) = split(&node.member().name).filter(|_| node.status().voters > 1) else { return };
+    let began = Instant::now();
+    if let Some(remaining) = ask(kube, set, limit).await {
+        wait_for_turn(node, remaining, limit.saturating_sub(began.elapsed())).await;
+    }
+}
+
+/// Returns at once if the `remaining` replicas are a majority. Otherwise the surplus followers stop first, then a
+/// surplus leader, and then the others.
+pub async fn wait_for_turn(node: &Node, remaining: usize, limit: Duration) {
+    let name = &node.member().name;
+    if is_surplus(name, remaining) {
+        // A follower may have failed. The other half of the time is then left for the next leader to remove it.
+        let until = Instant::now() + limit / 2;
+        let must_stay = |now: Status| removes_others(name, now.leader.as_deref(), now.voters, remaining);
+        while must_stay(node.status()) && Instant::now() < until {
+            sleep(RETRY).await;
+        }
+    } else if remaining > 0 && timeout(limit, node.until_majority(remaining)).await.is_err() {
         tracing::warn!(remaining, "stopping before the other replicas have left, although their votes are needed");
     }
+}
+
+/// Whether a surplus replica is still needed as the leader. Surplus replicas could otherwise commit entries without
+/// the remaining one. That one would then win no election, and those that stop stand for none.
+fn removes_others(name: &str, leader: Option<&str>, voters: usize, remaining: usize) -> bool {
+    leader.is_none_or(|leader| leader == name) && voters > 2 * remaining
 }
 
 /// The StatefulSet of a pod, and its ordinal.
@@ -62,18 +87,28 @@ fn is_surplus(pod: &str, replicas: usize) -> bool {
     replicas > 0 && split(pod).is_some_and(|(_, ordinal)| ordinal >= replicas)
 }
 
-/// How many replicas a StatefulSet keeps; `None` if the API server does not say it.
-async fn ask(kube: &KubeArgs, set: &str) -> Option<usize> {
+/// How many replicas a StatefulSet keeps; `None` if the API server does not say it in time.
+async fn ask(kube: &KubeArgs, set: &str, limit: Duration) -> Option<usize> {
     let answer = async {
         let client = runtime::kube_client_without_retries(kube, "scheduler").await?;
         Ok::<_, BoxError>(replicas(client, set).await?)
     };
-    let answer = tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(BoxError::from).flatten();
+    let answer = timeout(limit, answer).await.map_err(BoxError::from).flatten();
     answer.inspect_err(|error| tracing::warn!(%error, "cannot read how many replicas remain")).ok()
 }
 
+/// Asks until the API server answers or refuses. It is busiest during an upgrade.
 async fn replicas(client: Client, set: &str) -> Result<usize, kube::Error> {
-    let scale = Api::<StatefulSet>::default_namespaced(client).get_scale(set).await?;
+    let sets = Api::<StatefulSet>::default_namespaced(client);
+    let scale = loop {
+        match timeout(ANSWER_LIMIT, sets.get_scale(set)).await {
+            Ok(Ok(scale)) => break scale,
+            Ok(Err(kube::Error::Api(status))) if matches!(status.code, 401 | 403 | 404) => {
+                return Err(kube::Error::Api(status));
+            }
+            _ => sleep(RETRY).await,
+        }
+    };
     // The API server omits a 0.
     let replicas = scale.spec.and_then(|spec| spec.replicas).unwrap_or_default();
     Ok(usize::try_from(replicas).unwrap_or_default())
@@ -82,9 +117,28 @@ async fn replicas(client: Client, set: &str) -> Result<usize, kube::Error> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use testkit::api_server::ApiServer;
+    use testkit::api_server::{ApiServer, Fault};
 
     use super::*;
+
+    #[test]
+    fn a_surplus_leader_stays_until_every_commit_needs_a_remaining_replica() {
+        let stays = |leader, voters, remaining| removes_others("some-4", leader, voters, remaining);
+        assert!(stays(Some("some-4"), 3, 1) && stays(None, 5, 1));
+        assert!(!stays(Some("some-4"), 2, 1) && !stays(Some("some-4"), 5, 3) && !stays(Some("some-3"), 5, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_api_server_is_asked_again() {
+        let server = ApiServer::new();
+        server.serve("/apis/apps/v1", "statefulsets");
+        let scale = json!({ "apiVersion": "autoscaling/v1", "kind": "Scale", "spec": { "replicas": 1 } });
+        server.put("statefulsets", "default", "some", &scale);
+        let faults = [Fault::HangUp, Fault::Silence, Fault::Status(503), Fault::TooManyRequests(1)];
+        let faults = parking_lot::Mutex::new(faults.into_iter());
+        let client = server.faulty_client(move |_| faults.lock().next());
+        assert_eq!(replicas(client, "some").await.expect("an answer"), 1);
+    }
 
     #[tokio::test]
     async fn the_first_pods_of_a_statefulset_remain() {

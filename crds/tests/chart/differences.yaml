@@ -92,6 +92,9 @@
 - object: StatefulSet/dapr-placement-server
   path: /spec/template/spec/terminationGracePeriodSeconds
   why: a replica may wait 30 s until DNS has forgotten the pod that was replaced before it
+- object: StatefulSet/dapr-scheduler-server
+  path: /spec/template/spec/terminationGracePeriodSeconds
+  why: a replica may wait 40 s until those that leave for good have given up their votes
 
 # Pods are hardened by default.
 - object: "*"

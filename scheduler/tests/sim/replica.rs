@@ -233,10 +233,7 @@ pub fn start(wire: Wire, template: Template, drive: Arc<Drive>, delay: Duration)
 /// Waits for SIGTERM. Then come the steps of `scheduler::run`.
 async fn leave(wire: &Wire, node: &Node, hub: &HubHandle) {
     wire.from.sigterm.cancelled().await;
-    let remaining = wire.world.template().replicas;
-    if wire.from.ordinal < remaining {
-        timeout(ms(12_000), node.until_majority(remaining)).await.ok();
-    }
+    scheduler::scaling::wait_for_turn(node, wire.world.template().replicas, ms(40_000)).await;
     stopping::leave(node, hub, None, AddressFate::Vanishes).await;
 }
 

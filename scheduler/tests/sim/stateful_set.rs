@@ -16,7 +16,7 @@ use crate::world::{World, ms};
 use crate::{Mistake, ONE_CLUSTER};
 
 /// Time from SIGTERM to SIGKILL.
-const GRACE: Duration = Duration::from_secs(30);
+const GRACE: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Template {

@@ -37,6 +37,10 @@ spec:
     spec:
       serviceAccountName: dapr-scheduler
       enableServiceLinks: false
+      {{- if eq .Values.implementation "rust" }}
+      # A replica may wait 40 s until those that leave for good have given up their votes.
+      terminationGracePeriodSeconds: 60
+      {{- end }}
       {{- if int .Values.securityContext.fsGroup }}
       securityContext:
         fsGroup: {{ include "dapr.text" .Values.securityContext.fsGroup }}
