@@ -77,7 +77,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
 /// Hands leadership over before any stream ends, and tells the other members that this one stops.
 async fn hand_over(actors: actor_placement::Placement, replica: Replica, in_kubernetes: Option<Arc<StaleDns>>) {
     if let Some(stale_dns) = in_kubernetes {
-        tokio::join!(tokio::time::sleep(runtime::PROXY_DELAY), stale_dns.outlast());
+        stale_dns.outlast().await;
     }
     actors.leave().await;
     replica.hand_over().await;
@@ -122,8 +122,10 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
     let routes = Routes::new(service.into_server()).add_service(actors.links.clone().server());
     spawn_raft_port(&mut tasks, replica.clone(), routes, peers.clone(), &health);
     let stale_dns = StaleDns::new(replica.node().clone(), config.replica.discovery.own_ip);
-    tasks.spawn("placement.stale-dns", |stop| stale_dns.clone().follow_members(stop));
-    let (service, security) = (Observed(actors.service.clone().into(), stale_dns.clone()), peers.security.clone());
+    if config.host == Host::Kubernetes {
+        tasks.spawn("placement.stale-dns", |stop| stale_dns.clone().follow_members(stop));
+    }
+    let (service, security) = (Observed(actors.service.clone(), stale_dns.clone()), peers.security.clone());
     tasks.spawn("placement.grpc", |stop| {
         peers.when_ready(stop.clone(), async move {
             grpc_up.ready();

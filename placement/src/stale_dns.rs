@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actor_placement::grpc::PlacementService;
@@ -19,6 +19,7 @@ use raft::Node;
 use runtime::{BoxError, CancellationToken};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::body::Body;
 
 /// For how long clusters cache a name. A pod has left its Service before its successor tells its address.
 pub const DNS_CACHE: Duration = Duration::from_secs(30);
@@ -31,15 +32,18 @@ const HEADLESS_SERVICE: &str = "dapr-placement-server";
 pub struct StaleDns {
     node: Node,
     own_ip: Option<IpAddr>,
-    /// Whether a sidecar has come through the headless Service.
-    matters: AtomicBool,
+    /// Open connections of sidecars that have come through the headless Service.
+    sidecars: AtomicUsize,
+    /// Whether there were any when the replica ended its streams.
+    left_sidecars: AtomicBool,
     /// When a member last came, left or moved.
     changed: Mutex<Instant>,
 }
 
 impl StaleDns {
     pub fn new(node: Node, own_ip: Option<IpAddr>) -> Arc<Self> {
-        Arc::new(Self { node, own_ip, matters: AtomicBool::new(false), changed: Mutex::new(Instant::now()) })
+        let changed = Mutex::new(Instant::now());
+        Arc::new(Self { node, own_ip, sidecars: AtomicUsize::new(0), left_sidecars: AtomicBool::new(false), changed })
     }
 
     pub async fn follow_members(self: Arc<Self>, stop: CancellationToken) -> Result<(), BoxError> {
@@ -53,22 +57,26 @@ impl StaleDns {
         Ok(())
     }
 
-    /// Waits for at most [`DNS_CACHE`]. Returns early if other replicas stop too, because they may need this one to end.
+    /// Waits for kube-proxy, and for DNS up to [`DNS_CACHE`] in all. DNS is not waited for if other replicas stop too,
+    /// because they may need this one to end.
     pub async fn outlast(&self) {
         let (expiry, before) = (*self.changed.lock() + DNS_CACHE, self.node.status());
+        sleep(runtime::PROXY_DELAY).await;
+        let has_sidecars = || self.sidecars.load(Ordering::Relaxed) > 0;
         let is_worth_it = || {
             let now = self.node.status();
             let stops_alone =
                 now.quorum && now.missing.is_empty() && (now.term, now.voters) == (before.term, before.voters);
-            stops_alone && now.voters > 1 && Instant::now() < expiry
+            has_sidecars() && stops_alone && now.voters > 1 && Instant::now() < expiry
         };
-        if self.matters.load(Ordering::Relaxed) && is_worth_it() {
+        if is_worth_it() {
             let seconds = expiry.duration_since(Instant::now()).as_secs();
             tracing::info!(seconds, "stopping later, because DNS may still lead some sidecars to a deleted replica");
             while is_worth_it() {
                 sleep(LOOK_EVERY).await;
             }
         }
+        self.left_sidecars.store(has_sidecars(), Ordering::Relaxed);
     }
 
     /// For a replica that has closed its ports: while its pod exists, sidecars are refused at once and try the next
@@ -76,7 +84,7 @@ impl StaleDns {
     pub async fn keep_address(&self) {
         let (others, until) = (self.other_members(), Instant::now() + RECONNECTING);
         let listens = async |address| matches!(timeout(LOOK_EVERY, TcpStream::connect(address)).await, Ok(Ok(_)));
-        while self.matters.load(Ordering::Relaxed)
+        while self.left_sidecars.load(Ordering::Relaxed)
             && Instant::now() < until
             && join_all(others.iter().cloned().map(listens)).await.contains(&true)
         {
@@ -98,34 +106,37 @@ fn is_headless(host: &str, own_ip: Option<IpAddr>) -> bool {
     }
 }
 
-/// The service for sidecars, or one of its connections, which notes how they have found it.
-pub struct Observed<T>(pub Arc<T>, pub Arc<StaleDns>);
+/// The service for sidecars, which counts those that have found it through the headless Service.
+pub struct Observed(pub PlacementService, pub Arc<StaleDns>);
 
-type SidecarConnection = <PlacementService as Service>::Connection;
+pub struct SidecarConnection {
+    service: PlacementService,
+    peer: Peer,
+    stale_dns: Arc<StaleDns>,
+    is_counted: AtomicBool,
+}
 
-impl Service for Observed<PlacementService> {
-    type Connection = Observed<SidecarConnection>;
+impl Service for Observed {
+    type Connection = SidecarConnection;
 
-    fn connect(&self, peer: Peer, stop: CancellationToken) -> Self::Connection {
-        Observed(Arc::new(self.0.connect(peer, stop)), self.1.clone())
+    fn connect(&self, peer: Peer, _stop: CancellationToken) -> SidecarConnection {
+        SidecarConnection { service: self.0.clone(), peer, stale_dns: self.1.clone(), is_counted: false.into() }
     }
 }
 
-impl<C: Connection> Connection for Observed<C> {
-    type Body = C::Body;
+impl Connection for SidecarConnection {
+    type Body = Body;
 
-    fn call(
-        self: Arc<Self>,
-        request: Request<RequestBody>,
-    ) -> impl Future<Output = Response<C::Body>> + Send + 'static {
-        if request.uri().host().is_some_and(|host| is_headless(host, self.1.own_ip)) {
-            self.1.matters.store(true, Ordering::Relaxed);
+    async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
+        let counts = request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
+        if counts && !self.is_counted.swap(true, Ordering::Relaxed) {
+            self.stale_dns.sidecars.fetch_add(1, Ordering::Relaxed);
         }
-        self.0.clone().call(request)
+        self.service.answer(&self.peer, request).await
     }
 
-    fn ended(&self, end: End) {
-        self.0.ended(end);
+    fn ended(&self, _end: End) {
+        self.stale_dns.sidecars.fetch_sub(self.is_counted.load(Ordering::Relaxed).into(), Ordering::Relaxed);
     }
 }
 
