@@ -20,7 +20,7 @@ spec:
           env:
             - name: PASSWORD
               valueFrom: { secretKeyRef: { name: backend, key: valkey-password } }
-          resources: { requests: { cpu: 100m } }
+          resources: { requests: { cpu: 50m } }
           readinessProbe: { tcpSocket: { port: 6379 }, periodSeconds: 3 }
           volumeMounts: [{ name: data, mountPath: /data }]
       volumes: [{ name: data, emptyDir: {} }]
@@ -75,7 +75,7 @@ spec:
           image: docker.io/apache/kafka:4.1.0
           command: [java, -Xms96m, -Xmx256m, -XX:+UseSerialGC, -XX:TieredStopAtLevel=1, -cp, /opt/kafka/libs/*]
           args: [-Dorg.slf4j.simpleLogger.defaultLogLevel=warn, kafka.Kafka, /config/server.properties]
-          resources: { requests: { cpu: 200m } }
+          resources: { requests: { cpu: 50m } }
           readinessProbe: { tcpSocket: { port: 9093 }, periodSeconds: 3 }
           volumeMounts: *mounts
       volumes: [{ name: config, configMap: { name: kafka } }, { name: data, emptyDir: {} }]

@@ -18,6 +18,8 @@ const ANSWER_LIMIT: Duration = Duration::from_mins(2);
 #[derive(Clone)]
 pub struct Access {
     client: Client,
+    /// Repeats no request. The other client would hide that a pod has answered 429, 503 or 504.
+    to_pods: Client,
 }
 
 /// The answer of a pod or of the API server.
@@ -66,7 +68,9 @@ impl Access {
     pub async fn to(cluster: &Cluster) -> Result<Self> {
         let client = cluster.admin().connect().await?;
         client.apiserver_version().await.context("ask the API server for its version")?;
-        Ok(Self { client })
+        let mut config = cluster.admin().config().await?;
+        config.default_retry = false;
+        Ok(Self { client, to_pods: config.try_into()? })
     }
 
     pub fn client(&self) -> Client {
@@ -128,7 +132,8 @@ impl Access {
 
     async fn send(&self, request: http::Request<Vec<u8>>) -> Result<Answer> {
         let exchange = async {
-            let response = self.client.send(request.map(Body::from)).await?;
+            let client = if request.uri().path().contains("/proxy/") { &self.to_pods } else { &self.client };
+            let response = client.send(request.map(Body::from)).await?;
             let status = response.status().as_u16();
             let warnings = response.headers().get_all("Warning").iter();
             let warnings = warnings.filter_map(|w| w.to_str().ok().map(str::to_owned)).collect();

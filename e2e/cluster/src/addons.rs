@@ -1,4 +1,4 @@
-//! Makes DNS and volumes of a kind cluster as strict as those of other clusters.
+//! Makes DNS, kube-proxy and volumes of a kind cluster like those of other clusters.
 
 use anyhow::{Context, Result};
 use programs::command::output;
@@ -23,6 +23,15 @@ pub fn configure_dns(admin: &Admin) -> Result<()> {
     kubectl("delete pods --selector=k8s-app=kube-dns --force")?;
     kubectl("wait nodes --all --for=condition=Ready --timeout=5m")?;
     kubectl("rollout status deploy/coredns --timeout=5m").map(drop)
+}
+
+/// Gives kube-proxy the CPU request that it has in managed clusters.
+///
+/// When a Service gets its first pod, kube-proxy removes the rule that refuses connections before it adds the one that
+/// forwards them. A connection that begins in between hangs. Without a request, that takes seconds on a busy node.
+pub fn configure_proxy(admin: &Admin) -> Result<()> {
+    let line = "set resources --namespace=kube-system daemonset/kube-proxy --requests=cpu=100m";
+    output(admin.kubectl().args(line.split(' '))).map(drop)
 }
 
 /// Replaces kind's default StorageClass by one whose volumes are folders that belong to root.

@@ -67,12 +67,16 @@ impl Admin {
     }
 
     pub async fn connect(&self) -> Result<kube::Client> {
+        kube::Client::try_from(self.config().await?).context("make a Kubernetes client")
+    }
+
+    pub async fn config(&self) -> Result<kube::Config> {
         let file = Kubeconfig::read_from(&self.kubeconfig).context("read the kubeconfig")?;
         let config = kube::Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await;
         let mut config = config.context("use the kubeconfig")?;
         // kube takes it from `HTTPS_PROXY`, but the cluster is on this machine.
         config.proxy_url = None;
-        kube::Client::try_from(config).context("make a Kubernetes client")
+        Ok(config)
     }
 
     pub fn is_ready(&self) -> bool {

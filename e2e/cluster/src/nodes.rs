@@ -21,10 +21,16 @@ pub const AUDIT_LOG: &str = "/var/log/kubernetes/audit.log";
 
 /// kind's default.
 const POD_RANGE: &str = "10.244.0.0/16";
-const CUT_OFF: [&str; 2] = ["raw PREROUTING --in-interface eth0", "mangle POSTROUTING --out-interface eth0"];
+/// Also in a cluster for IPv4, the kubelet may reach the API server by IPv6.
+const CUT_OFF: [&str; 4] = [
+    "iptables raw PREROUTING --in-interface eth0",
+    "iptables mangle POSTROUTING --out-interface eth0",
+    "ip6tables raw PREROUTING --in-interface eth0",
+    "ip6tables mangle POSTROUTING --out-interface eth0",
+];
 
-/// The IPv4 packets to drop in each direction: a table of iptables, a chain, and conditions.
-type Rules = [String; 2];
+/// The packets to drop. Each rule has a program, a table, a chain, and conditions.
+type Rules = Vec<String>;
 
 #[derive(Debug, Clone)]
 pub struct Nodes {
@@ -84,14 +90,33 @@ impl Nodes {
 
     /// Starts these nodes, unless they run.
     pub fn power_on(&self, nodes: &[&str]) -> Result<()> {
-        output(self.engine.command().arg("start").args(nodes)).map(drop)
+        output(self.engine.command().arg("start").args(nodes))?;
+        // Podman forgets it when a container stops.
+        self.favour_control_plane();
+        Ok(())
+    }
+
+    /// Divides the processors by need. With kind's equal shares, all pods of the control-plane node together get a fifth
+    /// of a core on a busy machine with two, and stand still for seconds whenever pods start.
+    pub fn share_processors(&self) -> Result<()> {
+        self.favour_control_plane();
+        // As on a real node with four cores, its pods weigh four times as much as the container runtime.
+        self.run(CONTROL_PLANE, &["systemctl", "set-property", "kubelet.slice", "CPUWeight=400"]).map(drop)
+    }
+
+    /// That node also has the API server, the backends and the applications that measure.
+    fn favour_control_plane(&self) {
+        if let Err(error) = self.engine.run(&["update", "--cpu-shares=4096", CONTROL_PLANE]) {
+            say(format!("the nodes keep equal shares of the processors: {error:#}"));
+        }
     }
 
     /// Ends the power failures and partitions that an interrupted test has left.
     pub fn recover(&self) -> Result<()> {
         self.power_on(&ALL)?;
         let chains = ["raw --flush PREROUTING", "mangle --flush POSTROUTING", "mangle --flush FORWARD"];
-        self.run_on_all(&["sh", "-ec", &chains.map(|chain| format!("iptables --wait --table {chain}")).join("\n")])
+        let commands = chains.map(|chain| format!("iptables --wait --table {chain}\nip6tables --wait --table {chain}"));
+        self.run_on_all(&["sh", "-ec", &commands.join("\n")])
     }
 
     /// The IPv4 address at which pods reach this machine.
@@ -105,13 +130,13 @@ impl Nodes {
 
     /// Drops all packets between a node and the network. Its pods still reach each other.
     pub fn cut_off(&self, node: &str) -> Result<Partition> {
-        self.partition(node, CUT_OFF.map(Into::into))
+        self.partition(node, CUT_OFF.map(Into::into).into())
     }
 
     /// Drops all packets between a pod and other pods. Its node and the API server still reach it.
     pub fn isolate(&self, node: &str, pod: &str) -> Result<Partition> {
-        let rule = |from: &str, to: &str| format!("mangle FORWARD --source {from} --destination {to}");
-        self.partition(node, [rule(pod, POD_RANGE), rule(POD_RANGE, pod)])
+        let rule = |from: &str, to: &str| format!("iptables mangle FORWARD --source {from} --destination {to}");
+        self.partition(node, vec![rule(pod, POD_RANGE), rule(POD_RANGE, pod)])
     }
 
     fn partition(&self, node: &str, rules: Rules) -> Result<Partition> {
@@ -119,10 +144,12 @@ impl Nodes {
         Ok(Partition { nodes: self.clone(), node: node.to_owned(), rules })
     }
 
-    fn change_rules(&self, node: &str, change: &str, rules: &Rules) -> Result<()> {
-        let rules = rules.iter().filter_map(|rule| rule.split_once(' '));
-        let commands =
-            rules.map(|(table, rule)| format!("iptables --wait --table {table} {change} {rule} --jump DROP"));
+    fn change_rules(&self, node: &str, change: &str, rules: &[String]) -> Result<()> {
+        let commands = rules.iter().filter_map(|rule| {
+            let (program, rest) = rule.split_once(' ')?;
+            let (table, rule) = rest.split_once(' ')?;
+            Some(format!("{program} --wait --table {table} {change} {rule} --jump DROP"))
+        });
         self.run(node, &["sh", "-ec", &commands.collect::<Vec<_>>().join("\n")]).map(drop)
     }
 

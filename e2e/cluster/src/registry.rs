@@ -20,6 +20,9 @@ pub const MIRROR_VARIABLE: &str = "DAPRCP_MIRROR";
 /// Time limit for the first answer of a registry.
 const ANSWER_SECONDS: &str = "4";
 
+/// Whether each registry that this process has asked has answered.
+static ANSWERED: Mutex<BTreeMap<String, Arc<OnceLock<bool>>>> = Mutex::new(BTreeMap::new());
+
 /// An image that nodes can load.
 #[derive(Debug, Clone)]
 pub enum Loadable {
@@ -37,8 +40,6 @@ pub struct Registries {
     cache: Cache,
     may_pull: bool,
     mirror: Option<String>,
-    /// Whether each registry that was asked has answered.
-    answered: Mutex<BTreeMap<String, Arc<OnceLock<bool>>>>,
 }
 
 impl Registries {
@@ -54,7 +55,7 @@ impl Registries {
     }
 
     pub fn new(engine: &Engine, cache: Cache, mirror: Option<String>) -> Self {
-        Self { engine: engine.clone(), cache, may_pull: true, mirror, answered: Mutex::default() }
+        Self { engine: engine.clone(), cache, may_pull: true, mirror }
     }
 
     /// Returns the published image, or else the one that `assemble` makes.
@@ -90,7 +91,7 @@ impl Registries {
 
     fn answers(&self, host: &str) -> bool {
         let answer =
-            self.answered.lock().unwrap_or_else(PoisonError::into_inner).entry(host.to_owned()).or_default().clone();
+            ANSWERED.lock().unwrap_or_else(PoisonError::into_inner).entry(host.to_owned()).or_default().clone();
         *answer.get_or_init(|| {
             let answers = is_registry(host);
             if !answers {

@@ -82,10 +82,14 @@ pub fn load_control_plane(options: &Up, cluster: &Cluster) -> Result<()> {
     import(options, cluster).map(drop)
 }
 
+fn write_sidecar_values(options: &Up, cluster: &Cluster) -> Result<()> {
+    let sidecar = sidecar_values(options.control_plane.release().unwrap_or(&V1_19), &cluster.registries()?)?;
+    cluster.state().write(SIDECAR_VALUES, sidecar.unwrap_or_else(|| json!({})).to_string()).map(drop)
+}
+
 fn import(options: &Up, cluster: &Cluster) -> Result<(Chart, Imported)> {
     let registries = cluster.registries()?;
-    let sidecar = sidecar_values(options.control_plane.release().unwrap_or(&V1_19), &registries)?;
-    cluster.state().write(SIDECAR_VALUES, sidecar.unwrap_or_else(|| json!({})).to_string())?;
+    write_sidecar_values(options, cluster)?;
     let chart = chart(options, Mode::Kind, cluster.record().helm.clone(), &cluster.admin())?;
     let imported = Binaries::build(options, &Cache::of_user()?)?.import(&chart.render()?, cluster, &registries)?;
     Ok((chart, imported))
@@ -151,7 +155,9 @@ fn up_kind(options: &Up, provider: Provider, state: &State) -> Result<()> {
     }
     let cluster = Cluster::in_state(state.clone())?;
     backends::start(&cluster, &parts.backends)?;
-    if !options.no_chart {
+    if options.no_chart {
+        write_sidecar_values(options, &cluster)?;
+    } else {
         install_control_plane(options, &cluster)?;
     }
     side_by_side(&parts.samples, |image| cluster.load_image(image))?;
@@ -170,7 +176,10 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
     state.save_provider(engine.provider)?;
     let kubeconfig = kind::create(engine, &parts.kind, options.ip_family, state)?;
     let admin = Admin { program: parts.kubectl.clone(), kubeconfig: kubeconfig.clone() };
-    addons::replace_storage(&admin, &Nodes { engine: engine.clone() })?;
+    let nodes = Nodes { engine: engine.clone() };
+    nodes.share_processors()?;
+    addons::configure_proxy(&admin)?;
+    addons::replace_storage(&admin, &nodes)?;
     step("waiting for the nodes and DNS", || addons::configure_dns(&admin))?;
     let (kubectl, helm) = (parts.kubectl.clone(), parts.helm.clone());
     state.save_record(&Record { mode: Mode::Kind, kubeconfig, kubectl, helm, ip_family: options.ip_family })
