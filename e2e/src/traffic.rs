@@ -22,8 +22,8 @@ use self::timeline::{Event, Timeline, now};
 use crate::compat::app_group::RELEASES;
 use crate::trial::Trial;
 
-/// Calls of each kind per second.
-const RATE: u32 = 10;
+/// Calls of each kind per second. With more, two cores have no time left for the faults.
+const RATE: u32 = 5;
 
 pub struct Traffic {
     caller: Caller,
@@ -48,7 +48,8 @@ impl Traffic {
     /// Starts the calls, and waits until they succeed. The last application also schedules new jobs all the time.
     pub async fn begin(trial: &Trial, apps: Vec<JobApp>) -> Result<Self> {
         let caller = Caller::of(trial.access.clone()).await?;
-        caller.works().await.context("before the first fault")?;
+        tokio::try_join!(caller.works(), try_join_all(apps.iter().map(JobApp::begin)))
+            .context("before the first fault")?;
         caller.start(RATE).await?;
         let new_jobs = apps.last().context("no application gets jobs")?.keep_scheduling();
         Ok(Self { caller, apps, new_jobs, began: now(), events: Vec::new() })
@@ -84,7 +85,10 @@ impl Traffic {
     pub async fn end(self) -> Result<()> {
         let (ended, mut calls) = (now(), self.caller.stop().await?);
         let may_forget = self.events.iter().any(|event| event.fault.bounds().forgets_new_jobs);
-        calls.insert(timeline::NEW_JOB.into(), self.new_jobs.stop(may_forget).await?);
+        calls.extend(self.new_jobs.stop(may_forget).await?);
+        if !self.events.iter().any(|event| event.fault.bounds().needs_restart()) {
+            try_join_all(self.apps.iter().map(JobApp::finish_workflow)).await?;
+        }
         try_join_all(self.apps.iter().map(JobApp::keeps_its_jobs)).await?;
         let series = try_join_all(self.apps.iter().map(JobApp::series)).await?.concat();
         Timeline { began: self.began, ended, rate: RATE, events: self.events, calls, series }.judge()

@@ -8,6 +8,7 @@ use bench::actors::{Measurement, RELEASES, measure};
 use cluster::Cluster;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::timeline::{ACTOR, Call, Event, Tally, Timeline};
+use programs::upstream::V1_17;
 
 e2e::tests! {
     WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed() => [
@@ -21,19 +22,22 @@ async fn no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturb
         println!("{}", one.print());
     }
     measured.iter().try_for_each(Measurement::check)?;
-    measured.iter().try_for_each(|one| one.outcomes.iter().try_for_each(|it| timeline(one.sidecar, it).judge()))
+    let timelines = measured.iter().flat_map(|one| one.outcomes.iter().map(|it| timeline(one.sidecar, it)));
+    let broken: Vec<_> = timelines.filter_map(|timeline| Some(timeline.judge().err()?.to_string())).collect();
+    anyhow::ensure!(broken.is_empty(), "{}", broken.join("\n"));
+    Ok(())
 }
 
 fn timeline(sidecar: &str, outcome: &Outcome) -> Timeline {
     let fault = match outcome.scenario {
-        Scenario::Scale => Fault::HostsScaled,
+        Scenario::Scale => Fault::HostsScaled { with_1_17: sidecar == V1_17.version },
         Scenario::LeaderKilled | Scenario::ReplicasRestarted => Fault::PlacementChanged,
         Scenario::SidecarStopped => Fault::SidecarSuspended,
     };
     let ms = |nanoseconds: i64| nanoseconds / 1_000_000;
     let troubled = outcome.calls.iter().map(|call| {
         let error = (!call.ok()).then(|| call.error.clone());
-        Call { at: ms(call.begin), took: ms(call.took), error }
+        Call { at: ms(call.begin), took: ms(call.took) - call.turn_ms, error }
     });
     let tally = Tally { calls: outcome.calls.len() as u64, troubled: troubled.collect(), ..Tally::default() };
     let (began, ended) = (ms(outcome.window.begin), ms(outcome.window.end));

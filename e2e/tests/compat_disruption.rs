@@ -33,8 +33,7 @@ async fn no_call_fails_while_each_control_plane_pod_is_deleted_in_turn() -> Resu
     with_namespace("each-pod", async |trial| {
         let access = &trial.access;
         let apps = try_join_all(RELEASES.map(|release| JobApp::with_actors(trial, release))).await?;
-        // daprd 1.18 has a stream to the operator for each of seven kinds.
-        let watched = Watched::from_now(apps.last().map(|app| app.sidecar.clone()), 7).await?;
+        let watched = Watched::with_applications(access, Vec::new()).await?;
         let (bundle, connected) = (Bundle::read(access).await?, watched.reconnections().await?);
         let mut traffic = Traffic::begin(trial, apps).await?;
         replace_in_each_service(access, &mut traffic, usize::MAX).await?;

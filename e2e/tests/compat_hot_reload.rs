@@ -5,11 +5,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::access::Access;
 use cluster::process::{Identity, Suspended};
 use cluster::{control_plane, wait_for, wait_until};
 use e2e::compat::{restart_operator, scale_operator};
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::trial::objects::{self, component, shared_secret, store_with_prefix_from_secret, subscription};
@@ -44,8 +42,6 @@ const ARRIVES_AFTER_ABSENCE: Duration = Duration::from_mins(2);
 const WATCHED: Duration = Duration::from_secs(15);
 const ABSENCE: Duration = Duration::from_mins(1);
 const API_SERVER_READY: Duration = Duration::from_mins(1);
-/// daprd 1.18 opens one stream for each kind.
-const STREAMS: usize = 7;
 const OPERATORS: usize = 2;
 
 fn mcp_server(path: &str) -> Value {
@@ -283,16 +279,6 @@ async fn a_rotated_secret_reaches_its_components_and_reloads_nobody() -> Result<
     .await
 }
 
-/// Observes these sidecars and those of the quick start's applications.
-async fn with_applications(access: &Access, sidecars: Vec<Sidecar>) -> Result<Watched> {
-    let mut all = sidecars;
-    for (app, _) in APPLICATIONS {
-        let pods = access.pod_names(NAMESPACE, app).await?;
-        all.extend(pods.iter().map(|pod| Sidecar::new(access, NAMESPACE, pod)));
-    }
-    Watched::from_now(all, STREAMS).await
-}
-
 /// The second operator starts with objects that it cannot read.
 async fn a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidecar() -> Result<()> {
     with_namespace("hot-restart", async |trial| {
@@ -301,7 +287,7 @@ async fn a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidec
         trial.apply_dapr("Configuration", "plain", objects::configuration("10s")).await?;
         let (app, plain) = (App::new("watcher").configured("settings"), App::new("plain").configured("plain"));
         let watchers = try_join_all([&app, &plain].map(|app| trial.deploy(app))).await?.concat();
-        let all = with_applications(&trial.access, watchers).await?;
+        let all = Watched::with_applications(&trial.access, watchers).await?;
         let mut traffic = Traffic::of_default_sidecar(trial).await?;
         let restart = async || {
             let before = all.reconnections().await?;
@@ -334,7 +320,7 @@ async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_th
         trial.apply_dapr("Component", "moved", scoped_to("watcher", moved.clone())).await?;
         let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
         let concerned = trial.deploy(&App::new("concerned")).await?.remove(0);
-        let all = with_applications(&trial.access, vec![watcher.clone()]).await?;
+        let all = Watched::with_applications(&trial.access, vec![watcher.clone()]).await?;
         let before = all.reconnections().await?;
         scale_operator(&trial.access, &trial.cluster, 0).await?;
         trial.apply_dapr("Component", "new", component("state.in-memory", json!([]))).await?;
@@ -379,7 +365,7 @@ async fn recovers_from(trial: &Trial, processes: Vec<Identity>, name: &str) -> R
     prepare_reloading_kinds(trial).await?;
     trial.apply_dapr("Component", "kept", component("state.in-memory", json!([]))).await?;
     let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
-    let all = with_applications(&trial.access, vec![watcher.clone()]).await?;
+    let all = Watched::with_applications(&trial.access, vec![watcher.clone()]).await?;
     let until = Instant::now() + ABSENCE;
     let suspended = Suspended::suspend(processes);
     sleep_until(until).await;
@@ -422,7 +408,7 @@ async fn changes_behind_an_expired_version_arrive_and_reload_nobody() -> Result<
         prepare_reloading_kinds(trial).await?;
         trial.apply_dapr("Component", "old", component("state.in-memory", json!([]))).await?;
         let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
-        let all = with_applications(&trial.access, vec![watcher.clone()]).await?;
+        let all = Watched::with_applications(&trial.access, vec![watcher.clone()]).await?;
         let (operators, lists) = (processes_of_the_operator(trial).await?, lists_of_components(trial).await?);
         let suspended = Suspended::suspend(operators.clone());
         // The kubelet starts it again.
@@ -451,7 +437,7 @@ async fn a_missing_secret_delays_no_other_change_after_a_restart_of_the_operator
         let watcher = trial.deploy(&App::new("watcher")).await?.remove(0);
         watcher.keeps_state("kept").await?;
         trial.cluster.kubectl(&["delete", "secret", "shared", "-n", trial.namespace])?;
-        let all = Watched::from_now([watcher.clone()], STREAMS).await?;
+        let all = Watched::from_now([watcher.clone()], Watched::STREAMS).await?;
         // In a rolling update the sidecar may connect twice. It would miss a change in between, because it ignores
         // lists.
         scale_operator(&trial.access, &trial.cluster, 0).await?;

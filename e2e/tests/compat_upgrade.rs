@@ -206,6 +206,8 @@ impl Installed {
         let with_1_17 = self.control_plane == ControlPlane::Upstream117;
         match change {
             Change::Rollback => Fault::RolledBack { with_1_17, scheduler_places: self.scheduler_places },
+            Change::SchedulerPlaces(false) => Fault::UpgradedFromOurs,
+            _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
             _ => Fault::Upgraded { with_1_17 },
         }
     }

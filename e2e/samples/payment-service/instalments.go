@@ -11,9 +11,9 @@ import (
 )
 
 // instalments is the input of the workflow `instalments`. Before each instalment
-// the workflow waits for a timer, and then it runs the activity `pay`.
+// the workflow waits for a timer, and then it runs the activity `pay`. It ends
+// with the event `paid`, and returns the number of instalments.
 type instalments struct {
-	Count   int `json:"count"`
 	Seconds int `json:"seconds"`
 }
 
@@ -22,15 +22,15 @@ func payInstalments(ctx *workflow.WorkflowContext) (any, error) {
 	if err := ctx.GetInput(&plan); err != nil {
 		return nil, err
 	}
-	for range plan.Count {
-		if err := ctx.CreateTimer(time.Duration(plan.Seconds) * time.Second).Await(nil); err != nil {
-			return nil, err
+	for count := 0; ; count++ {
+		// The wait fails when its timer fires.
+		if ctx.WaitForExternalEvent("paid", time.Duration(plan.Seconds)*time.Second).Await(nil) == nil {
+			return count, nil
 		}
 		if err := ctx.CallActivity("pay", workflow.WithActivityInput(ctx.ID())).Await(nil); err != nil {
 			return nil, err
 		}
 	}
-	return plan.Count, nil
 }
 
 // pay returns an activity that records its arrival with the id of the workflow.

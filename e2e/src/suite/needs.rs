@@ -94,7 +94,7 @@ pub struct Needs {
     pub is_released: bool,
 }
 
-/// No cluster.
+/// The test needs no cluster, and starts its own processes.
 pub const PROCESSES: Needs = Needs {
     bed: Bed::Processes,
     programs: &[],

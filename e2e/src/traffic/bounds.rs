@@ -21,6 +21,7 @@ promises! {
     NOTHING = 0, "disruptions.md", "Unless this page says otherwise, no call fails and no job is refused or lost.";
     /// Comes on top of each delay of jobs. A sidecar needs a second, and a busy machine two more.
     RECONNECT = 3_000, "disruptions.md", "Jobs can be 3 s late while sidecars reconnect.";
+    ACKNOWLEDGED = 5_000, "disruptions.md", "Scheduling a job takes at most 5 s while no replica is lost.";
     FOLLOWER_LOST = 3_100, "scheduler.md", "The loss of a follower delays the jobs on its streams by up to 3.1 s.";
     LEADER_LOST = 2_100 + 2_500, "scheduler.md", "The loss of the leader delays all jobs by up to 4.6 s";
     REQUESTS_WAIT = 15_000, "scheduler.md", "Without a leader, requests wait for up to 15 s";
@@ -29,8 +30,10 @@ promises! {
     /// A pod is replaced, and sidecars finish their running turns.
     ACTORS_MOVE = 10_000, "disruptions.md", "Calls of actors wait up to 10 s";
     HOST_STOPS = 10_000, "disruptions.md", "Calls that run in a stopping pod fail, for up to 10 s.";
-    /// These finish their turns once more whenever another sidecar returns.
+    /// Outside of this code: these stop all calls and finish all turns whenever another sidecar joins.
     ACTORS_OF_1_17 = 10_000 + 5_000, "disruptions.md", "or 15 s with sidecars of 1.17";
+    /// Outside of this code: it tries each of three addresses that it has once resolved for 20 s.
+    ACTORS_OF_1_16 = 3 * 20_000 + 10_000, "disruptions.md", "Those of 1.16 wait up to 70 s";
     SUSPENDED = 20_000 + 10_000, "disruptions.md", "If a sidecar is suspended for 20 s, its actors wait up to 30 s.";
     /// Outside of this code: gRPC in daprd gives an attempt to connect 20 s.
     ONLY_REPLICA = 20_000 + 10_000, "disruptions.md", "If the only replica is evicted, they wait up to 30 s";
@@ -45,7 +48,12 @@ promises! {
     UNTIL_RESTART = 7_200_000, "limits.md", "those of that replica keep their old table for two hours";
     /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s.
     UPSTREAMS_ETCD = 30_000 + 10_000, "upgrade.md", "actors then wait up to 40 s";
-    SCHEDULER_EXCHANGED = 30_000 + 10_000, "disruptions.md", "Jobs wait, and new ones may be refused, for up to 40 s";
+    SCHEDULER_UPGRADED = 30_000 + 10_000, "disruptions.md", "jobs wait and new ones may be refused for up to 40 s";
+    /// Outside of this code: upstream's scheduler lists deleted pods, a request waits 30 s at one, and daprd takes the
+    /// next list only afterwards. That can happen with two lists in a row.
+    SCHEDULER_EXCHANGED = 2 * 30_000 + 10_000, "disruptions.md", "Its jobs then wait up to 70 s";
+    /// This already begins with the first pod, which is replaced 40 s before the others.
+    REFUSED_IN_EXCHANGE = 40_000 + 70_000, "disruptions.md", "some of its new ones fail for up to 110 s";
     SINGLE_SCHEDULER = 30_000, "disruptions.md", "jobs wait and new ones may be refused for up to 30 s";
     CONVERSION = 2_000, "disruptions.md", "Subscriptions may be unreadable for 2 s";
 }
@@ -66,7 +74,9 @@ pub enum Fault {
     SchedulerLeaderLost,
     /// For 10 s.
     SchedulerLeaderCutOff,
-    HostsScaled,
+    HostsScaled {
+        with_1_17: bool,
+    },
     /// For 20 s.
     SidecarSuspended,
     NodeDrained {
@@ -77,7 +87,9 @@ pub enum Fault {
         has_dns: bool,
         strands_sidecars: bool,
     },
-    /// An upgrade from another release.
+    /// An upgrade from an earlier release of this control plane, or to other values.
+    UpgradedFromOurs,
+    /// An upgrade from upstream.
     Upgraded {
         with_1_17: bool,
     },
@@ -96,6 +108,8 @@ pub struct Bounds {
     pub new_jobs_fail: Promise,
     /// For how long a sidecar runs no actors.
     pub actors: Promise,
+    /// The same for 1.16.5, if that is longer.
+    pub oldest_actors: Promise,
     /// For how long the scheduler delivers nothing.
     pub deliveries: Promise,
     /// For how long a request to the scheduler gets no answer, not even an error.
@@ -111,6 +125,7 @@ const UNNOTICED: Bounds = Bounds {
     actors_fail: NOTHING,
     new_jobs_fail: NOTHING,
     actors: NOTHING,
+    oldest_actors: NOTHING,
     deliveries: NOTHING,
     answers: NOTHING,
     lists: NOTHING,
@@ -122,6 +137,7 @@ impl Fault {
         let without_jobs = |time| Bounds { deliveries: time, new_jobs_fail: time, ..UNNOTICED };
         let silent = |time| Bounds { deliveries: LEADER_LOST, answers: time, lists: time, ..without_jobs(time) };
         let moving = |with_1_17| if with_1_17 { ACTORS_OF_1_17 } else { ACTORS_MOVE };
+        let exchanged = Bounds { deliveries: SCHEDULER_EXCHANGED, new_jobs_fail: REFUSED_IN_EXCHANGE, ..UNNOTICED };
         match self {
             Self::Unnoticed => UNNOTICED,
             Self::PlacementChanged => Bounds { actors: ACTORS_MOVE, ..UNNOTICED },
@@ -131,7 +147,9 @@ impl Fault {
             Self::SchedulerFollowerLost => without_jobs(FOLLOWER_LOST),
             Self::SchedulerLeaderLost => without_jobs(LEADER_LOST),
             Self::SchedulerLeaderCutOff => silent(SHORT_PARTITION),
-            Self::HostsScaled => Bounds { actors: ACTORS_MOVE, actors_fail: HOST_STOPS, ..UNNOTICED },
+            Self::HostsScaled { with_1_17 } => {
+                Bounds { actors: moving(with_1_17), actors_fail: HOST_STOPS, ..UNNOTICED }
+            }
             Self::SidecarSuspended => Bounds { actors: SUSPENDED, ..UNNOTICED },
             Self::NodeDrained { has_only_placement } => {
                 let actors = if has_only_placement { ONLY_REPLICA } else { NOTHING };
@@ -142,10 +160,13 @@ impl Fault {
                 let invocations_fail = if has_dns { WITHOUT_DNS } else { NOTHING };
                 Bounds { actors, actors_fail: actors, invocations_fail, lists: STILL_IN_SERVICES, ..silent(UNANSWERED) }
             }
-            Self::Upgraded { with_1_17 } => Bounds { actors: moving(with_1_17), ..without_jobs(SCHEDULER_EXCHANGED) },
+            Self::UpgradedFromOurs => {
+                Bounds { actors: ACTORS_MOVE, oldest_actors: ACTORS_OF_1_16, ..without_jobs(SCHEDULER_UPGRADED) }
+            }
+            Self::Upgraded { with_1_17 } => Bounds { actors: moving(with_1_17), ..exchanged },
             Self::RolledBack { with_1_17, scheduler_places } => {
                 let actors = if scheduler_places { UPSTREAMS_ETCD } else { moving(with_1_17) };
-                Bounds { actors, forgets_new_jobs: true, ..without_jobs(SCHEDULER_EXCHANGED) }
+                Bounds { actors, forgets_new_jobs: true, ..exchanged }
             }
         }
     }

@@ -13,7 +13,7 @@ use super::timeline::{Tally, now};
 use crate::quickstart::applications::{NAMESPACE, port_of};
 
 /// Calls of a kind work if so many have succeeded in a row.
-const IN_A_ROW: u64 = 50;
+const IN_A_ROW: u64 = 25;
 /// Longer than any bound, so that the timeline is judged.
 pub(super) const RECOVERY_LIMIT: Duration = Duration::from_mins(3);
 /// Number of times that a reminder must fire to count as working.

@@ -13,7 +13,7 @@ use tokio::time::interval;
 
 use super::RATE;
 use super::calls::RECOVERY_LIMIT;
-use super::timeline::{Call, Recurring, Series, Tally, now};
+use super::timeline::{Call, DUE_JOB, NEW_JOB, Recurring, Series, Tally, now};
 use crate::quickstart::jobs::{Arrivals, arrivals_at};
 use crate::trial::objects::component;
 use crate::trial::{App, Sidecar, Trial};
@@ -21,7 +21,8 @@ use crate::trial::{App, Sidecar, Trial};
 /// Number of jobs that are not due during a test, and of those that are due once in its first seconds.
 const STORED: usize = 10;
 /// New jobs stay in the store for longer than a pod needs to be replaced.
-const DUE: &str = "10s";
+const DUE_MS: i64 = 15_000;
+const WORKFLOWS: &str = "/v1.0/workflows/dapr";
 
 /// Has one pod, whose node stays when workers fail.
 #[derive(Clone)]
@@ -52,7 +53,9 @@ fn names(prefix: &str) -> impl Iterator<Item = String> {
 
 impl JobApp {
     pub fn app(id: &str) -> App {
-        App::new(id).running("payment-service").on_node(nodes::CONTROL_PLANE).annotated("dapr.io/app-port", "8080")
+        let app = App::new(id).running("payment-service").on_node(nodes::CONTROL_PLANE);
+        // With the usual request, it would measure its own wait for a processor.
+        app.annotated("dapr.io/app-port", "8080").annotated("dapr.io/sidecar-cpu-request", "50m")
     }
 
     /// Starts the application `jobs` with the chart's sidecar, and waits until its recurring job arrives.
@@ -78,16 +81,13 @@ impl JobApp {
             (format!("/v1.0-alpha1/jobs/{name}"), json!({ field: time, "data": name, "overwrite": true }))
         };
         let recurring =
-            gets.iter().map(|&recurring| match (recurring, name_of(recurring), recurring.period() / 1_000) {
-                (Recurring::Job, name, seconds) => job(&name, "schedule", &format!("@every {seconds}s")),
+            gets.iter().filter_map(|&recurring| match (recurring, name_of(recurring), recurring.period() / 1_000) {
+                (Recurring::Job, name, seconds) => Some(job(&name, "schedule", &format!("@every {seconds}s"))),
                 (Recurring::Reminder, name, seconds) => {
                     let path = format!("/v1.0/actors/{}/keeper/reminders/{name}", app.id);
-                    (path, json!({ "dueTime": "1s", "period": format!("{seconds}s") }))
+                    Some((path, json!({ "dueTime": "1s", "period": format!("{seconds}s") })))
                 }
-                (Recurring::Workflow, id, seconds) => {
-                    let path = format!("/v1.0/workflows/dapr/instalments/start?instanceID={id}");
-                    (path, json!({ "count": 10_000, "seconds": seconds }))
-                }
+                (Recurring::Workflow, ..) => None,
             });
         let kept = names("kept").map(|name| job(&name, "dueTime", "24h"));
         let single = names("single").zip(1..).map(|(name, nth)| job(&name, "dueTime", &format!("{}s", 3 * nth)));
@@ -95,7 +95,32 @@ impl JobApp {
             // A new sidecar waits for the scheduler and for its actor types.
             wait_for(&path, RECOVERY_LIMIT, async || started.ask("POST", &path, Some(&body)).await.map(Some)).await?;
         }
-        started.gets_everything_after(0, true).await.map(|()| started)
+        started.gets_everything_after(0, false).await.map(|()| started)
+    }
+
+    /// Starts the workflow, if this application has one, and waits until everything arrives.
+    pub(super) async fn begin(&self) -> Result<()> {
+        if self.gets.contains(&Recurring::Workflow) {
+            let path = format!("{WORKFLOWS}/instalments/start?instanceID={}", name_of(Recurring::Workflow));
+            let plan = json!({ "seconds": Recurring::Workflow.period() / 1_000 });
+            wait_for(&path, RECOVERY_LIMIT, async || self.ask("POST", &path, Some(&plan)).await.map(Some)).await?;
+        }
+        self.gets_everything_after(now(), true).await
+    }
+
+    /// Fails unless the workflow completes, if this application has one.
+    pub(super) async fn finish_workflow(&self) -> Result<()> {
+        if !self.gets.contains(&Recurring::Workflow) {
+            return Ok(());
+        }
+        let path = format!("{WORKFLOWS}/{}", name_of(Recurring::Workflow));
+        self.ask("POST", &format!("{path}/raiseEvent/paid"), Some(&json!({}))).await?;
+        wait_for(&format!("the workflow completes with {}", self.version), RECOVERY_LIMIT, async || {
+            let status = self.sidecar.ask("GET", &path, None).await?.body;
+            ensure!(status.contains("COMPLETED"), "{status}");
+            Ok(Some(()))
+        })
+        .await
     }
 
     async fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Result<()> {
@@ -132,15 +157,15 @@ impl JobApp {
             let path = format!("/v1.0-alpha1/jobs/{name}");
             self.ask("GET", &path, None).await.with_context(|| format!("{name} of {} is lost", self.version))?;
         }
-        self.gets_jobs(&names("single").collect::<Vec<_>>()).await
+        self.gets_jobs(&names("single").collect::<Vec<_>>()).await.map(drop)
     }
 
-    async fn gets_jobs(&self, names: &[String]) -> Result<()> {
+    async fn gets_jobs(&self, names: &[String]) -> Result<Arrivals> {
         wait_for(&format!("all acknowledged jobs of {} arrive", self.version), RECOVERY_LIMIT, async || {
             let arrivals = self.arrivals().await?;
             let missing: Vec<_> = names.iter().filter(|name| !arrivals.contains_key(*name)).collect();
             ensure!(missing.is_empty(), "{} are missing, first {:?}", missing.len(), missing.first());
-            Ok(Some(()))
+            Ok(Some(arrivals))
         })
         .await
     }
@@ -161,7 +186,7 @@ impl JobApp {
     }
 
     async fn schedule_one(self, number: usize) -> (String, Call) {
-        let (at, job) = (now(), json!({ "dueTime": DUE, "data": "once" }));
+        let (at, job) = (now(), json!({ "dueTime": format!("{DUE_MS}ms"), "data": "once" }));
         let name = format!("once-{at}-{number}");
         let answer = self.ask("POST", &format!("/v1.0-alpha1/jobs/{name}"), Some(&job)).await;
         (name, Call { at, took: now() - at, error: answer.err().map(|error| format!("{error:#}")) })
@@ -169,13 +194,20 @@ impl JobApp {
 }
 
 impl NewJobs {
-    /// Returns the requests. Fails if an acknowledged job does not arrive, unless the scheduler may forget it.
-    pub(super) async fn stop(self, may_forget: bool) -> Result<Tally> {
+    /// Returns the requests and the deliveries. Fails if an acknowledged job does not arrive, unless the scheduler may
+    /// forget it.
+    pub(super) async fn stop(self, may_forget: bool) -> Result<[(String, Tally); 2]> {
         drop(self.stop);
         let requests = self.scheduling.join_all().await.concat();
         let acknowledged = requests.iter().filter(|(_, call)| call.error.is_none() && !may_forget);
-        self.app.gets_jobs(&acknowledged.map(|(name, _)| name.clone()).collect::<Vec<_>>()).await?;
-        let troubled: Vec<_> = requests.into_iter().map(|(_, call)| call).collect();
-        Ok(Tally { calls: troubled.len() as u64, troubled, ..Tally::default() })
+        let names: Vec<_> = acknowledged.clone().map(|(name, _)| name.clone()).collect();
+        let arrivals = self.app.gets_jobs(&names).await?;
+        let deliveries = acknowledged.map(|(name, request)| {
+            let due = request.at + request.took + DUE_MS;
+            Call { at: due, took: arrivals[name][0] - due, error: None }
+        });
+        let tally = |troubled| Tally { calls: requests.len() as u64, troubled, ..Tally::default() };
+        let calls = requests.iter().map(|(_, call)| call.clone());
+        Ok([(NEW_JOB.into(), tally(calls.collect())), (DUE_JOB.into(), tally(deliveries.collect()))])
     }
 }

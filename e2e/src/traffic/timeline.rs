@@ -7,17 +7,19 @@ use programs::progress::say;
 use serde::Deserialize;
 use time::OffsetDateTime;
 
-use super::bounds::{ACTORS_MOVE, Bounds, Fault, NOTHING, Promise, RECONNECT, REQUESTS_WAIT};
+use super::bounds::{ACKNOWLEDGED, ACTORS_MOVE, Bounds, Fault, NOTHING, Promise, RECONNECT, REQUESTS_WAIT};
 
 pub const ACTOR: &str = "actor";
 pub const NEW_JOB: &str = "new job";
+/// The delivery of a new job, as a call that begins when the job is due.
+pub const DUE_JOB: &str = "due job";
 const INVOCATION: &str = "invoke";
 /// When one of its streams fails, this sidecar has none until a replica answers with a new list.
 const ENDS_ALL_STREAMS: &str = "1.16.5";
 /// The scheduler skips missed ticks only beyond this number.
 const CAUGHT_UP: i64 = 100;
 
-/// Unix time.
+/// Milliseconds since 1970, as the applications record them.
 pub fn now() -> i64 {
     i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX)
 }
@@ -30,7 +32,7 @@ pub struct Timeline {
     pub rate: u32,
     /// In the order of their times.
     pub events: Vec<Event>,
-    /// By their kind.
+    /// The key is the kind of call, such as [`ACTOR`].
     pub calls: BTreeMap<String, Tally>,
     pub series: Vec<Series>,
 }
@@ -73,7 +75,7 @@ pub enum Recurring {
 #[derive(Debug, Clone)]
 pub struct Series {
     pub of: Recurring,
-    /// Version of daprd.
+    /// The version of daprd, on which some bounds depend.
     pub sidecar: &'static str,
     pub arrivals: Vec<i64>,
 }
@@ -107,8 +109,10 @@ impl Series {
             Recurring::Workflow if bounds.answers.ms > bounds.deliveries.ms => (bounds.answers.ms, bounds.answers),
             _ => (bounds.deliveries.ms, bounds.deliveries),
         };
-        if self.of != Recurring::Job && bounds.actors.ms > wait {
-            (wait, promise) = (bounds.actors.ms, bounds.actors);
+        let actors =
+            bounds.actors.or_longer(if self.sidecar == ENDS_ALL_STREAMS { bounds.oldest_actors } else { NOTHING });
+        if self.of != Recurring::Job && actors.ms > wait {
+            (wait, promise) = (actors.ms, actors);
         }
         // Each step creates three reminders, and the sidecar repeats a failed request after a second.
         let retries = if self.of == Recurring::Workflow { 3_000 } else { 0 };
@@ -167,10 +171,12 @@ impl Timeline {
         if *of == Recurring::Workflow || self.events.iter().any(|event| may_skip(event.fault.bounds())) {
             return None;
         }
-        let seen = arrivals.iter().filter(|at| **at >= self.began).count();
-        // The last tick may have been late.
-        let due = usize::try_from((arrivals.last()? - self.began) / of.period() - 1).ok()?;
-        (seen < due).then(|| (format!("{of:?} of {sidecar} came {seen} of {due} times"), Some(NOTHING)))
+        // A lost tick shifts all later ones by a period. Of a few in a row, one is taken to be on time.
+        let arrivals = arrivals.iter().filter(|at| **at >= self.began);
+        let offsets: Vec<_> = arrivals.zip(0..).map(|(at, tick)| at - tick * of.period()).collect();
+        let shift = offsets.iter().rev().take(3).min()? - offsets.iter().take(3).min()?;
+        let lost = usize::try_from((shift + of.period() / 4) / of.period()).ok().filter(|lost| *lost > 0)?;
+        Some((format!("{of:?} of {sidecar} lost {lost} of {} ticks", offsets.len() + lost), Some(NOTHING)))
     }
 }
 
@@ -178,6 +184,11 @@ fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<Finding> {
     let bounds = event.fault.bounds();
     let (fail, wait) = match kind {
         ACTOR => (bounds.actors_fail, Some(bounds.actors.or_longer(ACTORS_MOVE))),
+        DUE_JOB => {
+            let ms = bounds.deliveries.ms + RECONNECT.ms;
+            (NOTHING, Some(Promise { ms, ..bounds.deliveries.or_longer(RECONNECT) }))
+        }
+        NEW_JOB if bounds.new_jobs_fail == NOTHING => (NOTHING, Some(ACKNOWLEDGED)),
         NEW_JOB => (bounds.new_jobs_fail, Some(bounds.new_jobs_fail.or_longer(REQUESTS_WAIT))),
         INVOCATION => (bounds.invocations_fail, None),
         _ => (NOTHING, None),
@@ -237,7 +248,7 @@ mod tests {
 
     #[test]
     fn actors_and_new_jobs_may_only_wait_as_long_as_promised() {
-        for (kind, limit) in [(ACTOR, 10_000), (NEW_JOB, 15_000)] {
+        for (kind, limit) in [(ACTOR, 10_000), (NEW_JOB, 5_000), (DUE_JOB, 3_000)] {
             let allows = |took| allows(Fault::PlacementChanged, kind, Call { at: 10_000, took, error: None });
             assert!(allows(limit) && !allows(limit + 1), "{kind}");
         }
@@ -263,7 +274,7 @@ mod tests {
         assert_eq!(verdict(&paused_until(17_600)), "");
         assert!(verdict(&paused_until(17_601)).contains("delays all jobs by up to 4.6 s"));
         assert!(verdict(&|due| (due < 190_000).then_some(due)).contains("10000 ms late"));
-        assert!(verdict(&|due| (!(10_000..13_000).contains(&due)).then_some(due)).contains("197 of 198 times"));
+        assert!(verdict(&|due| (due != 10_000).then_some(due)).contains("lost 1 of 200 ticks"));
     }
 
     #[test]

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use cluster::access::Access;
 use cluster::wait_for;
 
 use super::Sidecar;
+use crate::quickstart::applications::{APPLICATIONS, NAMESPACE};
 
 /// daprd waits up to a minute between attempts to reconnect to the operator.
 const RECONNECTS: Duration = Duration::from_mins(2);
@@ -26,6 +28,18 @@ struct Baseline {
 }
 
 impl Watched {
+    /// daprd 1.18 opens one stream for each kind of resource.
+    pub const STREAMS: usize = 7;
+
+    /// Observes these sidecars and those of the quick start's applications.
+    pub async fn with_applications(access: &Access, mut sidecars: Vec<Sidecar>) -> Result<Self> {
+        for (app, _) in APPLICATIONS {
+            let pods = access.pod_names(NAMESPACE, app).await?;
+            sidecars.extend(pods.iter().map(|pod| Sidecar::new(access, NAMESPACE, pod)));
+        }
+        Self::from_now(sidecars, Self::STREAMS).await
+    }
+
     /// Starts the observation. Each sidecar has `streams` open streams to the operator.
     pub async fn from_now(sidecars: impl IntoIterator<Item = Sidecar>, streams: usize) -> Result<Self> {
         let mut all = Vec::new();
