@@ -148,7 +148,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
         serving.not_ready();
         stopping::leave(&leaving, &hub, Some(&placement), address).await;
     };
-    let outcome = tasks.until_shutdown_after(leave, limit).await;
+    let outcome = tasks.until_shutdown_after(Box::pin(leave), limit).await;
     node.shutdown().await;
     Ok(outcome?)
 }

@@ -72,7 +72,7 @@ impl Registries {
         let (name, version) = path.rsplit('/').next()?.split_once(':')?;
         let source = format!("{}/{path}", self.mirror.as_deref().unwrap_or(host));
         let entry = Entry { name: &format!("image-{name}"), version, recipe: reference.as_bytes() };
-        if !self.cache.has(&entry) && !self.answers(source.split('/').next()?) {
+        if !self.cache.has(&entry) && !Self::answers(source.split('/').next()?) {
             return None;
         }
         let pulled = self.cache.get(&entry, |to, log| {
@@ -89,7 +89,7 @@ impl Registries {
         Some(folder.ok()?.join("image.tar"))
     }
 
-    fn answers(&self, host: &str) -> bool {
+    fn answers(host: &str) -> bool {
         let answer =
             ANSWERED.lock().unwrap_or_else(PoisonError::into_inner).entry(host.to_owned()).or_default().clone();
         *answer.get_or_init(|| {
