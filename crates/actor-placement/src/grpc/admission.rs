@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use grpc_server::{LastRead, RequestBody};
+use grpc_server::LastRead;
 use http::{HeaderValue, Request, Response, header};
 use identity::{Caller, Peer};
-use runtime::CancellationToken;
 use runtime::log_limiter::LogLimiter;
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -137,27 +136,4 @@ impl PlacementService {
 fn read<T: prost::Message + Default + 'static>(body: Body) -> Streaming<T> {
     let decoder = ProstCodec::<T, T>::raw_decoder(BufferSettings::new(READ_BUFFER, YIELD_THRESHOLD));
     Streaming::new_request(decoder, body, None, Some(MAX_MESSAGE))
-}
-
-pub struct Connection {
-    service: PlacementService,
-    peer: Peer,
-}
-
-impl grpc_server::Service for PlacementService {
-    type Connection = Connection;
-
-    fn connect(&self, peer: Peer, _stop: CancellationToken) -> Connection {
-        Connection { service: self.clone(), peer }
-    }
-}
-
-impl grpc_server::Connection for Connection {
-    type Body = Body;
-
-    async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
-        self.service.answer(&self.peer, request).await
-    }
-
-    fn ended(&self, _end: grpc_server::End) {}
 }
