@@ -86,9 +86,6 @@ use crate::volume::{Folder, Volume};
 /// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
 /// expect.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(14);
-/// Before that, how long a replica waits for the API server, and for others that leave for good. Those need up to 12 s,
-/// and their leader as long again. The chart lets Kubernetes end the process after 60 s.
-const OTHERS_LEAVE_LIMIT: Duration = Duration::from_secs(40);
 /// Upstream's keepalive. A sidecar that gets PINGs this often sends none itself.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -136,14 +133,14 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     runtime::refuse_root(config.root_allowed)?;
     let kube = config.kube.clone();
-    let limit = if kube.is_some() { SHUTDOWN_LIMIT + OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
+    let limit = if kube.is_some() { SHUTDOWN_LIMIT + scaling::OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
     let has_pod_address = kube.is_some() && config.broadcast.given.is_none();
     let address = if has_pod_address { AddressFate::Vanishes } else { AddressFate::Stays };
     let Scheduler { tasks, node, hub, placement, serving, .. } = start(config).await.map_err(|error| fatal(&error))?;
     let leaving = node.clone();
     let leave = async move {
         if let Some(kube) = &kube {
-            tokio::join!(scaling::let_others_leave(kube, &leaving, OTHERS_LEAVE_LIMIT), sleep(runtime::PROXY_DELAY));
+            tokio::join!(scaling::let_others_leave(kube, &leaving), sleep(runtime::PROXY_DELAY));
         }
         serving.not_ready();
         stopping::leave(&leaving, &hub, Some(&placement), address).await;

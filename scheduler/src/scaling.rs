@@ -12,8 +12,11 @@ use kube::{Api, Client};
 use raft::{Node, Roster, Shrinking, Status};
 use runtime::BoxError;
 use runtime::args::KubeArgs;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+/// How long a stopping replica waits for the API server, and for others that leave for good. Those need up to 12 s, and
+/// their leader as long again. The chart lets Kubernetes end the process after 60 s.
+pub const OTHERS_LEAVE_LIMIT: Duration = Duration::from_secs(40);
 /// Time limit for one answer of the API server. A replica that leaves waits as long for its leader.
 const ANSWER_LIMIT: Duration = Duration::from_secs(8);
 /// Pause before the API server or Raft is asked again.
@@ -45,35 +48,37 @@ impl Roster for Pods {
 }
 
 /// Call this before `node` stops. Waits for the API server, without which no leader takes a vote away, and then for the
-/// replicas that must stop first. Returns at the latest after `limit`.
-pub async fn let_others_leave(kube: &KubeArgs, node: &Node, limit: Duration) {
+/// replicas that must stop first. Returns at the latest after [`OTHERS_LEAVE_LIMIT`].
+pub async fn let_others_leave(kube: &KubeArgs, node: &Node) {
     let Some((set, _)) = split(&node.member().name).filter(|_| node.status().voters > 1) else { return };
     let began = Instant::now();
-    if let Some(remaining) = ask(kube, set, limit).await {
-        wait_for_turn(node, remaining, limit.saturating_sub(began.elapsed())).await;
+    if let Some(remaining) = ask(kube, set, OTHERS_LEAVE_LIMIT).await {
+        wait_for_turn(node, remaining, OTHERS_LEAVE_LIMIT.saturating_sub(began.elapsed())).await;
     }
 }
 
-/// Returns at once if the `remaining` replicas are a majority. Otherwise the surplus followers stop first, then a
-/// surplus leader, and then the others.
+/// The surplus followers stop first, and then the leader. The others wait until the `remaining` replicas are a majority.
 pub async fn wait_for_turn(node: &Node, remaining: usize, limit: Duration) {
-    let name = &node.member().name;
-    if is_surplus(name, remaining) {
-        // A follower may have failed. The other half of the time is then left for the next leader to remove it.
-        let until = Instant::now() + limit / 2;
-        let must_stay = |now: Status| removes_others(name, now.leader.as_deref(), now.voters, remaining);
-        while must_stay(node.status()) && Instant::now() < until {
-            sleep(RETRY).await;
-        }
-    } else if remaining > 0 && timeout(limit, node.until_majority(remaining)).await.is_err() {
+    if remaining == 0 {
+        return;
+    }
+    let (name, began) = (&node.member().name, Instant::now());
+    let must_stay = |now: Status| removes_others(name, now.leader.as_deref(), now.voters, remaining);
+    // A follower may have failed. The other half of the time is then left for the next leader to remove it.
+    while must_stay(node.status()) && began.elapsed() < limit / 2 {
+        sleep(RETRY).await;
+    }
+    if !is_surplus(name, remaining) && timeout_at(began + limit, node.until_majority(remaining)).await.is_err() {
         tracing::warn!(remaining, "stopping before the other replicas have left, although their votes are needed");
     }
 }
 
-/// Whether a surplus replica is still needed as the leader. Surplus replicas could otherwise commit entries without
-/// the remaining one. That one would then win no election, and those that stop stand for none.
+/// Whether surplus followers still need this replica as their leader, which tells sidecars to leave them.
+///
+/// After a handover they could also commit entries without a remaining replica. That one would then win no election,
+/// and those that stop stand for none.
 fn removes_others(name: &str, leader: Option<&str>, voters: usize, remaining: usize) -> bool {
-    leader.is_none_or(|leader| leader == name) && voters > 2 * remaining
+    leader.is_none_or(|leader| leader == name) && voters > remaining + usize::from(is_surplus(name, remaining))
 }
 
 /// The StatefulSet of a pod, and its ordinal.
@@ -106,8 +111,10 @@ async fn replicas(client: Client, set: &str) -> Result<usize, kube::Error> {
             Ok(Err(kube::Error::Api(status))) if matches!(status.code, 401 | 403 | 404) => {
                 return Err(kube::Error::Api(status));
             }
-            _ => sleep(RETRY).await,
+            Ok(Err(error)) => tracing::info!(%error, "asking again how many replicas remain"),
+            Err(_elapsed) => tracing::info!("asking again how many replicas remain: the API server has not answered"),
         }
+        sleep(RETRY).await;
     };
     // The API server omits a 0.
     let replicas = scale.spec.and_then(|spec| spec.replicas).unwrap_or_default();
@@ -122,10 +129,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_surplus_leader_stays_until_every_commit_needs_a_remaining_replica() {
-        let stays = |leader, voters, remaining| removes_others("some-4", leader, voters, remaining);
-        assert!(stays(Some("some-4"), 3, 1) && stays(None, 5, 1));
-        assert!(!stays(Some("some-4"), 2, 1) && !stays(Some("some-4"), 5, 3) && !stays(Some("some-3"), 5, 1));
+    fn a_leader_stays_until_the_surplus_followers_have_left() {
+        let stays = |name, voters, remaining| removes_others(name, Some(name), voters, remaining);
+        assert!(stays("some-4", 3, 1) && stays("some-4", 5, 3) && stays("some-2", 4, 3));
+        assert!(!stays("some-4", 2, 1) && !stays("some-4", 4, 3) && !stays("some-2", 3, 3) && !stays("some-2", 3, 5));
+        assert!(removes_others("some-4", None, 5, 1) && !removes_others("some-4", Some("some-3"), 5, 1));
     }
 
     #[tokio::test(start_paused = true)]

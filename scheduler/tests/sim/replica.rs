@@ -23,6 +23,7 @@ use scheduler::job_store::JobStore;
 use scheduler::limits::Limits;
 use scheduler::metrics::Metrics;
 use scheduler::replica::Replica;
+use scheduler::scaling::{OTHERS_LEAVE_LIMIT, wait_for_turn};
 use scheduler::stopping::{self, AddressFate};
 use scheduler::{codec, upkeep};
 use tokio::sync::{mpsc, oneshot};
@@ -233,7 +234,7 @@ pub fn start(wire: Wire, template: Template, drive: Arc<Drive>, delay: Duration)
 /// Waits for SIGTERM. Then come the steps of `scheduler::run`.
 async fn leave(wire: &Wire, node: &Node, hub: &HubHandle) {
     wire.from.sigterm.cancelled().await;
-    scheduler::scaling::wait_for_turn(node, wire.world.template().replicas, ms(40_000)).await;
+    wait_for_turn(node, wire.world.template().replicas, OTHERS_LEAVE_LIMIT).await;
     stopping::leave(node, hub, None, AddressFate::Vanishes).await;
 }
 
