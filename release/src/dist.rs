@@ -1,13 +1,12 @@
 //! `make release`: writes everything that users install to one folder.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use provision::progress::{say, step};
+use provision::progress::{say, side_by_side, step};
 
 use crate::architecture::Architecture;
 use crate::compile::{Programs, compile};
@@ -102,8 +101,7 @@ impl Dist {
     }
 
     fn write_images(&self, programs: &[Programs], folder: &Path) -> Result<BTreeMap<&'static str, String>> {
-        let (mut digests, mut list) = (BTreeMap::new(), String::new());
-        for service in CONTROL_PLANE {
+        let written = side_by_side(CONTROL_PLANE, |service| {
             let name = format!("{}/{service}", self.registry);
             let image = |built: &Programs| {
                 let image = Image::of_program(&format!("{name}:{VERSION}"), service, &built.folder.join(service))?;
@@ -111,10 +109,10 @@ impl Dist {
             };
             let images = programs.iter().map(image).collect::<Result<Vec<_>>>()?;
             let digest = write_index(&name, VERSION, &images, &folder.join(archive_of(service)))?;
-            writeln!(list, "{name}:{VERSION}@{digest}")?;
             materials::write(service, service, folder)?;
-            digests.insert(service, digest);
-        }
+            Ok((format!("{name}:{VERSION}@{digest}\n"), (service, digest)))
+        })?;
+        let (list, digests): (String, _) = written.into_iter().unzip();
         fs::write(folder.join("images.txt"), list)?;
         Ok(digests)
     }
