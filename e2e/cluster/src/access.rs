@@ -93,7 +93,7 @@ impl Access {
 
     /// Sends an HTTP request to a port of a pod, through the API server.
     pub async fn ask(&self, port: Port<'_>, method: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
-        self.raw(method, &port.url(path), &[], body)
+        send(&self.to_pods, json_request(method, &port.url(path), &[], body)?)
             .await
             .with_context(|| format!("{method} {path} of pod {}", port.pod))
     }
@@ -101,7 +101,7 @@ impl Access {
     /// Sends bytes to a port of a pod, through the API server.
     pub async fn post(&self, port: Port<'_>, path: &str, body: Vec<u8>) -> Result<Answer> {
         let request = http::Request::post(port.url(path)).header("Content-Type", "application/octet-stream");
-        self.send(request.body(body)?).await.with_context(|| format!("POST {path} of pod {}", port.pod))
+        send(&self.to_pods, request.body(body)?).await.with_context(|| format!("POST {path} of pod {}", port.pod))
     }
 
     /// Returns the JSON in an answer with status 200. Any other answer is an error.
@@ -122,24 +122,32 @@ impl Access {
 
     /// Sends a request to the API server, and returns the answer with any status.
     pub async fn raw(&self, method: &str, url: &str, headers: &[(&str, &str)], body: Option<&Value>) -> Result<Answer> {
-        let mut request = http::Request::builder().method(method).uri(url).header("Content-Type", "application/json");
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let bytes = body.map(serde_json::to_vec).transpose()?.unwrap_or_default();
-        self.send(request.body(bytes)?).await
+        send(&self.client, json_request(method, url, headers, body)?).await
     }
+}
 
-    async fn send(&self, request: http::Request<Vec<u8>>) -> Result<Answer> {
-        let exchange = async {
-            let client = if request.uri().path().contains("/proxy/") { &self.to_pods } else { &self.client };
-            let response = client.send(request.map(Body::from)).await?;
-            let status = response.status().as_u16();
-            let warnings = response.headers().get_all("Warning").iter();
-            let warnings = warnings.filter_map(|w| w.to_str().ok().map(str::to_owned)).collect();
-            let body = response.into_body().collect_bytes().await?;
-            anyhow::Ok(Answer { status, warnings, body: String::from_utf8_lossy(&body).into_owned() })
-        };
-        tokio::time::timeout(ANSWER_LIMIT, exchange).await.context("no answer in time")?
+fn json_request(
+    method: &str,
+    url: &str,
+    headers: &[(&str, &str)],
+    body: Option<&Value>,
+) -> Result<http::Request<Vec<u8>>> {
+    let mut request = http::Request::builder().method(method).uri(url).header("Content-Type", "application/json");
+    for (name, value) in headers {
+        request = request.header(*name, *value);
     }
+    let bytes = body.map(serde_json::to_vec).transpose()?.unwrap_or_default();
+    Ok(request.body(bytes)?)
+}
+
+async fn send(client: &Client, request: http::Request<Vec<u8>>) -> Result<Answer> {
+    let exchange = async {
+        let response = client.send(request.map(Body::from)).await?;
+        let status = response.status().as_u16();
+        let warnings = response.headers().get_all("Warning").iter();
+        let warnings = warnings.filter_map(|w| w.to_str().ok().map(str::to_owned)).collect();
+        let body = response.into_body().collect_bytes().await?;
+        anyhow::Ok(Answer { status, warnings, body: String::from_utf8_lossy(&body).into_owned() })
+    };
+    tokio::time::timeout(ANSWER_LIMIT, exchange).await.context("no answer in time")?
 }
