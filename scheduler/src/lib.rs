@@ -53,7 +53,9 @@ pub mod upkeep;
 pub mod volume;
 mod wire;
 
+use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -309,6 +311,14 @@ async fn spawn_cli(
     Ok(())
 }
 
+fn unusable(folder: &Path, error: &io::Error) -> String {
+    let advice = match error.kind() {
+        io::ErrorKind::PermissionDenied => "; in Kubernetes, set the value dapr_scheduler.securityContext.fsGroup",
+        _ => "",
+    };
+    format!("cannot write to the data folder {}: {error}{advice}", folder.display())
+}
+
 /// Opens the store and starts this replica's member of the cluster.
 async fn open_store(
     options: &StoreOptions,
@@ -318,16 +328,17 @@ async fn open_store(
 ) -> Result<(Replica, raft::Tasks), BoxError> {
     let StoreOptions { id, members, discovery, folder, snapshot_after, force_new_cluster, .. } = options.clone();
     let (file, upstream) = (folder.join(STORE_FILE), folder.join(UPSTREAM_FOLDER));
-    takeover::set_aside_if_outdated(&file, &upstream)?;
-    if !file.try_exists()? {
+    let in_folder = |error| unusable(&folder, &error);
+    takeover::set_aside_if_outdated(&file, &upstream).map_err(in_folder)?;
+    if !file.try_exists().map_err(in_folder)? {
         let most = limits.takeover();
         tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
     }
     let store = Store::open(Some(&file))?;
     store.admit(<ReplicatedState as raft::Durable>::NEWEST_FORMAT)?;
     if store.format() < FORMAT_2 {
-        takeover::set_aside_stray_folder(&file)?;
-        Folder::open(&file)?.remove_unfinished()?;
+        takeover::set_aside_stray_folder(&file).map_err(in_folder)?;
+        Folder::open(&file)?.remove_unfinished().map_err(in_folder)?;
     }
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(&file)?);
     let address = members.get(&id).cloned().unwrap_or_default();

@@ -93,3 +93,12 @@ impl Replica {
         wait_until("it listens", DEADLINE, connect).await
     }
 }
+
+#[tokio::test]
+async fn a_data_folder_that_cannot_be_created_is_named() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let mut replica = Replica::start(0, &[free_port()], &[&format!("--etcd-data-dir={}", file.path().display())]);
+    assert!(!replica.process.ends(DEADLINE).await.success());
+    let log = replica.process.log();
+    assert!(log.contains(&format!("cannot write to the data folder {}", file.path().display())), "{log}");
+}
