@@ -5,21 +5,22 @@
 use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT};
-use cluster::{Cluster, control_plane};
+use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT, chart};
+use cluster::options::Up;
+use cluster::{Cluster, control_plane, nodes};
 use e2e::compat::replicas::{PLACEMENT, SCHEDULER};
-use e2e::compat::{SENTRY, control_plane_is_rolled_out, restart};
-use e2e::quickstart::applications::NAMESPACE;
+use e2e::compat::{SENTRY, control_plane_is_rolled_out, restart, values_file};
+use e2e::quickstart::applications::{NAMESPACE, deploy_applications};
 use e2e::quickstart::test_blocks;
 use e2e::trial::objects::{shared_secret, store_with_prefix_from_secret};
 use e2e::trial::script::script;
 use e2e::trial::{App, Trial, with_namespace};
 use programs::command::output;
 use programs::ours::chart_folder;
-use serde_json::{Value, json};
+use serde_json::json;
 
 e2e::tests! {
-    NEW_INSTALLATION.chart_defaults().values(values).with(&[PolicyController]) => [
+    EMPTY_CLUSTER.with(&[PolicyController]) => [
         both_profiles_work_where_the_level_restricted_is_enforced,
     ],
 }
@@ -65,11 +66,21 @@ async fn serves(trial: &Trial, id: &str) -> Result<()> {
     sidecars[0].keeps_state("store").await
 }
 
-fn values() -> Value {
-    json!({
+fn install_as_on_openshift(cluster: &Cluster) -> Result<()> {
+    let values = values_file(&json!({
         "dapr_placement": { "replicas": 3, "fsGroup": null },
         "dapr_scheduler": { "securityContext": { "fsGroup": null } },
-    })
+    }))?;
+    cluster.kubectl(&["create", "namespace", SYSTEM])?;
+    enforce(cluster, SYSTEM)?;
+    // No pod may start before it has its ids, because it could not write to its volume.
+    cluster.kubectl(&[&["cordon"], &nodes::ALL[..]].concat())?;
+    let options = Up { values: vec![values.path().to_owned()], ..Up::default() };
+    chart(&options, cluster.mode(), cluster.record().helm.clone(), &cluster.admin())?.install_objects()?;
+    assign_ids(cluster)?;
+    cluster.kubectl(&["delete", "replicasets,pods", "--all", "--namespace", SYSTEM])?;
+    cluster.kubectl(&[&["uncordon"], &nodes::ALL[..]].concat())?;
+    control_plane_is_rolled_out(cluster)
 }
 
 /// Tries the ports of placement and the scheduler for sidecars and for Raft from a new pod.
@@ -95,11 +106,9 @@ async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
 
 async fn both_profiles_work(trial: &Trial) -> Result<()> {
     let cluster = &trial.cluster;
+    install_as_on_openshift(cluster)?;
     trial.apply(shared_secret("one")).await?;
     trial.apply_dapr("Component", "store", store_with_prefix_from_secret(trial)?).await?;
-    enforce(cluster, SYSTEM)?;
-    assign_ids(cluster)?;
-    control_plane_is_rolled_out(cluster)?;
     for pod in control_plane::pods(&trial.access).await? {
         let user = std::fs::metadata(pod.process.with_context(|| format!("{} has no process", pod.name))?)?.uid();
         ensure!(user == RANDOM_ID && pod.restarts == 0, "{} runs as {user}, after {} restarts", pod.name, pod.restarts);
@@ -112,6 +121,7 @@ async fn both_profiles_work(trial: &Trial) -> Result<()> {
     let namespaces = format!("{{{NAMESPACE},{TRIAL}}}");
     upgrade(cluster, &format!("global.hardened=true,dapr_operator.secretNamespaces={namespaces},{allowed}"))?;
     reaches(trial, "after", "50005 50006").await?;
+    deploy_applications(&trial.access, None).await?;
     ensure!(test_blocks(&trial.access).await?, "a building block failed with NetworkPolicies");
     enforce(cluster, TRIAL)?;
     serves(trial, "restricted").await.context("with hardened values")?;
