@@ -34,7 +34,7 @@ mod pace;
 pub mod placement;
 mod pods;
 mod quantiles;
-mod quiet;
+pub mod quiet;
 mod report;
 pub mod scheduler;
 pub mod sentry;

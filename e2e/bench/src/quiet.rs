@@ -17,9 +17,11 @@ const BUSY_PART: u64 = 10;
 
 /// CPU time of all cores since the start of the machine, in clock ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Ticks {
+pub struct Ticks {
     used: u64,
     unused: u64,
+    /// The part of `used` that the hypervisor gave to other machines.
+    stolen: u64,
 }
 
 /// Returns when the machine is idle, or after a few seconds.
@@ -38,7 +40,7 @@ pub async fn until_idle() -> Result<()> {
 }
 
 impl Ticks {
-    fn now() -> Result<Self> {
+    pub fn now() -> Result<Self> {
         let stat = fs::read_to_string(FILE).with_context(|| format!("read {FILE}"))?;
         Self::parse(&stat).with_context(|| format!("parse {FILE}"))
     }
@@ -48,7 +50,16 @@ impl Ticks {
         let times = stat.lines().next()?.strip_prefix("cpu ")?;
         let times: Vec<u64> = times.split_whitespace().take(8).map_while(|ticks| ticks.parse().ok()).collect();
         let unused = times.get(3)? + times.get(4)?;
-        Some(Self { used: times.iter().sum::<u64>() - unused, unused })
+        Some(Self { used: times.iter().sum::<u64>() - unused, unused, stolen: *times.get(7)? })
+    }
+
+    /// How busy the machine was, which may explain a missed bound.
+    pub fn describe_since(self, before: Self) -> String {
+        let [used, unused, stolen] =
+            [(self.used, before.used), (self.unused, before.unused), (self.stolen, before.stolen)]
+                .map(|(now, before)| now.saturating_sub(before));
+        let [idle, stolen] = [unused, stolen].map(|part| part * 100 / (used + unused).max(1));
+        format!("CPU time: {idle} % idle, {stolen} % taken by the hypervisor")
     }
 
     fn is_idle_since(self, before: Self) -> bool {
@@ -64,14 +75,21 @@ mod tests {
     #[test]
     fn the_first_line_has_the_times_of_all_cores() {
         let stat = "cpu  10 1 5 100 20 2 3 4 7 0\ncpu0 5 0 2 50 10 1 1 2 3 0\n";
-        assert_eq!(Ticks::parse(stat), Some(Ticks { used: 25, unused: 120 }));
+        assert_eq!(Ticks::parse(stat), Some(Ticks { used: 25, unused: 120, stolen: 4 }));
         assert!(Ticks::now().unwrap().unused > 0);
     }
 
     #[test]
+    fn stolen_time_is_a_share_of_all_time() {
+        let load =
+            Ticks { used: 190, unused: 30, stolen: 85 }.describe_since(Ticks { used: 10, unused: 10, stolen: 5 });
+        assert_eq!(load, "CPU time: 10 % idle, 40 % taken by the hypervisor");
+    }
+
+    #[test]
     fn a_machine_that_uses_more_than_a_tenth_of_its_time_is_not_idle() {
-        let before = Ticks { used: 100, unused: 1000 };
-        assert!(Ticks { used: 105, unused: 1045 }.is_idle_since(before));
-        assert!(!Ticks { used: 106, unused: 1044 }.is_idle_since(before));
+        let before = Ticks { used: 100, unused: 1000, stolen: 0 };
+        assert!(Ticks { used: 105, unused: 1045, ..before }.is_idle_since(before));
+        assert!(!Ticks { used: 106, unused: 1044, ..before }.is_idle_since(before));
     }
 }

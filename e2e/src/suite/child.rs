@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use bench::quiet::Ticks;
 use cluster::process::{Identity, find};
 use cluster::wait_until;
 use programs::progress::{say, step};
@@ -23,6 +24,7 @@ pub fn run(name: &str, command: &mut Command, record: &Record) -> Result<bool> {
     let (path, began) = (record.folder_of(name)?.join("test.log"), Instant::now());
     let log = File::create(&path).with_context(|| format!("create {}", path.display()))?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    let ticks = Ticks::now()?;
     let has_passed = step(&format!("running {name}"), || succeeds_within(HANGS, command))?;
     record.add(name, has_passed, began.elapsed())?;
     if has_passed {
@@ -31,6 +33,7 @@ pub fn run(name: &str, command: &mut Command, record: &Record) -> Result<bool> {
         let text = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
         let end: Vec<_> = text.lines().skip(text.lines().count().saturating_sub(SHOWN)).collect();
         say(format!("FAILED: {name}; {} ends with:\n    {}", path.display(), end.join("\n    ")));
+        say(Ticks::now()?.describe_since(ticks));
     }
     Ok(has_passed)
 }
