@@ -116,8 +116,7 @@ fn run(all: &[Test], options: &Options) -> Result<bool> {
     let record = Record::begin(&format!("{:?}", options.suite()).to_lowercase(), &cache)?;
     record.expect(all.iter().filter(|test| test.suite() == options.suite()).map(Test::name))?;
     // A build beside a test would break its bounds.
-    let is_released = selected.iter().any(|test| test.needs.is_released);
-    let programs = if is_released { ours::programs_in(ours::RELEASE) } else { ours::programs() }?;
+    let programs = ours::programs_in(&profile_for(&selected))?;
     program::prepare(selected.iter().flat_map(|test| test.needs.programs), &cache)?;
     if options.unit {
         unit::run_all(&record)?;
@@ -130,6 +129,15 @@ fn run(all: &[Test], options: &Options) -> Result<bool> {
     }
     let has_passed = record.end();
     ran.map(|()| has_passed)
+}
+
+/// The bounds of the long tests are for optimised services. Debug builds leave two cores no time to spare in a rollout.
+fn profile_for(tests: &[Test]) -> String {
+    match tests.iter().map(Test::suite).max() {
+        Some(Suite::Release) => ours::RELEASE.into(),
+        Some(Suite::Compat) => ours::profile_or(ours::OPTIMISED),
+        Some(Suite::Test) | None => ours::cluster_profile(),
+    }
 }
 
 struct Runner<'a> {

@@ -21,13 +21,21 @@ const PLUGIN: &str = "cli";
 /// The cargo profile of the programs that users install.
 pub const RELEASE: &str = "release";
 
+/// The same without link-time optimisation.
+pub const OPTIMISED: &str = "cluster";
+
 /// Cargo's profile for debug builds.
 pub const DEBUG: &str = "dev";
 
 /// The cargo profile of the services in a cluster: `DAPRCP_PROFILE`, or that of debug builds, whose libraries are
 /// already compiled for this program.
 pub fn cluster_profile() -> String {
-    std::env::var("DAPRCP_PROFILE").unwrap_or_else(|_| DEBUG.into())
+    profile_or(DEBUG)
+}
+
+/// The cargo profile that `DAPRCP_PROFILE` names, or else this one.
+pub fn profile_or(default: &str) -> String {
+    std::env::var("DAPRCP_PROFILE").unwrap_or_else(|_| default.into())
 }
 
 /// Returns the folder with the services and `kubectl-dapr` in the [`cluster_profile`]. The first call builds them.

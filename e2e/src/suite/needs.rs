@@ -27,7 +27,7 @@ pub struct Test {
 }
 
 /// Whether `make test`, `make test-compat` or `make release` runs a test.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Suite {
     Test,
     Compat,
