@@ -3,7 +3,7 @@
 
 use anyhow::Result;
 use bench::actors::scenarios::{Outcome, Scenario};
-use bench::actors::stage::RATE;
+use bench::actors::stage::Load;
 use bench::actors::{Measurement, RELEASES, measure};
 use cluster::Cluster;
 use e2e::traffic::bounds::Fault;
@@ -17,7 +17,7 @@ e2e::tests! {
 }
 
 async fn no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturbed() -> Result<()> {
-    let measured = measure(&Cluster::current()?, &RELEASES).await?;
+    let measured = measure(&Cluster::current()?, &RELEASES, Load::TEST).await?;
     for one in &measured {
         println!("{}", one.print());
     }
@@ -43,5 +43,5 @@ fn timeline(sidecar: &str, outcome: &Outcome) -> Timeline {
     let (began, ended) = (ms(outcome.window.begin), ms(outcome.window.end));
     let what = format!("{} with daprd {sidecar}", outcome.scenario.name());
     let events = vec![Event { fault, what, from: began, until: ended }];
-    Timeline { began, ended, rate: RATE, events, calls: [(ACTOR.into(), tally)].into(), series: Vec::new() }
+    Timeline { began, ended, rate: Load::TEST.rate, events, calls: [(ACTOR.into(), tally)].into(), series: Vec::new() }
 }

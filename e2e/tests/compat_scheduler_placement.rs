@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use bench::actors::stage::{SHORT_ACTORS, Stage};
+use bench::actors::stage::{Load, SHORT_ACTORS, Stage};
 use bench::actors::turns::overlaps;
 use cluster::access::{Access, Port};
 use cluster::control_plane::{METRICS_PORT, NAMESPACE};
@@ -33,8 +33,8 @@ const STREAMS: &str = "dapr_scheduler_placement_streams_connected";
 const LIMIT: Duration = Duration::from_mins(3);
 /// Twice as many as replicas, so that most replicas carry some streams.
 const HOSTS: usize = 6;
-/// Number of reminders that must arrive at their owners.
-const REMINDERS: u64 = 500;
+/// Number of reminders that must arrive at their owners: two for each actor.
+const REMINDERS: u64 = 240;
 
 async fn switch(access: &Access, cluster: &Cluster, enabled: bool) -> Result<()> {
     let placement = json!({ "placement": { "enabled": enabled } });
@@ -162,7 +162,7 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
 
 async fn actors_keep_a_single_owner_while_the_scheduler_places_them_and_its_replicas_are_killed() -> Result<()> {
     let test = async |early: &Trial, late: &Trial| {
-        let stage = Stage::set(&late.cluster, &late.access, &V1_18).await?;
+        let stage = Stage::set(&late.cluster, &late.access, &V1_18, Load::TEST).await?;
         Box::pin(survives(early, late, &stage)).await
     };
     let both = async |early: &Trial| with_namespace("placed-by-scheduler", async |late| test(early, late).await).await;

@@ -26,7 +26,7 @@ use programs::progress::say;
 use programs::upstream::{Release, V1_16, V1_17, V1_18};
 
 use self::scenarios::{Outcome, Scenario};
-use self::stage::Stage;
+use self::stage::{Load, Stage};
 
 pub const RELEASES: [&Release; 3] = [&V1_18, &V1_17, &V1_16];
 
@@ -81,7 +81,7 @@ pub fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     let mut all = Vec::new();
     for release in releases {
         // One at a time, so that the others do not slow it down.
-        let measured = runtime.block_on(measure(cluster, &[release]))?.remove(0);
+        let measured = runtime.block_on(measure(cluster, &[release], Load::BENCHMARK))?.remove(0);
         if let Some(folder) = &options.record {
             table::record(&measured, folder)?;
         }
@@ -92,12 +92,12 @@ pub fn run(cluster: &Cluster, options: &Options) -> Result<()> {
 }
 
 /// Runs all scenarios with the sidecars of these releases, which share the disturbances of placement. The cluster must have their images.
-pub async fn measure(cluster: &Cluster, releases: &[&'static Release]) -> Result<Vec<Measurement>> {
+pub async fn measure(cluster: &Cluster, releases: &[&'static Release], load: Load) -> Result<Vec<Measurement>> {
     let access = Access::to(cluster).await?;
     let placement = whose_placement(&access).await?;
     let versions: Vec<_> = releases.iter().map(|release| release.version).collect();
     say(format!("measuring actors with daprd {} under {placement} placement", versions.join(", ")));
-    let stages = try_join_all(releases.iter().map(|release| Stage::set(cluster, &access, release))).await?;
+    let stages = try_join_all(releases.iter().map(|release| Stage::set(cluster, &access, release, load))).await?;
     let mut all: Vec<_> =
         versions.iter().map(|sidecar| Measurement { placement, sidecar, outcomes: Vec::new() }).collect();
     let played = async {

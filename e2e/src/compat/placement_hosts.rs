@@ -84,7 +84,7 @@ impl PlacementHosts {
         .await
     }
 
-    /// Gives each actor a reminder every second.
+    /// Gives each actor a reminder that is due at once, and then every 10 s.
     pub async fn schedule_reminders(&self) -> Result<()> {
         let answer = self.access.ask(self.port(&self.pods[0]), "POST", "/reminders", None).await?;
         ensure!(answer.status == 200, "{}", answer.body);

@@ -27,11 +27,22 @@ const APP_PORT: u16 = 8080;
 const READY_LIMIT: Duration = Duration::from_mins(3);
 const GONE_LIMIT: Duration = Duration::from_mins(2);
 
-/// Calls per second from each caller to actors with short turns.
-pub const RATE: u32 = 15;
+/// The calls to actors with short turns.
+#[derive(Debug, Clone, Copy)]
+pub struct Load {
+    /// Calls per second from each caller.
+    pub rate: u32,
+    /// Short enough that calls that wait for each other end within the drain.
+    turn_ms: u32,
+}
+
+impl Load {
+    pub const BENCHMARK: Self = Self { rate: 15, turn_ms: 100 };
+    /// Keeps the actors as busy with fewer calls, so that two cores have time left for starting pods.
+    pub const TEST: Self = Self { rate: 5, turn_ms: 300 };
+}
+
 pub const SHORT_ACTORS: usize = 30;
-/// Short enough that calls that wait for each other end within the drain.
-pub const SHORT_TURN_MS: u32 = 100;
 /// Each of these actors has one caller, which calls it again and again.
 pub const LONG_ACTORS: usize = 10;
 /// Just shorter than the drain of 2 s.
@@ -42,6 +53,7 @@ pub struct Stage {
     access: Access,
     namespace: String,
     callers: Vec<String>,
+    load: Load,
 }
 
 /// The answer of a caller that is stopped.
@@ -52,9 +64,9 @@ struct Stopped {
 
 impl Stage {
     /// Creates the namespace with one host and the callers, and waits until all are ready.
-    pub async fn set(cluster: &Cluster, access: &Access, release: &Release) -> Result<Self> {
+    pub async fn set(cluster: &Cluster, access: &Access, release: &Release, load: Load) -> Result<Self> {
         let namespace = format!("actors-{}", release.version.replace('.', "-"));
-        let mut stage = Self { cluster: cluster.clone(), access: access.clone(), namespace, callers: Vec::new() };
+        let mut stage = Self { cluster: cluster.clone(), access: access.clone(), namespace, callers: Vec::new(), load };
         stage.remove().await?;
         stage.wait_until_removed().await?;
         let password = &cluster.credentials()?.valkey_password;
@@ -148,7 +160,7 @@ impl Stage {
         for (index, caller) in self.callers.iter().enumerate() {
             let long = (index..LONG_ACTORS).step_by(self.callers.len()).map(|n| format!("long-{n}"));
             let plan = json!({
-                "type": "Turns", "rate": RATE, "actors": SHORT_ACTORS, "turn_ms": SHORT_TURN_MS,
+                "type": "Turns", "rate": self.load.rate, "actors": SHORT_ACTORS, "turn_ms": self.load.turn_ms,
                 "first": index * SHORT_ACTORS / self.callers.len(),
                 "long": long.collect::<Vec<_>>(), "long_turn_ms": LONG_TURN_MS,
             });

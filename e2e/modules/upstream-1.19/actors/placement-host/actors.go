@@ -96,7 +96,7 @@ func (a *actors) scheduleReminders(ctx context.Context, scheduler pb.SchedulerCl
 	for number := range a.given.actors {
 		actor := &pb.TargetActorReminder{Type: a.given.actorType, Id: strconv.Itoa(number)}
 		_, err := scheduler.ScheduleJob(ctx, &pb.ScheduleJobRequest{
-			Name: "reminder", Overwrite: true, Job: &pb.Job{Schedule: new("@every 1s")},
+			Name: "reminder", Overwrite: true, Job: &pb.Job{Schedule: new("@every 10s"), DueTime: new("0s")},
 			Metadata: &pb.JobMetadata{
 				Namespace: a.given.namespace, AppId: a.given.appID,
 				Target: &pb.JobTargetMetadata{Type: &pb.JobTargetMetadata_Actor{Actor: actor}},

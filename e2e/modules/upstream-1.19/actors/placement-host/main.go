@@ -5,7 +5,7 @@
 // injected sidecar of a pod. It calls the actors 0 to ACTORS-1 of ACTOR_TYPE again and again. Those that it owns become
 // active, each with a timer. It forwards no call to another host.
 //
-// On the public port, GET /report returns a report, and POST /reminders gives each actor a reminder every second.
+// On the public port, GET /report returns a report, and POST /reminders gives each actor a recurring reminder.
 package main
 
 import (
