@@ -25,6 +25,23 @@ pub fn configure_dns(admin: &Admin) -> Result<()> {
     kubectl("rollout status deploy/coredns --timeout=5m").map(drop)
 }
 
+/// Puts one DNS server on the control-plane node and one on the second worker. A drain could otherwise leave both on
+/// the node that fails next.
+pub fn spread_dns(admin: &Admin) -> Result<()> {
+    let (required, name) = ("requiredDuringSchedulingIgnoredDuringExecution", "kubernetes.io/hostname");
+    let elsewhere =
+        json!({ "matchExpressions": [{ "key": name, "operator": "NotIn", "values": [nodes::WORKERS[0]] }] });
+    let apart = json!({ "topologyKey": name, "labelSelector": { "matchLabels": { "k8s-app": "kube-dns" } } });
+    let affinity = json!({
+        "nodeAffinity": { required: { "nodeSelectorTerms": [elsewhere] } },
+        "podAntiAffinity": { required: [apart] },
+    });
+    let strategy = json!({ "type": "Recreate", "rollingUpdate": null });
+    let patch = json!({ "spec": { "strategy": strategy, "template": { "spec": { "affinity": affinity } } } });
+    let line = "patch --namespace=kube-system deploy/coredns --type=merge --patch";
+    output(admin.kubectl().args(line.split(' ')).arg(patch.to_string())).map(drop)
+}
+
 /// Gives kube-proxy the CPU request that it has in managed clusters.
 ///
 /// When a Service gets its first pod, kube-proxy removes the rule that refuses connections before it adds the one that

@@ -25,6 +25,8 @@ pub const NAME: &str = "dapr-e2e";
 const ASSEMBLED_IMAGE: &str = "localhost/dapr-e2e/node:assembled";
 /// Contains [`AUDIT_LOG`].
 const AUDIT_FOLDER: &str = "/var/log/kubernetes";
+/// In the control-plane node.
+const POD_PATCHES: &str = "/kind/pod-patches";
 const AUDIT_POLICY: &str = "/etc/kubernetes/audit-policy.yaml";
 
 /// The addresses of pods and Services.
@@ -87,7 +89,8 @@ pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &Stat
         );
     }
     let image = step("loading the image of the nodes", || load(engine, &sources.image))?;
-    let config = state.write("kind.json", config(engine.provider, &sources.image, family).to_string())?;
+    let patches = write_pod_patches(state)?;
+    let config = state.write("kind.json", config(engine.provider, &sources.image, family, &patches).to_string())?;
     let kubeconfig = state.path("admin.kubeconfig");
     let mut kind = command(engine, &sources.kind);
     kind.args(["create", "cluster", "--retain", "--image", &image, "--config"]).arg(config);
@@ -117,7 +120,22 @@ fn load(engine: &Engine, image: &NodeImage) -> Result<String> {
     }
 }
 
-fn config(provider: Provider, image: &NodeImage, family: IpFamily) -> Value {
+/// Gives the pods of Kubernetes itself a fifth of kubeadm's CPU requests, and returns the folder with these patches.
+///
+/// In other clusters they have machines of their own. Here they would stall the other pods of their node in a rollout.
+fn write_pod_patches(state: &State) -> Result<PathBuf> {
+    let folder = state.folder("pod-patches")?;
+    for (name, cpu) in
+        [("kube-apiserver", "50m"), ("kube-controller-manager", "40m"), ("kube-scheduler", "20m"), ("etcd", "20m")]
+    {
+        let patch =
+            json!({ "spec": { "containers": [{ "name": name, "resources": { "requests": { "cpu": cpu } } }] } });
+        std::fs::write(folder.join(format!("{name}.json")), patch.to_string())?;
+    }
+    Ok(folder)
+}
+
+fn config(provider: Provider, image: &NodeImage, family: IpFamily, patches: &Path) -> Value {
     // The search domains of this machine do not concern pods.
     let mut networking = json!({ "ipFamily": family, "dnsSearch": [], "apiServerAddress": "127.0.0.1" });
     if provider == Provider::Podman {
@@ -135,11 +153,12 @@ fn config(provider: Provider, image: &NodeImage, family: IpFamily) -> Value {
     }
     let policy = e2e_folder().join("kind/audit-policy.yaml");
     let policy = json!({ "hostPath": policy, "containerPath": AUDIT_POLICY, "readOnly": true });
+    let patches = json!({ "hostPath": patches, "containerPath": POD_PATCHES, "readOnly": true });
     json!({
         "apiVersion": "kind.x-k8s.io/v1alpha4",
         "kind": "Cluster",
         "networking": networking,
-        "nodes": [{ "role": "control-plane", "extraMounts": [policy] }, { "role": "worker" }, { "role": "worker" }],
+        "nodes": [{ "role": "control-plane", "extraMounts": [policy, patches] }, { "role": "worker" }, { "role": "worker" }],
         "containerdConfigPatches": containerd,
         "kubeadmConfigPatches": kubeadm_patches(image).map(|patch| patch.to_string()),
     })
@@ -165,7 +184,8 @@ fn kubeadm_patches(image: &NodeImage) -> [Value; 2] {
         },
     });
     // All nodes run pods, so that each of three replicas has its own.
-    [cluster, json!({ "kind": "InitConfiguration", "nodeRegistration": { "taints": [] } })]
+    let node = json!({ "taints": [] });
+    [cluster, json!({ "kind": "InitConfiguration", "nodeRegistration": node, "patches": { "directory": POD_PATCHES } })]
 }
 
 /// Removes the nodes with their volumes, their network and the assembled image, as far as they exist.

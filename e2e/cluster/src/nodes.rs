@@ -100,13 +100,13 @@ impl Nodes {
     /// of a core on a busy machine with two, and stand still for seconds whenever pods start.
     pub fn share_processors(&self) -> Result<()> {
         self.favour_control_plane();
-        // As on a real node with four cores, its pods weigh four times as much as the container runtime.
-        self.run(CONTROL_PLANE, &["systemctl", "set-property", "kubelet.slice", "CPUWeight=400"]).map(drop)
+        // As on a real node with four cores, pods weigh four times as much as the container runtime.
+        self.run_on_all(&["systemctl", "set-property", "kubelet.slice", "CPUWeight=400"])
     }
 
     /// That node also has the API server, the backends and the applications that measure.
     fn favour_control_plane(&self) {
-        if let Err(error) = self.engine.run(&["update", "--cpu-shares=4096", CONTROL_PLANE]) {
+        if let Err(error) = self.engine.run(&["update", "--cpu-shares=2048", CONTROL_PLANE]) {
             say(format!("the nodes keep equal shares of the processors: {error:#}"));
         }
     }

@@ -179,6 +179,7 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
     let nodes = Nodes { engine: engine.clone() };
     nodes.share_processors()?;
     addons::configure_proxy(&admin)?;
+    addons::spread_dns(&admin)?;
     addons::replace_storage(&admin, &nodes)?;
     step("waiting for the nodes and DNS", || addons::configure_dns(&admin))?;
     let (kubectl, helm) = (parts.kubectl.clone(), parts.helm.clone());
