@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
-use crate::ONE_CLUSTER;
+use crate::support::cluster::ONE_CLUSTER;
 use crate::support::process::Process;
 use crate::support::{self, Stream, says};
 

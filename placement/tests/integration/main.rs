@@ -5,7 +5,6 @@ mod blocked_types;
 mod dissemination;
 mod drain_116;
 mod failover;
-mod greedy_namespaces;
 mod hostile_neighbours;
 mod metric_names;
 mod metrics_and_health;
@@ -16,8 +15,3 @@ mod replicas;
 mod streams;
 mod support;
 mod timeouts;
-
-use tokio::sync::Mutex;
-
-/// Several clusters at once would delay each other's heartbeats, and followers campaign after 1.5 s of silence.
-static ONE_CLUSTER: Mutex<()> = Mutex::const_new(());

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::ONE_CLUSTER;
+use crate::support::cluster::ONE_CLUSTER;
 use crate::support::process::{Process, free_address};
 use crate::support::{Stream, hosts_of, says};
 

@@ -7,13 +7,15 @@ use proto::placement::v1::Host;
 use testkit::{free_port, wait_until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::MutexGuard;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::{DEADLINE, Server, Stream};
-use crate::ONE_CLUSTER;
 
 /// A replica that starts late joins within a second. The rest is for a busy machine.
 const JOIN_DEADLINE: Duration = Duration::from_secs(15);
+
+/// Several clusters at once would delay each other's heartbeats, and followers campaign after 1.5 s of silence.
+pub static ONE_CLUSTER: Mutex<()> = Mutex::const_new(());
 
 /// Ports are used again at once. Different names let the logs tell the clusters apart.
 static CLUSTERS: AtomicU64 = AtomicU64::new(0);

@@ -1,5 +1,10 @@
 //! A namespace that asks for too much, or changes all the time, does not delay others. Uses three replicas with logs on
-//! disk, and real gRPC.
+//! disk, and real gRPC. A program of its own, because the replicas share two threads with the flood, and would miss
+//! their heartbeats beside other tests.
+
+#[path = "integration/support/mod.rs"]
+#[expect(dead_code, reason = "the other program uses the rest")]
+mod support;
 
 use std::time::Duration;
 
