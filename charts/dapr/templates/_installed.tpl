@@ -68,6 +68,15 @@ old pods.
 {{- end -}}
 
 {{/*
+The scheduler's default CPU request, from the result of `dapr.lookUp`. One that runs with the 25m of earlier releases
+keeps them, because the node with its volume may have no room for more.
+*/}}
+{{- define "dapr.schedulerCpu" -}}
+{{- $containers := dig "dapr-scheduler-server" "spec" "template" "spec" "containers" (list dict) .sets -}}
+{{- if eq (toString (dig "resources" "requests" "cpu" "" (first $containers))) "25m" }}25m{{ else }}100m{{ end -}}
+{{- end -}}
+
+{{/*
 Volume claim templates of a StatefulSet. They are immutable, so an upgrade renders those of the installed
 one (none if it has none), whatever the values say.
 dict "scope" . "set" name "claim" name "wanted" bool "size" "16Gi" "class" storageClassName

@@ -102,7 +102,7 @@ fn the_scheduler_announces_the_address_of_its_pod() {
 #[test]
 fn services_that_others_wait_for_request_enough_cpu() {
     let objects = render(&[]);
-    for name in ["dapr-placement-server", "dapr-sentry", "dapr-sidecar-injector"] {
+    for name in ["dapr-placement-server", "dapr-scheduler-server", "dapr-sentry", "dapr-sidecar-injector"] {
         assert_eq!(container(&objects, name)["resources"]["requests"]["cpu"], "100m", "{name}");
     }
 }

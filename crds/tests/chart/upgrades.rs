@@ -334,3 +334,13 @@ fn an_upgrade_with_the_same_values_changes_nothing() {
     let installed = render(&values);
     assert_eq!(Cluster::with(installed.values()).render(&values), installed);
 }
+
+#[test]
+fn an_installed_scheduler_requests_more_cpu_only_when_asked() {
+    let cluster = Cluster::with(render(&["--set", "dapr_scheduler.resources.requests.cpu=25m"]).values());
+    let cpu = |flags: &[&str]| {
+        container(&cluster.render(flags), "dapr-scheduler-server")["resources"]["requests"]["cpu"].clone()
+    };
+    assert_eq!(cpu(&[]), "25m");
+    assert_eq!(cpu(&["--set", "dapr_scheduler.resources.requests.cpu=200m"]), "200m");
+}

@@ -55,7 +55,7 @@ spec:
         imagePullPolicy: {{ .Values.global.imagePullPolicy }}
         {{- include "dapr.probes" (dict "scope" . "port" 8080 "member" true) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.securityContext.runAsNonRoot)) | nindent 8 }}
-        {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "25m" "memory" "64Mi") | nindent 8 }}
+        {{- include "dapr.resources" (dict "own" .Values.resources "cpu" (include "dapr.schedulerCpu" .Installed) "memory" "64Mi") | nindent 8 }}
         volumeMounts:
         - name: dapr-scheduler-data-dir
           mountPath: {{ $dataDir }}/
