@@ -38,7 +38,7 @@ pub struct Image {
     /// Arguments that always follow the entrypoint.
     arguments: Vec<String>,
     /// A `.tar` file with a root file system below the files.
-    base: Option<PathBuf>,
+    pub base: Option<PathBuf>,
     architecture: Architecture,
 }
 

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::Path;
 
 use anyhow::{Context, Result};
+use programs::images::Image;
 
 use crate::nodes::Nodes;
 use crate::registry::Loadable;
@@ -27,12 +30,34 @@ pub fn load(image: &Loadable, to: &[&str], nodes: &Nodes, state: &State) -> Resu
             record(state, reference, &archive.display().to_string(), || nodes.import(to, archive))
         }
         Loadable::Assembled(image) => {
-            let archive = state.path("images").join(format!("{}.tar", rand::random::<u64>()));
-            let before = record(state, &image.reference, &image.write(&archive)?, || nodes.import(to, &archive));
-            std::fs::remove_file(&archive).with_context(|| format!("remove {}", archive.display()))?;
-            before
+            let scratch = tempfile::tempdir_in(state.folder("images")?)?;
+            let archive = scratch.path().join("image.tar");
+            record(state, &image.reference, &digest_of(image, &archive, state)?, || {
+                if !archive.exists() {
+                    image.write(&archive)?;
+                }
+                nodes.import(to, &archive)
+            })
         }
     }
+}
+
+/// Writes the archive only if the files of the image have changed, because that takes seconds before each test.
+fn digest_of(image: &Image, archive: &Path, state: &State) -> Result<String> {
+    let mut sources = DefaultHasher::new();
+    format!("{image:?}").hash(&mut sources);
+    for file in image.files.values().chain(&image.base) {
+        let metadata = file.metadata().with_context(|| format!("read {}", file.display()))?;
+        (metadata.len(), metadata.modified()?).hash(&mut sources);
+    }
+    let known = format!("images/{}.json", sources.finish());
+    if let Ok(Some(digest)) = state.load(&known) {
+        return Ok(digest);
+    }
+    let digest = image.write(archive)?;
+    // Fails if another test saves the same at this moment.
+    drop(state.save(&known, &digest));
+    Ok(digest)
 }
 
 /// Calls `import`, unless the nodes have this version of the image.
@@ -55,6 +80,21 @@ fn record(state: &State, reference: &str, version: &str, import: impl FnOnce() -
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_image_is_written_again_only_after_a_change_of_its_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let (state, base) = (State::at(folder.path().into()), folder.path().join("base"));
+        let digest = |name: &str| {
+            let (image, archive) = (Image::on_base("localhost/x:1", &base, "/x"), state.path(name));
+            (digest_of(&image, &archive, &state).unwrap(), archive.exists())
+        };
+        std::fs::write(&base, "one").unwrap();
+        let (first, _) = digest("first.tar");
+        assert_eq!(digest("second.tar"), (first.clone(), false));
+        std::fs::write(&base, "other").unwrap();
+        assert_ne!(digest("third.tar").0, first);
+    }
 
     #[test]
     fn only_a_new_or_changed_image_is_imported() {
