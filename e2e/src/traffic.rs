@@ -51,7 +51,7 @@ impl Traffic {
         tokio::try_join!(caller.works(), try_join_all(apps.iter().map(JobApp::begin)))
             .context("before the first fault")?;
         caller.start(RATE).await?;
-        let new_jobs = apps.last().context("no application gets jobs")?.keep_scheduling();
+        let new_jobs = apps.last().context("no application gets jobs")?.keep_scheduling().await?;
         Ok(Self { caller, apps, new_jobs, began: now(), events: Vec::new() })
     }
 

@@ -100,6 +100,7 @@ impl<'a> Outage<'a> {
         let app = App::new(APP)
             .replicas(SIDECARS)
             .annotated("dapr.io/sidecar-image", IMAGE)
+            .annotated("dapr.io/sidecar-cpu-request", "1m")
             .annotated("dapr.io/volume-mounts", "gate:/gate")
             // The sidecars answer no probe before the outage.
             .annotated("dapr.io/sidecar-liveness-probe-delay-seconds", "900");

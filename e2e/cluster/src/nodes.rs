@@ -19,6 +19,9 @@ pub const ALL: [&str; 3] = [CONTROL_PLANE, WORKERS[0], WORKERS[1]];
 /// File on the control-plane node with the requests of Dapr's control plane to the API server.
 pub const AUDIT_LOG: &str = "/var/log/kubernetes/audit.log";
 
+/// The weight of Podman's containers and its default, in both versions of control groups.
+const PODMAN_WEIGHTS: [(&str, u32); 2] =
+    [("/sys/fs/cgroup/cpu/libpod_parent/cpu.shares", 1024), ("/sys/fs/cgroup/libpod_parent/cpu.weight", 100)];
 /// kind's default.
 const POD_RANGE: &str = "10.244.0.0/16";
 /// Also in a cluster for IPv4, the kubelet may reach the API server by IPv6.
@@ -102,6 +105,18 @@ impl Nodes {
         self.favour_control_plane();
         // As on a real node with four cores, pods weigh four times as much as the container runtime.
         self.run_on_all(&["systemctl", "set-property", "kubelet.slice", "CPUWeight=400"])
+    }
+
+    /// Sets whether the nodes weigh more than the other programs of this machine. Helm alone would take one of two cores
+    /// from them. Does nothing with other engines than our own Podman, whose nodes have no control group in common.
+    pub fn favour_over_machine(&self, is_favoured: bool) -> Result<()> {
+        let factor = if is_favoured { 4 } else { 1 };
+        for (file, usual) in PODMAN_WEIGHTS {
+            if self.engine.provider == Provider::Podman && Path::new(file).exists() {
+                std::fs::write(file, (factor * usual).to_string()).with_context(|| format!("write {file}"))?;
+            }
+        }
+        Ok(())
     }
 
     /// That node also has the API server, the backends and the applications that measure.

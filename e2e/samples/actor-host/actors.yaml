@@ -35,7 +35,7 @@ spec:
         dapr.io/app-id: "actor-host"
         dapr.io/app-port: "8080"
         dapr.io/log-level: "info"
-        dapr.io/sidecar-cpu-request: "10m"
+        dapr.io/sidecar-cpu-request: "40m"
         dapr.io/sidecar-cpu-limit: "1"
         dapr.io/sidecar-memory-request: "32Mi"
         dapr.io/sidecar-memory-limit: "256Mi"
@@ -61,7 +61,7 @@ spec:
             httpGet: { path: /healthz, port: 8080 }
             periodSeconds: 2
           resources:
-            requests: { cpu: 10m, memory: 16Mi }
+            requests: { cpu: 20m, memory: 16Mi }
             limits: { memory: 96Mi }
           securityContext:
             allowPrivilegeEscalation: false
@@ -86,7 +86,7 @@ spec:
         dapr.io/app-id: "actor-caller"
         dapr.io/app-port: "8080"
         dapr.io/log-level: "info"
-        dapr.io/sidecar-cpu-request: "10m"
+        dapr.io/sidecar-cpu-request: "40m"
         dapr.io/sidecar-cpu-limit: "1"
         dapr.io/sidecar-memory-request: "32Mi"
         dapr.io/sidecar-memory-limit: "256Mi"
@@ -108,7 +108,7 @@ spec:
             httpGet: { path: /healthz, port: 8080 }
             periodSeconds: 2
           resources:
-            requests: { cpu: 10m, memory: 16Mi }
+            requests: { cpu: 20m, memory: 16Mi }
             limits: { memory: 128Mi }
           securityContext:
             allowPrivilegeEscalation: false

@@ -18,7 +18,7 @@ spec:
         dapr.io/app-id: "order-processor"
         dapr.io/app-port: "8080"
         dapr.io/log-level: "info"
-        dapr.io/sidecar-cpu-request: "20m"
+        dapr.io/sidecar-cpu-request: "70m"
         dapr.io/sidecar-memory-request: "64Mi"
         dapr.io/sidecar-memory-limit: "256Mi"
     spec:
@@ -46,7 +46,7 @@ spec:
             httpGet: { path: /healthz, port: 8080 }
             periodSeconds: 2
           resources:
-            requests: { cpu: 10m, memory: 24Mi }
+            requests: { cpu: 20m, memory: 24Mi }
             limits: { memory: 96Mi }
           securityContext:
             allowPrivilegeEscalation: false
@@ -72,7 +72,7 @@ spec:
         dapr.io/app-id: "payment-service"
         dapr.io/app-port: "8080"
         dapr.io/log-level: "info"
-        dapr.io/sidecar-cpu-request: "20m"
+        dapr.io/sidecar-cpu-request: "70m"
         dapr.io/sidecar-memory-request: "64Mi"
         dapr.io/sidecar-memory-limit: "256Mi"
     spec:
@@ -91,7 +91,7 @@ spec:
             httpGet: { path: /healthz, port: 8080 }
             periodSeconds: 2
           resources:
-            requests: { cpu: 10m, memory: 24Mi }
+            requests: { cpu: 20m, memory: 24Mi }
             limits: { memory: 96Mi }
           securityContext:
             allowPrivilegeEscalation: false

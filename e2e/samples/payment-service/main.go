@@ -48,6 +48,7 @@ func main() {
 
 	seen := arrivals.New()
 	arrivalRoutes(mux, os.Getenv("ACTOR_TYPE"), seen)
+	newJobRoutes(mux)
 
 	ctx, stop := web.SignalContext()
 	defer stop()

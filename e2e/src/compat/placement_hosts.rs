@@ -54,7 +54,7 @@ impl PlacementHosts {
     /// Builds and starts the hosts, and waits until their pods are ready.
     pub async fn start(trial: &Trial, replicas: usize) -> Result<Self> {
         trial.cluster.load_image(&placement_host_image(&Cache::of_user()?)?)?;
-        let app = App::new(APP).replicas(replicas).annotated("dapr.io/sidecar-image", PLACEMENT_HOST_IMAGE);
+        let app = App::new(APP).measuring().replicas(replicas).annotated("dapr.io/sidecar-image", PLACEMENT_HOST_IMAGE);
         let sidecars = trial.deploy(&app.annotated("dapr.io/env", &format!("ACTORS={ACTORS}"))).await?;
         let pods = sidecars.into_iter().map(|sidecar| sidecar.pod).collect();
         Ok(Self { access: trial.access.clone(), namespace: trial.namespace, pods })

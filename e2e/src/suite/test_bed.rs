@@ -44,6 +44,7 @@ impl<'a> TestBed<'a> {
         // Until the tests have passed, because the run may be interrupted.
         reset::demand(cluster.state(), true)?;
         evidence::keep_logs_from_now(&cluster)?;
+        cluster.nodes()?.favour_over_machine(needs.is_timed)?;
         for program in tests.iter().flat_map(|test| test.needs.programs).collect::<BTreeSet<_>>() {
             program.add_to(&cluster)?;
         }
@@ -59,6 +60,9 @@ impl<'a> TestBed<'a> {
     }
 
     pub fn was_used(&self, needs: &Needs, has_passed: bool) -> Result<()> {
+        if let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.mode() == Mode::Kind) {
+            cluster.nodes()?.favour_over_machine(false)?;
+        }
         reset::demand(self.lock.state(), needs.spoils || !has_passed && needs.bed != Bed::Namespace)
     }
 

@@ -1,15 +1,12 @@
 //! An application that needs the scheduler all the time, and records what arrives.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
 use cluster::{nodes, wait_for};
 use programs::upstream::Release;
 use serde_json::{Value, json};
-use tokio::sync::oneshot;
-use tokio::task::JoinSet;
-use tokio::time::interval;
 
 use super::RATE;
 use super::calls::RECOVERY_LIMIT;
@@ -34,12 +31,9 @@ pub struct JobApp {
     gets: &'static [Recurring],
 }
 
-/// Jobs that are being scheduled one after the other.
+/// Jobs that an application schedules one after the other. See `e2e/samples/payment-service/newjobs.go`.
 pub struct NewJobs {
     app: JobApp,
-    stop: oneshot::Sender<()>,
-    /// One task, which returns each name with its request.
-    scheduling: JoinSet<Vec<(String, Call)>>,
 }
 
 /// The name of the job or reminder, or the id of the workflow.
@@ -54,8 +48,7 @@ fn names(prefix: &str) -> impl Iterator<Item = String> {
 impl JobApp {
     pub fn app(id: &str) -> App {
         let app = App::new(id).running("payment-service").on_node(nodes::CONTROL_PLANE);
-        // With the usual request, it would measure its own wait for a processor.
-        app.annotated("dapr.io/app-port", "8080").annotated("dapr.io/sidecar-cpu-request", "50m")
+        app.measuring().annotated("dapr.io/app-port", "8080")
     }
 
     /// Starts the application `jobs` with the chart's sidecar, and waits until its recurring job arrives.
@@ -129,8 +122,12 @@ impl JobApp {
         Ok(())
     }
 
+    fn port(&self) -> Port<'_> {
+        Port { namespace: self.namespace, pod: &self.sidecar.pod, number: 8080 }
+    }
+
     async fn arrivals(&self) -> Result<Arrivals> {
-        arrivals_at(&self.access, Port { namespace: self.namespace, pod: &self.sidecar.pod, number: 8080 }).await
+        arrivals_at(&self.access, self.port()).await
     }
 
     pub(super) async fn series(&self) -> Result<Vec<Series>> {
@@ -170,26 +167,10 @@ impl JobApp {
         .await
     }
 
-    /// No request waits for the one before, because one that hangs would hide the failures of later ones.
-    pub(super) fn keep_scheduling(&self) -> NewJobs {
-        let ((stop, mut stopped), mut scheduling, app) = (oneshot::channel(), JoinSet::new(), self.clone());
-        scheduling.spawn(async move {
-            let (mut due, mut requests) = (interval(Duration::from_secs(1) / RATE), JoinSet::new());
-            loop {
-                tokio::select! {
-                    _ = &mut stopped => return requests.join_all().await,
-                    _ = due.tick() => requests.spawn(app.clone().schedule_one(requests.len())),
-                };
-            }
-        });
-        NewJobs { app: self.clone(), stop, scheduling }
-    }
-
-    async fn schedule_one(self, number: usize) -> (String, Call) {
-        let (at, job) = (now(), json!({ "dueTime": format!("{DUE_MS}ms"), "data": "once" }));
-        let name = format!("once-{at}-{number}");
-        let answer = self.ask("POST", &format!("/v1.0-alpha1/jobs/{name}"), Some(&job)).await;
-        (name, Call { at, took: now() - at, error: answer.err().map(|error| format!("{error:#}")) })
+    pub(super) async fn keep_scheduling(&self) -> Result<NewJobs> {
+        let plan = json!({ "rate": RATE, "dueTime": format!("{DUE_MS}ms") });
+        self.access.ask_json(self.port(), "POST", "/new-jobs/start", Some(&plan)).await?;
+        Ok(NewJobs { app: self.clone() })
     }
 }
 
@@ -197,8 +178,8 @@ impl NewJobs {
     /// Returns the requests and the deliveries. Fails if an acknowledged job does not arrive, unless the scheduler may
     /// forget it.
     pub(super) async fn stop(self, may_forget: bool) -> Result<[(String, Tally); 2]> {
-        drop(self.stop);
-        let requests = self.scheduling.join_all().await.concat();
+        let requests = self.app.access.ask_json(self.app.port(), "POST", "/new-jobs/stop", None).await?;
+        let requests: BTreeMap<String, Call> = serde_json::from_value(requests)?;
         let acknowledged = requests.iter().filter(|(_, call)| call.error.is_none() && !may_forget);
         let names: Vec<_> = acknowledged.clone().map(|(name, _)| name.clone()).collect();
         let arrivals = self.app.gets_jobs(&names).await?;
@@ -207,7 +188,7 @@ impl NewJobs {
             Call { at: due, took: arrivals[name][0] - due, error: None }
         });
         let tally = |troubled| Tally { calls: requests.len() as u64, troubled, ..Tally::default() };
-        let calls = requests.iter().map(|(_, call)| call.clone());
+        let calls = requests.values().cloned();
         Ok([(NEW_JOB.into(), tally(calls.collect())), (DUE_JOB.into(), tally(deliveries.collect()))])
     }
 }

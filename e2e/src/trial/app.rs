@@ -12,6 +12,8 @@ pub struct App {
     pub id: String,
     pub replicas: usize,
     program: String,
+    /// The request of the program.
+    cpu: &'static str,
     annotations: BTreeMap<String, String>,
     /// Environment variables of the program.
     env: BTreeMap<String, String>,
@@ -27,18 +29,24 @@ impl App {
             ("dapr.io/app-id", id),
             // Tests call the sidecar's API from outside of the pod.
             ("dapr.io/sidecar-listen-addresses", "0.0.0.0"),
-            ("dapr.io/sidecar-cpu-request", "1m"),
+            ("dapr.io/sidecar-cpu-request", "10m"),
             ("dapr.io/sidecar-memory-request", "16Mi"),
         ];
         let annotations = annotations.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let (env, node) = (BTreeMap::new(), BTreeMap::new());
-        Self { id: id.to_owned(), replicas: 1, program: "order-service".to_owned(), annotations, env, node }
+        Self { id: id.to_owned(), replicas: 1, program: "order-service".to_owned(), cpu: "1m", annotations, env, node }
     }
 
     /// Sets the name of the sidecar's Configuration.
     #[must_use]
     pub fn configured(self, configuration: &str) -> Self {
         self.annotated("dapr.io/config", configuration)
+    }
+
+    /// Requests as much CPU as the samples. With less, it would measure its own wait for a processor.
+    #[must_use]
+    pub fn measuring(self) -> Self {
+        Self { cpu: "20m", ..self }.annotated("dapr.io/sidecar-cpu-request", "70m")
     }
 
     /// Sets an annotation of the pods.
@@ -81,7 +89,7 @@ impl App {
         let container = json!({
             "name": "app", "image": format!("localhost/fuse/{}:latest", self.program),
             "imagePullPolicy": "IfNotPresent", "env": env,
-            "resources": { "requests": { "cpu": "1m", "memory": "8Mi" } },
+            "resources": { "requests": { "cpu": self.cpu, "memory": "8Mi" } },
         });
         json!({
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": self.id },
