@@ -114,6 +114,7 @@ async fn both_profiles_work(trial: &Trial) -> Result<()> {
         ensure!(user == RANDOM_ID && pod.restarts == 0, "{} runs as {user}, after {} restarts", pod.name, pod.restarts);
     }
     serves(trial, "default").await.context("with default values")?;
+    deploy_applications(&trial.access, None).await?;
     reaches(trial, "before", "50005 8201 50006 2380").await?;
 
     // Namespaces of other tests may still exist.
@@ -121,7 +122,6 @@ async fn both_profiles_work(trial: &Trial) -> Result<()> {
     let namespaces = format!("{{{NAMESPACE},{TRIAL}}}");
     upgrade(cluster, &format!("global.hardened=true,dapr_operator.secretNamespaces={namespaces},{allowed}"))?;
     reaches(trial, "after", "50005 50006").await?;
-    deploy_applications(&trial.access, None).await?;
     ensure!(test_blocks(&trial.access).await?, "a building block failed with NetworkPolicies");
     enforce(cluster, TRIAL)?;
     serves(trial, "restricted").await.context("with hardened values")?;

@@ -33,8 +33,8 @@ const STREAMS: &str = "dapr_scheduler_placement_streams_connected";
 const LIMIT: Duration = Duration::from_mins(3);
 /// Twice as many as replicas, so that most replicas carry some streams.
 const HOSTS: usize = 6;
-/// Number of reminders that must arrive at their owners: two for each actor.
-const REMINDERS: u64 = 240;
+/// Number of reminders that must arrive at their owners.
+const REMINDERS: u64 = 500;
 
 async fn switch(access: &Access, cluster: &Cluster, enabled: bool) -> Result<()> {
     let placement = json!({ "placement": { "enabled": enabled } });
