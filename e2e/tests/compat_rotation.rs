@@ -336,6 +336,8 @@ impl Rotation {
             Ok((bundle::published(&self.access).await? == bundle.anchors).then_some(()))
         })
         .await?;
+        // A node updates the ConfigMap of a changed pod at once. The announcement has waited for the usual minute.
+        self.kubectl(&format!("annotate pods --all -n {} e2e.dapr.io/root=retired", control_plane::NAMESPACE))?;
         self.injected(&bundle.anchors).await?;
         let newcomers = generation("done");
         deploy(&self.access, &newcomers).await?;

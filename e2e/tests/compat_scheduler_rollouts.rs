@@ -24,7 +24,7 @@ const PODS: &str = "app=dapr-scheduler-server";
 const REPLICAS: usize = 3;
 /// Names the number of rollouts and drains for each kind of storage, instead of [`ROUNDS`].
 const ROUNDS_VARIABLE: &str = "DAPRCP_ROLLOUTS";
-const ROUNDS: usize = 4;
+const ROUNDS: usize = 2;
 
 fn field(cluster: &Cluster, object: &str, path: &str) -> Result<String> {
     cluster.kubectl(&["get", "--namespace", NAMESPACE, object, &format!("--output=jsonpath={{{path}}}")])

@@ -246,7 +246,7 @@ impl Installed {
             traffic.end().await?;
         }
         ensure!(test_blocks(&trial.access).await?, "a building block failed after the last change");
-        Ok(())
+        compat::restart_applications(&trial.access, &trial.cluster).await
     }
 
     /// With upstream's scheduler in place of placement, only the placement client of 1.19 has actors.
@@ -267,9 +267,6 @@ impl Installed {
 
     async fn changes_under_load(self, trial: &Trial, change: Change, values: &Path, jobs: &[JobApp]) -> Result<()> {
         let access = &trial.access;
-        if change == Change::Values {
-            compat::restart_applications(access, &trial.cluster).await?;
-        }
         let (load, sidecars) = (Caller::of(access.clone()).await?, sidecars(trial).await?);
         let (bundle, before) = (Bundle::read(access).await?, disturbances(&sidecars).await?);
         let mut traffic = Traffic::begin(trial, jobs.to_vec()).await?;
@@ -405,7 +402,7 @@ async fn replace(installed: Installed, changes: &[Change]) -> Result<()> {
 
 async fn upstreams_1_19_with_placement_in_its_scheduler_is_replaced_and_comes_back() -> Result<()> {
     let installed = Installed { scheduler_places: true, ..Installed::upstreams(ControlPlane::Upstream, false) };
-    replace(installed, Change::AND_BACK).await
+    replace(installed, Change::ALL).await
 }
 
 async fn the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_back() -> Result<()> {
@@ -419,7 +416,7 @@ async fn the_former_release_with_ha_is_replaced_under_load() -> Result<()> {
 }
 
 async fn upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::upstreams(ControlPlane::Upstream, true), Change::ALL).await
+    replace(Installed::upstreams(ControlPlane::Upstream, true), Change::AND_BACK).await
 }
 
 async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {

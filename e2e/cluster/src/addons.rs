@@ -25,6 +25,11 @@ pub fn configure_dns(admin: &Admin) -> Result<()> {
     kubectl("rollout status deploy/coredns --timeout=5m").map(drop)
 }
 
+/// Empties the caches of CoreDNS, which reloads at this signal. `pkill` ends with 1 on a node without it.
+pub fn flush_dns(nodes: &Nodes) -> Result<()> {
+    nodes.run_on_all(&["sh", "-c", "pkill -USR1 --exact coredns || [ $? = 1 ]"])
+}
+
 /// Puts one DNS server on the control-plane node and one on the second worker. A drain could otherwise leave both on
 /// the node that fails next.
 pub fn spread_dns(admin: &Admin) -> Result<()> {

@@ -52,6 +52,8 @@ pub struct Admin {
 
 /// Variable for the discovery cache of kubectl and Helm, which is under the home folder by default.
 pub const CACHE_VARIABLE: &str = "KUBECACHEDIR";
+/// Saves Helm and `kubectl` about a quarter of their CPU time.
+pub const LESS_GC: (&str, &str) = ("GOGC", "800");
 
 /// The folder for [`CACHE_VARIABLE`], which is removed together with the cluster.
 pub fn cache_beside(kubeconfig: &Path) -> PathBuf {
@@ -62,7 +64,7 @@ impl Admin {
     pub fn kubectl(&self) -> Command {
         let mut kubectl = Command::new(&self.program);
         kubectl.arg("--kubeconfig").arg(&self.kubeconfig).env(CACHE_VARIABLE, cache_beside(&self.kubeconfig));
-        without_proxy(&mut kubectl);
+        without_proxy(&mut kubectl).envs([LESS_GC]);
         kubectl
     }
 

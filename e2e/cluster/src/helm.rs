@@ -8,7 +8,7 @@ use programs::command::output;
 use programs::modules::e2e_folder;
 use programs::ours::workspace;
 
-use crate::api_server::{Admin, CACHE_VARIABLE, cache_beside};
+use crate::api_server::{Admin, CACHE_VARIABLE, LESS_GC, cache_beside};
 use crate::engine::without_proxy;
 use crate::mode::Mode;
 use crate::options::Up;
@@ -26,7 +26,7 @@ pub const WAIT: [&str; 3] = ["--wait", "--timeout", "10m"];
 /// Returns a `helm` command for the cluster of this kubeconfig.
 pub fn command(program: &Path, kubeconfig: &Path) -> Command {
     let mut helm = Command::new(program);
-    helm.env("KUBECONFIG", kubeconfig).env(CACHE_VARIABLE, cache_beside(kubeconfig));
+    helm.env("KUBECONFIG", kubeconfig).env(CACHE_VARIABLE, cache_beside(kubeconfig)).envs([LESS_GC]);
     without_proxy(&mut helm);
     helm
 }

@@ -47,6 +47,7 @@ pub fn tidy(cluster: &Cluster) -> Result<()> {
             kubectl(cluster, "wait nodes --all --for=condition=Ready --timeout=2m")?;
             network_policies::stop_enforcing(cluster)?;
             remove_dapr(cluster)?;
+            kubectl(cluster, "rollout status deploy/coredns -n kube-system --timeout=2m")?;
             backends::wait_until_ready(cluster)
         })?;
     }
@@ -65,7 +66,7 @@ pub fn remove_dapr(cluster: &Cluster) -> Result<()> {
     discard(cluster, NAMESPACE)?;
     kubectl(cluster, &format!("delete services,persistentvolumeclaims --all --wait=false -n {NAMESPACE}"))?;
     // Otherwise the next control plane would get the addresses of this one's Services for 30 s.
-    addons::configure_dns(&cluster.admin())?;
+    addons::flush_dns(&cluster.nodes()?)?;
     kubectl(cluster, &format!("wait --for=delete namespace/{NAMESPACE} --timeout=2m"))?;
     addons::recycle_volumes(&cluster.admin(), &cluster.nodes()?)
 }
