@@ -53,18 +53,24 @@ impl Ticks {
         Some(Self { used: times.iter().sum::<u64>() - unused, unused, stolen: *times.get(7)? })
     }
 
+    fn since(self, before: Self) -> Self {
+        Self {
+            used: self.used.saturating_sub(before.used),
+            unused: self.unused.saturating_sub(before.unused),
+            stolen: self.stolen.saturating_sub(before.stolen),
+        }
+    }
+
     /// How busy the machine was, which may explain a missed bound.
     pub fn describe_since(self, before: Self) -> String {
-        let [used, unused, stolen] =
-            [(self.used, before.used), (self.unused, before.unused), (self.stolen, before.stolen)]
-                .map(|(now, before)| now.saturating_sub(before));
+        let Self { used, unused, stolen } = self.since(before);
         let [idle, stolen] = [unused, stolen].map(|part| part * 100 / (used + unused).max(1));
         format!("CPU time: {idle} % idle, {stolen} % taken by the hypervisor")
     }
 
     fn is_idle_since(self, before: Self) -> bool {
-        let used = self.used.saturating_sub(before.used);
-        used * BUSY_PART <= used + self.unused.saturating_sub(before.unused)
+        let Self { used, unused, .. } = self.since(before);
+        used * BUSY_PART <= used + unused
     }
 }
 

@@ -21,7 +21,7 @@ pub struct Up {
     #[arg(requires_ifs([("upstream", "chart"), ("upstream-1.18", "chart"), ("upstream-1.17", "chart")]))]
     pub control_plane: ControlPlane,
     /// Folder with the built operator, sentry, placement, injector and scheduler. Default: build them with the
-    /// cargo profile that the variable `DAPRCP_PROFILE` names, or `dev`.
+    /// cargo profile that the variable `DAPRCP_PROFILE` names, or `dev`, or `cluster` in the long tests.
     #[arg(long, value_name = "FOLDER", conflicts_with = "control_plane")]
     pub binaries: Option<PathBuf>,
     /// Folder or package of the chart to install. Default: the package that `make chart` writes.

@@ -26,7 +26,7 @@ pub struct Test {
     pub run: fn() -> Result<()>,
 }
 
-/// Whether `make test`, `make test-compat` or `make release` runs a test.
+/// Whether `make test`, `make test-compat` or `make release` runs a test. A later one has more optimised services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Suite {
     Test,
