@@ -251,8 +251,12 @@ impl Installed {
 
     /// With upstream's scheduler in place of placement, only the placement client of 1.19 has actors.
     async fn serves_hosts_during(self, trial: &Trial, changes: &[Change], values: &Path) -> Result<()> {
-        let hosts = PlacementHosts::start(trial, 2).await?;
         for &change in changes {
+            if change == Change::Values {
+                // Their longest wait is that of the rollback, which may be longer.
+                trial.cluster.kubectl(&["delete", "pods", "--all", "--namespace", trial.namespace])?;
+            }
+            let hosts = PlacementHosts::start(trial, 2).await?;
             hosts.settled().await?;
             self.change(trial, change, values).await.with_context(|| format!("{change:?}"))?;
             self.fault(change)
