@@ -96,11 +96,13 @@ pub fn cargo_installed(cache: &Cache) -> Result<(PathBuf, String)> {
     log.args(["log", "-1", "--format=%H", "--", "*/src/*", "*Cargo.*", "*/build.rs", ":!e2e"]).current_dir(workspace());
     let commit = output(&mut log)?.trim_end().to_owned();
     let folder = cache.get(&Entry { name: "cargo-install", version: &commit, recipe: b"" }, |to, log| {
+        // Cargo takes what it has compiled from any commit for this one. So only other crates may stay in the folder.
+        let (target, mut clean) = (target_folder()?.join("cargo-install"), Command::new(cargo()));
+        logged(clean.args(["clean", "--workspace", "--target-dir"]).arg(&target).current_dir(workspace()), log)?;
         let mut install = Command::new(cargo());
         install.args(["install", "--locked", "--debug", "--git", &format!("file://{}", workspace().display())]);
         install.args(["--rev", &commit, PLUGIN]).args(CONTROL_PLANE).arg("--root").arg(to);
-        // In the shared target folder, cargo would take these sources for the current ones.
-        install.arg("--target-dir").arg(target_folder()?.join("cargo-install"));
+        install.arg("--target-dir").arg(target);
         logged(unoptimised(&mut install)?.env("CARGO_INCREMENTAL", "0").env_remove("DAPRCP_COMMIT"), log)
     })?;
     Ok((folder.join("bin"), commit))
