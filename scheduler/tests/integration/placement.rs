@@ -95,6 +95,30 @@ async fn hosts_get_the_tables_of_their_namespace_and_a_restart_keeps_the_hosts_i
 }
 
 #[tokio::test]
+async fn the_metrics_of_placement_have_upstreams_names() {
+    let port = testkit::free_port();
+    let server = start(&[ENABLED, "--enable-metrics=true", &format!("--metrics-port={port}")]).await;
+    let mut sidecar = server.sidecar("app").await;
+    let _jobs = watch_jobs(&mut sidecar, None, &[]).await;
+    let mut host = ActorHost::open(&sidecar, "h1", &["a"]).await;
+    host.until("a: h1").await;
+    for name in [
+        "dapr_scheduler_placement_dissemination_latency",
+        "dapr_scheduler_placement_disseminations_total",
+        "dapr_scheduler_placement_incapable_sidecars",
+        "dapr_scheduler_placement_leader",
+        "dapr_scheduler_placement_streams_connected",
+        "dapr_scheduler_placement_table_updates_total",
+    ] {
+        let is_served = || async {
+            let (_, _, text) = testkit::http::get(port, "/metrics", &[]).await.expect("the server answers");
+            text.contains(&format!("# TYPE {name} ")).then_some(())
+        };
+        testkit::wait_until(name, DEADLINE, is_served).await;
+    }
+}
+
+#[tokio::test]
 async fn an_older_sidecar_moves_its_namespace_to_the_port_of_the_placement_service() {
     let port = testkit::free_port();
     let server = start(&[ENABLED, &format!("--placement-port={port}")]).await;
