@@ -89,12 +89,14 @@ impl Samples {
     }
 
     async fn invocation(&self) -> Result<String> {
+        // After a rollout, DNS has the address of a deleted pod for 30 s, and a sidecar waits 20 s there. That fails the
+        // call by gRPC, and the breaker counts an attempt that never arrived. Each check has a breaker of its own.
+        let reached =
+            async |path: &str| wait_for(path, DELIVERY_LIMIT, async || self.check(path).await.map(Some)).await;
         let (retry, breaker, grpc) = tokio::join!(
             self.check("/check/invocation/retry"),
-            self.check("/check/invocation/breaker"),
-            // After a rollout, DNS has the address of a deleted pod for 30 s, and a sidecar waits 20 s there. The other
-            // two calls have retries.
-            wait_for("a call by gRPC", DELIVERY_LIMIT, async || self.check("/check/invocation/grpc").await.map(Some)),
+            reached("/check/invocation/breaker"),
+            reached("/check/invocation/grpc"),
         );
         Ok(format!("{}; {}; {}", retry?, breaker?, grpc?))
     }
