@@ -156,7 +156,7 @@ impl BundleReconciler {
             tracing::warn!(error = %differ, "root rotation waits until this node's clock matches the API server's");
             return interval;
         }
-        match rotation.check(read, &issuer.bundle().x509, &self.store, &self.events).await {
+        match rotation.check(read, &issuer.bundle(), &self.store, &self.events).await {
             Ok(Checked::Written) => Duration::ZERO,
             Ok(Checked::InProgress) => interval.min(rotation.check_interval()),
             Ok(Checked::NoRotation) => interval,
@@ -338,7 +338,7 @@ impl BundleReconciler {
             JwtSource::StoredKey => (PrivateKey::from_pem(&next.jwt_key)?, next.jwt_key.clone()),
             JwtSource::New => {
                 tracing::info!("Generating JWT signing key and persisting to store");
-                let key = crypto::new_jwt_key(algorithm)?;
+                let key = crypto::new_key(algorithm.key_type())?;
                 let pem = key.to_pkcs8_pem().into_bytes();
                 (key, pem)
             }

@@ -12,15 +12,18 @@ mod pod;
 use std::sync::Arc;
 use std::time::Duration;
 
-use informer::{Collection, Informer, Object, is_missing};
+use informer::{Collection, Informer, ListError, Object, is_missing, list};
 use k8s_openapi::api::core::v1::Pod as Pods;
 use kube::Client;
 use kube::api::ApiResource;
 use kube::core::params::GetParams;
 use kube::core::{GroupVersionKind, Request};
+use parking_lot::Mutex;
 use runtime::{BoxError, CancellationToken};
 use serde::de::DeserializeOwned;
 
+use crate::core::certificate_id::CertificateId;
+use crate::core::held_roots::HeldRoots;
 use crate::core::pod_identity::Pod;
 pub use anchor_watch::AnchorWatch;
 use cache::Cache;
@@ -43,7 +46,7 @@ pub struct LookupError {
 #[derive(Clone)]
 pub struct ClusterCache {
     client: Client,
-    pods: Arc<Cache<CachedPod>>,
+    pods: Arc<Cache<(CachedPod, Arc<HeldRoots>)>>,
     configurations: Arc<Cache<Box<str>>>,
 }
 
@@ -64,10 +67,8 @@ pub struct Informers {
 impl ClusterCache {
     /// Returns an empty cache, and the task that fills it.
     pub fn new(client: Client) -> (Self, Informers) {
-        let configurations = GroupVersionKind::gvk("dapr.io", "v1alpha1", "Configuration");
-        let configurations = Collection::new(&ApiResource::from_gvk_with_plural(&configurations, "configurations"));
         let (pods, pod_informer) = Cache::new(&client, &all_pods().with_labels(INJECTED));
-        let (configurations, configuration_informer) = Cache::new(&client, &configurations);
+        let (configurations, configuration_informer) = Cache::new(&client, &all_configurations());
         let cluster = Self { client, pods, configurations };
         let informers =
             Informers { cluster: cluster.clone(), pods: pod_informer, configurations: configuration_informer };
@@ -92,7 +93,22 @@ impl ClusterCache {
 
     /// `None` if the cache lacks the pod or is outdated.
     pub fn cached_pod(&self, namespace: &str, name: &str) -> Option<Pod> {
-        self.pods.get(namespace, name).map(|pod| pod.into_pod(namespace, name))
+        self.pods.get(namespace, name).map(|(pod, _)| pod.into_pod(namespace, name))
+    }
+
+    /// The next time after `now` at which an injected sidecar ceases to trust all of these keys.
+    pub fn next_end_of_trust(&self, keys: &[CertificateId], now: i64) -> Option<i64> {
+        self.pods
+            .all(|pods| pods.filter_map(|(_, (_, roots))| roots.trust_until(keys)).filter(|end| *end >= now).min())?
+    }
+
+    /// Asks the API server for a Configuration that enables the signing of workflow histories.
+    pub async fn find_history_signing(&self) -> Result<Option<String>, ListError> {
+        let name = |object: &Object<'_>| {
+            let signs = read(object).is_some_and(|found: ConfigurationObject| found.signs_histories());
+            signs.then(|| format!("{}/{}", object.key.namespace, object.key.name))
+        };
+        Ok(list(&self.client, &all_configurations(), name).await?.pop())
     }
 
     /// Starts to watch which trust anchors the pods have.
@@ -150,6 +166,11 @@ fn all_pods() -> Collection {
     Collection::new(&ApiResource::erase::<Pods>(&()))
 }
 
+fn all_configurations() -> Collection {
+    let kind = GroupVersionKind::gvk("dapr.io", "v1alpha1", "Configuration");
+    Collection::new(&ApiResource::from_gvk_with_plural(&kind, "configurations"))
+}
+
 /// `None` if the object cannot be parsed.
 fn read<T: DeserializeOwned>(object: &Object<'_>) -> Option<T> {
     serde_json::from_str(object.json().get()).ok()
@@ -159,7 +180,17 @@ impl Informers {
     /// Keeps the caches up to date until `stop`.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let ClusterCache { pods, configurations, .. } = &self.cluster;
-        let keep_pod = |object: &Object<'_>| read::<PodObject>(object).map(CachedPod::from).filter(CachedPod::is_small);
+        // Most pods have the anchors of the one before.
+        let last = Mutex::<(String, Arc<HeldRoots>)>::default();
+        let keep_pod = |object: &Object<'_>| {
+            let pod = read::<PodObject>(object).map(CachedPod::from).filter(CachedPod::is_small)?;
+            let anchors = read::<anchors::PodObject>(object)?;
+            let (pem, mut last) = (anchors.sidecar_anchors().unwrap_or_default(), last.lock());
+            if last.0 != pem {
+                *last = (pem.to_owned(), Arc::new(HeldRoots::read(pem)));
+            }
+            Some((pod, Arc::clone(&last.1)))
+        };
         let keep_domain =
             |object: &Object<'_>| read::<ConfigurationObject>(object).map(ConfigurationObject::trust_domain);
         tokio::join!(

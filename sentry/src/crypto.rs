@@ -102,17 +102,24 @@ fn fixed_width(asn1: &[u8], width: usize) -> Option<Vec<u8>> {
     Some(signature)
 }
 
-/// Creates a key for this algorithm.
-pub fn new_jwt_key(algorithm: Algorithm) -> Result<PrivateKey, CryptoError> {
-    let curve = match algorithm.key_type() {
-        KeyType::Rsa => return new_rsa(),
+/// Creates a key of the type and size of `model`.
+pub fn new_key_like(model: &PrivateKey) -> Result<PrivateKey, CryptoError> {
+    let Pair::Rsa(pair) = &model.pair else { return new_key(model.public().key_type()) };
+    let sizes = [KeySize::Rsa2048, KeySize::Rsa3072, KeySize::Rsa4096];
+    new_rsa(sizes.into_iter().find(|size| size.len() >= pair.public_modulus_len()).unwrap_or(KeySize::Rsa8192))
+}
+
+/// An RSA key has 2048 bits.
+pub fn new_key(key_type: KeyType) -> Result<PrivateKey, CryptoError> {
+    let curve = match key_type {
+        KeyType::Rsa => return new_rsa(KeySize::Rsa2048),
         KeyType::Ed25519 => return new_ed25519(),
         KeyType::P256 => &signature::ECDSA_P256_SHA256_ASN1_SIGNING,
         KeyType::P384 => &signature::ECDSA_P384_SHA384_ASN1_SIGNING,
         KeyType::P521 => &signature::ECDSA_P521_SHA512_ASN1_SIGNING,
     };
     EcdsaKeyPair::generate(curve)
-        .map(|pair| PrivateKey::from_ecdsa(algorithm.key_type(), pair))
+        .map(|pair| PrivateKey::from_ecdsa(key_type, pair))
         .map_err(failed("generate an ECDSA key"))
 }
 
@@ -120,9 +127,8 @@ pub fn new_ed25519() -> Result<PrivateKey, CryptoError> {
     Ed25519KeyPair::generate().map(PrivateKey::from_ed25519).map_err(failed("generate an Ed25519 key"))
 }
 
-/// The key has 2048 bits.
-pub fn new_rsa() -> Result<PrivateKey, CryptoError> {
-    RsaKeyPair::generate(KeySize::Rsa2048).map(PrivateKey::from_rsa).map_err(failed("generate an RSA key"))
+fn new_rsa(size: KeySize) -> Result<PrivateKey, CryptoError> {
+    RsaKeyPair::generate(size).map(PrivateKey::from_rsa).map_err(failed("generate an RSA key"))
 }
 
 pub fn serial() -> Result<Serial, CryptoError> {

@@ -210,8 +210,14 @@ impl Metrics {
     }
 
     pub fn show_bundle(&self, bundle: &X509Bundle) {
-        self.bundle_expiry(bundle.root_not_after(), bundle.issuer_not_after());
+        self.show_earliest_end(bundle, None);
         self.info.set_authority(bundle);
+    }
+
+    /// `needed_until`: the end of an older root that some sidecars depend on. Alerts must fire for that too.
+    pub fn show_earliest_end(&self, bundle: &X509Bundle, needed_until: Option<i64>) {
+        let earliest = |end: i64| needed_until.map_or(end, |needed| needed.min(end));
+        self.bundle_expiry(earliest(bundle.root_not_after()), earliest(bundle.issuer_not_after()));
     }
 
     pub fn bundle_expiry(&self, root: i64, issuer: i64) {
@@ -235,7 +241,7 @@ impl Collector for SecondsToExpiry {
             |end: &AtomicI64| Some(end.load(Ordering::Relaxed)).filter(|end| *end != 0).map(|end| end - unix_now());
         let serving = self.0.serving.get().and_then(Health::certificate_seconds);
         for (name, help, seconds) in [
-            ("dapr_sentry_root_expiry_seconds", "Seconds until the last root expires", left(&self.0.root)),
+            ("dapr_sentry_root_expiry_seconds", "Seconds until a root in use expires", left(&self.0.root)),
             ("dapr_sentry_issuer_expiry_seconds", "Seconds until the issuer expires", left(&self.0.issuer)),
             ("dapr_sentry_serving_expiry_seconds", "Other name of dapr_certificate_expiry_seconds", serving),
         ] {

@@ -4,7 +4,7 @@ use identity::SpiffeId;
 use rcgen::CertifiedIssuer;
 
 use crate::core::bundle::{StoredX509, X509Bundle};
-use crate::core::keys::{PublicKey, pem_block};
+use crate::core::keys::{PrivateKey, PublicKey, pem_block};
 use crate::core::profile::{Authority, Role};
 use crate::core::rotation::Successor;
 use crate::core::validity::{Lifetimes, Validity};
@@ -16,11 +16,12 @@ const CA_LIFETIME_SECS: i64 = 365 * 24 * 3600;
 /// Creates an Ed25519 root, whose key is discarded, and an Ed25519 issuer.
 pub fn generate_ca(sentry: &SpiffeId, lifetimes: Lifetimes, now: i64) -> Result<StoredX509, CryptoError> {
     let validity = Validity { not_before: not_before(lifetimes, now), not_after: now + CA_LIFETIME_SECS };
-    root_and_issuer(sentry, validity).map(|(stored, _)| stored)
+    root_and_issuer(sentry, validity, crypto::new_ed25519).map(|(stored, _)| stored)
 }
 
 /// Creates a CA that replaces `old`, whose issuer also signs the new root. Its lifetime starts at the end of the old
-/// CA, because the old root may stay until then.
+/// CA, because the old root may stay until then. It keeps the type of key, because upstream's sentry before 1.17.7
+/// cannot load Ed25519.
 pub fn generate_successor(
     sentry: &SpiffeId,
     lifetimes: Lifetimes,
@@ -29,7 +30,8 @@ pub fn generate_successor(
 ) -> Result<Successor, CryptoError> {
     let not_before = not_before(lifetimes, now);
     let not_after = old.chain_not_after().max(now) + CA_LIFETIME_SECS;
-    let (stored, root_key) = root_and_issuer(sentry, Validity { not_before, not_after })?;
+    let (stored, root_key) =
+        root_and_issuer(sentry, Validity { not_before, not_after }, || crypto::new_key_like(old.key()))?;
     let cross = Authority {
         organization: sentry.trust_domain().as_str(),
         key: &root_key,
@@ -47,9 +49,12 @@ fn not_before(lifetimes: Lifetimes, now: i64) -> i64 {
 }
 
 /// Also returns the root's public key.
-fn root_and_issuer(sentry: &SpiffeId, validity: Validity) -> Result<(StoredX509, PublicKey), CryptoError> {
-    let root_key = crypto::new_ed25519()?;
-    let issuer_key = crypto::new_ed25519()?;
+fn root_and_issuer(
+    sentry: &SpiffeId,
+    validity: Validity,
+    new_key: impl Fn() -> Result<PrivateKey, CryptoError>,
+) -> Result<(StoredX509, PublicKey), CryptoError> {
+    let (root_key, issuer_key) = (new_key()?, new_key()?);
     let root = Authority {
         organization: sentry.trust_domain().as_str(),
         key: root_key.public(),

@@ -2,16 +2,18 @@
 //! reports it. [`crate::core::rotation`] decides the steps. [`crate::bundle_reconciler`] calls this module whenever it
 //! has read the store.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use identity::SpiffeId;
 use informer::ListError;
 use runtime::events::Severity;
+use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::Instant;
 
 use crate::clock::ApiClock;
 use crate::cluster_cache::{AnchorWatch, ClusterCache};
-use crate::core::bundle::X509Bundle;
+use crate::core::bundle::Bundle;
 use crate::core::rotation::{self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View};
 use crate::core::validity::Lifetimes;
 use crate::crypto::CryptoError;
@@ -28,11 +30,13 @@ const WARN_EVERY: Duration = Duration::from_hours(1);
 pub enum RotationError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The pods that need the old root cannot be listed.
+    /// The pods or Configurations that need the old root cannot be listed.
     #[error(transparent)]
-    Pods(#[from] ListError),
+    List(#[from] ListError),
     #[error("failed to generate the new root")]
     Generate(#[from] CryptoError),
+    #[error(transparent)]
+    Panic(#[from] JoinError),
 }
 
 /// Where sidecars run.
@@ -89,7 +93,7 @@ impl Rotation {
     pub async fn check(
         &mut self,
         read: Read,
-        bundle: &X509Bundle,
+        bundle: &Arc<Bundle>,
         store: &Store,
         events: &Events,
     ) -> Result<Checked, RotationError> {
@@ -99,21 +103,41 @@ impl Rotation {
             Sidecars::Pods(_) | Sidecars::Unseen => {}
         }
         let now = self.options.clock.now();
-        let view = View { snapshot: &read.snapshot, bundle, settings: self.options.settings, now };
-        let mut plan = rotation::plan(view, |root| self.count_cached_pods(root));
-        // The removal of a root cannot be undone, and cached pods may be outdated.
-        if let (Step::Write(_, Change::Retired { forced: false, .. }), Some(root)) = (&plan.step, plan.root) {
-            let old_anchor_pods = self.count_listed_pods(root).await?;
+        let (x509, settings) = (&bundle.x509, self.options.settings);
+        let mut view = View { snapshot: &read.snapshot, bundle: x509, settings, now, has_signed_histories: false };
+        let (mut plan, mut signing) = (rotation::plan(view, |root| self.count_cached_pods(root)), None);
+        // The removal of a root cannot be undone, and caches may be outdated.
+        if let (Step::Write(_, Change::Retired { .. }), Some(root)) = (&plan.step, plan.root)
+            && read.snapshot.rotation.command.is_none()
+        {
+            let mut old_anchor_pods = plan.old_anchor_pods;
+            if let (Sidecars::Pods(cluster), Some(pods), PodCount::Known(_)) =
+                (&self.options.sidecars, &self.pods, old_anchor_pods)
+            {
+                old_anchor_pods = PodCount::Known(pods.list_pods_without(root).await?.count);
+                signing = cluster.find_history_signing().await?;
+            }
+            view.has_signed_histories = signing.is_some() || old_anchor_pods == PodCount::Unknown;
             plan = rotation::plan(view, |_| old_anchor_pods);
         }
+        let held_until = match &self.options.sidecars {
+            Sidecars::Pods(cluster) => cluster.next_end_of_trust(&x509.root_keys(), now),
+            Sidecars::Unseen => None,
+        };
+        let held_until = held_until.filter(|end| *end < x509.root_not_after());
+        self.metrics.show_earliest_end(x509, held_until.into_iter().chain(plan.needed_until).min());
         self.update_metrics(&plan);
         self.warn(&plan, events);
         let (next, change) = match plan.step {
             Step::Stay if plan.phase.is_none() => return Ok(Checked::NoRotation),
             Step::Stay => return Ok(Checked::InProgress),
             Step::Begin(trigger) => {
-                let successor = generate_successor(&self.options.sentry, self.options.lifetimes, bundle, now)?;
-                (rotation::announce(view, &successor), Change::Announced(trigger))
+                let (sentry, lifetimes, old) =
+                    (self.options.sentry.clone(), self.options.lifetimes, Arc::clone(bundle));
+                // An RSA key takes seconds.
+                let successor =
+                    spawn_blocking(move || generate_successor(&sentry, lifetimes, &old.x509, now)).await??;
+                (rotation::announce(view, &successor, trigger), Change::Announced(trigger))
             }
             Step::Write(next, change) => (*next, change),
         };
@@ -124,20 +148,13 @@ impl Rotation {
             Err(error) => return Err(error.into()),
         }
         self.metrics.changed.inc();
-        self.report(change, plan.root, events);
+        self.report(change, plan.root, signing.as_deref(), events);
         Ok(Checked::Written)
     }
 
     fn count_cached_pods(&self, root: NewRoot) -> PodCount {
         let found = self.pods.as_ref().and_then(|pods| pods.pods_without(root));
         found.map_or(PodCount::Unknown, |pods| PodCount::Known(pods.count))
-    }
-
-    async fn count_listed_pods(&self, root: NewRoot) -> Result<PodCount, ListError> {
-        match &self.pods {
-            None => Ok(PodCount::Unknown),
-            Some(pods) => Ok(PodCount::Known(pods.list_pods_without(root).await?.count)),
-        }
     }
 
     fn update_metrics(&self, plan: &Plan) {
@@ -166,7 +183,7 @@ impl Rotation {
                     "its issuer's path length does not allow a rotation: store a new CA, then restart every sidecar"
                 }
                 Blocked::UserCa => {
-                    "sentry did not create it: store a new one, or use the command start (ca-rotation) to let sentry create one"
+                    "it is yours, or in Helm values: store a new one, or use the command start (ca-rotation) to let sentry create one"
                 }
             };
             format!("the CA ends soon and is not replaced, because {why}")
@@ -195,7 +212,8 @@ impl Rotation {
         }
     }
 
-    fn report(&self, change: Change, root: Option<NewRoot>, events: &Events) {
+    /// `signing`: the Configuration for whose workflows the old root stays.
+    fn report(&self, change: Change, root: Option<NewRoot>, signing: Option<&str>, events: &Events) {
         let (severity, reason, note) = match change {
             Change::Announced(trigger) => {
                 let why = match trigger {
@@ -214,6 +232,15 @@ impl Rotation {
             }
             Change::Retired { .. } => {
                 (Severity::Normal, "RootRotationDone", "the old root was removed: no pod needs it any more".into())
+            }
+            Change::Kept { left: left @ PodCount::Known(1..) } => {
+                let pods = root.map_or_else(String::new, |root| self.describe(left, root));
+                let note = format!("the old root has expired: {pods} cannot connect any more and must be restarted");
+                (Severity::Warning, "RootRotationForced", note)
+            }
+            Change::Kept { .. } => kept(signing),
+            Change::FormerRetired => {
+                (Severity::Normal, "RootRotationDone", "the roots of earlier rotations were removed on command".into())
             }
             Change::Cancelled => {
                 (Severity::Normal, "RootRotationCancelled", "the new root was removed on command".into())
@@ -237,7 +264,21 @@ impl Rotation {
         let text = "the new issuer signs certificates, which pods with the old root trust as well";
         match root.map(|root| (self.count_cached_pods(root), root)) {
             None | Some((PodCount::Known(0), _)) => text.into(),
-            Some((pods, root)) => format!("{text}: restart {} before the old root goes", self.describe(pods, root)),
+            Some((pods, root)) => format!("{text}: restart {} before the old root ends", self.describe(pods, root)),
         }
     }
+}
+
+/// A user who began the rotation may have wanted to be rid of the old root, and so gets a warning.
+fn kept(signing: Option<&str>) -> (Severity, &'static str, String) {
+    let Some(name) = signing else {
+        let note = "the old CA has expired: its root stays among the anchors for the histories of signed workflows";
+        return (Severity::Normal, "RootRotationDone", note.into());
+    };
+    let note = format!(
+        "the rotation has ended, but the old root stays trusted, because Configuration {name} enables \
+         WorkflowHistorySigning. The command retire (ca-rotation) removes it; workflows that were signed under it then \
+         fail as tampered"
+    );
+    (Severity::Warning, "RootRotationKeptRoot", note)
 }

@@ -15,6 +15,7 @@ use crate::core::snapshot::{PublicCopy, Snapshot};
 const ROTATION_STATE: &str = "root-rotation.json";
 const NEXT_CHAIN: &str = "next-issuer.crt";
 const NEXT_KEY: &str = "next-issuer.key";
+const FORMER_ROOTS: &str = "former-roots.json";
 
 /// File names or Secret keys of the stored values.
 #[derive(Debug, Clone, PartialEq, Eq)]

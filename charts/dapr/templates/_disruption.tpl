@@ -162,9 +162,24 @@ anybody who may create a Component could block them.
 
 {{/* dict "given" trust anchors in the values "used" those of the cluster, both PEM or empty. */}}
 {{- define "dapr.refuseOtherCA" -}}
-{{- if and .given .used (ne (nospace .given) (nospace .used)) -}}
+{{- if and .given .used (ne (include "dapr.rootKeys" .given) (include "dapr.rootKeys" .used)) -}}
 {{- fail (printf "dapr_sentry.tls.root.certPEM has the certificate %s, but sidecars trust ca.crt of Secret dapr-trust-bundle, %s: they would refuse the control plane. Remove dapr_sentry.tls from the values to keep the current certificate authority, or set global.allowDisruptiveUpgrade=true and restart all applications. (The fingerprints are SHA-256 of the first certificate.)" (include "dapr.fingerprint" .given) (include "dapr.fingerprint" .used)) -}}
 {{- end -}}
+{{- end -}}
+
+{{/*
+Takes a PEM. Returns the subject and the start of the key of each certificate, which stay when a root is renewed with its
+key. Helm cannot parse certificates, so this searches their DER from the end of the validity to a key of Ed25519, ECDSA
+or RSA. What it cannot read stands for itself.
+*/}}
+{{- define "dapr.rootKeys" -}}
+{{- $keys := list -}}
+{{- range regexFindAll "-----BEGIN CERTIFICATE-----[^-]+" . -1 -}}
+{{- $body := trimPrefix "-----BEGIN CERTIFICATE-----" . | nospace -}}
+{{- $found := b64dec $body | printf "%x" | regexFind "(3[0-9]){12}5a30(..)*?(2b6570032100.{64}|(2a8648ce3d0201|2a864886f70d010101).{128})" -}}
+{{- $keys = append $keys (regexReplaceAll "^.{24}" $found "" | default $body) -}}
+{{- end -}}
+{{ uniq $keys | sortAlpha | join "," | default (nospace .) }}
 {{- end -}}
 
 {{/* Takes a PEM. The same text as from `openssl x509 -fingerprint -sha256`, without colons. */}}

@@ -34,6 +34,33 @@ fn an_authority_from_values_has_the_names_that_sentry_reads() {
     let pems = "dapr_sentry.tls.root.certPEM=R,dapr_sentry.tls.issuer.certPEM=I,dapr_sentry.tls.issuer.keyPEM=K";
     let objects = render(&["--set", NAMES, "--set", pems]);
     let secret = &object(&objects, "Secret", "dapr-trust-bundle")["data"];
+    assert_eq!(
+        object(&objects, "Secret", "dapr-trust-bundle")["metadata"]["annotations"]["dapr.io/ca-in-values"],
+        "true"
+    );
     assert_eq!(*secret, json!({ "root.pem": "Ug==", "tls.crt": "SQ==", "tls.key": "Sw==" }));
     assert_eq!(object(&objects, "ConfigMap", "dapr-trust-bundle")["data"], json!({ "root.pem": "R" }));
+}
+
+#[test]
+fn a_root_may_be_renewed_with_its_name_and_key() {
+    for algorithm in [&rcgen::PKCS_ED25519, &rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_RSA_SHA256] {
+        let [key, other_key] = [(); 2].map(|()| rcgen::KeyPair::generate_for(algorithm).unwrap());
+        let root = |name: &str, key, year| {
+            let mut params = rcgen::CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::OrganizationName, name);
+            params.not_after = rcgen::date_time_ymd(year, 1, 1);
+            params.self_signed(key).unwrap().pem()
+        };
+        let values = |used: &str, given: &str| {
+            let tls = json!({ "root": { "certPEM": given }, "issuer": { "certPEM": "i", "keyPEM": "k" } });
+            format!("global.installed={},dapr_sentry.tls={tls}", json!({ "trustAnchors": used }))
+        };
+        let (used, other) = (root("a", &key, 2030), root("a", &other_key, 2030));
+        render(&["--set-json", &values(&used, &root("a", &key, 2060).replace('\n', "\r\n"))]);
+        let rotated = format!("{other}{used}");
+        for (used, given) in [(&used, &other), (&used, &root("b", &key, 2030)), (&rotated, &used)] {
+            assert!(refusal(&["--set-json", &values(used, given)]).contains("certPEM has the certificate"));
+        }
+    }
 }

@@ -122,17 +122,19 @@ impl Anchors {
 impl PodObject {
     /// `None` if the processes follow the published anchors, or have ended.
     pub(super) fn anchors(&self) -> Option<Anchors> {
-        if matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed")) {
-            return None;
-        }
-        self.sidecar_anchors().or_else(|| self.scheduler_anchors())
+        let seen = self.sidecar_anchors().map(|pem| Anchors::Seen(CertificateId::all_of(pem.as_bytes())));
+        seen.or_else(|| self.scheduler_anchors().filter(|_| !self.has_ended()))
     }
 
-    /// An unreadable value counts as unknown anchors.
-    fn sidecar_anchors(&self) -> Option<Anchors> {
+    /// The PEM of a sidecar that has not ended. It is empty if the value comes from another object.
+    pub(super) fn sidecar_anchors(&self) -> Option<&str> {
         let variable =
             self.containers().flat_map(|container| &container.env).flatten().find(|entry| &*entry.name == ANCHORS)?;
-        Some(Anchors::Seen(CertificateId::all_of(variable.value.as_deref().unwrap_or_default().as_bytes())))
+        (!self.has_ended()).then(|| variable.value.as_deref().unwrap_or_default())
+    }
+
+    fn has_ended(&self) -> bool {
+        matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed"))
     }
 
     /// Uses the earliest start of its running containers.

@@ -13,6 +13,14 @@ pub(super) struct ConfigurationObject {
 struct ConfigurationSpec {
     #[serde(default)]
     access_control: Option<AccessControl>,
+    features: Option<Vec<Feature>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+struct Feature {
+    name: Box<str>,
+    enabled: bool,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -23,6 +31,11 @@ struct AccessControl {
 }
 
 impl ConfigurationObject {
+    pub(super) fn signs_histories(&self) -> bool {
+        let mut features = self.spec.iter().flat_map(|spec| &spec.features).flatten();
+        features.any(|feature| feature.enabled && &*feature.name == "WorkflowHistorySigning")
+    }
+
     /// Empty if the Configuration names none.
     pub(super) fn trust_domain(self) -> Box<str> {
         let access = self.spec.and_then(|spec| spec.access_control);

@@ -140,16 +140,22 @@ impl X509Bundle {
         let has_room = |certificate: &CaCertificate, below: usize| {
             certificate.path_len.is_none_or(|length| usize::try_from(length).is_ok_and(|length| length >= 2 + below))
         };
-        let retiring = self.anchors_of_chain();
-        let mut anchors = self.anchors.iter().filter(|anchor| retiring.contains(&CertificateId::of(&anchor.der)));
         self.chain.iter().enumerate().all(|(below, certificate)| has_room(certificate, below))
-            && anchors.all(|anchor| has_room(anchor, self.chain.len()))
+            && self.roots().all(|anchor| has_room(anchor, self.chain.len()))
     }
 
     /// Trust anchors that sign the issuer chain.
     pub fn anchors_of_chain(&self) -> Vec<CertificateId> {
-        let signs = |anchor: &&CaCertificate| self.chain.iter().any(|certificate| certificate.is_issued_by(anchor));
-        self.anchors.iter().filter(signs).map(|anchor| CertificateId::of(&anchor.der)).collect()
+        self.roots().map(|root| CertificateId::of(&root.der)).collect()
+    }
+
+    /// Digests of the keys of these anchors.
+    pub fn root_keys(&self) -> Vec<CertificateId> {
+        self.roots().map(|root| CertificateId::of(root.key.bits())).collect()
+    }
+
+    fn roots(&self) -> impl Iterator<Item = &CaCertificate> {
+        self.anchors.iter().filter(|anchor| self.chain.iter().any(|certificate| certificate.is_issued_by(anchor)))
     }
 
     pub fn issuer_id(&self) -> CertificateId {
@@ -169,9 +175,9 @@ impl X509Bundle {
         self.chain[0].not_after
     }
 
-    /// End of the trust anchor that is valid longest.
+    /// End of the anchor of the issuer chain that is valid longest.
     pub fn root_not_after(&self) -> i64 {
-        self.anchors.iter().map(|anchor| anchor.not_after).max().unwrap_or(i64::MIN)
+        self.roots().map(|anchor| anchor.not_after).max().unwrap_or(i64::MIN)
     }
 }
 

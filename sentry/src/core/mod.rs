@@ -10,6 +10,7 @@ pub mod certificate_id;
 pub mod csr;
 pub mod dns_names;
 pub mod go_url;
+pub mod held_roots;
 pub mod identity_request;
 pub mod images;
 pub mod jwks;

@@ -5,7 +5,11 @@
 //! |---|---|---|---|
 //! | none | old | old issuer | a command is given, or the CA ends soon |
 //! | announce | new, old | old issuer | both anchors have reached all replicas and services |
-//! | sign | new, old | new issuer; its chain also leads to the old anchor | all certificates of the old issuer have ended and no pod has only the old anchor, or the old CA has ended |
+//! | sign | new, old | new issuer; its chain also leads to the old anchor | the old CA has ended; if a command began the rotation, already when all certificates of the old issuer have ended and no pod has only the old anchor |
+//!
+//! A rotation that nobody asked for takes nothing away. Another cluster or a proxy may have a copy of the old anchor, and
+//! daprd verifies the history of a signed workflow against its anchors for as long as it is stored. So the old anchor
+//! stays as a former root, which only the command `retire` removes.
 //!
 //! Workloads that have only the old anchor can verify every leaf until the last step: the chain continues from the new
 //! issuer through the new root, signed by the old issuer, to the old anchor. Each step is one conditional write of the
@@ -53,6 +57,8 @@ struct State {
     leaves_until: i64,
     /// The last second of the old CA.
     old_until: i64,
+    /// Release 1.19.0 does not store it.
+    trigger: Option<Trigger>,
 }
 
 /// Times in seconds.
@@ -83,7 +89,8 @@ pub enum PodCount {
     Known(usize),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Trigger {
     Command,
     /// The CA ends soon.
@@ -124,6 +131,13 @@ pub enum Change {
         /// Whether the root was removed although there may be such pods.
         forced: bool,
     },
+    /// The rotation has ended, and the old root stays among the anchors.
+    Kept {
+        /// Pods that still had only the old root when it expired.
+        left: PodCount,
+    },
+    /// A user removed the roots that earlier rotations had kept.
+    FormerRetired,
     /// A user cancelled the rotation before the new issuer signed.
     Cancelled,
     /// Somebody else changed the bundle or the state, which ended the rotation.
@@ -152,7 +166,9 @@ pub struct Plan {
     pub old_anchor_pods: PodCount,
     /// Why no rotation begins although the CA ends soon.
     pub blocked: Option<Blocked>,
-    /// End of the old CA, if that is soon and pods still have only its anchor.
+    /// End of the old CA, if pods may have only its anchor.
+    pub needed_until: Option<i64>,
+    /// The same, if that is soon.
     pub breaks_at: Option<i64>,
     pub step: Step,
 }
@@ -164,6 +180,8 @@ pub struct View<'a> {
     pub bundle: &'a X509Bundle,
     pub settings: Settings,
     pub now: i64,
+    /// Whether an app may sign the histories of its workflows.
+    pub has_signed_histories: bool,
 }
 
 /// How long before the end of the old CA pods with only its anchor are reported.
@@ -174,7 +192,7 @@ const LIFE_PART: i64 = 3;
 impl Plan {
     fn without_rotation(step: Step) -> Self {
         let old_anchor_pods = PodCount::Known(0);
-        Self { phase: None, root: None, old_anchor_pods, blocked: None, breaks_at: None, step }
+        Self { phase: None, root: None, old_anchor_pods, blocked: None, needed_until: None, breaks_at: None, step }
     }
 }
 
@@ -192,12 +210,13 @@ pub fn plan(view: View<'_>, count: impl Fn(NewRoot) -> PodCount) -> Plan {
         Phase::Announce => step_of_announce(view, &state),
         Phase::Sign => step_of_sign(view, &state, old_anchor_pods),
     };
-    let breaks = old_anchor_pods != PodCount::Known(0) && state.old_until - view.now <= WARN_SECS;
+    let needed_until = (old_anchor_pods != PodCount::Known(0)).then_some(state.old_until);
     Plan {
         phase: Some(state.phase),
         root: Some(root),
         old_anchor_pods,
-        breaks_at: breaks.then_some(state.old_until),
+        needed_until,
+        breaks_at: needed_until.filter(|end| end - view.now <= WARN_SECS),
         ..Plan::without_rotation(step)
     }
 }
@@ -211,7 +230,8 @@ fn plan_start(view: View<'_>) -> Plan {
     let (step, blocked) = match view.snapshot.rotation.command.as_deref() {
         Some("start") if has_room => (Step::Begin(Trigger::Command), None),
         Some("start") => (refuse(view, "a path length leaves no room below the issuer"), None),
-        Some("cancel" | "retire") => (refuse(view, "no rotation is in progress"), None),
+        Some("cancel") => (refuse(view, "no rotation is in progress"), None),
+        Some("retire") => (retire_former_roots(view), None),
         Some(_) => (refuse(view, "allowed are start, cancel and retire"), None),
         None if !is_near => (Step::Stay, None),
         None if !has_room => (Step::Stay, Some(Blocked::PathLength)),
@@ -225,6 +245,24 @@ fn refuse(view: View<'_>, why: &'static str) -> Step {
     let mut next = view.snapshot.clone();
     next.rotation.command = None;
     Step::Write(Box::new(next), Change::Refused(why))
+}
+
+fn retire_former_roots(view: View<'_>) -> Step {
+    let (mut former, in_use) = (former_roots(view.snapshot), view.bundle.anchors_of_chain());
+    // Somebody may have restored an old CA.
+    former.retain(|root| !in_use.contains(root));
+    if former.is_empty() {
+        return refuse(view, "no rotation is in progress, and none has kept a root");
+    }
+    let anchors = pem_without(&view.snapshot.anchors, &former);
+    let next = Snapshot { anchors, rotation: StoredRotation::default(), ..view.snapshot.clone() };
+    Step::Write(Box::new(next), Change::FormerRetired)
+}
+
+/// The anchors that earlier rotations have kept, as opposed to those that a user has added.
+fn former_roots(snapshot: &Snapshot) -> Vec<CertificateId> {
+    let listed: Vec<CertificateId> = serde_json::from_slice(&snapshot.rotation.former_roots).unwrap_or_default();
+    CertificateId::all_of(&snapshot.anchors).into_iter().filter(|anchor| listed.contains(anchor)).collect()
 }
 
 fn step_of_announce(view: View<'_>, state: &State) -> Step {
@@ -259,24 +297,32 @@ fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Ste
     let command = view.snapshot.rotation.command.as_deref();
     match command {
         None | Some("retire") => {}
-        Some("start") => return refuse(view, "a rotation is in progress"),
+        Some("start") => return refuse(view, "a rotation is in progress; the command retire ends it"),
         Some("cancel") => return refuse(view, "the new issuer signs already"),
         Some(_) => return refuse(view, "allowed are start, cancel and retire"),
     }
     let leaves_are_gone = view.now > state.leaves_until;
     let is_done = leaves_are_gone && old_anchor_pods == PodCount::Known(0);
-    if !is_done && command.is_none() && view.now <= state.old_until {
+    let is_automatic = state.is_automatic(view.settings);
+    if (is_automatic || !is_done) && command.is_none() && view.now <= state.old_until {
         return Step::Stay;
     }
     let mut next = without_rotation(view.snapshot);
-    next.anchors = pem_without(&next.anchors, &state.retiring);
+    let change = if command.is_none() && (is_automatic || view.has_signed_histories) {
+        let former = [former_roots(&next), state.retiring.clone()].concat();
+        next.rotation.former_roots = serde_json::to_vec(&former).expect("numbers serialise");
+        Change::Kept { left: old_anchor_pods }
+    } else {
+        next.anchors = pem_without(&next.anchors, &state.retiring);
+        Change::Retired { left: old_anchor_pods, forced: !is_done }
+    };
     // The new issuer comes first. All other certificates only led to the old anchor.
     let to_old_anchor: Vec<CertificateId> = CertificateId::all_of(&next.chain).iter().skip(1).copied().collect();
     next.chain = pem_without(&next.chain, &to_old_anchor);
     if X509Bundle::load(next.x509(), view.now).is_err() {
         return Step::Write(Box::new(without_rotation(view.snapshot)), Change::Abandoned);
     }
-    Step::Write(Box::new(next), Change::Retired { left: old_anchor_pods, forced: !is_done })
+    Step::Write(Box::new(next), change)
 }
 
 /// A new CA whose root is also signed by the old issuer.
@@ -289,7 +335,7 @@ pub struct Successor {
 }
 
 /// The snapshot that starts a rotation to `successor`.
-pub fn announce(view: View<'_>, successor: &Successor) -> Snapshot {
+pub fn announce(view: View<'_>, successor: &Successor, trigger: Trigger) -> Snapshot {
     let mut next = without_rotation(view.snapshot);
     next.anchors = [successor.root.as_slice(), view.bundle.anchors_pem().as_bytes()].concat();
     next.rotation.next_chain.clone_from(&successor.chain);
@@ -302,12 +348,18 @@ pub fn announce(view: View<'_>, successor: &Successor) -> Snapshot {
         bundle: String::new(),
         leaves_until: view.bundle.chain_not_after(),
         old_until: view.bundle.chain_not_after(),
+        trigger: Some(trigger),
     };
     state.put(&mut next);
     next
 }
 
 impl State {
+    /// Without a stored trigger, a rotation counts as automatic if it could have been.
+    fn is_automatic(&self, settings: Settings) -> bool {
+        self.trigger.map_or(self.old_until - self.since <= settings.before, |trigger| trigger == Trigger::Expiry)
+    }
+
     fn new_root(&self) -> NewRoot {
         let published = match self.phase {
             Phase::Announce => None,
@@ -339,5 +391,6 @@ fn bundle_digest(snapshot: &Snapshot) -> String {
 }
 
 fn without_rotation(snapshot: &Snapshot) -> Snapshot {
-    Snapshot { rotation: StoredRotation::default(), ..snapshot.clone() }
+    let former_roots = snapshot.rotation.former_roots.clone();
+    Snapshot { rotation: StoredRotation { former_roots, ..StoredRotation::default() }, ..snapshot.clone() }
 }

@@ -19,7 +19,7 @@ pub struct Snapshot {
     pub has_blank_jwks: bool,
     /// The Secret has the annotation `dapr.io/ca-reset: "true"`.
     pub reset: bool,
-    /// A field manager other than sentry, such as Helm, owns the trust anchors and may write them again.
+    /// Somebody else, such as Helm, has a copy of the trust anchors and may write them again.
     pub managed_by_others: bool,
     /// State of a root rotation.
     pub rotation: StoredRotation,
@@ -80,6 +80,8 @@ pub struct StoredRotation {
     pub next_chain: Vec<u8>,
     /// `next-issuer.key`: the key of the new issuer, while it is announced.
     pub next_key: Vec<u8>,
+    /// `former-roots.json`: which of the anchors earlier rotations have kept.
+    pub former_roots: Vec<u8>,
     /// The user's command, from the annotation `dapr.io/ca-rotation` or the file `ca-rotation`.
     pub command: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The trust bundle in up to five files (standalone mode). During a root rotation there are up to three more, and a
+//! The trust bundle in up to five files (standalone mode). Root rotations add up to four more, and a
 //! file with the user's command.
 //!
 //! A change must become visible as a whole. New files are first written to a separate directory, which a single rename
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
-use super::{ItemNames, NEXT_CHAIN, NEXT_KEY, ROTATION_STATE, Read, Revision, StoreError};
+use super::{FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, ROTATION_STATE, Read, Revision, StoreError};
 use crate::core::snapshot::{Snapshot, StoredRotation};
 
 /// A complete change whose files are being copied.
@@ -68,6 +68,7 @@ impl FileStore {
                 state: self.item(ROTATION_STATE).await?,
                 next_chain: self.item(NEXT_CHAIN).await?,
                 next_key: self.item(NEXT_KEY).await?,
+                former_roots: self.item(FORMER_ROOTS).await?,
                 command: (!command.is_empty()).then_some(command),
             },
             ..Snapshot::default()
@@ -181,6 +182,7 @@ impl FileStore {
             (NEXT_CHAIN, &rotation.next_chain),
             (NEXT_KEY, &rotation.next_key),
             (COMMAND, command.as_bytes()),
+            (FORMER_ROOTS, &rotation.former_roots),
         ];
         bundle.into_iter().chain(more).collect()
     }

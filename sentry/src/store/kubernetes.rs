@@ -11,7 +11,7 @@ use kube::api::{ListParams, PostParams};
 use kube::{Api, Client};
 use tokio::time::timeout;
 
-use super::{ItemNames, NEXT_CHAIN, NEXT_KEY, ROTATION_STATE, Read, Revision, StoreError};
+use super::{FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, ROTATION_STATE, Read, Revision, StoreError};
 use crate::core::snapshot::{PublicCopy, Snapshot, StoredRotation};
 
 /// Time limit of one request.
@@ -23,6 +23,8 @@ const RESET: &str = "dapr.io/ca-reset";
 
 /// Annotation of the Secret with the user's command for a root rotation.
 const ROTATION: &str = "dapr.io/ca-rotation";
+/// The chart sets this annotation if the CA is in its values. Helm owns no field whose value it did not change.
+const IN_VALUES: &str = "dapr.io/ca-in-values";
 
 const FIELD_MANAGER: &str = "dapr-sentry";
 /// Field managers of a sentry: this one, upstream's, and a client without a name.
@@ -87,11 +89,13 @@ impl KubeStore {
             jwks: value(&self.names.jwks),
             has_blank_jwks: data.and_then(|data| data.get(&self.names.jwks)).is_some_and(|jwks| jwks.0.is_empty()),
             reset: annotation(RESET).is_some_and(|value| value == "true"),
-            managed_by_others: managed_by_others(&secret.metadata, &self.names.anchors),
+            managed_by_others: annotation(IN_VALUES).is_some()
+                || managed_by_others(&secret.metadata, &self.names.anchors),
             rotation: StoredRotation {
                 state: value(ROTATION_STATE),
                 next_chain: value(NEXT_CHAIN),
                 next_key: value(NEXT_KEY),
+                former_roots: value(FORMER_ROOTS),
                 command: annotation(ROTATION).cloned(),
             },
             copy: Some(PublicCopy { anchors: public(&self.names.anchors), jwks: public(&self.names.jwks) }),
@@ -131,9 +135,12 @@ impl KubeStore {
             }
         }
         let rotation = &next.rotation;
-        for (name, value) in
-            [(ROTATION_STATE, &rotation.state), (NEXT_CHAIN, &rotation.next_chain), (NEXT_KEY, &rotation.next_key)]
-        {
+        for (name, value) in [
+            (ROTATION_STATE, &rotation.state),
+            (NEXT_CHAIN, &rotation.next_chain),
+            (NEXT_KEY, &rotation.next_key),
+            (FORMER_ROOTS, &rotation.former_roots),
+        ] {
             if value.is_empty() {
                 data.remove(name);
             } else {

@@ -21,6 +21,8 @@ use sentry::core::validity::{Lifetimes, leaf_validity};
 use sentry::issuer::sign_leaf;
 use sentry::new_ca::{generate_ca, generate_successor};
 
+mod former_roots;
+
 use crate::support::api::CLUSTER_SENTRY;
 use crate::support::{self, Ca, certificates};
 
@@ -76,16 +78,24 @@ fn verifies(anchors: &[u8], presented: &Presented, now: i64) -> bool {
     TrustAnchors::parse(anchors.to_vec()).unwrap().verify(&presented.chain, now).is_ok()
 }
 
-fn look(snapshot: &Snapshot, now: i64, pods: PodCount) -> Plan {
-    let bundle = load(snapshot, now);
-    plan(View { snapshot, bundle: &bundle, settings: SETTINGS, now }, |_| pods)
+fn view<'a>(snapshot: &'a Snapshot, bundle: &'a X509Bundle, now: i64) -> View<'a> {
+    View { snapshot, bundle, settings: SETTINGS, now, has_signed_histories: false }
 }
 
-/// The snapshot after the rotation was announced.
+fn look(snapshot: &Snapshot, now: i64, pods: PodCount) -> Plan {
+    let bundle = load(snapshot, now);
+    plan(view(snapshot, &bundle, now), |_| pods)
+}
+
+/// The snapshot after the command `start`.
 fn announced(snapshot: &Snapshot, now: i64) -> Snapshot {
+    begun(snapshot, now, Trigger::Command)
+}
+
+fn begun(snapshot: &Snapshot, now: i64, trigger: Trigger) -> Snapshot {
     let bundle = load(snapshot, now);
     let successor = generate_successor(&sentry_id(), lifetimes(), &bundle, now).unwrap();
-    publish(rotation::announce(View { snapshot, bundle: &bundle, settings: SETTINGS, now }, &successor))
+    publish(rotation::announce(view(snapshot, &bundle, now), &successor, trigger))
 }
 
 fn publish(mut snapshot: Snapshot) -> Snapshot {
@@ -133,6 +143,8 @@ fn workloads_with_the_old_or_the_new_anchor_verify_each_other_in_every_phase() {
         let (sign, change) = written(look(&announce, now, PodCount::Known(1)));
         assert_eq!((change, &sign.anchors), (Change::Signing, &announce.anchors));
         assert!(sign.rotation.next_key.is_empty());
+        let [old_type, new_type] = [&before, &sign].map(|snapshot| load(snapshot, now).key().public().key_type());
+        assert_eq!(new_type, old_type);
         let new_leaf = issue(&load(&sign, now), now);
         let new_root = support::certificates(&sign.anchors).remove(0);
         let new_only = sentry::core::keys::pem_block("CERTIFICATE", new_root).into_bytes();
@@ -178,7 +190,7 @@ fn only_a_ca_that_sentry_created_is_replaced_before_its_end() {
     assert_eq!(look(&own, end - 90 * DAY, PodCount::Known(0)).step, Step::Begin(Trigger::Expiry));
     let never = Settings { before: 0, ..SETTINGS };
     let bundle = load(&own, end);
-    let view = View { snapshot: &own, bundle: &bundle, settings: never, now: end };
+    let view = View { settings: never, ..view(&own, &bundle, end) };
     assert_eq!(plan(view, |_| PodCount::Known(0)).step, Step::Stay);
 
     let from_helm = Snapshot { managed_by_others: true, ..own.clone() };
@@ -393,7 +405,7 @@ impl World {
                 self.pods.iter().filter(|pod| !CertificateId::all_of(&pod.anchors).contains(&root.id)).count(),
             )
         };
-        let view = View { snapshot: &read, bundle: &bundle.x509, settings: SETTINGS, now: self.now };
+        let view = view(&read, &bundle.x509, self.now);
         let planned = plan(view, count);
         if repair_copy {
             let copy = read.wanted_copy();
@@ -406,9 +418,9 @@ impl World {
             self.phases.extend(planned.phase.map(Phase::name));
             let next = match planned.step {
                 Step::Stay => None,
-                Step::Begin(_) => {
+                Step::Begin(trigger) => {
                     let successor = generate_successor(&sentry_id(), lifetimes(), &bundle.x509, self.now).unwrap();
-                    Some(rotation::announce(view, &successor))
+                    Some(rotation::announce(view, &successor, trigger))
                 }
                 Step::Write(next, change) => {
                     assert_ne!(change, Change::Abandoned, "there is no other writer");

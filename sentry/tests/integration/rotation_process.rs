@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use testkit::api_server::{Fault, Verb};
 use tonic::transport::Channel;
 
+mod old_root;
+
 use crate::support::api::{Api, CLUSTER_SENTRY, NAMESPACE, pod, token};
 use crate::support::process::{STANDALONE_SENTRY, Sentry, Start};
 use crate::support::{certificates, request};

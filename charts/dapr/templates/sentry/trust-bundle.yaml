@@ -14,6 +14,9 @@ metadata:
     app: dapr-sentry
     {{- include "dapr.labels" . | nindent 4 }}
 {{- if and $tls.issuer.certPEM $tls.issuer.keyPEM $tls.root.certPEM }}
+  annotations:
+    # Sentry does not rotate it unasked, because the next upgrade or rollback would restore it.
+    dapr.io/ca-in-values: "true"
 data:
   {{ default "issuer.crt" $names.cert }}: {{ b64enc $tls.issuer.certPEM }}
   {{ default "issuer.key" $names.key }}: {{ b64enc $tls.issuer.keyPEM }}

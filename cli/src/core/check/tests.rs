@@ -184,6 +184,10 @@ fn faults_of_the_authority_are_named_also_without_the_secret() {
     assert_named(|f| f.issuer_chain = Ok(certificates(-2)), &["issuer: Failed: expired 2d ago, on 2025-12-30"]);
     assert_named(|f| f.issuer_chain = Ok(certificates(29)), &["issuer: Warning: expires in 29d"]);
     assert_named(|f| f.issuer_chain = Ok(Vec::new()), &["issuer: Failed: cannot be read"]);
+    assert_named(
+        |f| f.issuer_chain = Ok([certificates(300), f.anchors.clone().unwrap(), certificates(2)].concat()),
+        &[],
+    );
     let told = |page: &'static str| {
         move |f: &mut Facts| {
             f.issuer_chain = Err(Unseen::Forbidden("get secrets".into()));
