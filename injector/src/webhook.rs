@@ -1,6 +1,6 @@
 //! The webhook: receives admission reviews and sends the answers.
 //!
-//! Requests share no mutable state. The HTTPS server limits connections and bodies.
+//! Reviews of pods share no mutable state, and advice runs in spare time. The HTTPS server limits connections and bodies.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -17,10 +17,11 @@ use identity::AnchorsRx;
 use runtime::log_limiter::{LogLimiter, cut};
 use runtime::metrics::Origin;
 use tokio::time::Instant;
-use webhook_server::{Limits, Server, not_found, read_body};
+use webhook_server::{Limits, Server, SpareTime, not_found, read_body};
 
 use crate::args::Config;
 use crate::cluster::Cluster;
+use crate::core::advice::without_advice;
 use crate::core::allowed_users::AllowedUsers;
 use crate::core::answer::Answer;
 use crate::core::context::TokenVolume;
@@ -49,6 +50,7 @@ pub struct Webhook {
     allowed_users: AllowedUsers,
     /// How to handle workloads whose pods would start without a working sidecar.
     advice: Advice,
+    spare_time: SpareTime,
     anchors: AnchorsRx,
     pub cluster: Cluster,
     metrics: Metrics,
@@ -121,6 +123,7 @@ impl Webhook {
             installation: config.installation.clone(),
             allowed_users: AllowedUsers::new(config.allowed_accounts.clone()),
             advice: config.args.advice,
+            spare_time: SpareTime::default(),
             anchors,
             cluster,
             metrics,
@@ -130,12 +133,20 @@ impl Webhook {
         }
     }
 
-    async fn respond(&self, endpoint: Endpoint, address: IpAddr, request: Request) -> Response {
+    async fn respond(self: &Arc<Self>, endpoint: Endpoint, address: IpAddr, request: Request) -> Response {
         let arrived = Instant::now();
         let response = match read(request).await {
             Ok(body) => {
-                let answer = self.answer(endpoint, &body, address).to_json();
-                ([(header::CONTENT_TYPE, "application/json")], answer).into_response()
+                let answer = match endpoint {
+                    Endpoint::Mutate => self.answer(endpoint, &body, address),
+                    Endpoint::Advise => {
+                        let (webhook, shared) = (Arc::clone(self), body.clone());
+                        let advice =
+                            self.spare_time.run(body.len(), move || webhook.answer(endpoint, &shared, address));
+                        advice.await.unwrap_or_else(|| without_advice(&body))
+                    }
+                };
+                ([(header::CONTENT_TYPE, "application/json")], answer.to_json()).into_response()
             }
             Err(bad) => {
                 if let Some(left_out) = self.log_limiter.next(address) {

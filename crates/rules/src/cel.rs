@@ -12,6 +12,9 @@ const BUILT_IN: [&str; 13] =
 /// Their first argument declares a variable.
 const MACROS: [&str; 5] = ["all", "exists", "exists_one", "map", "filter"];
 
+/// Longer expressions are not checked, because a token of one byte takes sixteen.
+const MAX_BYTES: usize = 16 << 10;
+
 /// What is wrong with an expression.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Mistake<'a> {
@@ -23,6 +26,9 @@ pub enum Mistake<'a> {
 
 /// Returns the first mistake. `variables` are those that daprd provides.
 pub fn mistake<'a>(expression: &'a str, variables: &[&str]) -> Option<Mistake<'a>> {
+    if expression.len() > MAX_BYTES {
+        return None;
+    }
     let tokens = match tokens(expression) {
         Ok(tokens) => tokens,
         Err(problem) => return Some(Mistake::Syntax(problem)),

@@ -94,7 +94,7 @@ fn scopes(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     }
     for scope in object.scopes().iter().filter(|scope| scope.is_string()) {
         if let Some(absent) = namespace.absent_app(text(scope)) {
-            report.add_absent(UNKNOWN_SCOPE.reference(scope), &absent);
+            report.add_absent(UNKNOWN_SCOPE.reference(scope), absent);
         }
     }
 }

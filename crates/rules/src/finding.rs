@@ -116,6 +116,6 @@ impl fmt::Display for Reference {
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}:{}", self.file.replace(char::is_control, " "), self.line, self.column)
+        write!(f, "{}:{}:{}", self.file.replace(crate::is_active, " "), self.line, self.column)
     }
 }

@@ -8,11 +8,12 @@ use serde_json::Value;
 use crate::checks::component::{is_actor_store, setting};
 use crate::checks::reload::OldestSidecars;
 use crate::checks::resiliency::Policies;
+use crate::checks::secrets::needed_store;
 use crate::checks::subscription::TopicRights;
 use crate::inventory::{Contents, Inventory};
 use crate::json::{items, scalar, text};
 use crate::kind::Kind;
-use crate::nearest::nearest_key;
+use crate::nearest::neighbours;
 use crate::object::Object;
 use crate::report::Absent;
 use crate::sidecar::annotations::{APP_ID, APP_PORT, Annotation, COMPONENTS, CONFIG, ENABLED};
@@ -71,6 +72,8 @@ pub struct Component<'a> {
     scopes: BTreeSet<&'a str>,
     /// An app of the namespace that is not in the scopes.
     left_out: Option<&'a str>,
+    /// The secret store that it waits for.
+    pub needed_store: Option<&'a str>,
     pub topic_rights: TopicRights<'a>,
     /// The key that gives all apps the same consumer group.
     pub fixed_consumer: Option<&'static str>,
@@ -176,6 +179,7 @@ impl<'a> Namespace<'a> {
                     type_name: text(&spec["type"]),
                     left_out: self.apps.keys().copied().find(|app| !scopes.contains(app)),
                     scopes,
+                    needed_store: needed_store(object).map(text),
                     topic_rights: TopicRights::of(object),
                     fixed_consumer: ["consumerGroup", "consumerID"].into_iter().find(is_fixed),
                 };
@@ -216,7 +220,7 @@ impl<'a> Namespace<'a> {
             name,
             namespace: self.name,
             is_certain: self.is_listed(kind) || self.contents.is_marked_absent(kind, name),
-            nearest: self.contents.objects.get(&kind).and_then(|known| nearest_key(name, known)),
+            known: Box::new(self.contents.objects.get(&kind).into_iter().flat_map(|known| neighbours(name, known))),
         }
     }
 
@@ -227,7 +231,7 @@ impl<'a> Namespace<'a> {
             name,
             namespace: self.name,
             is_certain: self.knows_all_apps(),
-            nearest: nearest_key(name, &self.apps),
+            known: Box::new(neighbours(name, &self.apps)),
         })
     }
 }

@@ -15,6 +15,7 @@
 //! assert!(finding.fix.contains("state.redis"));
 //! ```
 
+mod budget;
 mod catalog;
 mod cel;
 mod checks;
@@ -30,6 +31,7 @@ mod report;
 pub mod rule;
 mod schema;
 pub mod sidecar;
+mod size;
 
 pub use checks::component::is_actor_store;
 pub use finding::{Finding, Position, Reference, Severity};
@@ -37,8 +39,9 @@ pub use inventory::Inventory;
 pub use kind::{DaprKind, Kind};
 pub use nearest::nearest;
 pub use object::{Object, Origin, Positions};
-pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION};
+pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION, is_active, suppressed};
 pub use rule::Rule;
+pub use size::{count_values, is_checkable};
 
 use index::Index;
 use report::Report;
@@ -54,15 +57,24 @@ pub fn check(object: &Object) -> Vec<Finding> {
 
 /// Returns the findings of all objects: first those of the cluster by namespace, then those of files by line.
 pub fn analyze(inventory: &Inventory) -> Vec<Finding> {
-    let index = Index::new(inventory);
     let mut findings = Vec::new();
-    for namespace in index.namespaces() {
-        for object in &namespace.objects {
-            let mut report = Report::new(object);
-            checks::together(&mut report, namespace, &index);
-            findings.append(&mut report.finish());
-        }
-    }
+    analyze_each(inventory, |_| true, |_, found| findings.extend(found));
     findings.sort_by(|a, b| a.position.cmp(&b.position));
     findings
+}
+
+/// Like [`analyze`] for the objects of some kinds. Only the findings of one object are in memory at a time.
+pub fn analyze_each(
+    inventory: &Inventory,
+    is_wanted: impl Fn(Kind) -> bool,
+    mut take: impl FnMut(&Object, Vec<Finding>),
+) {
+    let index = Index::new(inventory);
+    for namespace in index.namespaces() {
+        for object in namespace.objects.iter().filter(|object| is_wanted(object.kind())) {
+            let mut report = Report::new(object);
+            checks::together(&mut report, namespace, &index);
+            take(object, report.finish());
+        }
+    }
 }

@@ -3,26 +3,38 @@
 //! A check points at a field by a reference to its value. Path and position are looked up only when there is a finding.
 
 use std::fmt::Write;
+use std::rc::Rc;
 
 use serde_json::Value;
 
+use crate::budget::Budget;
 use crate::finding::{Finding, Position, Reference, Severity};
 use crate::json::{entries, items, text};
 use crate::object::Object;
 use crate::rule::Rule;
 use crate::sidecar::finding::{cut, quoted, shortened};
 
-/// Annotation of an object with the codes of rules that do not apply to it, separated by commas.
+/// Annotation of an object with the codes or reasons of rules that do not apply to it, separated by commas.
 pub const SUPPRESS_ANNOTATION: &str = "analyze.dapr.io/suppress";
-/// Limit of findings about one object. It keeps the work for an object linear in its size.
+/// Limit of findings about one object.
 pub const MAX_FINDINGS: usize = 100;
 /// Limit of characters in each text of a finding.
 const MAX_TEXT: usize = 500;
+/// Each finding has a copy of the object's apps. No further finding is added when these have so many bytes.
+const MAX_APP_BYTES: usize = 256 << 10;
+
+/// The words in a value of [`SUPPRESS_ANNOTATION`].
+pub fn suppressed(annotation: &str) -> impl Iterator<Item = &str> {
+    annotation.split([',', ' ']).filter(|word| !word.is_empty()).take(2 * crate::rule::ALL.len())
+}
 
 pub(crate) struct Report<'a> {
     pub object: &'a Object,
     /// For [`Finding::apps`].
     pub apps: Vec<&'a str>,
+    /// Shared with the loops that add findings.
+    pub budget: Rc<Budget>,
+    app_bytes: usize,
     suppressed: Vec<&'static Rule>,
     findings: Vec<Finding>,
 }
@@ -46,7 +58,8 @@ pub(crate) struct Absent<'a> {
     pub namespace: &'a str,
     /// Whether the target cannot exist outside of the inventory.
     pub is_certain: bool,
-    pub nearest: Option<&'a str>,
+    /// Names among which a similar one is sought.
+    pub known: Box<dyn Iterator<Item = &'a str> + 'a>,
 }
 
 impl Rule {
@@ -98,9 +111,19 @@ impl<'v> Draft<'v> {
 
 impl<'a> Report<'a> {
     pub fn new(object: &'a Object) -> Self {
-        let codes = text(object.annotation(SUPPRESS_ANNOTATION)).split([',', ' ']);
-        let suppressed = codes.filter_map(Rule::find).take(crate::rule::ALL.len()).collect();
-        Self { object, apps: object.scopes().iter().map(text).collect(), suppressed, findings: Vec::new() }
+        let suppressed = suppressed(text(object.annotation(SUPPRESS_ANNOTATION))).filter_map(Rule::find).collect();
+        Self {
+            object,
+            apps: object.scopes().iter().map(text).collect(),
+            budget: Rc::default(),
+            app_bytes: 0,
+            suppressed,
+            findings: Vec::new(),
+        }
+    }
+
+    fn takes(&self, rule: &Rule) -> bool {
+        self.findings.len() < MAX_FINDINGS && self.app_bytes < MAX_APP_BYTES && !self.suppressed.contains(&rule)
     }
 
     pub fn add(&mut self, draft: Draft<'_>) {
@@ -110,9 +133,10 @@ impl<'a> Report<'a> {
     /// `root` is the object, or another form of it that has no positions.
     pub fn add_within(&mut self, root: &Value, draft: Draft<'_>) {
         let Draft { rule, at, severity, problem, effect, fix } = draft;
-        if self.findings.len() == MAX_FINDINGS || self.suppressed.contains(&rule) {
+        if !self.takes(rule) {
             return;
         }
+        self.app_bytes += self.apps.iter().map(|app| size_of::<String>() + app.len()).sum::<usize>();
         let object = self.object;
         let mut steps = Vec::new();
         find(root, at, &mut steps);
@@ -141,15 +165,18 @@ impl<'a> Report<'a> {
 
     /// Reports a reference without a target. If the target may exist elsewhere, only the author of a file is told: by
     /// a warning if the files have a similar name, and otherwise by a note.
-    pub fn add_absent(&mut self, draft: Draft<'_>, absent: &Absent<'_>) {
+    pub fn add_absent(&mut self, draft: Draft<'_>, absent: Absent<'_>) {
+        if !self.takes(draft.rule) {
+            return;
+        }
+        let nearest = self.budget.nearest(absent.name, absent.known);
         let (noun, name) = (absent.noun, quoted(absent.name));
-        let draft = draft.nearest(absent.nearest);
+        let draft = draft.nearest(nearest);
         if absent.is_certain {
             let problem = format!("there is no {noun} {name} in namespace {}", quoted(absent.namespace));
             self.add(Draft { problem, ..draft });
         } else if self.object.origin().is_some() {
-            let severity =
-                draft.severity.min(if absent.nearest.is_some() { Severity::Warning } else { Severity::Info });
+            let severity = draft.severity.min(if nearest.is_some() { Severity::Warning } else { Severity::Info });
             let (problem, effect) =
                 (format!("these files have no {noun} {name}"), format!("{}, unless the cluster has it", draft.effect));
             self.add(Draft { severity, problem, effect, ..draft });
@@ -191,6 +218,11 @@ fn path(steps: &[Step<'_>]) -> String {
     path
 }
 
+/// Whether the character changes how a terminal or a browser shows the text around it.
+pub fn is_active(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 fn printable(text: &str) -> String {
-    cut(text, MAX_TEXT).replace(char::is_control, " ")
+    cut(text, MAX_TEXT).replace(is_active, " ")
 }

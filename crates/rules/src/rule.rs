@@ -20,9 +20,15 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Ignores case.
-    pub fn find(code: &str) -> Option<&'static Self> {
-        ALL.iter().copied().find(|rule| rule.code.eq_ignore_ascii_case(code))
+    /// By its code or reason.
+    pub fn find(word: &str) -> Option<&'static Self> {
+        ALL.iter().copied().find(|rule| rule.is_named(word))
+    }
+
+    /// Whether the word is its code or reason, in any case.
+    pub fn is_named(&self, word: &str) -> bool {
+        let letters = self.name.bytes().filter(|byte| *byte != b'_');
+        self.code.eq_ignore_ascii_case(word) || letters.eq(word.bytes().map(|byte| byte.to_ascii_uppercase()))
     }
 
     /// Such as `UnknownType`, for conditions and Events.

@@ -38,6 +38,7 @@ mod limits;
 mod phase;
 mod reply;
 mod server;
+mod spare_time;
 
 pub use body::{BodyError, read_body};
 pub use counters::Counters;
@@ -45,3 +46,4 @@ pub use graceful_shutdown::GracefulShutdown;
 pub use limits::Limits;
 pub use reply::{not_found, text};
 pub use server::Server;
+pub use spare_time::SpareTime;

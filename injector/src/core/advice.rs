@@ -15,7 +15,6 @@ use super::finding::{Effect, Finding, Problem};
 use super::outcome::{Denial, Outcome};
 use super::request::Review;
 use super::review::{Reviewed, review};
-use super::size;
 use super::workload::Workload;
 
 /// How to handle workloads whose pods would start without a working sidecar.
@@ -58,6 +57,12 @@ pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Revie
     Reviewed { answer, outcome, findings, notice: None, namespace: request.namespace, app_id }
 }
 
+/// Accepts the object without looking at it.
+pub fn without_advice(body: &[u8]) -> Answer {
+    let Review { api_version, kind, request } = serde_json::from_slice(body).unwrap_or_default();
+    Answer { kind, api_version, response: Response { uid: request.unwrap_or_default().uid, ..Response::warn(&[]) } }
+}
+
 /// Returns the result for the pods of `workload`, with all findings. Their creator is a controller; that of a bare pod
 /// is unknown.
 pub fn examine(workload: &Workload<'_>, context: &ReviewContext<'_>) -> Reviewed {
@@ -74,7 +79,7 @@ pub fn examine(workload: &Workload<'_>, context: &ReviewContext<'_>) -> Reviewed
 
 /// Null for a missing object, and for one that is too large to get advice.
 fn parse(object: Option<&RawValue>) -> Value {
-    let json = object.map(RawValue::get).filter(|json| size::is_advisable(json));
+    let json = object.map(RawValue::get).filter(|json| rules::is_checkable(json));
     json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
 }
 

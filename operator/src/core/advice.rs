@@ -2,10 +2,13 @@
 //!
 //! Files are applied in any order, so the missing object may be the next one. The warnings say so.
 
+use std::sync::Arc;
+
 use identity::Namespace;
 use rules::rule::{MISSING_PUBSUB, MISSING_SECRET, UNKNOWN_SCOPE};
 use rules::{Finding, Inventory, Kind, Rule};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::apps::Apps;
@@ -13,48 +16,46 @@ use super::apps::Apps;
 /// Warnings for one resource, and Secrets that are looked up for it.
 const MOST: usize = 8;
 
+/// An AdmissionReview whose objects are not parsed yet.
 #[derive(Default, Deserialize)]
-#[serde(default)]
-struct Review {
-    request: Request,
+struct Review<'a> {
+    #[serde(borrow)]
+    request: Request<'a>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Request {
+struct Request<'a> {
     uid: String,
     namespace: String,
-    object: Value,
-    old_object: Value,
+    #[serde(borrow)]
+    object: Option<&'a RawValue>,
+    #[serde(borrow)]
+    old_object: Option<&'a RawValue>,
 }
 
 /// A resource that is created or changed.
 #[derive(Debug)]
 pub struct Applied {
     pub namespace: Namespace,
-    object: rules::Object,
+    object: Arc<rules::Object>,
 }
 
-/// Returns the UID of an AdmissionReview, and its resource unless at most the metadata changes.
-pub fn read(body: &[u8]) -> (String, Option<Applied>) {
-    let Review { request: Request { uid, namespace, object, old_object } } =
-        serde_json::from_slice(body).unwrap_or_default();
-    let is_changed = ["spec", "scopes", "auth"].iter().any(|field| object[field] != old_object[field]);
-    let object = rules::Object::new(object, &namespace).filter(|object| is_changed && object.kind().is_dapr());
-    (uid, object.and_then(|object| Some(Applied { namespace: Namespace::parse(object.namespace()).ok()?, object })))
+/// The resource of an AdmissionReview, unless it is too large, or at most its metadata changes.
+pub fn read(body: &[u8]) -> Option<Applied> {
+    let Review { request } = serde_json::from_slice(body).ok()?;
+    let [new, old]: [Value; 2] = [request.object, request.old_object].map(|object| {
+        let json = object.map(RawValue::get).filter(|json| rules::is_checkable(json));
+        json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    });
+    let is_changed = ["spec", "scopes", "auth"].iter().any(|field| new[field] != old[field]);
+    let object = rules::Object::new(new, &request.namespace).filter(|object| is_changed && object.kind().is_dapr())?;
+    Some(Applied { namespace: Namespace::parse(object.namespace()).ok()?, object: object.into() })
 }
 
-/// The UID of an AdmissionReview, without the memory that its objects need.
+/// Empty if the body is no AdmissionReview.
 pub fn uid(body: &[u8]) -> String {
-    #[derive(Deserialize)]
-    struct Head {
-        request: Uid,
-    }
-    #[derive(Deserialize)]
-    struct Uid {
-        uid: String,
-    }
-    serde_json::from_slice(body).map(|head: Head| head.request.uid).unwrap_or_default()
+    serde_json::from_slice(body).map(|review: Review<'_>| review.request.uid).unwrap_or_default()
 }
 
 /// The AdmissionReview that accepts the resource.
@@ -110,8 +111,9 @@ impl Applied {
     }
 
     fn warnings(&self, inventory: &Inventory, rule: &Rule) -> Vec<String> {
-        let findings = rules::analyze(inventory).into_iter();
-        let own = findings.filter(|finding| finding.rule == rule && finding.object.kind == self.object.kind());
+        let mut findings = Vec::new();
+        rules::analyze_each(inventory, |kind| kind == self.object.kind(), |_, found| findings = found);
+        let own = findings.into_iter().filter(|finding| finding.rule == rule);
         let warning = |finding: Finding| {
             let (problem, fix) =
                 (format!("{} yet", finding.problem), format!("unless you apply it next, {}", finding.fix));

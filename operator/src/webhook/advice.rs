@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use futures::future::join_all;
@@ -17,14 +17,12 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use webhook_server::{BodyError, not_found, read_body, text};
+use webhook_server::{BodyError, SpareTime, not_found, read_body, text};
 
 use crate::core::advice::{self, Applied};
 use crate::core::api_kind::ApiKind;
 use crate::resource_store::ResourceStore;
 
-/// Larger reviews get no warnings. Parsing one takes up to forty times its size.
-const LARGEST: usize = 512 << 10;
 /// Limit for looking up a Secret. The API server waits 3 s.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
 /// Components among which a similar name is sought.
@@ -59,6 +57,7 @@ impl Topic {
 pub struct Advisor {
     client: Client,
     store: Arc<ResourceStore>,
+    spare_time: SpareTime,
     /// `None` until it was read.
     token: watch::Receiver<Option<String>>,
 }
@@ -66,24 +65,29 @@ pub struct Advisor {
 /// Reads the body only after the token was checked.
 pub(super) async fn answer(State(advisor): State<Arc<Advisor>>, uri: Uri, body: Body) -> Result<Response, BodyError> {
     let Some(topic) = advisor.topic(uri.path()) else { return Ok(not_found().await) };
-    let (uid, applied) = match read_body(body).await? {
-        body if body.len() <= LARGEST => advice::read(&body),
-        body => (advice::uid(&body), None),
-    };
+    let body = read_body(body).await?;
+    let uid = advice::uid(&body);
     if uid.is_empty() {
         return Ok(text(StatusCode::BAD_REQUEST, "this is no AdmissionReview"));
     }
-    let warnings = match (applied, topic) {
-        (Some(applied), Topic::References) => advisor.about_references(&applied),
-        (Some(applied), Topic::Secrets) => advisor.about_secrets(&applied).await,
-        (None, _) => Vec::new(),
+    let warnings = match topic {
+        Topic::References => {
+            let shared = Arc::clone(&advisor);
+            advisor
+                .spare_time
+                .run(body.len(), move || Some(shared.about_references(&advice::read(&body)?)))
+                .await
+                .flatten()
+        }
+        Topic::Secrets => advisor.about_secrets(body).await,
     };
+    let warnings = warnings.unwrap_or_default();
     Ok(([(header::CONTENT_TYPE, "application/json")], advice::answer(&uid, &warnings)).into_response())
 }
 
 impl Advisor {
     pub fn new(client: Client, store: Arc<ResourceStore>, token: watch::Receiver<Option<String>>) -> Self {
-        Self { client, store, token }
+        Self { client, store, spare_time: SpareTime::default(), token }
     }
 
     /// `None` for a path without the right token.
@@ -105,14 +109,22 @@ impl Advisor {
         warnings
     }
 
-    /// Reads no value. A Secret that the operator may not read gets no warning.
-    async fn about_secrets(&self, applied: &Applied) -> Vec<String> {
-        let is_served = self.store.read(&applied.namespace, |index| index.is_synced(ApiKind::Component));
-        let api = &Api::<Secret>::namespaced(self.client.clone(), applied.namespace.as_str());
-        let lookups = applied.secrets().into_iter().filter(|_| is_served).map(|name| async move {
+    /// Reads no value. A Secret that the operator may not read gets no warning. The resource is parsed again after the
+    /// look-ups, so that waiting requests hold only their text.
+    async fn about_secrets(&self, body: Bytes) -> Option<Vec<String>> {
+        let shared = body.clone();
+        let wanted = move || advice::read(&shared).map(|applied| (applied.secrets(), applied.namespace));
+        let (names, namespace) = self.spare_time.run(body.len(), wanted).await??;
+        let is_served = self.store.read(&namespace, |index| index.is_synced(ApiKind::Component));
+        let api = &Api::<Secret>::namespaced(self.client.clone(), namespace.as_str());
+        let lookups = names.into_iter().filter(|_| is_served).map(|name| async move {
             let found = timeout(LOOKUP_LIMIT, api.get_metadata(&name)).await;
             matches!(found, Ok(Err(kube::Error::Api(status))) if is_missing(&status, &name)).then_some(name)
         });
-        applied.about_secrets(&join_all(lookups).await.into_iter().flatten().collect::<Vec<_>>())
+        let missing: Vec<String> = join_all(lookups).await.into_iter().flatten().collect();
+        if missing.is_empty() {
+            return None;
+        }
+        self.spare_time.run(body.len(), move || Some(advice::read(&body)?.about_secrets(&missing))).await?
     }
 }

@@ -12,7 +12,6 @@ use crate::finding::Severity;
 use crate::index::{App, Namespace};
 use crate::json::{items, scalar, text};
 use crate::kind::Kind;
-use crate::nearest::nearest;
 use crate::object::Object;
 use crate::report::{Draft, Report};
 use crate::rule::{
@@ -61,10 +60,10 @@ pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
         return;
     }
     if versions.is_empty() {
-        let near = nearest(name, catalog::type_names());
+        let near = report.budget.nearest(name, catalog::type_names());
         let category = name.split_inclusive('.').next().unwrap_or_default();
         let draft = UNKNOWN_TYPE.at(at, format!("there is no component type {}", quoted(name))).effect(failure(object));
-        if near.is_some() || !catalog::type_names().any(|known| known.starts_with(category)) {
+        if near.is_some() && !may_be_pluggable || !catalog::type_names().any(|known| known.starts_with(category)) {
             report.add(draft.nearest(near.or_else(|| namesake(name))));
         } else if !may_be_pluggable {
             let effect = format!("{}, unless it is a pluggable component or newer than Dapr 1.19", failure(object));
@@ -127,7 +126,7 @@ fn keys(report: &mut Report<'_>, known: &ComponentType) {
         let same: Vec<Key> = all.iter().copied().filter(|key| key.is_named(name)).collect();
         given.extend(same.iter().flat_map(|key| key.names()));
         if same.is_empty() {
-            let near = nearest(name, all.iter().flat_map(|key| key.names()));
+            let near = report.budget.nearest(name, all.iter().flat_map(|key| key.names()));
             given.extend(near);
             let problem = format!("{} has no key {}", type_of(object), quoted(name));
             report.add(UNKNOWN_KEY.at(&entry["name"], problem).nearest(near));
@@ -188,7 +187,7 @@ fn state(report: &mut Report<'_>) {
     let object = report.object;
     let prefix = &setting(object, "keyPrefix")["value"];
     let is_strategy = KEY_PREFIXES.iter().any(|known| known.eq_ignore_ascii_case(text(prefix)));
-    if let near @ Some(_) = nearest(text(prefix), KEY_PREFIXES).filter(|_| !is_strategy) {
+    if let near @ Some(_) = report.budget.nearest(text(prefix), KEY_PREFIXES).filter(|_| !is_strategy) {
         report.add(KEY_PREFIX.at(prefix, format!("{} is no strategy", quoted(text(prefix)))).nearest(near));
     }
     let pair = ["outboxPublishPubsub", "outboxPublishTopic"];
@@ -207,7 +206,7 @@ fn pubsub(report: &mut Report<'_>) {
             report.add(CHANGING_CONSUMER.at(at, "{uuid} is new at every start of a sidecar"));
         }
     }
-    for (at, entry) in topic_scopes(object).filter(|(_, entry)| !entry.contains('=')) {
+    for (at, entry) in report.budget.clone().afford(topic_scopes(object)).filter(|(_, entry)| !entry.contains('=')) {
         report.add(TOPIC_SCOPES.at(at, format!("{} has no \"=\"", quoted(entry))));
     }
 }
@@ -231,9 +230,9 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
             report.add(CRON_ON_REPLICAS.at(&object.spec()["type"], format!("{pods} pods get this binding")));
         }
     }
-    for (at, entry) in topic_scopes(object) {
+    for (at, entry) in report.budget.clone().afford(topic_scopes(object)) {
         if let Some(absent) = entry.split_once('=').and_then(|(app, _)| namespace.absent_app(app.trim())) {
-            report.add_absent(TOPIC_SCOPES.reference(at).effect("the app that was meant may use all topics"), &absent);
+            report.add_absent(TOPIC_SCOPES.reference(at).effect("the app that was meant may use all topics"), absent);
         }
     }
     for at in ["outboxPublishPubsub", "outboxPubsub"].map(|key| &setting(object, key)["value"]) {
@@ -269,7 +268,7 @@ fn actor_store<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
 pub fn uses<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, draft: Draft<'_>, category: &str) -> bool {
     let (object, name) = (report.object, text(draft.value()));
     let Some(component) = namespace.components.get(name) else {
-        report.add_absent(draft, &namespace.absent(Kind::Component, name));
+        report.add_absent(draft, namespace.absent(Kind::Component, name));
         return false;
     };
     if !component.type_name.starts_with(category) {

@@ -9,7 +9,6 @@ use crate::finding::Severity;
 use crate::index::{Index, Namespace};
 use crate::json::{items, text};
 use crate::kind::Kind;
-use crate::nearest::nearest;
 use crate::report::{Absent, Report};
 use crate::rule::{
     ACCESS_WITHOUT_MTLS, BAD_ACCESS_POLICY, BAD_SECRET_SCOPE, BAD_TRACING, EXITS, MISSING_HANDLER, MTLS_OF_AN_APP,
@@ -54,7 +53,7 @@ pub fn alone(report: &mut Report<'_>) {
 /// A word without a similar one may be of a newer release.
 fn known_word(report: &mut Report<'_>, at: &Value, noun: &str, words: &'static str) {
     if at.is_string() && words.split(' ').all(|word| at != word) {
-        let near = nearest(text(at), words.split(' '));
+        let near = report.budget.nearest(text(at), words.split(' '));
         let draft = UNKNOWN_FEATURE.at(at, format!("there is no {noun} {}", quoted(text(at)))).nearest(near);
         report.add(draft.severity(if near.is_some() { Severity::Warning } else { Severity::Info }));
     }
@@ -101,7 +100,9 @@ fn access_control(report: &mut Report<'_>, control: &Value) {
         let verbs = operations.iter().flat_map(|operation| items(&operation["httpVerb"]));
         for verb in verbs.filter(|verb| verb.is_string() && !VERBS.contains(&text(verb))) {
             let draft = BAD_ACCESS_POLICY.at(verb, format!("{} matches no method of HTTP", quoted(text(verb))));
-            report.add(draft.fix("write a method in upper case, or \"*\"").nearest(nearest(text(verb), VERBS)));
+            report.add(
+                draft.fix("write a method in upper case, or \"*\"").nearest(report.budget.nearest(text(verb), VERBS)),
+            );
         }
     }
     for at in actions.into_iter().filter(|at| !is_action(at)) {
@@ -148,8 +149,8 @@ pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>, index: &Inde
         let name = text(at);
         if name != BUILT_IN_STORE && !namespace.components.contains_key(name) {
             let absent = namespace.absent(Kind::Component, name);
-            let absent = Absent { nearest: absent.nearest.or(nearest(name, [BUILT_IN_STORE])), ..absent };
-            report.add_absent(BAD_SECRET_SCOPE.reference(at), &absent);
+            let absent = Absent { known: Box::new(absent.known.chain([BUILT_IN_STORE])), ..absent };
+            report.add_absent(BAD_SECRET_SCOPE.reference(at), absent);
         }
     }
     let policies = &spec["accessControl"]["policies"];
@@ -167,13 +168,14 @@ fn handler(report: &mut Report<'_>, namespace: &Namespace<'_>, handler: &Value) 
     let (at, type_name) = (&handler["name"], &handler["type"]);
     let Some(name) = at.as_str() else { return };
     let Some(component) = namespace.components.get(name) else {
-        return report.add_absent(MISSING_HANDLER.reference(at), &namespace.absent(Kind::Component, name));
+        return report.add_absent(MISSING_HANDLER.reference(at), namespace.absent(Kind::Component, name));
     };
     let title = component.object.title();
+    let left_out = report.budget.afford(&report.apps).find(|app| !app.is_empty() && !component.reaches(app));
     if type_name.is_string() && type_name != component.type_name {
         let problem = format!("{title} has the type {}", quoted(component.type_name));
         report.add(MISSING_HANDLER.at(type_name, problem).nearest(Some(component.type_name)));
-    } else if let Some(app) = report.apps.iter().find(|app| !app.is_empty() && !component.reaches(app)) {
+    } else if let Some(app) = left_out {
         let problem = format!("app {} is not in the scopes of {title}", quoted(app));
         report.add(MISSING_HANDLER.at(at, problem).fix("add the app to the scopes of the Component"));
     }
@@ -185,7 +187,7 @@ fn caller(report: &mut Report<'_>, index: &Index<'_>, policy: &Value) {
     let Some(namespace) = index.namespace(text(&policy["namespace"])).filter(|_| id.is_string()) else { return };
     if let Some(absent) = namespace.absent_app(text(id)) {
         let draft = BAD_ACCESS_POLICY.reference(id).severity(Severity::Warning).fix("write the ID of the calling app");
-        return report.add_absent(draft, &absent);
+        return report.add_absent(draft, absent);
     }
     let domain = match text(namespace.apps[text(id)].first.annotation(&CONFIG)) {
         "" => Some(""),

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::budget::Budget;
 use crate::json::{entries, items, text, type_name};
 use crate::kind::{DAPR_GROUP, Kind, group};
 use crate::nearest::nearest;
@@ -12,6 +13,8 @@ use crate::sidecar::finding::quoted;
 
 /// `kubectl apply` keeps the manifest in it, also the fields that the API server dropped.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// Price of a search through a whole schema.
+const SEARCH_STEPS: usize = 10_000;
 const METADATA: [&str; 15] = [
     "annotations",
     "creationTimestamp",
@@ -37,12 +40,16 @@ pub fn alone(report: &mut Report<'_>) {
     }
     let Some(schema) = schema_of(json) else { return report.add(unknown_api(json, object.kind())) };
     metadata(report);
-    compare(json, schema, schema, &mut |draft| report.add(draft));
+    let budget = report.budget.clone();
+    compare(json, schema, schema, &budget, &mut |draft| report.add(draft));
 
-    let applied = object.annotation(LAST_APPLIED).as_str().filter(|_| object.origin().is_none());
+    let applied = object
+        .annotation(LAST_APPLIED)
+        .as_str()
+        .filter(|applied| object.origin().is_none() && crate::is_checkable(applied));
     let applied: Value = applied.and_then(|applied| serde_json::from_str(applied).ok()).unwrap_or_default();
     if let Some(schema) = schema_of(&applied) {
-        compare(&applied, schema, schema, &mut |draft| {
+        compare(&applied, schema, schema, &budget, &mut |draft| {
             if draft.is_of(&UNKNOWN_FIELD) {
                 report.add_within(&applied, draft.effect("the field of the last `kubectl apply` was dropped"));
             }
@@ -72,13 +79,15 @@ fn metadata(report: &mut Report<'_>) {
     }
     for (name, value) in entries(metadata).filter(|(name, _)| !METADATA.contains(name)) {
         report.add(
-            UNKNOWN_FIELD.at(value, format!("there is no field {}", quoted(name))).nearest(nearest(name, METADATA)),
+            UNKNOWN_FIELD
+                .at(value, format!("there is no field {}", quoted(name)))
+                .nearest(report.budget.nearest(name, METADATA)),
         );
     }
 }
 
 /// `root` is the schema of the whole object. As for the API server, null is the same as a missing field.
-fn compare<'v>(value: &'v Value, field: &Field, root: &Field, found: &mut impl FnMut(Draft<'v>)) {
+fn compare<'v>(value: &'v Value, field: &Field, root: &Field, budget: &Budget, found: &mut impl FnMut(Draft<'v>)) {
     if let Some(draft) = wrong_value(value, field) {
         return found(draft);
     }
@@ -87,21 +96,21 @@ fn compare<'v>(value: &'v Value, field: &Field, root: &Field, found: &mut impl F
         return;
     }
     if let Some(item) = field.child("*") {
-        items(value).iter().filter(|item| !item.is_null()).for_each(|value| compare(value, item, root, found));
+        items(value).iter().filter(|item| !item.is_null()).for_each(|value| compare(value, item, root, budget, found));
     }
     let mut meant = Vec::new();
     for (name, child) in entries(value) {
         match field.child(name) {
             Some(_) if child.is_null() => {}
-            Some(field) => compare(child, field, root, found),
+            Some(field) => compare(child, field, root, budget, found),
             None if name == "status" && std::ptr::eq(field, root) => {}
             None => {
-                let near = nearest(name, field.children.iter().map(|child| child.name));
+                let near = budget.nearest(name, field.children.iter().map(|child| child.name));
                 meant.extend(near);
                 let draft = UNKNOWN_FIELD.at(child, format!("there is no field {}", quoted(name)));
-                found(match home(root, name) {
-                    Some(home) if near.is_none() => draft.fix(format!("if it is meant as {home}, move it there")),
-                    _ => draft.nearest(near),
+                found(match (near.is_none() && budget.spend(SEARCH_STEPS)).then(|| home(root, name)).flatten() {
+                    Some(home) => draft.fix(format!("if it is meant as {home}, move it there")),
+                    None => draft.nearest(near),
                 });
             }
         }

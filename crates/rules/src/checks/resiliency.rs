@@ -2,6 +2,7 @@
 //!
 //! A sidecar merges all Resiliencies that it gets, so a target may use a policy of another one.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -14,7 +15,7 @@ use crate::finding::Severity;
 use crate::index::{Index, Namespace};
 use crate::json::{entries, text};
 use crate::kind::Kind;
-use crate::nearest::{nearest, nearest_key};
+use crate::nearest::neighbours;
 use crate::object::Object;
 use crate::report::Report;
 use crate::rule::{BAD_POLICY, ENDLESS_RETRIES, NOT_A_DEFAULT, SCOPED_TO_CALLEE, UNDEFINED_POLICY, UNKNOWN_TARGET};
@@ -154,7 +155,9 @@ fn trip(report: &mut Report<'_>, at: &Value) {
         Some(Mistake::Syntax(problem)) => report.add(BAD_POLICY.at(at, format!("this is not CEL: {problem}")).fix(fix)),
         Some(Mistake::Variable(name)) => {
             let draft = BAD_POLICY.at(at, format!("there is no variable {}", quoted(name))).fix(fix);
-            report.add(draft.effect("the circuit breaker never opens").nearest(nearest(name, TRIP_VARIABLES)));
+            report.add(
+                draft.effect("the circuit breaker never opens").nearest(report.budget.nearest(name, TRIP_VARIABLES)),
+            );
         }
         None => {}
     }
@@ -178,18 +181,18 @@ fn names(report: &mut Report<'_>, known: &Policies<'_>, undefined: Severity) {
                 let draft = UNDEFINED_POLICY.at(at, format!("there is no {} policy {}", family.field, quoted(name)));
                 let draft = draft.severity(undefined).effect(format!("{}{unless}", UNDEFINED_POLICY.effect));
                 let fix = format!("define {} in spec.policies.{}", quoted(name), family.list);
-                report.add(draft.fix(fix).nearest(nearest_key(name, defined)));
+                report.add(draft.fix(fix).nearest(report.budget.nearest(name, neighbours(name, defined))));
             }
         }
+        let defaults = LazyCell::new(|| default_names(family));
         let unused = entries(&spec["policies"][family.list]).filter(|(name, _)| !known.used.contains(name));
         for (name, at) in
             unused.filter(|(name, _)| name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("default")))
         {
-            let defaults = default_names(family);
             if !defaults.iter().any(|default| default == name) {
                 let draft = NOT_A_DEFAULT.at(at, format!("{} is not the name of a default policy", quoted(name)));
                 let fix = format!("name it in a target, or call it Default{}", family.suffix);
-                report.add(draft.fix(fix).nearest(nearest(name, defaults.iter().map(String::as_str))));
+                report.add(draft.fix(fix).nearest(report.budget.nearest(name, defaults.iter().map(String::as_str))));
             }
         }
     }
@@ -222,13 +225,13 @@ pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>, index: &Inde
             None => namespace.absent_app(name),
         };
         if let Some(absent) = absent {
-            report.add_absent(UNKNOWN_TARGET.reference(at).fix("write the ID of the app that is called"), &absent);
+            report.add_absent(UNKNOWN_TARGET.reference(at).fix("write the ID of the app that is called"), absent);
         }
     }
     for (name, at) in entries(&targets["components"]) {
         if name != BUILT_IN_STORE && !namespace.components.contains_key(name) {
             let draft = UNKNOWN_TARGET.reference(at).fix("write the name of the Component");
-            report.add_absent(draft, &namespace.absent(Kind::Component, name));
+            report.add_absent(draft, namespace.absent(Kind::Component, name));
         }
     }
 }

@@ -7,7 +7,6 @@ use super::component::uses;
 use crate::index::{Member, Namespace};
 use crate::json::{entries, items, text};
 use crate::kind::Kind;
-use crate::nearest::nearest;
 use crate::object::Object;
 use crate::report::{Absent, Report};
 use crate::rule::{MISSING_SECRET, MISSING_SECRET_KEY, MISSING_SECRET_STORE, Rule, SECRET_STORE_CYCLE};
@@ -76,7 +75,7 @@ fn other_store(object: &Object) -> Option<&Value> {
 }
 
 /// The store that the object waits for.
-fn needed_store(object: &Object) -> Option<&Value> {
+pub fn needed_store(object: &Object) -> Option<&Value> {
     other_store(object).filter(|_| !fields(object.spec(), "secretKeyRef").is_empty())
 }
 
@@ -87,7 +86,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     if uses(report, namespace, MISSING_SECRET_STORE.reference(store), "secretstores.")
         && object.kind() == Kind::Component
     {
-        let next = |name: &&str| needed_store(namespace.components.get(name)?.object).map(text);
+        let next = |name: &&str| namespace.components.get(name)?.needed_store;
         let chain: Vec<&str> = std::iter::successors(Some(text(store)), next).take(MAX_CYCLE).collect();
         if let Some(end) = chain.iter().position(|name| *name == object.name()) {
             let problem = format!("{} needs {}", object.name(), chain[..=end].join(", which needs "));
@@ -102,14 +101,14 @@ pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'s
     // The operator does not send a Configuration that lacks a value.
     let is_configuration = report.object.kind() == Kind::Configuration;
     let effect = |rule: &Rule| if is_configuration { "sidecars that name it do not start" } else { rule.effect };
-    for Reference { at, name, key } in kubernetes_references(report.object) {
+    for Reference { at, name, key } in report.budget.clone().afford(kubernetes_references(report.object)) {
         let Some(secret) = namespace.get(Kind::Secret, name) else {
             if missing.insert(name) {
                 let absent = namespace.absent(Kind::Secret, name);
                 let absent = Absent { is_certain: absent.is_certain || !is_subdomain(name), ..absent };
                 let fix =
                     format!("create the Secret {} with the key {} in the same namespace", quoted(name), quoted(key));
-                report.add_absent(no_secret.reference(at).effect(effect(no_secret)).fix(fix), &absent);
+                report.add_absent(no_secret.reference(at).effect(effect(no_secret)).fix(fix), absent);
             }
             continue;
         };
@@ -119,7 +118,8 @@ pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'s
             let others = if keys.is_empty() { String::new() } else { format!(", or use one of {}", keys.join(", ")) };
             let draft = no_key.at(at, format!("{} has no key {}", secret.title(), quoted(key)));
             let draft = draft.effect(effect(no_key));
-            report.add(draft.fix(format!("add the key to the Secret{others}")).nearest(nearest(key, keys)));
+            report
+                .add(draft.fix(format!("add the key to the Secret{others}")).nearest(report.budget.nearest(key, keys)));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Checks a Subscription: its routes, and whether messages can reach its apps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
@@ -9,7 +9,6 @@ use crate::cel::{self, Mistake};
 use crate::index::{Component, Namespace};
 use crate::json::{items, text};
 use crate::kind::Kind;
-use crate::nearest::nearest;
 use crate::object::Object;
 use crate::report::Report;
 use crate::rule::{
@@ -27,16 +26,17 @@ pub struct TopicRights<'a> {
     allowed: BTreeSet<&'a str>,
     /// These need an entry in `by_app`.
     protected: BTreeSet<&'a str>,
-    by_app: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    /// Apps with their topics. Each app that has an entry also has the empty topic.
+    by_app: BTreeSet<(&'a str, &'a str)>,
 }
 
 impl<'a> TopicRights<'a> {
     pub fn of(pubsub: &'a Object) -> Self {
         let value = |key| text(&setting(pubsub, key)["value"]);
         let topics = |list: &'a str| list.split(',').map(str::trim).filter(|topic| !topic.is_empty());
-        let mut by_app = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut by_app = BTreeSet::new();
         for (app, list) in value("subscriptionScopes").split(';').filter_map(|entry| entry.split_once('=')) {
-            by_app.entry(app.trim()).or_default().extend(topics(list));
+            by_app.extend(topics(list).chain([""]).map(|topic| (app.trim(), topic)));
         }
         Self {
             allowed: topics(value("allowedTopics")).collect(),
@@ -46,7 +46,11 @@ impl<'a> TopicRights<'a> {
     }
 
     fn denies(&self, app: &str, topic: &str) -> bool {
-        self.by_app.get(app).map_or_else(|| self.protected.contains(topic), |topics| !topics.contains(topic))
+        if self.by_app.contains(&(app, "")) {
+            !self.by_app.contains(&(app, topic))
+        } else {
+            self.protected.contains(topic)
+        }
     }
 }
 
@@ -83,7 +87,9 @@ pub fn alone(report: &mut Report<'_>) {
                 let draft = BAD_MATCH.at(at, format!("there is no variable {}", quoted(name)));
                 let draft = draft.effect("messages that reach this rule fail, and go to no route");
                 report.add(
-                    draft.fix("start fields with \"event.\", and put text in quotes").nearest(nearest(name, ["event"])),
+                    draft
+                        .fix("start fields with \"event.\", and put text in quotes")
+                        .nearest(report.budget.nearest(name, ["event"])),
                 );
             }
             None => {}

@@ -1,5 +1,7 @@
 //! Checks workloads and pods. The checks of annotations are the injector's, in [`crate::sidecar`].
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use literals::is_truthy;
 use serde_json::Value;
 
@@ -88,7 +90,7 @@ fn annotations_of_pod(
         });
     }
     let own = namespace.and_then(|namespace| namespace.get(Kind::Namespace, namespace.name));
-    let (own, none) = (own.and_then(|own| NamespaceDefaults::of(own.json())), std::collections::BTreeMap::new());
+    let (own, none) = (own.and_then(|own| NamespaceDefaults::of(own.json())), BTreeMap::new());
     let defaults = Defaults::new(own.as_ref(), &none);
     defaults.fill(&mut pod);
     let account = member.template["spec"]["serviceAccountName"].as_str().unwrap_or("default");
@@ -174,8 +176,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     secrets::follow(report, namespace, &MISSING_POD_SECRET, &MISSING_POD_SECRET);
     let config = member.annotation(&key::CONFIG);
     if !text(config).is_empty() && namespace.get(Kind::Configuration, text(config)).is_none() {
-        report
-            .add_absent(MISSING_CONFIGURATION.reference(config), &namespace.absent(Kind::Configuration, text(config)));
+        report.add_absent(MISSING_CONFIGURATION.reference(config), namespace.absent(Kind::Configuration, text(config)));
     }
     let id = &member.template["metadata"]["annotations"][key::APP_ID.key];
     if let Some(other) = app.map(|app| app.first).filter(|first| is_another_program(member, *first)) {
@@ -195,7 +196,7 @@ fn is_another_program(one: Member<'_>, other: Member<'_>) -> bool {
         let images = apps.filter_map(|container| container["image"].as_str()?.split('@').next()?.rsplit('/').next());
         images.filter_map(|image| image.split(':').next())
     }
-    let (ours, theirs): (Vec<_>, Vec<_>) = (programs(one).collect(), programs(other).collect());
+    let (ours, theirs): (Vec<_>, BTreeSet<_>) = (programs(one).collect(), programs(other).collect());
     !ours.is_empty() && !theirs.is_empty() && ours.iter().all(|program| !theirs.contains(program))
 }
 

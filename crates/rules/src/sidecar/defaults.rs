@@ -45,6 +45,10 @@ impl NamespaceDefaults {
         let annotations = namespace["metadata"]["annotations"].as_object()?;
         let mut found = Self::default();
         for (key, value) in annotations.iter().filter(|(key, _)| key.starts_with("dapr.io/")) {
+            // The search for a similar name is not free.
+            if found.findings.len() >= MAX_FINDINGS && annotations::find(key).is_none() {
+                continue;
+            }
             let value = value.as_str().unwrap_or_default();
             match default_problem(key, value) {
                 Some(problem) => found.findings.push(finding(key, problem)),

@@ -397,3 +397,15 @@ fn the_condition_of_an_effect_does_not_follow_the_word_otherwise() {
         assert!(text.contains(", unless ") && !text.contains("otherwise unless"), "{text}");
     }
 }
+
+#[test]
+fn a_pluggable_component_may_have_a_name_like_a_built_in_one() {
+    let yaml = "
+{apiVersion: dapr.io/v1alpha1, kind: Component, metadata: {name: a}, spec: {type: state.myredis, version: v1, metadata: []}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: app, annotations: {dapr.io/enabled: 'true', dapr.io/pluggable-components: store}}
+spec: {containers: [{name: app}, {name: store}]}";
+    assert_eq!(rules::analyze(&inventory(yaml)), []);
+}

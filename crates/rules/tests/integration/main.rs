@@ -1,6 +1,7 @@
 //! Tests of the rules, by the objects that users write.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "helpers of tests")]
 
+mod cost;
 mod examples;
 mod facts;
 mod findings;

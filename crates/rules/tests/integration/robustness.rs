@@ -31,7 +31,7 @@ fn analyze_with(objects: &[Value], pointer: &str, replacement: &Value) {
     }
 }
 
-fn examples_with_pointers() -> Vec<(Vec<Value>, Vec<String>)> {
+pub fn examples_with_pointers() -> Vec<(Vec<Value>, Vec<String>)> {
     let examples = ALL.iter().map(|rule| documents(&without(&example(rule), RIGHT)));
     let with_pointers = examples.map(|objects| {
         let mut all = Vec::new();
