@@ -25,7 +25,7 @@ pub struct Args {
     pub connection: Connection,
 }
 
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct Connection {
     /// The namespace of the apps; by default that of the context, and all for check and ui.
@@ -34,7 +34,7 @@ pub struct Connection {
     /// Read all namespaces.
     #[arg(short = 'A', long, global = true)]
     pub all_namespaces: bool,
-    /// The namespace of the control plane; by default that of the Deployment dapr-operator.
+    /// The namespace of the control plane; by default the one that its webhook names, or else dapr-system.
     #[arg(long, global = true, value_name = "NAMESPACE", env = "DAPR_NAMESPACE", value_parser = name)]
     pub dapr_namespace: Option<String>,
     /// A kubeconfig file, instead of KUBECONFIG or ~/.kube/config.
@@ -49,13 +49,35 @@ pub struct Connection {
     /// A user of the kubeconfig.
     #[arg(long, global = true)]
     pub user: Option<String>,
+    /// The address of the API server.
+    #[arg(short, long, global = true, value_name = "URL")]
+    pub server: Option<String>,
+    /// A bearer token for the API server.
+    #[arg(long, global = true)]
+    pub token: Option<String>,
+    /// A PEM file with the certificate authority of the API server.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub certificate_authority: Option<String>,
+    /// A PEM file with your certificate.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub client_certificate: Option<String>,
+    /// A PEM file with its key.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub client_key: Option<String>,
+    /// The name in the API server's certificate, if it is not that of its address.
+    #[arg(long, global = true, value_name = "NAME")]
+    pub tls_server_name: Option<String>,
+    /// Accept any certificate of the API server.
+    #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(action = clap::ArgAction::Set, default_value_t = false, default_missing_value = "true")]
+    pub insecure_skip_tls_verify: bool,
     /// A user to impersonate.
     #[arg(long = "as", global = true, value_name = "USER")]
     pub as_user: Option<String>,
     /// A group to impersonate; can be repeated.
     #[arg(long, global = true, value_name = "GROUP")]
     pub as_group: Vec<String>,
-    /// Time for all answers, such as 30s or 2m; by default 4s for check, and otherwise 30s.
+    /// Time for all answers, such as 30s or 2m, or 0 for a day; by default 4s for check, and otherwise 30s.
     #[arg(long, visible_alias = "request-timeout", global = true, value_name = "TIME", value_parser = duration)]
     pub timeout: Option<Duration>,
 }
@@ -107,7 +129,7 @@ pub enum Command {
         #[arg(long, value_name = "PART")]
         only: Option<Part>,
     },
-    /// Restore a backup. No job is replaced or deleted.
+    /// Restore a backup into the namespace that it came from, or that of --dapr-namespace. No job is replaced or deleted.
     Restore {
         /// A folder that `backup` has written.
         folder: PathBuf,
@@ -117,6 +139,9 @@ pub enum Command {
         /// Replace a different CA of the cluster. Sidecars that trust only that one must be restarted.
         #[arg(long)]
         replace_ca: bool,
+        /// Verify the backup and say what would be written where, but change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Serve checks, apps, resources, actors and jobs as read-only web pages on this machine.
     Ui {
@@ -165,8 +190,11 @@ pub fn name(text: &str) -> Result<String, &'static str> {
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
     let parsed = text.parse::<jiff::SignedDuration>().or_else(|_| format!("{text}s").parse()).ok();
+    if parsed.is_some_and(|time| time.is_zero()) {
+        return Ok(Duration::from_hours(24));
+    }
     let allowed = parsed.filter(|time| time.is_positive() && time.as_hours() < 24);
-    allowed.map(jiff::SignedDuration::unsigned_abs).ok_or("allowed is a time above 0s and below 24h, such as 30s or 2m")
+    allowed.map(jiff::SignedDuration::unsigned_abs).ok_or("allowed is 0 or a time below 24h, such as 30s or 2m")
 }
 
 fn actor(text: &str) -> Result<(String, String), &'static str> {
@@ -188,6 +216,6 @@ mod tests {
     #[test]
     fn a_timeout_has_a_unit_or_is_in_seconds() {
         assert_eq!(["90", "1m30s"].map(duration), [Ok(Duration::from_secs(90)); 2]);
-        assert!(["0", "-1s", "soon", "24h"].map(duration).iter().all(Result::is_err));
+        assert!(["-1s", "soon", "24h"].map(duration).iter().all(Result::is_err));
     }
 }

@@ -16,9 +16,9 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use crate::args::Part;
-use crate::cluster::{Cluster, collection};
+use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE, collection};
 use crate::core::backup::{
-    CA, CaStep, JOBS, LAST_BACKUP, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums,
+    CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums,
 };
 use crate::core::seen::optional;
 use crate::core::service::Role;
@@ -116,6 +116,7 @@ pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Resul
     }
     let sums: Result<BTreeMap<_, _>> = files.iter().map(|file| Ok((*file, sum(&draft.path().join(file))?))).collect();
     write(&draft.path().join(SUMS), &write_sums(&sums?))?;
+    write(&draft.path().join(ORIGIN), &format!("{}\n", cluster.dapr_namespace()))?;
     fs::rename(draft.path(), folder).with_context(|| format!("cannot create {}", folder.display()))?;
     for file in files {
         let what = if file == CA { "the CA, with its private key" } else { "the jobs, with their data" };
@@ -151,8 +152,25 @@ impl<'a> Verified<'a> {
         Ok(Self { folder, has_jobs: sums.contains_key(JOBS), ca: ca.transpose().context(CA)? })
     }
 
+    /// The namespace that the backup came from. Those of release 1.19.0 have at most Helm's note on the Secret.
+    pub fn origin(&self) -> Result<String> {
+        let path = self.folder.join(ORIGIN);
+        let noted = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let ca: Value =
+                    serde_json::from_slice(&fs::read(self.folder.join(CA)).unwrap_or_default()).unwrap_or_default();
+                let of_helm = ca["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
+                of_helm.unwrap_or(DEFAULT_DAPR_NAMESPACE).to_owned()
+            }
+            read => read.with_context(|| format!("cannot read {}; use --dapr-namespace", path.display()))?,
+        };
+        let name = crate::args::name(noted.trim_start_matches('\u{feff}').trim());
+        name.map_err(|allowed| anyhow!("the backup names no valid namespace: {allowed}; use --dapr-namespace"))
+    }
+
     /// `may_replace`: whether another CA may be replaced. A refusal comes before any change.
-    pub async fn restore(&self, cluster: &Cluster, may_replace: bool) -> Result<()> {
+    pub async fn restore(&self, cluster: &Cluster, may_replace: bool, is_dry_run: bool) -> Result<()> {
+        eprintln!("target: the namespace {} at {}", cluster.dapr_namespace(), printable(&cluster.server));
         let mut ca = None;
         if let Some(saved) = &self.ca {
             let stored = stored_ca(cluster).await?;
@@ -164,6 +182,19 @@ impl<'a> Verified<'a> {
                 );
             }
             ca = Some((saved, stored.unwrap_or_default(), step));
+        }
+        if is_dry_run {
+            match ca.map(|(_, _, step)| step) {
+                Some(CaStep::Keep) => eprintln!("the cluster has this CA already"),
+                Some(CaStep::Replace) => eprintln!("would replace the CA in the Secret {SECRET}"),
+                Some(_) => eprintln!("would write the CA, with its private key, into the Secret {SECRET}"),
+                None => {}
+            }
+            if self.has_jobs {
+                jobs::scheduler(cluster).await.context("the jobs could not be restored")?;
+                eprintln!("would store the jobs that the scheduler lacks");
+            }
+            return Ok(());
         }
         // A new CA may disturb the scheduler's replicas, and a cluster without one has no scheduler that runs.
         let ca_first = ca.take_if(|(_, _, step)| *step != CaStep::Replace);

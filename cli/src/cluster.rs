@@ -2,21 +2,27 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result};
 use http::{Method, Request};
-use kube::client::AuthError;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
-use kube::{Client, Config};
+use kube::Client;
 use serde_json::Value;
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::args::Connection;
 use crate::core::pod::{Pod, last_words};
 use crate::core::seen::{Seen, Unseen};
 use crate::core::words::text;
+use crate::kubeconfig::{configuration, log_in};
 
-const DEFAULT_DAPR_NAMESPACE: &str = "dapr-system";
+pub const DEFAULT_DAPR_NAMESPACE: &str = "dapr-system";
+/// Objects of both charts, and their field with the namespace of the control plane.
+const NAMING_THE_NAMESPACE: [(&str, &str); 2] = [
+    (
+        "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/dapr-sidecar-injector",
+        "/webhooks/0/clientConfig/service/namespace",
+    ),
+    ("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/dapr-sentry", "/subjects/0/namespace"),
+];
 /// Objects in one answer to a list.
 const PAGE: usize = 500;
 
@@ -64,74 +70,10 @@ pub fn escaped(text: &str) -> String {
     text.bytes().map(byte).collect()
 }
 
-/// The parser's message goes on with lines of the file, which may have a token or a key.
-fn kubeconfig_error(error: &KubeconfigError) -> anyhow::Error {
-    const CHOOSE: &str = "name a kubeconfig with --kubeconfig or KUBECONFIG";
-    match error {
-        KubeconfigError::ReadConfig(cause, path) => {
-            anyhow!("cannot read {}: {}; {CHOOSE}", path.display(), cause.kind())
-        }
-        KubeconfigError::FindPath => anyhow!("there is no home folder; {CHOOSE}"),
-        KubeconfigError::CurrentContextNotSet => {
-            anyhow!("the kubeconfig has no current context; name one with --context")
-        }
-        KubeconfigError::LoadContext(name) => anyhow!("the kubeconfig has no context {name}"),
-        other => anyhow!("kubeconfig: {}", other.to_string().lines().next().unwrap_or_default()),
-    }
-}
-
-/// `command`: the one that prints the user's credentials. The library's messages would show its variables and output.
-fn client_error(error: &kube::Error, command: &str) -> anyhow::Error {
-    let problem = match error {
-        kube::Error::Auth(AuthError::AuthExecStart(cause)) => format!("cannot be started: {}", cause.kind()),
-        kube::Error::Auth(AuthError::AuthExecRun { out, .. }) => {
-            format!("has failed ({}) {}", out.status, String::from_utf8_lossy(&out.stderr))
-        }
-        kube::Error::Auth(AuthError::AuthExecParse(_) | AuthError::ExecPluginFailed) => {
-            "has printed no credentials".into()
-        }
-        other => return anyhow!("kubeconfig: {other}"),
-    };
-    anyhow!("the kubeconfig's command {command} {}", problem.trim_end())
-}
-
-async fn configuration(flags: &Connection) -> Result<Config> {
-    let options =
-        KubeConfigOptions { context: flags.context.clone(), cluster: flags.cluster.clone(), user: flags.user.clone() };
-    let file = match flags.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from) {
-        Ok(file) => file,
-        Err(error) => {
-            let is_chosen =
-                flags.kubeconfig.is_some() || flags.context.is_some() || std::env::var_os("KUBECONFIG").is_some();
-            let in_pod = (!is_chosen).then(Config::incluster).and_then(Result::ok);
-            return in_pod.ok_or_else(|| kubeconfig_error(&error));
-        }
-    };
-    Config::from_custom_kubeconfig(file, &options).await.map_err(|error| kubeconfig_error(&error))
-}
-
-/// Runs the kubeconfig's command for credentials, if it has one. Only the user's own `limit` applies to that, because
-/// the command may wait for a login in a browser.
-async fn log_in(config: Config, limit: Option<Duration>) -> Result<Client> {
-    let command = config.auth_info.exec.as_ref().and_then(|exec| exec.command.clone());
-    let limit = command.as_ref().and(limit).unwrap_or(Duration::MAX);
-    let command = command.unwrap_or_default();
-    let client = timeout(limit, spawn_blocking(|| Client::try_from(config).map_err(Box::new))).await;
-    let client =
-        client.map_err(|_| anyhow!("the kubeconfig's command {command} has not ended within the --timeout"))?;
-    client?.map_err(|error| client_error(&error, &command))
-}
-
 impl Cluster {
     /// Sends no request yet.
     pub async fn new(flags: &Connection, timeout: Duration) -> Result<Self> {
-        let mut config = configuration(flags).await?;
-        if flags.as_user.is_some() {
-            config.auth_info.impersonate.clone_from(&flags.as_user);
-            config.auth_info.impersonate_groups = Some(flags.as_group.clone());
-        } else if !flags.as_group.is_empty() {
-            bail!("--as-group needs --as");
-        }
+        let mut config = configuration(flags)?;
         // A repeated request would turn the reason of a failure into a timeout.
         config.default_retry = false;
         let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
@@ -157,22 +99,24 @@ impl Cluster {
 
     /// Finds the control plane, and returns the version of Kubernetes. Fails if the API server does not answer.
     pub async fn greet(&mut self) -> Result<String> {
-        let (version, operators) = tokio::join!(self.get("/version"), self.operator_namespaces());
+        let (version, namespace) = tokio::join!(self.get("/version"), self.find_control_plane());
         let version = version.with_context(|| format!("cannot use the API server at {}", self.server))?;
-        match operators.unwrap_or_default().as_slice() {
-            [] => {}
-            [only] => self.dapr_namespace = Some(only.clone()),
-            several => bail!("there are control planes in {}: choose one with --dapr-namespace", several.join(" and ")),
-        }
+        self.dapr_namespace = namespace;
         Ok(text(&version["gitVersion"]).into())
     }
 
-    async fn operator_namespaces(&self) -> Seen<Vec<String>> {
+    /// Believes only cluster-scoped objects, because a tenant can imitate all others.
+    async fn find_control_plane(&self) -> Option<String> {
         if self.dapr_namespace.is_some() {
-            return Ok(Vec::new());
+            return self.dapr_namespace.clone();
         }
-        let path = collection("apps/v1", "deployments", None) + "?fieldSelector=metadata.name%3Ddapr-operator";
-        self.within_part(0.5).list(&path, |found| Some(text(&found["metadata"]["namespace"]).into())).await
+        let cluster = self.within_part(0.5);
+        for (path, field) in NAMING_THE_NAMESPACE {
+            if let Some(Value::String(namespace)) = cluster.get(path).await.unwrap_or_default().pointer(field) {
+                return crate::args::name(namespace).ok();
+            }
+        }
+        None
     }
 
     pub fn dapr_namespace(&self) -> &str {

@@ -64,7 +64,7 @@ async fn connect_to_namespace(flags: &Connection, what: &str) -> Result<Cluster>
 }
 
 /// Returns the exit code.
-pub async fn run(Args { command, connection: flags }: Args) -> Result<u8> {
+pub async fn run(Args { command, connection: mut flags }: Args) -> Result<u8> {
     match command {
         Command::Check { pre, strict, output } => {
             let report = Box::pin(check(&flags, pre)).await?;
@@ -97,17 +97,38 @@ pub async fn run(Args { command, connection: flags }: Args) -> Result<u8> {
             let cluster = connect(&flags).await?;
             // Dropping the work removes the unfinished folder, which has the CA's key.
             tokio::select! {
-                _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+                biased;
+                Ok(()) = interruption() => Err(anyhow!("interrupted")),
                 saved = backup::save(&cluster, &folder, only) => saved.map(|()| 0),
             }
         }
-        Command::Restore { folder, only, replace_ca } => {
+        Command::Restore { folder, only, replace_ca, dry_run } => {
             let backup = backup::Verified::open(&folder, only)?;
-            backup.restore(&connect(&flags).await?, replace_ca).await.map(|()| 0)
+            if flags.dapr_namespace.is_none() {
+                flags.dapr_namespace = Some(backup.origin()?);
+            }
+            backup.restore(&connect(&flags).await?, replace_ca, dry_run).await.map(|()| 0)
         }
         Command::Ui { port } => ui::serve(connect(&flags).await?, &flags, port).await.map(|()| 0),
     }
 }
+
+/// Ctrl-C, the end of the terminal, or the signal of `timeout` and of CI systems.
+#[cfg(unix)]
+async fn interruption() -> io::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
+    // `nohup` takes the terminal away, and asks to go on.
+    let has_terminal = io::stderr().is_terminal();
+    tokio::select! {
+        pressed = tokio::signal::ctrl_c() => pressed,
+        _ = terminate.recv() => Ok(()),
+        _ = hangup.recv(), if has_terminal => Ok(()),
+    }
+}
+
+#[cfg(not(unix))]
+use tokio::signal::ctrl_c as interruption;
 
 /// Looks at the apps of all namespaces, unless the flag names one.
 async fn check(flags: &Connection, is_pre: bool) -> Result<Report> {

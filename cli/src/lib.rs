@@ -15,6 +15,7 @@ mod core;
 mod forward;
 mod inventory;
 mod jobs;
+mod kubeconfig;
 mod ui;
 
 use std::process::ExitCode;

@@ -65,7 +65,7 @@ pub fn read(paths: &[PathBuf], namespace: &str) -> Result<Inventory, Error> {
 }
 
 fn name(path: &Path) -> String {
-    path.to_string_lossy().replace(char::is_control, " ")
+    path.to_string_lossy().replace(rules::is_active, " ")
 }
 
 impl Reader<'_> {

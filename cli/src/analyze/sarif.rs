@@ -40,16 +40,18 @@ fn descriptor(rule: &Rule) -> Value {
 
 fn result(finding: &Finding) -> Value {
     let Finding { object, problem, effect, fix, .. } = finding;
-    let mut location = json!({"logicalLocations": [{"fullyQualifiedName": object.to_string(), "kind": "resource"}]});
-    if let Some(position) = &finding.position {
-        location["physicalLocation"] = json!({
-            "artifactLocation": {"uri": uri(&position.file)},
-            "region": {"startLine": position.line, "startColumn": position.column},
-        });
-    }
+    // GitHub refuses a result without a file, so an object of the cluster gets a path that names it.
+    let (path, line, column) = match &finding.position {
+        Some(position) => (position.file.to_string(), position.line, position.column),
+        None => (format!("cluster/{}/{}/{}", object.namespace, object.kind_name, object.name), 1, 1),
+    };
+    let location = json!({
+        "logicalLocations": [{"fullyQualifiedName": object.to_string(), "kind": "resource"}],
+        "physicalLocation": {"artifactLocation": {"uri": uri(&path)}, "region": {"startLine": line, "startColumn": column}},
+    });
     // Brackets would make a link of a user's text, and braces a placeholder.
     let text = format!("{object}: {problem}. Effect: {effect}. Fix: {fix}.");
-    let text = text.replace('[', "\\[").replace(']', "\\]").replace('{', "{{").replace('}', "}}");
+    let text = text.replace('\\', "\\\\").replace('[', "\\[").replace(']', "\\]").replace('{', "{{").replace('}', "}}");
     json!({
         "ruleId": finding.rule.code,
         "level": level(finding.severity),
@@ -69,4 +71,20 @@ fn uri(path: &str) -> String {
         }
     }
     uri
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_of_the_cluster_has_a_location_and_its_name_stays_text() {
+        let object = json!({"apiVersion": "dapr.io/v1alpha1", "kind": "Component", "metadata": {"name": "\\[a\u{202e}"}, "x": 1});
+        let result = result(&rules::check(&rules::Object::new(object, "shop").unwrap())[0]);
+        assert_eq!(
+            result["locations"][0]["physicalLocation"]["artifactLocation"]["uri"],
+            "cluster/shop/Component/%5C%5Ba%20"
+        );
+        assert!(result["message"]["text"].as_str().unwrap().starts_with(r"Component shop/\\\[a :"), "{result}");
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::certificate::{Certificate, issuer_chain};
+use super::certificate::{Certificate, chain_end, issuer_chain};
 use super::words::when;
 
 /// As `scheduler backup` writes it.
@@ -14,6 +14,8 @@ pub const JOBS: &str = "jobs.backup";
 pub const CA: &str = "ca.json";
 /// In the format of `sha256sum`.
 pub const SUMS: &str = "SHA256SUMS";
+/// The name of the control plane's namespace. It has no sum, because release 1.19.0 refuses sums of other files.
+pub const ORIGIN: &str = "namespace";
 pub const SECRET: &str = "dapr-trust-bundle";
 /// Annotation of the scheduler's StatefulSet: when `backup` last saved the jobs. A change of it restarts no pod.
 pub const LAST_BACKUP: &str = "backup.dapr.io/last";
@@ -53,14 +55,14 @@ pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, Refusal> 
     lines.map(|(at, text)| line(text).ok_or(Refusal::Sums(at + 1))).collect()
 }
 
-fn issuer(secret: &Value) -> Option<Certificate> {
-    issuer_chain(secret)?.into_iter().min_by_key(|link| link.not_after)
+fn issuer_end(secret: &Value) -> Option<Timestamp> {
+    chain_end(&issuer_chain(secret)?, &Certificate::from_base64(&secret["data"]["ca.crt"]))
 }
 
 /// The Secret without what ties it to a cluster, and without commands for sentry. Helm's marks stay, so that a release
 /// of the same name adopts it.
 pub fn saved_ca(secret: &Value) -> Result<Value, Refusal> {
-    issuer(secret).ok_or(Refusal::NoIssuer)?;
+    issuer_end(secret).ok_or(Refusal::NoIssuer)?;
     Ok(portable(secret))
 }
 
@@ -72,7 +74,7 @@ pub fn portable(secret: &Value) -> Value {
 }
 
 pub fn ca_step(saved: &Value, stored: Option<&Value>, now: Timestamp) -> Result<CaStep, Refusal> {
-    let end = issuer(saved).ok_or(Refusal::NoIssuer)?.not_after;
+    let end = issuer_end(saved).ok_or(Refusal::NoIssuer)?;
     match stored.map(|secret| &secret["data"]) {
         Some(data) if *data == saved["data"] => Ok(CaStep::Keep),
         _ if end <= now => Err(Refusal::Expired(when(end, now))),

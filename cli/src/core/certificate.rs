@@ -90,6 +90,13 @@ pub fn issuer_chain(secret: &Value) -> Option<Vec<Certificate>> {
     ["issuer.crt", "tls.crt"].iter().find_map(|key| secret["data"].get(key)).map(Certificate::from_base64)
 }
 
+/// When the chain from the issuer to its root ends. During a rotation it goes on to the old root, which does not count.
+pub fn chain_end(chain: &[Certificate], anchors: &[Certificate]) -> Option<Timestamp> {
+    let (issuer, above) = chain.split_first()?;
+    let below_root = above.iter().take_while(|link| anchors.iter().all(|anchor| anchor.key != link.key));
+    below_root.chain([issuer]).map(|link| link.not_after).min()
+}
+
 impl Trust {
     /// `None` if either has no anchors.
     pub fn of(held: &[Certificate], published: &[Certificate]) -> Option<Self> {

@@ -10,6 +10,7 @@ pub mod graph;
 pub mod jobs;
 pub mod metrics;
 pub mod pod;
+pub mod proxy;
 pub mod resource;
 #[cfg(test)]
 pub mod sample;

@@ -58,11 +58,10 @@ pub fn size(bytes: f64) -> String {
 
 /// Text from the cluster cannot move the cursor of a terminal, begin a line, or reverse the writing direction.
 pub fn printable(text: &str) -> Cow<'_, str> {
-    let is_active = |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    if !text.contains(is_active) {
+    if !text.contains(rules::is_active) {
         return text.into();
     }
-    text.chars().map(|c| if is_active(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
+    text.chars().map(|c| if rules::is_active(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
 /// Major and minor number of `v1.18.3-rc.1` or `1.34+`.

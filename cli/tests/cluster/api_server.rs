@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::extract::{Query, Request, State};
 use axum::response::{IntoResponse as _, Response};
@@ -25,6 +25,8 @@ pub struct World {
     pub objects: Vec<Value>,
     /// By `POD:PORT/PATH?QUERY`. A request for another page ends the connection.
     pub pages: HashMap<String, Value>,
+    /// Method, path and authorization of each request.
+    pub asked: Arc<Mutex<Vec<String>>>,
     /// Requests whose path contains one of these are refused.
     pub forbidden: Vec<&'static str>,
     /// Requests whose path contains one of these are never answered.
@@ -32,7 +34,8 @@ pub struct World {
 }
 
 pub struct ApiServer {
-    kubeconfig: NamedTempFile,
+    pub url: String,
+    pub kubeconfig: NamedTempFile,
     _runtime: Runtime,
 }
 
@@ -53,10 +56,11 @@ impl ApiServer {
     pub fn start(world: World) -> Self {
         let runtime = Runtime::new().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let kubeconfig = kubeconfig(&format!("http://{}", listener.local_addr().unwrap()), &json!({}));
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let kubeconfig = kubeconfig(&url, &json!({}));
         let router = Router::new().fallback(answer).with_state(Arc::new(world));
         runtime.spawn(async { axum::serve(listener, router).await });
-        Self { kubeconfig, _runtime: runtime }
+        Self { url, kubeconfig, _runtime: runtime }
     }
 
     /// `arguments` are separated by spaces.
@@ -75,6 +79,8 @@ fn failure(code: StatusCode, message: &str) -> Response {
 
 async fn answer(State(world): State<Arc<World>>, query: Query<HashMap<String, String>>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
+    let authorization = request.headers().get(header::AUTHORIZATION).map_or("", |value| value.to_str().unwrap());
+    world.asked.lock().unwrap().push(format!("{} {path} {authorization}", request.method()));
     if world.hanging.iter().any(|part| path.contains(part)) {
         return std::future::pending().await;
     }
@@ -88,10 +94,11 @@ async fn answer(State(world): State<Arc<World>>, query: Query<HashMap<String, St
         let message = format!("User \"test\" cannot list resource \"{plural}\" in API group \"\"");
         return failure(StatusCode::FORBIDDEN, &message);
     }
-    let kind = Kind::all().find(|kind| kind.plural() == plural).map_or("", Kind::name);
+    let kind =
+        Kind::all().find(|kind| kind.plural() == plural).map_or(plural.trim_end_matches('s'), |kind| kind.name());
     let label = query.get("labelSelector").and_then(|selector| selector.strip_prefix("app="));
     let mut objects = world.objects.iter().filter(|object| {
-        object["kind"] == kind
+        object["kind"].as_str().unwrap().eq_ignore_ascii_case(kind)
             && namespace.is_none_or(|namespace| object["metadata"]["namespace"] == namespace)
             && label.is_none_or(|label| object["metadata"]["labels"]["app"] == label)
     });

@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "helpers of tests")]
 
 mod api_server;
+mod backup;
 mod browser;
 mod chromium;
+mod connection;
 mod describe;
 mod errors;
 mod shop;

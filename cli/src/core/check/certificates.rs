@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Facts, Verdict};
-use crate::core::certificate::{Certificate, RENEWAL_TIME};
+use crate::core::certificate::{RENEWAL_TIME, chain_end};
 use crate::core::seen::Unseen;
 use crate::core::service::{Role, Service};
 use crate::core::words::when;
@@ -47,11 +47,8 @@ pub fn root(facts: &Facts) -> Verdict {
 /// By the Secret if the user may read it, because a sentry with an unusable issuer may not run.
 pub fn issuer(facts: &Facts) -> Verdict {
     let metrics = || facts.service(Role::Sentry).into_iter().flat_map(Service::metrics).map(|(_, metrics)| metrics);
-    // During a rotation the chain goes on from the new root to the old one, which `sidecar-roots` judges.
-    let is_root = |link: &Certificate| facts.anchors.iter().flatten().any(|anchor| anchor.key == link.key);
-    let end =
-        |chain: &Vec<Certificate>| chain.iter().take_while(|link| !is_root(link)).map(|link| link.not_after).min();
-    let stored = facts.issuer_chain.as_ref().ok().map(end);
+    let stored =
+        facts.issuer_chain.as_ref().ok().map(|chain| chain_end(chain, facts.anchors.as_deref().unwrap_or_default()));
     let problem = metrics().flat_map(|metrics| metrics.above("dapr_sentry_bundle_problem", "reason", 0.0)).next();
     let reported = metrics().find_map(|metrics| {
         let seconds = metrics.sum("dapr_sentry_issuercert_expiry_timestamp")?;

@@ -1,0 +1,68 @@
+//! Where the key of the CA goes.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::{Value, json};
+
+use crate::api_server::{ApiServer, World};
+use crate::{assert_has, run};
+
+fn imitation() -> Value {
+    json!({"kind": "Deployment", "metadata": {"name": "dapr-operator", "namespace": "tenant"}})
+}
+
+/// A control plane in the namespace `platform`.
+fn installed() -> World {
+    let issuer = BASE64_STANDARD.encode(rcgen::generate_simple_self_signed([]).unwrap().cert.pem());
+    let annotations = json!({"meta.helm.sh/release-namespace": "by-helm"});
+    let metadata = json!({"name": "dapr-trust-bundle", "namespace": "platform", "annotations": annotations});
+    let objects = vec![
+        imitation(),
+        json!({"kind": "ClusterRoleBinding", "metadata": {"name": "dapr-sentry"}, "subjects": [{"namespace": "platform"}]}),
+        json!({"kind": "Secret", "metadata": metadata, "data": {"issuer.crt": issuer}}),
+    ];
+    World { objects, ..World::default() }
+}
+
+#[test]
+fn a_backup_is_restored_only_where_it_came_from_or_where_the_user_says() {
+    let folder = tempfile::tempdir().unwrap();
+    let writes = |world: World, command: &str, said: &str| {
+        let (asked, server) = (Arc::clone(&world.asked), ApiServer::start(world));
+        let (code, text) = run(server.dapr(command).env_remove("DAPR_NAMESPACE").current_dir(&folder));
+        assert_eq!(code, 0, "{text}");
+        assert_has(&text, &[said]);
+        asked.lock().unwrap().iter().filter(|request| !request.starts_with("GET")).cloned().collect::<String>()
+    };
+    writes(installed(), "backup monday --only ca", "saved the CA");
+    let empty = || World { objects: vec![imitation()], ..World::default() };
+    assert_eq!(writes(empty(), "restore monday --dry-run", "would write the CA"), "");
+    let restores = |command: &str, namespace: &str| {
+        let written = writes(empty(), command, &format!("target: the namespace {namespace} at http"));
+        assert_eq!(written, format!("POST /api/v1/namespaces/{namespace}/secrets "));
+    };
+    restores("restore monday", "platform");
+    restores("restore monday --dapr-namespace other", "other");
+    // Release 1.19.0 does not write it.
+    std::fs::remove_file(folder.path().join("monday/namespace")).unwrap();
+    restores("restore monday", "by-helm");
+}
+
+#[test]
+fn a_terminated_backup_leaves_no_key_behind() {
+    let (folder, server) =
+        (tempfile::tempdir().unwrap(), ApiServer::start(World { hanging: vec!["/pods"], ..installed() }));
+    let mut backup =
+        server.dapr("backup monday --dapr-namespace platform --timeout 1m").current_dir(&folder).spawn().unwrap();
+    let has_key = || folder.path().read_dir().unwrap().any(|draft| draft.unwrap().path().join("ca.json").exists());
+    while !has_key() {
+        assert_eq!(backup.try_wait().unwrap(), None);
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Command::new("/bin/sh").args(["-c", &format!("kill {}", backup.id())]).status().unwrap();
+    assert_eq!((backup.wait().unwrap().code(), has_key()), (Some(2), false));
+}
