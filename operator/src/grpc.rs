@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use grpc_server::{Admission, End, RequestBody};
@@ -38,9 +39,12 @@ use crate::core::index::{Caller, Found, Phase};
 use crate::core::object::{AppIdentity, ObjectKey};
 use crate::core::sidecar_version::SidecarVersion;
 use crate::core::template::MESSAGE_LIMIT;
-use crate::pod_reader::{PodReader, PodsUnreadable};
+use crate::pod_reader::{PodReader, PodsUnreadable, Search};
 use crate::resource_store::{ResourceStore, Unavailable};
 use crate::status::Refusal;
+
+/// Quick refusals would use up the hundred attempts of a starting sidecar.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub struct Api {
     store: Arc<ResourceStore>,
@@ -244,7 +248,11 @@ impl Connection {
         let app_id = &caller.sidecar.app_id;
         let is_named = match self.store.assignment(caller, &key.name).await? {
             Assignment::Named => Ok(true),
-            Assignment::NotNamed => Ok(false),
+            // The watch does not see the flags of a sidecar that was not injected.
+            Assignment::NotNamed => {
+                let pods = Box::pin(self.pods.of_app(&caller.app(), Search::NotInjected)).await.unwrap_or_default();
+                Ok(pods.iter().any(|pod| pod.dapr_pod.configuration() == Some(&key.name)))
+            }
             Assignment::NoPod => self.listed_pods(caller).await.map(|listed| listed.is_named(app_id, &key.name)),
         };
         if is_named == Ok(true) || self.store.wait_for_assignment(caller, &key.name).await {
@@ -266,7 +274,10 @@ impl Connection {
     /// What the pods of an app name, from the API server. Only for an app that the watch does not know.
     async fn listed_pods(&self, caller: &Caller) -> Result<AppConfigurations, PodsUnreadable> {
         // Boxed, because every call would need the memory of this rare one.
-        let pods = Box::pin(self.pods.of_app(&caller.app())).await?;
+        let mut pods = Box::pin(self.pods.of_app(&caller.app(), Search::Injected)).await?;
+        if pods.is_empty() {
+            pods = Box::pin(self.pods.of_app(&caller.app(), Search::NotInjected)).await?;
+        }
         let mut listed = AppConfigurations::default();
         listed.reset(pods.iter().map(|pod| (pod.name.clone(), pod.dapr_pod.clone())).collect());
         Ok(listed)
@@ -327,8 +338,13 @@ impl Connection {
         let Some(policies) = self.policies(kind, caller, agent) else {
             return Ok(self.reply(caller, versions.iter().map(|version| version.json.clone())));
         };
-        Ok(match Box::pin(policies.list(&versions, phase)).await {
+        Ok(match Box::pin(policies.list(&versions)).await {
             Ok(forms) => self.reply(caller, forms.into_iter()),
+            // daprd does not repeat an activity that it has denied, so it must not start without its grants.
+            Err(reason) if phase == Phase::Start => {
+                tokio::time::sleep(RETRY_PAUSE).await;
+                return Err(reason.into());
+            }
             Err(reason) => ignored(reason.to_string()),
         })
     }

@@ -22,8 +22,8 @@ use crate::dynamic_resource::dynamic_api;
 use crate::raw_object::RawObject;
 use crate::watches::NOT_ENDED;
 
-/// A sidecar waits 5 s for the reply.
-const LIMIT: Duration = Duration::from_millis(1500);
+/// A sidecar waits 5 s for the reply, which may need two lists.
+const LIMIT: Duration = Duration::from_secs(2);
 /// Requests of one namespace at the same time. The API server queues all requests of the operator together.
 const AT_ONCE_OF_NAMESPACE: usize = 8;
 /// Page size of lists: whole pods pass through memory.
@@ -35,6 +35,15 @@ const LABEL_LIMIT: usize = 63;
 #[error("the pods of this app cannot be read from the API server")]
 pub struct PodsUnreadable;
 
+/// Which pods of an app are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Search {
+    /// The injector labels them with their app, so these cost little.
+    Injected,
+    /// Those with a `daprd` of their own. That takes all other pods of the namespace.
+    NotInjected,
+}
+
 #[derive(Clone)]
 pub struct PodReader {
     client: Option<Client>,
@@ -44,7 +53,7 @@ pub struct PodReader {
 struct Shared {
     /// Limits the requests of each namespace.
     slots: KeyedSemaphores<Namespace>,
-    lists: InUse<AppIdentity, AppLists>,
+    lists: InUse<(AppIdentity, Search), AppLists>,
     log: LogLimiter<Namespace>,
 }
 
@@ -92,13 +101,13 @@ impl PodReader {
         AppPod::read(found?.json())
     }
 
-    /// The pods of an app that have the injector's label and have not ended, as they are now.
-    pub async fn of_app(&self, app: &AppIdentity) -> Result<Arc<[AppPod]>, PodsUnreadable> {
+    /// The pods of an app that have not ended, as they are now.
+    pub async fn of_app(&self, app: &AppIdentity, search: Search) -> Result<Arc<[AppPod]>, PodsUnreadable> {
         let client = self.client.as_ref().ok_or(PodsUnreadable)?;
-        if app.app_id.as_str().len() > LABEL_LIMIT {
+        if search == Search::Injected && app.app_id.as_str().len() > LABEL_LIMIT {
             return Ok(Arc::default());
         }
-        let listed = timeout(LIMIT, self.next_list(client, app)).await;
+        let listed = timeout(LIMIT, self.next_list(client, app, search)).await;
         listed.unwrap_or_else(|elapsed| Err(elapsed.to_string())).map_err(|error| {
             if let Some(left_out) = self.shared.log.next(app.namespace.clone()) {
                 let AppIdentity { namespace, app_id } = app;
@@ -108,8 +117,8 @@ impl PodReader {
         })
     }
 
-    async fn next_list(&self, client: &Client, app: &AppIdentity) -> Result<Arc<[AppPod]>, String> {
-        let lists = self.shared.lists.get_or(app.clone(), AppLists::default);
+    async fn next_list(&self, client: &Client, app: &AppIdentity, search: Search) -> Result<Arc<[AppPod]>, String> {
+        let lists = self.shared.lists.get_or((app.clone(), search), AppLists::default);
         let too_old = *lists.begun.lock();
         let mut last = lists.last.lock().await;
         if let Some((_, pods)) = last.as_ref().filter(|(number, _)| *number > too_old) {
@@ -118,7 +127,10 @@ impl PodReader {
         let slots = self.shared.slots.of(app.namespace.clone());
         let _slot = slots.acquire().await;
         *lists.begun.lock() += 1;
-        let pods = all_pods(Some(&app.namespace)).with_labels(&format!("dapr.io/app-id={}", app.app_id));
+        let pods = all_pods(Some(&app.namespace)).with_labels(&match search {
+            Search::Injected => format!("dapr.io/app-id={}", app.app_id),
+            Search::NotInjected => "!dapr.io/sidecar-injected".to_owned(),
+        });
         let is_of_app = |pod: &AppPod| pod.dapr_pod.app_id() == app.app_id.as_str();
         let listed = list(client, &pods, |pod| AppPod::read(pod.json().get()).filter(is_of_app)).await;
         let pods: Arc<[AppPod]> = listed.map_err(|error| error.to_string())?.into();
@@ -167,7 +179,7 @@ mod tests {
         server.serve("/api/v1", "pods");
         let reader = PodReader::new(Some(server.client()));
         let app = AppIdentity { namespace: pod("shop", "").namespace, app_id: identity::AppId::parse("cart").unwrap() };
-        let listed = join_all((0..100).map(|_| reader.of_app(&app))).await;
+        let listed = join_all((0..100).map(|_| reader.of_app(&app, Search::Injected))).await;
         assert!(listed.iter().all(Result::is_ok));
         assert_eq!(server.asked().len(), 2, "99 asked after the first list had begun");
     }

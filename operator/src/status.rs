@@ -5,6 +5,7 @@ use identity::AppId;
 use tonic::{Code, Status};
 
 use crate::core::object::ObjectKey;
+use crate::pod_reader::PodsUnreadable;
 use crate::resource_store::Unavailable;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -39,6 +40,8 @@ pub enum Refusal {
     /// The same call may succeed later.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
+    #[error(transparent)]
+    PodsUnreadable(#[from] PodsUnreadable),
     #[error("operator is shutting down")]
     ShuttingDown,
     #[error("request is larger than 4 KiB, which no request of this service needs")]
@@ -59,7 +62,9 @@ impl Refusal {
             // Upstream's code. Sidecars fail at once, which is right: retrying does not help.
             Self::Unwatched { .. } | Self::NoConfiguration(_) | Self::ConfigurationSecrets(_) => Code::Unknown,
             // Sidecars retry these.
-            Self::Unavailable(_) | Self::NoPod { .. } | Self::ShuttingDown => Code::Unavailable,
+            Self::Unavailable(_) | Self::NoPod { .. } | Self::PodsUnreadable(_) | Self::ShuttingDown => {
+                Code::Unavailable
+            }
             Self::TooLarge => Code::ResourceExhausted,
             Self::Malformed(_) => Code::InvalidArgument,
             // To a newer sidecar this means that there are no objects of the kind.

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use rules::sidecar::annotations::{CONFIG, ENABLED};
+use rules::sidecar::pod::SIDECAR_NAME;
 use serde::Deserialize;
 
 use super::app_configuration::{DaprPod, dapr_pod};
 use super::sidecar_version::{self, SidecarVersion};
 
-/// A pod on which Dapr is enabled.
+/// A pod on which Dapr is enabled, or that has a `daprd` of its own, as those of Dapr Shared do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppPod {
     pub name: String,
@@ -46,6 +48,39 @@ struct Spec {
 struct Container {
     name: String,
     image: String,
+    command: Vec<String>,
+    args: Vec<String>,
+    env: Vec<Variable>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Variable {
+    name: String,
+    value: Option<String>,
+}
+
+impl Container {
+    /// The command line, also if a shell gets it as one argument.
+    fn words(&self) -> impl Iterator<Item = &str> {
+        self.command.iter().chain(&self.args).flat_map(|argument| argument.split_whitespace())
+    }
+
+    fn runs_daprd(&self) -> bool {
+        let is_daprd = |path: &str| {
+            path.rsplit('/').next().is_some_and(|last| last.split([':', '@', '.']).next() == Some(SIDECAR_NAME))
+        };
+        is_daprd(&self.image) || self.words().any(is_daprd)
+    }
+
+    /// The value of the first `--config`, unless it is in a variable whose value the pod does not show.
+    fn configuration(&self) -> Option<&str> {
+        let mut words = self.words().flat_map(|word| word.splitn(2, '='));
+        words.find(|word| matches!(*word, "--config" | "-config"))?;
+        let value = words.next()?.trim_matches(['"', '\'']);
+        let Some(name) = value.strip_prefix('$') else { return Some(value) };
+        self.env.iter().rfind(|variable| variable.name == name.trim_matches(['(', ')', '{', '}']))?.value.as_deref()
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -60,11 +95,21 @@ struct Address {
 }
 
 impl AppPod {
-    /// `None` if Dapr is not enabled on the pod.
+    pub fn is_at(&self, address: Option<IpAddr>) -> bool {
+        address.is_some_and(|address| self.addresses.contains(&address))
+    }
+
+    /// `None` for other pods. The flags of `daprd` count like annotations, because the same author writes both.
     pub fn read(json: &str) -> Option<Self> {
-        let Pod { metadata, spec, status } = serde_json::from_str(json).ok()?;
-        let containers = spec.containers.iter().chain(&spec.init_containers).flatten();
-        let tag = sidecar_version::tag(containers.map(|container| (&*container.name, &*container.image)));
+        let Pod { mut metadata, spec, status } = serde_json::from_str(json).ok()?;
+        let containers = || spec.containers.iter().chain(&spec.init_containers).flatten();
+        let sidecar =
+            containers().find(|it| it.name == SIDECAR_NAME).or_else(|| containers().find(|it| it.runs_daprd()));
+        if let Some(sidecar) = sidecar {
+            metadata.annotations.insert(ENABLED.key.into(), "true".into());
+            metadata.annotations.extend(sidecar.configuration().map(|name| (CONFIG.key.into(), name.into())));
+        }
+        let tag = sidecar.and_then(|sidecar| sidecar_version::tag(&sidecar.image));
         Some(Self {
             dapr_pod: dapr_pod(&metadata.name, &metadata.annotations)?,
             name: metadata.name,
@@ -76,15 +121,14 @@ impl AppPod {
 
 /// The version of a sidecar that calls from `address`, by the pods of its app that it may run in.
 ///
-/// `watched`: the number of the app's pods that the watch knows. `pods` lacks those without the injector's label.
+/// `watched`: the number of the app's pods that the watch knows. `pods` may lack those without the injector's label.
 pub fn version_at(address: Option<IpAddr>, pods: &[AppPod], watched: usize) -> SidecarVersion {
-    let is_at = |pod: &AppPod| address.is_some_and(|address| pod.addresses.contains(&address));
-    let is_found = pods.iter().any(is_at);
+    let is_found = pods.iter().any(|pod| pod.is_at(address));
     if !is_found && watched > pods.len() {
         return SidecarVersion::Unknown;
     }
     // A new pod may have taken over the address of one that has just ended.
-    let candidates = pods.iter().filter(|pod| !is_found || is_at(pod) || pod.addresses.is_empty());
+    let candidates = pods.iter().filter(|pod| !is_found || pod.is_at(address) || pod.addresses.is_empty());
     let versions = candidates.map(|pod| SidecarVersion::of_tag(pod.tag.as_deref()));
     versions.reduce(SidecarVersion::or).unwrap_or(SidecarVersion::Unknown)
 }
@@ -107,6 +151,25 @@ mod tests {
             "status": { "podIPs": addresses },
         });
         AppPod::read(&pod.to_string()).unwrap()
+    }
+
+    #[test]
+    fn the_flags_of_a_sidecar_that_was_not_injected_name_its_configuration() {
+        for (args, wanted) in [
+            (json!(["/daprd", "--mode=kubernetes", "--config=a"]), Some("a")),
+            (json!(["./daprd", "-config", "a,b", "-config", "c"]), Some("a")),
+            (json!(["sh", "-c", "exec daprd --config \"${SHOWN}\""]), Some("shown")),
+            (json!(["daprd.exe", "--config=$(HIDDEN)"]), Some("annotated")),
+            (json!(["/app", "--config=a"]), None),
+        ] {
+            let env = json!([{ "name": "SHOWN", "value": "shown" }, { "name": "HIDDEN", "valueFrom": {} }]);
+            let pod = json!({
+                "metadata": { "name": "p", "annotations": { "dapr.io/config": "annotated" } },
+                "spec": { "containers": [{ "name": "shared", "image": "mirror:1.19.0", "args": args, "env": env }] },
+            });
+            let pod = AppPod::read(&pod.to_string());
+            assert_eq!(pod.as_ref().and_then(|pod| pod.dapr_pod.configuration()), wanted, "{args}");
+        }
     }
 
     #[test]

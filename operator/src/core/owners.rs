@@ -226,6 +226,11 @@ impl Candidates {
             // The owner may still claim the Service; its kind was not listed yet.
             return keep;
         }
+        // A user has made it for a sidecar of their own. It cannot become headless.
+        let address = present.and_then(|present| present["spec"]["clusterIP"].as_str());
+        if owner.is_none() && !matches!(address, None | Some("" | "None")) {
+            return keep;
+        }
         let owner_uid = owner.as_ref().map(|owner| owner.uid.as_str());
         let rank = |(workload, _): &&(Workload, Claim)| {
             let is_owner = owner_uid == Some(workload.uid.as_str());

@@ -14,8 +14,6 @@ pub enum SidecarVersion {
     Unknown,
 }
 
-/// Name of the sidecar's container.
-const CONTAINER: &str = "daprd";
 /// grpc-go of 1.17.0. Later patch releases of 1.16 have newer versions too.
 const GRPC_OF_1_17: (u32, u32) = (1, 78);
 /// grpc-go of 1.19.0. Later patch releases of 1.18 may have it too.
@@ -60,9 +58,7 @@ fn grpc(user_agent: &str) -> Option<(u32, u32)> {
     user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/")).and_then(numbers)
 }
 
-/// Tag of the sidecar's image. `images`: name and image of each container in its pod.
-pub fn tag<'a>(mut images: impl Iterator<Item = (&'a str, &'a str)>) -> Option<&'a str> {
-    let (_, image) = images.find(|(name, _)| *name == CONTAINER)?;
+pub fn tag(image: &str) -> Option<&str> {
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     let last = name.rsplit('/').next()?;
     last.split_once(':').map(|(_, tag)| tag)
@@ -92,10 +88,9 @@ mod tests {
             ("daprd@sha256:abc", "grpc-go/1.79.3", None),
             ("daprd:latest", "", None),
         ] {
-            let images = [("app", "app:1.99"), ("daprd", image)];
-            assert_eq!(is_1_16(tag(images.into_iter()), agent), expected, "{image} {agent}");
+            assert_eq!(is_1_16(tag(image), agent), expected, "{image} {agent}");
         }
-        assert_eq!(is_1_16(tag([("app", "app:1.17")].into_iter()), "grpc-go/1.78.0"), None);
+        assert_eq!(is_1_16(None, "grpc-go/1.78.0"), None);
     }
 
     #[test]

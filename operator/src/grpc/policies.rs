@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 
 use crate::core::api_kind::ApiKind;
 use crate::core::app_pod;
-use crate::core::index::{Caller, Phase};
+use crate::core::index::Caller;
 use crate::core::object_problem::{ObjectProblem, ProblemReport};
 use crate::core::object_version::{Change, Event, ObjectVersion};
 use crate::core::sidecar_version::{self, SidecarVersion};
-use crate::pod_reader::{PodReader, PodsUnreadable};
+use crate::pod_reader::{PodReader, PodsUnreadable, Search};
 use crate::resource_store::ResourceStore;
 
 pub struct Policies {
@@ -38,13 +38,10 @@ impl Policies {
         Self { store, pods, caller, state: Mutex::new(State { version, reported: HashMap::new() }) }
     }
 
-    /// Fails only for a running sidecar, which then keeps the grants that it has.
-    pub async fn list(&self, policies: &[Arc<ObjectVersion>], phase: Phase) -> Result<Vec<Bytes>, PodsUnreadable> {
+    /// After a failure, a running sidecar keeps the grants that it has, and a starting one asks again.
+    pub async fn list(&self, policies: &[Arc<ObjectVersion>]) -> Result<Vec<Bytes>, PodsUnreadable> {
         if policies.iter().any(|policy| !policy.object.forms.is_empty()) {
-            match self.look_up().await {
-                Err(error) if phase == Phase::Running => return Err(error),
-                Ok(()) | Err(_) => {}
-            }
+            self.look_up().await?;
         }
         self.state.lock().reported.retain(|name, _| policies.iter().any(|policy| policy.name() == name));
         Ok(policies.iter().map(|policy| self.form_of(policy)).collect())
@@ -65,9 +62,15 @@ impl Policies {
         if self.state.lock().version != SidecarVersion::Unknown {
             return Ok(());
         }
-        let pods = self.pods.of_app(&self.caller.app()).await?;
+        let (app, address) = (self.caller.app(), self.caller.sidecar.address);
+        let mut pods = self.pods.of_app(&app, Search::Injected).await?.to_vec();
+        if !pods.iter().any(|pod| pod.is_at(address)) {
+            let others = self.pods.of_app(&app, Search::NotInjected).await?;
+            pods.retain(|pod| others.iter().all(|other| other.name != pod.name));
+            pods.extend_from_slice(&others);
+        }
         let watched = self.store.pods_of(&self.caller).unwrap_or(usize::MAX);
-        self.state.lock().version = app_pod::version_at(self.caller.sidecar.address, &pods, watched);
+        self.state.lock().version = app_pod::version_at(address, &pods, watched);
         Ok(())
     }
 

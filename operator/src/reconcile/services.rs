@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use informer::{Collection, Event, Informer, Key, Object, is_missing};
-use k8s_openapi::api::core::v1::Service;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, PartialObjectMeta, PostParams, Preconditions};
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PartialObjectMeta, PostParams, Preconditions};
 use kube::core::GroupVersionKind;
 use kube::runtime::controller::Action as Next;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
 use runtime::CancellationToken;
 use runtime::events::Events;
@@ -27,11 +27,13 @@ use tokio::time::timeout;
 use self::queue::Queue;
 use self::reporter::Reporter;
 use super::workload::WorkloadObject;
+use crate::core::app_configuration::dapr_pod;
 use crate::core::owners::{Action, Decision, Effects, Owner, Owners, Reading, ServiceKey, has_given_up};
 use crate::core::pacing::{Outcome, Pacing};
 use crate::core::service::{self, Mtls, Workload, WorkloadKey, WorkloadKind};
 use crate::dynamic_resource::dynamic_api;
 use crate::metrics::Metrics;
+use crate::watches::NOT_ENDED;
 
 /// Limit of one API call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -285,6 +287,11 @@ impl Shared {
                 if !self.is_orphaned_for_good(key, owner).await? {
                     return Ok(Outcome::Kept);
                 }
+                if self.has_pods(key, present).await? {
+                    let wait_again = |orphan: &mut Orphan| orphan.deletable_at = now() + ORPHANED_FOR;
+                    self.state.lock().orphaned.entry(key.clone()).and_modify(wait_again);
+                    return Ok(Outcome::Kept);
+                }
                 let text = |field: &str| present["metadata"][field].as_str().map(str::to_owned);
                 let as_read = Preconditions { uid: text("uid"), resource_version: text("resourceVersion") };
                 let params = DeleteParams { preconditions: Some(as_read), ..DeleteParams::default() };
@@ -312,6 +319,17 @@ impl Shared {
             Err(CallError::Refused(status)) if is_missing(&status, &owner.key.name) => Ok(true),
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether the Service selects a pod that still has its app id, as in a rollout that does not finish.
+    async fn has_pods(&self, key: &ServiceKey, present: &Value) -> Result<bool, CallError> {
+        let labels = present["spec"]["selector"].as_object().into_iter().flatten();
+        let labels: Vec<_> = labels.filter_map(|(label, value)| Some(format!("{label}={}", value.as_str()?))).collect();
+        let selected = ListParams::default().labels(&labels.join(",")).fields(NOT_ENDED);
+        let api = Api::<PartialObjectMeta<Pod>>::namespaced(self.reconciler.client.clone(), &key.namespace);
+        let pods = call(api.list(&selected)).await?;
+        let mut apps = pods.iter().filter_map(|pod| dapr_pod(&pod.name_any(), pod.annotations()));
+        Ok(apps.any(|pod| Some(pod.app_id()) == service::app_id_of(&key.name)))
     }
 
     fn services(&self, key: &ServiceKey) -> Api<DynamicObject> {

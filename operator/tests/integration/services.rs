@@ -390,3 +390,36 @@ async fn a_conflict_is_routine() {
     assert_eq!(cluster.events(), []);
     running.end().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_service_stays_until_the_last_pod_with_its_app_id_is_gone() {
+    let cluster = Cluster::new();
+    cluster.put("deployments", workload("cart", "cart", 1));
+    for app_id in ["cart", "basket"] {
+        let mut pod = workload("cart", app_id, 1)["spec"]["template"].take();
+        pod["metadata"]["name"] = json!(app_id);
+        pod["metadata"]["namespace"] = json!("shop");
+        cluster.put("pods", pod);
+    }
+    let running = reconcile(&cluster);
+    cluster.until("the Service", |c| service(c, "cart-dapr").is_some()).await;
+    annotate(&cluster, "cart", "dapr.io/app-id", "basket");
+    sleep(Duration::from_secs(615)).await;
+    assert!(service(&cluster, "cart-dapr").is_some());
+    cluster.delete("pods", "shop", "cart");
+    cluster.until("it is gone", |c| service(c, "cart-dapr").is_none()).await;
+    running.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_with_an_address_is_the_users_own() {
+    let cluster = Cluster::new();
+    let metadata = json!({ "name": "kiosk-dapr", "namespace": "shop" });
+    cluster.put("services", json!({ "metadata": metadata, "spec": { "clusterIP": "10.96.0.7" } }));
+    cluster.put("deployments", workload("kiosk", "kiosk", 1));
+    let running = reconcile(&cluster);
+    sleep(Duration::from_mins(5)).await;
+    assert!(cluster.count(Verb::Get, "/kiosk-dapr") > 0);
+    assert_eq!((cluster.writes().len(), cluster.events().len()), (0, 0));
+    running.end().await;
+}

@@ -87,14 +87,14 @@ async fn pods_are_read_once_for_a_connection_and_only_for_a_policy_with_several_
 }
 
 #[tokio::test]
-async fn while_pods_cannot_be_read_a_new_sidecar_lacks_the_grant_and_a_running_one_keeps_what_it_has() {
+async fn while_pods_cannot_be_read_a_new_sidecar_asks_again_and_a_running_one_keeps_what_it_has() {
     let rig = Rig::synced().await;
     rig.unwatched_pod("caller", "1.19.0", HERE);
     apply(&rig, 1, &gated());
     rig.api_server.fail(|_| Some(Fault::Status(500)));
     let (mut sidecar, mut starting) = (rig.sidecar("app"), request());
     starting.set_timeout(DEADLINE);
-    assert_eq!(listed(&mut sidecar, starting).await["spec"], json!({}));
+    assert_eq!(sidecar.list_workflow_access_policy(starting).await.unwrap_err().code(), tonic::Code::Unavailable);
     let undecodable = json!({ "creationTimestamp": "the pods of this app cannot be read from the API server" });
     assert_eq!(listed(&mut sidecar, request()).await["metadata"], undecodable);
     rig.api_server.heal();
