@@ -275,3 +275,9 @@
 - object: Deployment/dapr-operator
   path: /spec/template/spec/containers/dapr-operator/args/--watch-namespace
   why: with namespaced rights a cluster-wide watch can only fail
+- object: Role/dapr-scheduler-pods
+  path: /rules//pods/*/get
+  why: this scheduler only watches them
+- object: Secret/dapr-trust-bundle
+  path: /metadata/annotations/dapr.io/ca-in-values
+  why: keeps sentry from rotating a CA that the next upgrade would restore

@@ -123,6 +123,7 @@ fn one_value_turns_on_what_may_need_a_look_at_the_applications_first() {
     let role = ("ClusterRole".to_owned(), String::new(), "dapr-operator-admin".to_owned());
     let [narrow, wide] = [&mut hardened, &mut singly].map(|objects| objects.remove(&role).unwrap().to_string());
     assert!(wide.contains("secrets") && !narrow.contains("secrets"), "{narrow}");
+    singly.remove(&("ValidatingWebhookConfiguration".to_owned(), String::new(), "dapr-operator".to_owned())).unwrap();
     assert_eq!(hardened, singly);
     let warning = render(&["--set", "global.hardened=true,dapr_sidecar_injector.guard=warn"]);
     let actions = &object(&warning, "ValidatingAdmissionPolicyBinding", "dapr-sidecar-injector")["spec"];
@@ -180,4 +181,20 @@ fn rights_come_and_go_with_the_features_that_need_them() {
     // The watchdog looks for a ready injector, also without the reconciler.
     let watchdog_alone = operator("dapr_operator.watchInterval=1m,dapr_operator.serviceReconciler.enabled=false");
     assert!(watchdog_alone.contains(&"deployments/list".to_owned()), "{watchdog_alone:?}");
+}
+
+#[test]
+fn an_operator_that_may_not_read_all_secrets_cannot_point_a_webhook_at_them() {
+    for (set, has_webhook) in [
+        ("global.hardened=false", true),
+        ("global.hardened=true", false),
+        ("dapr_operator.secretNamespaces={shop}", false),
+        ("global.rbac.namespaces={shop}", false),
+    ] {
+        let objects = render(&["--set", set]);
+        let rules = object(&objects, "ClusterRole", "dapr-operator-admin")["rules"].to_string();
+        let is_rendered =
+            objects.values().any(|it| it["webhooks"].is_array() && it["metadata"]["name"] == "dapr-operator");
+        assert_eq!([rules.contains("validatingwebhook"), is_rendered], [has_webhook; 2], "{set}");
+    }
 }

@@ -1,5 +1,5 @@
 {{- include "dapr.prepare" . }}
-{{- if ne .V.dapr_sidecar_injector.advice "none" }}
+{{- if include "dapr.operatorAdvises" .V }}
 {{- with .Scope.dapr_operator }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -30,6 +30,15 @@ webhooks:
     expression: "authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()"
 {{- end }}
 {{- end }}
+
+{{/*
+Takes the values. Returns "true" if the operator has these webhooks, otherwise nothing. Whoever may write them can have
+every new Secret sent anywhere, so only an operator that may read all Secrets gets them.
+*/}}
+{{- define "dapr.operatorAdvises" -}}
+{{- $isRestricted := or .global.hardened .global.rbac.namespaced .dapr_operator.secretNamespaces -}}
+{{- if and (ne .dapr_sidecar_injector.advice "none") (not $isRestricted) }}true{{ end -}}
+{{- end -}}
 
 {{/* dict "scope" . "resources" list */}}
 {{- define "dapr.operatorWebhook" -}}

@@ -15,7 +15,7 @@ rules:
   resources: ["customresourcedefinitions"]
   verbs: ["get", "patch"]
   resourceNames: ["subscriptions.dapr.io"]
-{{- if ne $.V.dapr_sidecar_injector.advice "none" }}
+{{- if include "dapr.operatorAdvises" $.V }}
 # It writes the paths and the CA bundle of its validating webhooks, too.
 - apiGroups: ["admissionregistration.k8s.io"]
   resources: ["validatingwebhookconfigurations"]

@@ -17,7 +17,7 @@ rules:
 rules:
 - apiGroups: [""]
   resources: ["pods"]
-  verbs: ["get", "list", "watch"]
+  verbs: [{{ if ne $.V.dapr_scheduler.implementation "rust" }}"get", {{ end }}"list", "watch"]
 ---
 {{ include "dapr.binding" (dict "scope" . "kind" "Role" "name" "dapr-scheduler-pods" "account" "dapr-scheduler") }}
 {{- if eq $.V.dapr_scheduler.implementation "rust" }}

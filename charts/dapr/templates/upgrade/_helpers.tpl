@@ -137,7 +137,17 @@ rules:
   resourceNames: ["dapr-sentry"]
 - apiGroups: [""]
   resources: ["pods"]
-  verbs: ["list", "delete"]
+  verbs: ["list"]
+- apiGroups: [""]
+  resources: ["pods"]
+  verbs: ["delete"]
+  resourceNames:
+  {{- range $name := list "dapr-placement-server" "dapr-scheduler-server" }}
+  {{- $installed := dig $name "spec" "replicas" 0 $.Installed.sets }}
+  {{- range until (max $installed $.V.dapr_placement.replicas $.V.dapr_scheduler.replicas | int) }}
+  - {{ $name }}-{{ . }}
+  {{- end }}
+  {{- end }}
 - apiGroups: [""]
   resources: ["services"]
   verbs: ["get", "patch"]
