@@ -97,6 +97,13 @@ impl JobStore {
         self.replica.machine.with(|state| state.jobs().size_of(audience))
     }
 
+    /// Whether a sidecar is connected for any job of the namespace. `None` if this replica does not know all streams.
+    pub async fn is_served(&self, namespace: Arc<str>) -> Option<bool> {
+        let of_namespace = move |jobs: &JobView| Ok(jobs.audiences().filter(|it| it.namespace == namespace).collect());
+        let audiences: Vec<Audience> = self.search(of_namespace).await.ok()?;
+        Some(audiences.len() > self.hub.unserved(audiences).await?.len())
+    }
+
     /// Size of the content of a large job, as far as this replica knows it.
     pub fn upload_size(&self, key: &str) -> Option<usize> {
         let jobs = self.replica.machine.with(|state| state.jobs().view());

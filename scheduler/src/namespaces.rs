@@ -76,6 +76,10 @@ impl NamespacesTask {
             let fate = match Api::<Namespace>::all(self.client.clone()).get(namespace).await {
                 Ok(_) => continue,
                 Err(kube::Error::Api(status)) if is_missing(&status, namespace) => {
+                    // A new leader may not know all streams yet.
+                    if self.jobs.is_served(Arc::clone(namespace)).await != Some(false) {
+                        orphans.lock().served(namespace, clock::read().uptime);
+                    }
                     orphans.lock().judge(namespace, clock::read().uptime)
                 }
                 Err(error) => {

@@ -228,7 +228,7 @@ impl MembershipTask {
                     waiting.is_reported = true;
                     tracing::warn!(
                         ?reason,
-                        "no cluster yet: start the missing members, or this one with --force-new-cluster"
+                        "no cluster yet: wait for the other members; use --force-new-cluster only if they are lost"
                     );
                 }
             }

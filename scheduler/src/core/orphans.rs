@@ -1,6 +1,7 @@
 //! Decides when the jobs of a namespace that does not exist are deleted.
 //!
-//! A namespace that was never seen may still come: jobs are restored into a new cluster before their apps are.
+//! A namespace that was never seen may still come: jobs are restored into a new cluster before their apps are. Or it
+//! may be that of sidecars outside of the cluster, so the wait starts again whenever one of them is connected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -73,6 +74,11 @@ impl Orphans {
         }
     }
 
+    /// A sidecar takes jobs of this namespace.
+    pub fn served(&mut self, name: &str, now: Duration) {
+        self.found.entry(name.to_owned()).and_modify(|since| *since = now);
+    }
+
     /// Forgets the namespaces that have no jobs any more.
     pub fn retain(&mut self, has_jobs: impl Fn(&str) -> bool) {
         self.deleted.retain(|name, _| has_jobs(name));
@@ -94,6 +100,14 @@ mod tests {
         assert!(orphans.is_missing("a"));
         let fates = [START, ORPHANS_KEPT / 2, ORPHANS_KEPT].map(|now| orphans.judge("a", now));
         assert_eq!(fates, [Fate::Found, Fate::Kept, Fate::Deleted]);
+    }
+
+    #[test]
+    fn the_week_counts_from_the_last_sidecar() {
+        let mut orphans = Orphans::default();
+        assert_eq!(orphans.judge("a", START), Fate::Found);
+        orphans.served("a", ORPHANS_KEPT / 2);
+        assert_eq!([ORPHANS_KEPT, ORPHANS_KEPT * 2].map(|now| orphans.judge("a", now)), [Fate::Kept, Fate::Deleted]);
     }
 
     #[test]
