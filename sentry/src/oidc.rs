@@ -148,7 +148,10 @@ fn respond(resource: Resource, request: &Request, discovery: &Discovery, bundle:
     let parts = DiscoveryRequest { method, resource, host: value("host"), forwarded_host: value("x-forwarded-host") };
     match discovery.respond(&parts, bundle.jwt.as_ref().map(|jwt| &jwt.set)) {
         DiscoveryResponse::Json(json) => {
-            let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "public, max-age=3600")];
+            // Without an issuer the document repeats the request's host, which a shared cache must not give to others.
+            let is_of_request = matches!(resource, Resource::Configuration) && discovery.issuer.is_none();
+            let caching = if is_of_request { "no-store" } else { "public, max-age=3600" };
+            let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, caching)];
             (headers, json).into_response()
         }
         DiscoveryResponse::Text(code, reason) => text(StatusCode::from_u16(code).expect("a status code"), reason),

@@ -399,3 +399,12 @@ async fn a_start_finishes_a_write_that_a_crash_interrupted() {
     assert!(sentry.sign(request("app", "ns")).await.is_ok());
     assert!(!pending.exists());
 }
+
+#[tokio::test]
+async fn a_discovery_document_with_the_host_of_its_request_is_not_cached() {
+    let start =
+        Start::standalone().flag("--jwt-enabled").flag("--oidc-enabled").flag("--oidc-server-tls-enabled=false");
+    let sentry = start.ready().await;
+    let (_, head, _) = get(sentry.oidc, "/.well-known/openid-configuration", &[]).await.unwrap();
+    assert!(head.contains("cache-control: no-store"), "{head}");
+}
