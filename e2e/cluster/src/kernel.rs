@@ -21,12 +21,25 @@ const SETTINGS: [&str; 8] = [
     "vm/overcommit_memory",
     "vm/panic_on_oom",
 ];
+/// Instances of inotify, as kind recommends.
+const WATCHERS: u32 = 512;
 
 type Values = BTreeMap<String, String>;
 
 /// Records the settings before the first node starts.
 pub fn save(state: &State) -> Result<()> {
     state.save(FILE, &read(Path::new("/proc/sys")))
+}
+
+/// Says what to do if pods may fail with "too many open files". The nodes share this limit with the whole machine.
+pub fn warn_of_few_watchers() {
+    let found = fs::read_to_string("/proc/sys/fs/inotify/max_user_instances").unwrap_or_default();
+    if let Ok(limit @ ..WATCHERS) = found.trim().parse() {
+        say(format!(
+            "pods may fail with \"too many open files\", because only {limit} instances of inotify are allowed; to \
+             prevent that: sudo sysctl fs.inotify.max_user_instances={WATCHERS}"
+        ));
+    }
 }
 
 /// Restores what [`save`] recorded. Prints the command for each setting that this user may not change.

@@ -80,6 +80,7 @@ pub fn command(engine: &Engine, program: &Path) -> Command {
 /// Creates the cluster, and returns the kubeconfig of kubeadm's administrator.
 pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &State) -> Result<PathBuf> {
     kernel::save(state)?;
+    kernel::warn_of_few_watchers();
     if engine.provider == Provider::Podman {
         netns::create()?;
     }

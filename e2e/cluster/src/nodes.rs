@@ -22,6 +22,9 @@ pub const AUDIT_LOG: &str = "/var/log/kubernetes/audit.log";
 /// The weight of Podman's containers and its default, in both versions of control groups.
 const PODMAN_WEIGHTS: [(&str, u32); 2] =
     [("/sys/fs/cgroup/cpu/libpod_parent/cpu.shares", 1024), ("/sys/fs/cgroup/libpod_parent/cpu.weight", 100)];
+/// `ctr` does not read which snapshotter the node uses. On ZFS and some rootless hosts, it is not the default.
+const IMPORT: &str = r#"snapshotter=$(sed -n 's/^ *snapshotter = "\(.*\)"/\1/p' /etc/containerd/config.toml | head -n 1)
+exec ctr --namespace=k8s.io images import --snapshotter="${snapshotter:-overlayfs}" -"#;
 /// kind's default.
 const POD_RANGE: &str = "10.244.0.0/16";
 /// Also in a cluster for IPv4, the kubelet may reach the API server by IPv6.
@@ -56,7 +59,7 @@ impl Nodes {
         let import = |node: &&str| {
             let file = File::open(archive).with_context(|| format!("open {}", archive.display()))?;
             let mut ctr = self.exec(node);
-            let done = ctr.args(["ctr", "--namespace=k8s.io", "images", "import", "-"]).stdin(file).output()?;
+            let done = ctr.args(["sh", "-ec", IMPORT]).stdin(file).output()?;
             let errors = String::from_utf8_lossy(&done.stderr);
             anyhow::ensure!(done.status.success(), "import {} into {node}: {errors}", archive.display());
             Ok(())
