@@ -188,6 +188,9 @@ dapr_operator:
   # added: namespaces whose Secrets the operator may read. Empty: all, or none with
   # global.hardened.
   secretNamespaces: []
+  # added: the status of Dapr's resources. inform: one with an error has no condition Ready.
+  # strict: it has Ready=False, for which Helm's --wait and Flux wait. none: no status.
+  resourceStatus: inform
   # A name with a "/" is a complete image reference. Any other name means
   # <global.controlPlane.registry>/<name>:<global.controlPlane.tag>.
   image:

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 pub(crate) fn schema() -> Value {
     let field = |kind: &str, description: &str| json!({ "type": kind, "description": description });
     let condition = json!({
-        "type": field("string", "Always `Ready`."),
+        "type": field("string", "`Valid` or `Ready`."),
         "status": field("string", "`False` if the resource does not work as it is written."),
         "reason": field("string", "The worst problem, or `Valid`."),
         "message": field("string", "The problems, each with its fix."),
@@ -29,7 +29,7 @@ pub(crate) fn schema() -> Value {
 /// `kind`: as in `Component`.
 pub(crate) fn columns(kind: &str) -> Vec<Value> {
     let column = |name: &str, kind: &str, path: &str| json!({ "jsonPath": path, "name": name, "type": kind });
-    let of_ready = |name, field: &str| column(name, "string", &format!(".status.conditions[0].{field}"));
+    let of_valid = |name, field: &str| column(name, "string", &format!(".status.conditions[0].{field}"));
     let mut columns = match kind {
         "Component" => vec![column("Type", "string", ".spec.type")],
         "Subscription" => {
@@ -37,13 +37,13 @@ pub(crate) fn columns(kind: &str) -> Vec<Value> {
         }
         _ => Vec::new(),
     };
-    let mut message = of_ready("Message", "message");
+    let mut message = of_valid("Message", "message");
     // Only with `--output wide`.
     message["priority"] = 1.into();
     columns.extend([
-        of_ready("Ready", "status"),
+        of_valid("Valid", "status"),
         column("Sidecars-in-scope", "integer", ".status.sidecarsInScope"),
-        of_ready("Reason", "reason"),
+        of_valid("Reason", "reason"),
         column("Age", "date", ".metadata.creationTimestamp"),
         message,
     ]);

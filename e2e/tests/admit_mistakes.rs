@@ -102,7 +102,7 @@ async fn seven_mistakes_are_named_with_their_fixes_until_they_are_mended() -> Re
         apply(trial, WRONG, &[])?;
         conditions_and_events_name_them(trial).await?;
         let wrong = [
-            "NAME TYPE READY SIDECARS-IN-SCOPE REASON AGE",
+            "NAME TYPE VALID SIDECARS-IN-SCOPE REASON AGE",
             "carts state.reddis False 0 UnknownType",
             "orders state.redis False 0 SecretMissing",
             "calls False 0 BadPolicy",

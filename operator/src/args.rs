@@ -10,6 +10,7 @@ use identity::{AppId, Namespace};
 use runtime::args::{HealthArgs, KubeArgs, LogArgs, MetricsArgs};
 use runtime::duration::GoDuration;
 
+use crate::core::condition::StatusMode;
 use crate::core::watchdog::Labelling;
 
 /// Dapr operator: serves Dapr resources to sidecars, converts Subscriptions, and creates Services for workloads.
@@ -59,6 +60,9 @@ pub struct Args {
     /// Accepted for compatibility and ignored: there is no periodic resync.
     #[arg(long, value_name = "DURATION", default_value = "0")]
     pub cache_sync_period: GoDuration,
+    /// Status of Dapr's resources: `inform`, `strict` for Ready=False after an error, or `none` to remove it.
+    #[arg(long, value_name = "MODE", default_value = "inform")]
+    pub resource_status: StatusMode,
     /// Serve `/sidecars` on the health port: a list of all connected sidecars, with app ids and addresses.
     #[arg(long)]
     pub enable_sidecar_page: bool,

@@ -318,9 +318,9 @@ impl Operator {
 
     fn start_conditions(&mut self, leading: watch::Receiver<bool>) {
         let (client, namespace) = (self.client.clone(), self.config.namespace.clone());
-        let (store, events) = (Arc::clone(&self.store), self.events.clone());
+        let (store, events, mode) = (Arc::clone(&self.store), self.events.clone(), self.config.args.resource_status);
         self.tasks.spawn("operator.conditions", |stop| async move {
-            let conditions = || Conditions::new(client.clone(), &namespace, Arc::clone(&store), events.clone());
+            let conditions = || Conditions::new(client.clone(), &namespace, Arc::clone(&store), events.clone(), mode);
             while_leading(leading, stop, |term| conditions().run(term)).await
         });
     }

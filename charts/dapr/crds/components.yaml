@@ -20,7 +20,7 @@ spec:
       name: Type
       type: string
     - jsonPath: .status.conditions[0].status
-      name: Ready
+      name: Valid
       type: string
     - jsonPath: .status.sidecarsInScope
       name: Sidecars-in-scope
@@ -135,7 +135,7 @@ spec:
                       description: '`False` if the resource does not work as it is written.'
                       type: string
                     type:
-                      description: Always `Ready`.
+                      description: '`Valid` or `Ready`.'
                       type: string
                   type: object
                 type: array

@@ -17,7 +17,7 @@ spec:
   versions:
   - additionalPrinterColumns:
     - jsonPath: .status.conditions[0].status
-      name: Ready
+      name: Valid
       type: string
     - jsonPath: .status.sidecarsInScope
       name: Sidecars-in-scope
@@ -682,7 +682,7 @@ spec:
                       description: '`False` if the resource does not work as it is written.'
                       type: string
                     type:
-                      description: Always `Ready`.
+                      description: '`Valid` or `Ready`.'
                       type: string
                   type: object
                 type: array

@@ -23,7 +23,7 @@ spec:
       name: Topic
       type: string
     - jsonPath: .status.conditions[0].status
-      name: Ready
+      name: Valid
       type: string
     - jsonPath: .status.sidecarsInScope
       name: Sidecars-in-scope
@@ -121,7 +121,7 @@ spec:
                       description: '`False` if the resource does not work as it is written.'
                       type: string
                     type:
-                      description: Always `Ready`.
+                      description: '`Valid` or `Ready`.'
                       type: string
                   type: object
                 type: array
@@ -142,7 +142,7 @@ spec:
       name: Topic
       type: string
     - jsonPath: .status.conditions[0].status
-      name: Ready
+      name: Valid
       type: string
     - jsonPath: .status.sidecarsInScope
       name: Sidecars-in-scope
@@ -272,7 +272,7 @@ spec:
                       description: '`False` if the resource does not work as it is written.'
                       type: string
                     type:
-                      description: Always `Ready`.
+                      description: '`Valid` or `Ready`.'
                       type: string
                   type: object
                 type: array

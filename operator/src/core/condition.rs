@@ -1,7 +1,8 @@
-//! The status of a resource: the condition `Ready`, and the number of sidecars in its scope.
+//! The status of a resource: its conditions, and the number of sidecars in its scope.
 //!
-//! There is no `observedGeneration` beside that of the condition. Helm and Flux wait until such a field is up to date,
-//! and would wait for ever after a change to upstream's operator.
+//! Helm and Flux judge every resource by kstatus. That waits while `Ready` is `False` or `Unknown`, and until an
+//! `observedGeneration` beside the conditions is up to date. So findings are in the condition `Valid`, which it ignores,
+//! and there is no such field. `Valid` comes first, because the columns of `kubectl get` read the first condition.
 
 use std::borrow::Cow;
 
@@ -10,11 +11,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 const READY: &str = "Ready";
-/// Reason of a resource without problems.
+/// The type of the condition with the findings, and the reason of a resource without any.
 const VALID: &str = "Valid";
 const CHECKED: &str = "No mistake was found. Sidecars do not report whether they could load the resource";
 const CHECKED_ALONE: &str = "No mistake was found, but the namespace has too many resources to follow the references \
                              between them. Sidecars do not report whether they could load the resource";
+const NOT_CHECKED: &str = "The resource is too large to be checked here: use `kubectl dapr analyze`";
 /// Problems that a message names.
 pub const NAMED: usize = 5;
 
@@ -33,21 +35,38 @@ pub struct Problem {
 pub enum Checked {
     Together,
     Alone,
+    /// The resource is too large.
+    Not,
+}
+
+/// Which status the operator writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum StatusMode {
+    /// A resource with an error has no condition Ready.
+    Inform,
+    /// It has Ready=False, for which Helm's --wait and Flux wait.
+    Strict,
+    /// Resources have no status.
+    #[value(name = "none")]
+    Off,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    is_ready: bool,
+    mode: StatusMode,
+    is_valid: bool,
     reason: &'static str,
     message: Cow<'static, str>,
     generation: i64,
     sidecars: usize,
 }
 
-/// Stands for a status in comparisons.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Stands for a status in comparisons. The default stands for none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Digest {
-    pub is_ready: bool,
+    /// The condition `Valid`, which release 1.19.0 does not write.
+    pub is_valid: Option<bool>,
+    pub is_ready: Option<bool>,
     /// Hash of reason and message.
     pub text: u64,
     pub generation: i64,
@@ -64,42 +83,55 @@ pub struct StoredStatus {
 
 impl Status {
     /// `problems`: the worst first.
-    pub fn new(problems: &[Problem], checked: Checked, generation: i64, sidecars: usize) -> Self {
+    pub fn new(mode: StatusMode, problems: &[Problem], checked: Checked, generation: i64, sidecars: usize) -> Self {
         let mut notes: Vec<&str> = problems.iter().take(NAMED).map(|problem| problem.note.as_str()).collect();
         notes.extend((problems.len() > NAMED).then_some("`kubectl dapr analyze` names further problems"));
         let message = match (notes.is_empty(), checked) {
             (true, Checked::Together) => CHECKED.into(),
             (true, Checked::Alone) => CHECKED_ALONE.into(),
+            (true, Checked::Not) => NOT_CHECKED.into(),
             (false, _) => notes.join(". ").into(),
         };
         let reason = problems.first().map_or(VALID, |problem| problem.reason);
-        Self { is_ready: !problems.iter().any(|problem| problem.is_error), reason, message, generation, sidecars }
+        Self { mode, is_valid: !problems.iter().any(|problem| problem.is_error), reason, message, generation, sidecars }
     }
 
     pub fn digest(&self) -> Digest {
+        let is_ready = match self.mode {
+            StatusMode::Off => return Digest::default(),
+            StatusMode::Inform => self.is_valid.then_some(true),
+            StatusMode::Strict => Some(self.is_valid),
+        };
         let text = hash((self.reason, &*self.message));
-        Digest { is_ready: self.is_ready, text, generation: self.generation, sidecars: self.sidecars }
+        Digest { is_valid: Some(self.is_valid), is_ready, text, generation: self.generation, sidecars: self.sidecars }
     }
 
-    /// `now`: in the form of RFC 3339.
+    /// For a merge patch, in which null removes the status. `now`: in the form of RFC 3339.
     pub fn to_json(&self, stored: Option<&StoredStatus>, now: &str) -> Value {
-        let since = stored.filter(|stored| stored.digest.is_ready == self.is_ready).map_or(now, |stored| &stored.since);
-        let ready = json!({
-            "type": READY,
-            "status": if self.is_ready { "True" } else { "False" },
-            "reason": self.reason,
-            "message": self.message,
-            "observedGeneration": self.generation,
-            "lastTransitionTime": since,
-        });
-        json!({ "conditions": [ready], "sidecarsInScope": self.sidecars })
+        if self.mode == StatusMode::Off {
+            return Value::Null;
+        }
+        let Digest { is_valid, is_ready, .. } = self.digest();
+        let since = stored.filter(|stored| stored.digest.is_valid == is_valid).map_or(now, |stored| &stored.since);
+        let condition = |name: &str| {
+            json!({
+                "type": name,
+                "status": if self.is_valid { "True" } else { "False" },
+                "reason": self.reason,
+                "message": self.message,
+                "observedGeneration": self.generation,
+                "lastTransitionTime": since,
+            })
+        };
+        let conditions: Value = [VALID].into_iter().chain(is_ready.and(Some(READY))).map(condition).collect();
+        json!({ "conditions": conditions, "sidecarsInScope": self.sidecars })
     }
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Stored {
-    conditions: [Condition; 1],
+    conditions: Vec<Condition>,
     sidecars_in_scope: usize,
 }
 
@@ -115,12 +147,14 @@ struct Condition {
 }
 
 impl StoredStatus {
-    /// `None` if the JSON is not what [`Status::to_json`] writes.
+    /// `None` if no release of the operator has written the JSON.
     pub fn read(json: &str) -> Option<Self> {
-        let Stored { conditions: [ready], sidecars_in_scope: sidecars } = serde_json::from_str(json).ok()?;
-        let text = hash((ready.reason.as_str(), ready.message.as_str()));
-        let digest = Digest { is_ready: ready.status == "True", text, generation: ready.observed_generation, sidecars };
-        (ready.r#type == READY).then(|| Self { digest, since: ready.last_transition_time.into() })
+        let Stored { conditions, sidecars_in_scope: sidecars } = serde_json::from_str(json).ok()?;
+        let holds = |name| conditions.iter().find(|found| found.r#type == name).map(|found| found.status == "True");
+        let first = conditions.first()?;
+        let (text, generation) = (hash((first.reason.as_str(), first.message.as_str())), first.observed_generation);
+        let digest = Digest { is_valid: holds(VALID), is_ready: holds(READY), text, generation, sidecars };
+        Some(Self { digest, since: first.last_transition_time.as_str().into() })
     }
 }
 
@@ -130,11 +164,11 @@ mod tests {
 
     fn status(errors: &[bool]) -> Status {
         let problem = |is_error: &bool| Problem { is_error: *is_error, reason: "Wrong", note: "mend it".to_owned() };
-        Status::new(&errors.iter().map(problem).collect::<Vec<_>>(), Checked::Together, 3, 2)
+        Status::new(StatusMode::Inform, &errors.iter().map(problem).collect::<Vec<_>>(), Checked::Together, 3, 2)
     }
 
     #[test]
-    fn the_time_of_the_transition_changes_only_with_readiness() {
+    fn the_time_of_the_transition_changes_only_with_validity() {
         let stored = StoredStatus::read(&status(&[]).to_json(None, "then").to_string()).unwrap();
         assert_eq!(stored.digest, status(&[]).digest());
         let since = |errors| status(errors).to_json(Some(&stored), "now")["conditions"][0]["lastTransitionTime"].take();

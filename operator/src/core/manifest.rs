@@ -11,7 +11,7 @@ use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::api_kind::ApiKind;
-use super::condition::StoredStatus;
+use super::condition::{Digest, StoredStatus};
 use super::raw_json::{RawMap, raw_map, raw_text};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +47,17 @@ impl Manifest {
             members.insert(key.to_owned(), value);
         }
         Self { uid: uid.into(), generation, json: raw_map(&members).get().into(), status }
+    }
+
+    pub fn status_digest(&self) -> Digest {
+        self.status.as_ref().map(|status| status.digest).unwrap_or_default()
+    }
+
+    /// The value of [`SUPPRESS_ANNOTATION`].
+    pub fn suppressed(&self) -> Option<String> {
+        let members: RawMap<'_> = serde_json::from_str(&self.json).ok()?;
+        let metadata: Metadata<'_> = serde_json::from_str(members.get("metadata")?.get()).ok()?;
+        serde_json::from_str(metadata.annotations.get(SUPPRESS_ANNOTATION)?.get()).ok()
     }
 
     /// Whether at most the status differs.

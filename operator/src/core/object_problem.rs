@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use identity::AppId;
+use rules::rule::{MISSING_SECRET, MISSING_SECRET_KEY};
 
 use super::api_kind::ApiKind;
 use super::condition::Problem;
@@ -40,6 +41,17 @@ impl ObjectProblem {
             Self::InvalidPolicy(_) => "InvalidPolicy",
             Self::Withheld { .. } => "GrantWithheld",
         }
+    }
+
+    /// `annotation` may name its reason, or the rule by which `kubectl dapr analyze` finds the same.
+    pub fn is_suppressed_by(&self, annotation: &str) -> bool {
+        let rule = match self {
+            Self::Unresolved(MissingValue { absence: Absence::Key, .. }) => Some(&MISSING_SECRET_KEY),
+            Self::Unresolved(_) => Some(&MISSING_SECRET),
+            _ => None,
+        };
+        rules::suppressed(annotation)
+            .any(|word| word.eq_ignore_ascii_case(self.reason()) || rule.is_some_and(|rule| rule.is_named(word)))
     }
 
     pub fn to_problem(&self) -> Problem {

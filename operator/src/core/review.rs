@@ -9,7 +9,7 @@ use rules::{Finding, Inventory, Severity};
 
 use super::api_kind::ApiKind;
 use super::apps::Apps;
-use super::condition::{Checked, NAMED, Problem, Status};
+use super::condition::{Checked, NAMED, Problem, Status, StatusMode};
 use super::manifest::Manifest;
 use super::object::Object;
 use super::object_problem::ObjectProblem;
@@ -61,38 +61,41 @@ pub struct Verdict {
     pub status: Option<Status>,
 }
 
-pub fn review(snapshot: Snapshot) -> Vec<Verdict> {
+pub fn review(snapshot: Snapshot, mode: StatusMode) -> Vec<Verdict> {
     let Snapshot { namespace, apps, resources } = snapshot;
     let parse = |resource: &Resource| {
         rules::Object::new(serde_json::from_str(&resource.manifest.json).ok()?, namespace.as_str())
     };
     let size: usize = resources.iter().map(|resource| resource.manifest.json.len()).sum();
-    let mut together = (size <= TOGETHER).then(|| analyze(&namespace, &apps, resources.iter().filter_map(parse)));
+    let is_small = |resource: &Resource| rules::is_checkable(&resource.manifest.json);
+    let mut together = (size <= TOGETHER && resources.iter().all(is_small))
+        .then(|| analyze(&namespace, &apps, resources.iter().filter_map(parse)));
     let sidecars = apps.sidecars();
     let verdict = |resource: Resource| {
         let (kind, name) = &resource.name;
-        let (findings, checked) = match &mut together {
+        let (found, checked) = match &mut together {
             Some(all) => (all.remove(&(kind.kind(), name.to_string())).unwrap_or_default(), Checked::Together),
-            None => (parse(&resource).iter().flat_map(rules::check).collect(), Checked::Alone),
+            None if !is_small(&resource) => (Vec::new(), Checked::Not),
+            None => (problems(&parse(&resource).as_ref().map(rules::check).unwrap_or_default()), Checked::Alone),
         };
-        let own = resource.problem.as_ref().map(ObjectProblem::to_problem);
-        let mut problems: Vec<Problem> = own.into_iter().chain(findings.iter().filter_map(problem)).collect();
-        problems.sort_by_key(|problem| !problem.is_error);
-        problems.truncate(NAMED + 1);
+        let is_wanted =
+            |own: &&ObjectProblem| !resource.manifest.suppressed().is_some_and(|words| own.is_suppressed_by(&words));
+        let own = resource.problem.as_ref().filter(is_wanted).map(ObjectProblem::to_problem);
+        let problems: Vec<Problem> = own.into_iter().chain(found).collect();
         let count = resource.object.as_ref().map_or(0, |object| sidecars.in_scope(*kind, object));
-        let status = Status::new(&problems, checked, resource.manifest.generation, count);
+        let status = Status::new(mode, &problems, checked, resource.manifest.generation, count);
         let status = (!resource.is_waiting).then_some(status);
         Verdict { name: resource.name, manifest: resource.manifest, problems, status }
     };
     resources.into_iter().map(verdict).collect()
 }
 
-/// Returns the findings by kind and name.
+/// Returns the problems by kind and name.
 fn analyze(
     namespace: &Namespace,
     apps: &Apps,
     objects: impl Iterator<Item = rules::Object>,
-) -> BTreeMap<(rules::Kind, String), Vec<Finding>> {
+) -> BTreeMap<(rules::Kind, String), Vec<Problem>> {
     let mut inventory = Inventory::default();
     inventory.always_check_scopes();
     objects.for_each(|object| inventory.add(object));
@@ -100,17 +103,23 @@ fn analyze(
         inventory.mark_listed(kind.kind(), Some(namespace.as_str()));
     }
     apps.add_to(&mut inventory, namespace.as_str());
-    let mut findings = BTreeMap::<_, Vec<_>>::new();
-    for finding in rules::analyze(&inventory).into_iter().filter(|finding| finding.object.kind.is_dapr()) {
-        findings.entry((finding.object.kind, finding.object.name.clone())).or_default().push(finding);
-    }
-    findings
+    let mut found = BTreeMap::new();
+    rules::analyze_each(&inventory, rules::Kind::is_dapr, |object, findings| {
+        found.insert((object.kind(), object.name().to_owned()), problems(&findings));
+    });
+    found
 }
 
-fn problem(finding: &Finding) -> Option<Problem> {
-    let counts = finding.severity >= Severity::Warning && !IGNORED.contains(&finding.rule);
-    let is_error = finding.severity == Severity::Error;
-    counts.then(|| Problem { is_error, reason: reason(finding.rule), note: finding.summary() })
+/// The worst first, and one more than a message names.
+fn problems(findings: &[Finding]) -> Vec<Problem> {
+    let of =
+        |severity| findings.iter().filter(move |found| found.severity == severity && !IGNORED.contains(&found.rule));
+    let problem = |found: &Finding| Problem {
+        is_error: found.severity == Severity::Error,
+        reason: reason(found.rule),
+        note: found.summary(),
+    };
+    of(Severity::Error).chain(of(Severity::Warning)).take(NAMED + 1).map(problem).collect()
 }
 
 /// Events take only reasons that live for ever.

@@ -73,11 +73,11 @@ impl StatusQueue {
         for Verdict { name, manifest, problems, status } in verdicts {
             let Some(status) = status else { continue };
             let digest = status.digest();
-            let urgency = match manifest.status.as_ref().map(|stored| stored.digest) {
-                Some(stored) if stored == digest => continue,
-                Some(stored) if Digest { sidecars: digest.sidecars, ..stored } == digest => Urgency::Count,
-                None if problems.is_empty() => Urgency::First,
-                Some(_) | None => Urgency::Condition,
+            let urgency = match manifest.status_digest() {
+                stored if stored == digest => continue,
+                stored if Digest { sidecars: digest.sidecars, ..stored } == digest => Urgency::Count,
+                Digest { is_valid: None, is_ready: None | Some(true), .. } if problems.is_empty() => Urgency::First,
+                _ => Urgency::Condition,
             };
             let due = pending.attempts.get(&name).map_or(Uptime::ZERO, |last| {
                 let pause = PAUSES.after(if last.digest == digest { last.number } else { 1 });
@@ -139,15 +139,15 @@ impl StatusQueue {
 mod tests {
     use super::*;
     use crate::core::api_kind::ApiKind;
-    use crate::core::condition::{Checked, Problem, StoredStatus};
+    use crate::core::condition::{Checked, Problem, StatusMode, StoredStatus};
 
     /// `stored`: the number of sidecars in the stored status, which names no problem. There are two now.
     fn verdict(name: &str, stored: Option<usize>, is_wrong: bool) -> Verdict {
-        let digest = |sidecars| Status::new(&[], Checked::Together, 1, sidecars).digest();
+        let digest = |sidecars| Status::new(StatusMode::Inform, &[], Checked::Together, 1, sidecars).digest();
         let stored = stored.map(|sidecars| StoredStatus { digest: digest(sidecars), since: "".into() });
         let manifest = Arc::new(Manifest { uid: "".into(), generation: 1, json: "".into(), status: stored });
         let problems = Vec::from_iter(is_wrong.then(|| Problem { is_error: true, reason: "X", note: String::new() }));
-        let status = Some(Status::new(&problems, Checked::Together, 1, 2));
+        let status = Some(Status::new(StatusMode::Inform, &problems, Checked::Together, 1, 2));
         Verdict { name: (ApiKind::Component, name.into()), manifest, problems, status }
     }
 

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::rollout::Rollout;
 use crate::core::api_kind::ApiKind;
+use crate::core::condition::StatusMode;
 use crate::core::object::ObjectKey;
 use crate::core::problem_events::{News, ProblemEvents};
 use crate::core::review::{Name, review};
@@ -48,6 +49,7 @@ pub struct Conditions {
     client: Client,
     store: Arc<ResourceStore>,
     events: Events,
+    mode: StatusMode,
     rollout: Rollout,
     /// The kinds whose CRD has a status.
     kinds: BTreeSet<ApiKind>,
@@ -68,12 +70,19 @@ enum WriteError {
 
 impl Conditions {
     /// `namespace`: that of the operator.
-    pub fn new(client: Client, namespace: &Namespace, store: Arc<ResourceStore>, events: Events) -> Self {
+    pub fn new(
+        client: Client,
+        namespace: &Namespace,
+        store: Arc<ResourceStore>,
+        events: Events,
+        mode: StatusMode,
+    ) -> Self {
         Self {
             rollout: Rollout::new(client.clone(), namespace),
             client,
             store,
             events,
+            mode,
             kinds: BTreeSet::new(),
             queue: StatusQueue::default(),
             reported: ProblemEvents::default(),
@@ -129,9 +138,9 @@ impl Conditions {
     }
 
     async fn review(&mut self, namespace: &Namespace) {
-        let begun = Instant::now();
+        let (begun, mode) = (Instant::now(), self.mode);
         let Some(snapshot) = self.store.snapshot(namespace) else { return };
-        let verdicts = match spawn_blocking(|| review(snapshot)).await {
+        let verdicts = match spawn_blocking(move || review(snapshot, mode)).await {
             Ok(verdicts) => verdicts,
             Err(error) => return tracing::error!(%error, %namespace, "review of resources panicked"),
         };

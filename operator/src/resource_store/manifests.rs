@@ -51,9 +51,10 @@ impl Contents {
     }
 
     fn apply(&mut self, name: Name, new: Manifest) {
-        let digest = |manifest: &Manifest| manifest.status.as_ref().map(|status| status.digest);
         let written = self.written.remove(&name);
-        let is_known = |old: &Arc<Manifest>| old.has_same_content(&new) && digest(&new) == written.or(digest(old));
+        let is_known = |old: &Arc<Manifest>| {
+            old.has_same_content(&new) && new.status_digest() == written.unwrap_or(old.status_digest())
+        };
         if !self.manifests.get(&name).is_some_and(is_known) {
             self.changed();
         }
@@ -178,8 +179,7 @@ impl Manifests {
         let Some(contents) = state.namespaces.get_mut(namespace) else {
             return false;
         };
-        let differs = |manifest: &Arc<Manifest>| manifest.status.as_ref().is_none_or(|status| status.digest != digest);
-        let is_necessary = contents.manifests.get(name).is_some_and(differs);
+        let is_necessary = contents.manifests.get(name).is_some_and(|manifest| manifest.status_digest() != digest);
         if is_necessary {
             contents.written.insert(name.clone(), digest);
         }

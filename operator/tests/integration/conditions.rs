@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use identity::Namespace;
 use operator::core::api_kind::ApiKind;
+use operator::core::condition::StatusMode;
 use operator::core::secret_index::SecretState;
 use operator::reconcile::conditions::Conditions;
 use operator::report;
@@ -27,12 +28,17 @@ pub struct Rig {
 
 impl Rig {
     pub fn on(cluster: Cluster) -> Self {
+        Self::with(cluster, StatusMode::Inform)
+    }
+
+    fn with(cluster: Cluster, mode: StatusMode) -> Self {
         let mut found = None;
         let mut running = cluster.run(|client, metrics, events, stop| {
             let (store, reports) = ResourceStore::new(metrics.clone());
             found = Some(Arc::clone(&store));
             let watches = Watches::new(client.clone(), None, Arc::clone(&store), metrics.clone());
-            let conditions = Conditions::new(client, &Namespace::parse("dapr-system").unwrap(), store, events.clone());
+            let conditions =
+                Conditions::new(client, &Namespace::parse("dapr-system").unwrap(), store, events.clone(), mode);
             async move {
                 let _ended = tokio::join!(
                     join_all(ApiKind::ALL.map(|kind| watches.clone().watch_kind(kind, stop.clone()))),
@@ -209,7 +215,60 @@ async fn in_a_very_large_namespace_each_resource_is_checked_alone() {
     rig.apply(COMPONENT, "carts", component("state.in-memory", &["nobody"]));
     rig.shows(COMPONENT, "wrong", "False 0 UnknownType").await;
     rig.shows(COMPONENT, "carts", "True 0 Valid").await;
+    rig.shows(ApiKind::HttpEndpoint, "large", "True 0 Valid").await;
+    assert!(rig.cluster.get("httpendpoints", "shop", "large").unwrap()["status"].to_string().contains("too large"));
     let carts = rig.cluster.get("components", "shop", "carts").unwrap();
     assert!(carts["status"].to_string().contains("too many resources"), "{carts}");
+    rig.running.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn ready_is_false_only_on_request_and_each_mode_replaces_what_another_has_left() {
+    let cluster = Cluster::new();
+    for (name, type_name, ready) in [("sound", "state.in-memory", "True"), ("wrong", "state.reddis", "False")] {
+        let mut stored = component(type_name, &[]);
+        stored["metadata"] = json!({ "name": name, "namespace": "shop", "generation": 1 });
+        // As release 1.19.0 writes it.
+        stored["status"] = json!({ "sidecarsInScope": 0, "conditions": [{
+            "type": "Ready", "status": ready, "reason": "R", "message": "m", "observedGeneration": 1,
+            "lastTransitionTime": "2026-01-01T00:00:00Z",
+        }] });
+        cluster.put("components", stored);
+    }
+    let conditions = |name| {
+        let stored = cluster.get("components", "shop", name).unwrap();
+        let all = stored["status"]["conditions"].as_array().into_iter().flatten();
+        all.map(|one| format!("{}={}", one["type"], one["status"]).replace('"', "")).collect::<Vec<_>>().join(" ")
+    };
+    for (mode, wanted, writes) in [
+        (StatusMode::Inform, ["Valid=True Ready=True", "Valid=False"], 2),
+        (StatusMode::Strict, ["Valid=True Ready=True", "Valid=False Ready=False"], 3),
+        (StatusMode::Off, ["", ""], 5),
+        (StatusMode::Off, ["", ""], 5),
+    ] {
+        let rig = Rig::with(cluster.clone(), mode);
+        sleep(LONG).await;
+        assert_eq!(["sound", "wrong"].map(conditions), wanted, "{mode:?}");
+        assert_eq!(cluster.writes().len(), writes, "{mode:?}");
+        rig.running.end().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_problem_can_be_suppressed_by_its_reason_or_its_code() {
+    let rig = Rig::on(Cluster::new());
+    let mut wrong = component("state.reddis", &[]);
+    wrong["spec"]["metadata"] = json!([{ "name": "password", "secretKeyRef": { "name": "absent", "key": "k" } }]);
+    rig.apply(COMPONENT, "carts", wrong);
+    rig.observe("absent", SecretState::Missing).await;
+    for (words, wanted) in [
+        ("DAPR1010", "False 0 SecretMissing"),
+        ("DAPR1009", "False 0 UnknownType"),
+        ("SecretMissing, UnknownType", "True 0 Valid"),
+    ] {
+        let annotations = json!({ "analyze.dapr.io/suppress": words });
+        rig.cluster.edit("components", "shop", "carts", |carts| carts["metadata"]["annotations"] = annotations);
+        rig.shows(COMPONENT, "carts", wanted).await;
+    }
     rig.running.end().await;
 }

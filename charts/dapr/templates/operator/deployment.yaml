@@ -33,7 +33,7 @@ spec:
         {{- include "dapr.probes" (dict "scope" . "port" 8080) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
         env:
-        {{- include "dapr.env" (dict "scope" . "own" (include "dapr.namespaceEnv" .)) | nindent 8 }}
+        {{- include "dapr.env" (dict "scope" . "own" (include "dapr.operatorEnv" .)) | nindent 8 }}
         ports:
         - containerPort: 6500
         {{- include "dapr.metricsContainerPort" . | nindent 8 }}
@@ -88,6 +88,15 @@ spec:
       {{- include "dapr.spread" (dict "app" "dapr-operator" "replicas" .Values.replicas) | nindent 6 }}
       {{- include "dapr.scheduling" . | nindent 6 }}
 {{- end }}
+
+{{/* Settings that upstream's operator lacks are variables, because it refuses unknown flags. */}}
+{{- define "dapr.operatorEnv" -}}
+{{ include "dapr.namespaceEnv" . }}
+{{- if ne .Values.resourceStatus "inform" }}
+- name: DAPRCP_OPERATOR_RESOURCE_STATUS
+  value: {{ .Values.resourceStatus | quote }}
+{{- end }}
+{{- end -}}
 
 {{/* Namespaces to watch. With namespaced rights, a cluster-wide watch would be forbidden. */}}
 {{- define "dapr.watchNamespace" -}}
