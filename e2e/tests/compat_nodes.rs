@@ -194,7 +194,7 @@ async fn all_nodes_restart() -> Result<()> {
     let (access, cluster) = (&Access::running().await?, &Cluster::current()?);
     let (load, id) = (Caller::of(access.clone()).await?, format!("restarted-{}", rand::random::<u32>()));
     load.start_reminder().await?;
-    workflows::begin(access, &id).await?;
+    workflows::begin(access, NAMESPACE, &id).await?;
     jobs::schedule(access, &id, &json!({ "schedule": "@every 1s", "repeats": 900, "data": "often" })).await?;
     let (nodes, stopped, at) = (cluster.nodes()?, Instant::now(), now());
     nodes.power_off(&nodes::ALL)?;
@@ -207,7 +207,7 @@ async fn all_nodes_restart() -> Result<()> {
     has_recovered(access, cluster).await?;
     let load = Caller::of(access.clone()).await?;
     load.wait_for_reminder(LIMIT).await?;
-    workflows::end(access, &id).await?;
+    workflows::end(access, NAMESPACE, &id).await?;
     load.stop_reminder().await?;
     load.works().await?;
     load.stop().await.map(drop)

@@ -11,7 +11,7 @@ use cluster::options::Up;
 use cluster::wait_for;
 use e2e::compat;
 use e2e::compat::replicas::{SCHEDULER, end_scheduler, readiness, voters};
-use e2e::quickstart::{jobs, workflows};
+use e2e::quickstart::{applications, jobs, workflows};
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::calls::Caller;
@@ -69,14 +69,14 @@ async fn the_scheduler_takes_the_place_of_upstreams_and_gives_it_back() -> Resul
     caller.start_reminder().await?;
     jobs::schedule(access, "often", &json!({ "schedule": "@every 1s", "repeats": 300, "data": "often" })).await?;
     delivered(access, "often", DELIVERIES, 0).await?;
-    workflows::begin(access, &workflow).await?;
+    workflows::begin(access, applications::NAMESPACE, &workflow).await?;
     jobs::schedule(access, "once", &json!({ "dueTime": "90s", "data": "once" })).await?;
 
     install("rust").await?;
     voters(access, SCHEDULER, REPLICAS).await?;
     delivered(access, "often", DELIVERIES, now()).await?;
     caller.wait_for_reminder(LIMIT).await?;
-    workflows::end(access, &workflow).await?;
+    workflows::end(access, applications::NAMESPACE, &workflow).await?;
     let times = delivered(access, "once", 1, 0).await?;
     ensure!(times == 1, "a job of upstream's scheduler came {times} times");
 

@@ -7,6 +7,7 @@ mod admit_subscriptions;
 mod building_blocks;
 mod cluster_is_strict;
 mod compat_actors;
+mod compat_adoption;
 mod compat_backup;
 mod compat_blackout;
 mod compat_check;
@@ -36,6 +37,7 @@ mod compat_scheduler_placement;
 mod compat_scheduler_processes;
 mod compat_scheduler_rollouts;
 mod compat_sidecars;
+mod compat_signed_workflows;
 mod compat_standalone;
 mod compat_upgrade;
 mod compat_upstream_suites;
@@ -62,6 +64,7 @@ fn main() -> std::process::ExitCode {
         building_blocks::TESTS,
         cluster_is_strict::TESTS,
         compat_actors::TESTS,
+        compat_adoption::TESTS,
         compat_backup::TESTS,
         compat_blackout::TESTS,
         compat_check::TESTS,
@@ -91,6 +94,7 @@ fn main() -> std::process::ExitCode {
         compat_scheduler_processes::TESTS,
         compat_scheduler_rollouts::TESTS,
         compat_sidecars::TESTS,
+        compat_signed_workflows::TESTS,
         compat_standalone::TESTS,
         compat_upgrade::TESTS,
         compat_upstream_suites::TESTS,

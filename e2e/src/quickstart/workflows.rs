@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::access::Access;
+use cluster::access::{Access, Port};
 use cluster::wait_for;
 use serde_json::Value;
 
-use super::applications::{NAMESPACE, port_of};
+use super::applications::port_of;
 
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// Starts a workflow, and waits until its first activity has run.
-pub async fn begin(access: &Access, id: &str) -> Result<()> {
-    ask(access, "POST", &format!("{id}/start")).await?;
+pub async fn begin(access: &Access, namespace: &str, id: &str) -> Result<()> {
+    ask(access, namespace, "POST", &format!("{id}/start")).await?;
     wait_for(&format!("workflow {id} waits for its approval"), LIMIT, async || {
-        let status = ask(access, "GET", id).await?;
+        let status = ask(access, namespace, "GET", id).await?;
         ensure!(status["reserved"] == true, "{status}");
         Ok(Some(()))
     })
@@ -23,18 +23,22 @@ pub async fn begin(access: &Access, id: &str) -> Result<()> {
 }
 
 /// Approves a workflow, and waits until it has ended.
-pub async fn end(access: &Access, id: &str) -> Result<()> {
-    let approve = async || ask(access, "POST", &format!("{id}/approve")).await.map(Some);
+pub async fn end(access: &Access, namespace: &str, id: &str) -> Result<()> {
+    let approve = async || ask(access, namespace, "POST", &format!("{id}/approve")).await.map(Some);
     wait_for(&format!("workflow {id} is approved"), LIMIT, approve).await?;
+    completed(access, namespace, id).await
+}
+
+pub async fn completed(access: &Access, namespace: &str, id: &str) -> Result<()> {
     wait_for(&format!("workflow {id} ends"), LIMIT, async || {
-        let status = ask(access, "GET", id).await?;
+        let status = ask(access, namespace, "GET", id).await?;
         ensure!(status["status"] == "COMPLETED", "{status}");
         Ok(Some(()))
     })
     .await
 }
 
-async fn ask(access: &Access, method: &str, path: &str) -> Result<Value> {
-    let pod = access.pod_names(NAMESPACE, "payment-service").await?.pop().context("payment-service has no pod")?;
-    access.ask_json(port_of(&pod), method, &format!("/workflow/{path}"), None).await
+async fn ask(access: &Access, namespace: &str, method: &str, path: &str) -> Result<Value> {
+    let pod = access.pod_names(namespace, "payment-service").await?.pop().context("payment-service has no pod")?;
+    access.ask_json(Port { namespace, ..port_of(&pod) }, method, &format!("/workflow/{path}"), None).await
 }
