@@ -130,6 +130,11 @@ impl Trial {
         Ok(warnings.filter_map(|event| event.message).collect())
     }
 
+    /// For a test that has installed the control plane. kube-proxy learns of a ready injector about a second later.
+    pub async fn wait_for_injection(&self) -> Result<()> {
+        crate::quickstart::applications::wait_for_injection(&self.access, self.namespace).await
+    }
+
     /// Applies an application, and waits until all its pods are ready with their sidecars.
     pub async fn deploy(&self, app: &App) -> Result<Vec<Sidecar>> {
         self.apply(app.deployment()).await?;

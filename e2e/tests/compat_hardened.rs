@@ -107,6 +107,7 @@ async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
 async fn both_profiles_work(trial: &Trial) -> Result<()> {
     let cluster = &trial.cluster;
     install_as_on_openshift(cluster)?;
+    trial.wait_for_injection().await?;
     trial.apply(shared_secret("one")).await?;
     trial.apply_dapr("Component", "store", store_with_prefix_from_secret(trial)?).await?;
     for pod in control_plane::pods(&trial.access).await? {

@@ -78,6 +78,7 @@ async fn signed_workflows_outlive_an_automatic_rotation_and_the_old_root() -> Re
         let Trial { access, namespace, .. } = trial;
         store_ending_ca(trial)?;
         install().await?;
+        trial.wait_for_injection().await?;
         let features = json!([{ "name": "WorkflowHistorySigning", "enabled": true }]);
         trial.apply_dapr("Configuration", "signed", json!({ "spec": { "features": features } })).await?;
         let password = trial.cluster.credentials()?.valkey_password;

@@ -252,6 +252,7 @@ impl Installed {
     /// With upstream's scheduler in place of placement, only the placement client of 1.19 has actors.
     async fn serves_hosts_during(self, trial: &Trial, changes: &[Change], values: &Path) -> Result<()> {
         for &change in changes {
+            trial.wait_for_injection().await?;
             if change == Change::Values {
                 // Their longest wait is that of the rollback, which may be longer.
                 trial.cluster.kubectl(&["delete", "pods", "--all", "--namespace", trial.namespace])?;

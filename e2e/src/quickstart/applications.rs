@@ -53,7 +53,7 @@ pub async fn deploy_applications_as(
             apply(access, convert(object)).await.with_context(|| format!("apply {}", file.display()))?;
         }
     }
-    wait_for_injection(access).await?;
+    wait_for_injection(access, NAMESPACE).await?;
     let mut applications = objects(&e2e_folder().join("samples/manifests/30-applications.yaml"))?;
     for object in objects(&e2e_folder().join("acceptance/deployment-order-service.yaml"))? {
         applications.push(complete_order_service(object)?);
@@ -153,10 +153,12 @@ pub async fn create_with_sidecar(access: &Access, pod: &Value) -> Result<()> {
 
 /// Waits until a new pod would get its sidecar. For this the webhook needs its CA bundle, kube-proxy its endpoints, and
 /// the namespace its service account.
-async fn wait_for_injection(access: &Access) -> Result<()> {
+pub async fn wait_for_injection(access: &Access, namespace: &str) -> Result<()> {
+    let mut probe = probe_pod("injection-probe");
+    probe["metadata"]["namespace"] = namespace.into();
     say("waiting until the injector adds sidecars");
     wait_for("the injector adds sidecars", INJECTION_LIMIT, async || {
-        create_probe_pod(access, "injection-probe").await.map(Some)
+        create_with_sidecar(access, &probe).await.map(Some)
     })
     .await
     .context("look: kubectl -n dapr-system logs deploy/dapr-sidecar-injector")
