@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cost::{closed_loop, costs};
@@ -73,10 +73,11 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
     });
     report.add("peak memory with pods of 1 MiB", Unit::Bytes, after.medians(|usage| usage.peak));
 
-    for (name, request) in hostile_requests() {
-        let what = format!("beside {} {name}", grouped(HOSTILE_CLIENTS));
+    for (count, name, request) in hostile_requests() {
+        let what = format!("beside {} {name}", grouped(count));
         let time = Duration::from_secs(options.rate_time);
-        let runs = report.measure(&what, &SIDES, 1, |side| attacked(&servers[side.index()], &request, &small, time));
+        let runs =
+            report.measure(&what, &SIDES, 1, |side| attacked(&servers[side.index()], count, &request, &small, time));
         report.add(format!("latency {what}, p99"), Unit::Seconds, runs.medians(|run| run.p99));
         report.expect_no(&format!("failed reviews {what}"), &runs, |run| run.failed);
     }
@@ -108,24 +109,38 @@ async fn latency(caller: &Caller, review: &Bytes, turns: u64) -> Result<Latency>
     Ok(Latency::of(&calls))
 }
 
-/// What hostile clients send after the TLS handshake, with its name in the table.
-fn hostile_requests() -> [(&'static str, Bytes); 3] {
-    let mut review = review(0);
-    review["request"]["object"]["metadata"]["annotations"]["dapr.io/app-id"] = "A".repeat(3 << 20).into();
-    let body = review.to_string();
-    let head = format!("Host: injector\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+/// How many hostile clients there are, their name in the table, and what they send after the TLS handshake.
+fn hostile_requests() -> [(usize, &'static str, Bytes); 5] {
+    let post = |path: &str, review: &Value| {
+        let body = review.to_string();
+        let head = format!("Host: injector\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        Bytes::from(format!("POST {path}?timeout=10s HTTP/1.1\r\n{head}\r\n\r\n{body}"))
+    };
+    let mut large = review(0);
+    large["request"]["object"]["metadata"]["annotations"]["dapr.io/app-id"] = "A".repeat(3 << 20).into();
     [
-        ("silent connections", Bytes::new()),
-        ("half requests", Bytes::from_static(b"POST /mut")),
-        ("reviews of 3 MiB", format!("POST /mutate?timeout=10s HTTP/1.1\r\n{head}\r\n\r\n{body}").into()),
+        (0, "other clients", Bytes::new()),
+        (2, "requests for costly advice", post("/advise", &json!({"request": {"object": costly_resiliency()}}))),
+        (HOSTILE_CLIENTS, "silent connections", Bytes::new()),
+        (HOSTILE_CLIENTS, "half requests", Bytes::from_static(b"POST /mut")),
+        (HOSTILE_CLIENTS, "reviews of 3 MiB", post("/mutate", &large)),
     ]
 }
 
+/// Thousands of targets name a policy that is missing among similar ones. Upstream gives no advice.
+fn costly_resiliency() -> Value {
+    let name = |at: usize| format!("{}x{}", "t".repeat(at), "t".repeat(99 - at));
+    let timeouts: Value = (0..81).filter(|at| *at != 40).map(|at| (name(at), "5s")).collect();
+    let apps: Value = (0..4000).map(|number| (number.to_string(), json!({"timeout": name(40)}))).collect();
+    let spec = json!({"policies": {"timeouts": timeouts}, "targets": {"apps": apps}});
+    json!({"apiVersion": "dapr.io/v1alpha1", "kind": "Resiliency", "metadata": {"name": "costly"}, "spec": spec})
+}
+
 /// Measures reviews beside hostile clients of one pod, which send `request` again after each answer.
-fn attacked(server: &Server, request: &Bytes, review: &Bytes, time: Duration) -> Result<Latency> {
+fn attacked(server: &Server, count: usize, request: &Bytes, review: &Bytes, time: Duration) -> Result<Latency> {
     let (address, tls, request) = (server.socket_address(), Arc::new(tls::api_server()?), request.clone());
     let mut clients = HostileClients::against(server)?;
-    clients.add(HOSTILE_CLIENTS, move |_| {
+    clients.add(count, move |_| {
         let (tls, request) = (Arc::clone(&tls), request.clone());
         async move {
             let mut stream = pods::dial_tls(HOSTILE_POD, address, tls).await?;
