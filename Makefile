@@ -29,9 +29,12 @@ HELM ?= helm
 # A file with the digest of each service's image, which the chart then pins.
 DIGESTS ?=
 
-# Counts the releases of the chart for one version of the runtime: 1.19.0, 1.19.0+1, …
+RUNTIME := $(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml)
+# Counts the releases of the chart for one version of the runtime: 1.19.2, 1.19.2+1, …
 REVISION ?=
-CHART_VERSION = 1.19.0$(if $(REVISION),+$(REVISION))
+CHART_VERSION = $(RUNTIME)$(if $(REVISION),+$(REVISION))
+# SemVer ignores what follows a plus, so the same chart also has a version that rises: 1.19.10200, 1.19.10201, …
+RISING_VERSION = $(shell echo $(RUNTIME).$(REVISION) | awk -F. '{ print $$1 "." $$2 "." 10000 + 100 * $$3 + $$4 }')
 
 # Files in e2e/tests that `make e2e` or `make test-compat` runs instead of all: ONLY=compat_nodes. The start of a
 # test's name may follow: ONLY=compat_nodes::all_nodes. With SHUFFLE=7 the tests run in a random order.
@@ -174,7 +177,7 @@ images: ## Build the images with Docker, and push them: make images REGISTRY=reg
 		--build-arg DAPRCP_COMMIT=$$(git describe --always --dirty --abbrev=12 --exclude='*') .
 	for component in operator sentry placement injector scheduler; do \
 		docker load --input target/images/$$component.tar; \
-		$(if $(PUSH),docker push $(REGISTRY)/$$component:1.19.0;) \
+		$(if $(PUSH),docker push $(REGISTRY)/$$component:$(RUNTIME);) \
 	done
 	cat target/images/images.txt
 
@@ -203,3 +206,4 @@ chart: ## Package the chart with the registry of the images, and its CRDs: make 
 	done
 	$(HELM) show crds $(PACKAGES)/dapr >$(PACKAGES)/crds.yaml
 	$(HELM) package $(PACKAGES)/dapr --destination $(PACKAGES)
+	$(HELM) package $(PACKAGES)/dapr --destination $(PACKAGES) --version $(RISING_VERSION)

@@ -23,7 +23,7 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
@@ -44,3 +44,36 @@ jobs:
             DOWNLOADS="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
       - name: Publish the files
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file CHANGELOG.md target/dist/*
+
+  plugin:
+    needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {runner: macos-15, target: aarch64-apple-darwin, platform: darwin-arm64, program: kubectl-dapr}
+          - {runner: macos-15, target: x86_64-apple-darwin, platform: darwin-amd64, program: kubectl-dapr}
+          - {runner: windows-2025, target: x86_64-pc-windows-msvc, platform: windows-amd64, program: kubectl-dapr.exe}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    permissions:
+      contents: write
+    defaults:
+      run:
+        shell: bash
+    env:
+      ARCHIVE: kubectl-dapr-${{ matrix.platform }}.tar.gz
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - name: Build the plugin
+        run: |
+          rustup toolchain install
+          rustup target add ${{ matrix.target }}
+          cargo build --locked --release --package cli --target ${{ matrix.target }}
+          tar -czf "$ARCHIVE" LICENSE NOTICE -C target/${{ matrix.target }}/release ${{ matrix.program }}
+      - name: Publish it
+        run: gh release upload "$GITHUB_REF_NAME" "$ARCHIVE"
+        env:
+          GH_TOKEN: ${{ github.token }}

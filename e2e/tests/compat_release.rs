@@ -40,7 +40,7 @@ e2e::tests! {
         the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
     ],
     EMPTY_CLUSTER => [the_static_manifest_installs_the_control_plane],
-    EMPTY_CLUSTER.with(&[Crane, Cosign]) => [a_published_release_is_signed_and_runs_from_its_registry],
+    EMPTY_CLUSTER.with(&[Crane, Cosign, Helm4]) => [a_published_release_is_signed_and_runs_from_its_registry],
     EMPTY_CLUSTER.with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
     WHOLE_CONTROL_PLANE.with(&[OtherArchitecture]) => [the_commands_of_the_other_architecture_work_under_qemu],
     PROCESSES.with(&[OtherArchitecture]) => [the_services_of_the_other_architecture_work_under_qemu],
@@ -78,6 +78,7 @@ async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrad
         let values = vec![values.path().to_owned()];
         change_control_plane(Up { chart: Some(built.join("chart")), binaries: Some(built), values, ..Up::default() })
             .await?;
+        trial.wait_for_injection().await?;
         let (jobs, bundle) = (JobApp::start(trial).await?, Bundle::read(&trial.access).await?);
         terminal.follow_section(README, "Upgrade")?;
         runs_the_images_of(cluster, &terminal.folder())?;
@@ -99,6 +100,7 @@ async fn the_static_manifest_installs_the_control_plane() -> Result<()> {
         terminal.run("kubectl apply --server-side --force-conflicts --filename crds.yaml")?;
         terminal.run("kubectl apply --server-side --filename dapr.yaml")?;
         control_plane_is_rolled_out(&trial.cluster)?;
+        trial.wait_for_injection().await?;
         terminal.follow_section(README, "Check")
     })
     .await
@@ -135,7 +137,9 @@ async fn open_to_nodes(cluster: &Cluster, port: u16, tasks: &mut JoinSet<()>) ->
 /// Everything that was published has its signature, and an image that was changed afterwards has none.
 fn only_the_published_is_signed(terminal: &Terminal, registry: &str, release: &Path) -> Result<()> {
     for name in CONTROL_PLANE.iter().chain(&["charts/dapr"]) {
-        terminal.run(&format!("{VERIFY} {registry}/{name}:{VERSION}"))?;
+        for is_bundle in [true, false] {
+            terminal.run(&format!("{VERIFY} --new-bundle-format={is_bundle} {registry}/{name}:{VERSION}"))?;
+        }
     }
     let verify_checksums = "cosign verify-blob --key cosign.pub --insecure-ignore-tlog --bundle";
     terminal.run(&format!("{verify_checksums} {0}/SHA256SUMS.sigstore.json {0}/SHA256SUMS", release.display()))?;
@@ -143,6 +147,21 @@ fn only_the_published_is_signed(terminal: &Terminal, registry: &str, release: &P
     terminal.run(&format!("crane mutate --platform linux/{} --env A=b {image}", Architecture::HOST.name()))?;
     let refusal = terminal.run(&format!("{VERIFY} {image}")).err().context("a changed image has a signature")?;
     ensure!(format!("{refusal:#}").contains("no signatures found"), "{refusal:#}");
+    Ok(())
+}
+
+fn a_range_gets_the_newest_revision(terminal: &Terminal, dist: &Dist) -> Result<()> {
+    let (charts, sources) = (format!("oci://{}/charts", dist.registry), workspace().display());
+    for revision in [10, 2] {
+        terminal.run(&format!("make --directory '{sources}' chart REVISION={revision} PACKAGES=\"$PWD/later\""))?;
+    }
+    terminal.run(&format!("for chart in later/*.tgz; do helm push --plain-http $chart {charts}; done"))?;
+    let newest = Dist { revision: Some(10), ..dist.clone() }.rising_version();
+    for helm in ["helm".into(), tool(&HELM_4, "helm")?] {
+        let shown = terminal
+            .run(&format!("{} show chart {charts}/dapr --plain-http --version '~{VERSION}'", helm.display()))?;
+        ensure!(shown.contains(&format!("version: {newest}")), "{shown}");
+    }
     Ok(())
 }
 
@@ -175,7 +194,7 @@ async fn a_published_release_is_signed_and_runs_from_its_registry() -> Result<()
             ensure!(pulls.contains(&format!("Successfully pulled image \"{registry}/{name}:")), "{name}: {pulls}");
         }
         ensure!(test_sidecar(&trial.access, None).await?, "a building block failed");
-        Ok(())
+        a_range_gets_the_newest_revision(&terminal, &dist)
     })
     .await
 }

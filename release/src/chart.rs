@@ -25,14 +25,15 @@ pub fn write(dist: &Dist, digests: &BTreeMap<&str, String>, folder: &Path) -> Re
     let (helm, scratch) = (helm()?, tempfile::tempdir()?);
     let list = scratch.path().join("digests.yaml");
     fs::write(&list, serde_yaml::to_string(digests)?)?;
+    let revision = dist.revision.map(|revision| revision.to_string()).unwrap_or_default();
     let mut make = Command::new("make");
-    make.args(["chart", &format!("REGISTRY={}", dist.registry), &format!("CHART_VERSION={}", dist.chart_version())]);
+    make.args(["chart", &format!("REGISTRY={}", dist.registry), &format!("REVISION={revision}")]);
     for (name, path) in [("HELM", helm.as_path()), ("DIGESTS", &list), ("PACKAGES", scratch.path())] {
         make.arg(format!("{name}={}", path.display()));
     }
     // The flags of a `make` that runs this program do not apply to this one.
     output(make.env_remove("MAKEFLAGS").current_dir(workspace()))?;
-    for name in [dist.chart_package().as_str(), "crds.yaml"] {
+    for name in dist.chart_packages().iter().map(String::as_str).chain(["crds.yaml"]) {
         fs::copy(scratch.path().join(name), folder.join(name))?;
     }
     // Its links are relative, so the folder can be served anywhere.

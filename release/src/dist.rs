@@ -33,7 +33,7 @@ pub struct Dist {
     /// URL at which the folder will be served, for krew's manifest.
     #[arg(long, value_name = "URL", default_value = DOWNLOADS)]
     pub downloads: String,
-    /// Counts the releases for one version of the runtime: 1 gives the chart's version 1.19.0+1.
+    /// Counts the releases for one version of the runtime: 1 gives the chart's versions 1.19.2+1 and 1.19.10201.
     #[arg(long, value_name = "NUMBER")]
     pub revision: Option<u32>,
 }
@@ -51,6 +51,17 @@ impl Dist {
 
     pub fn chart_version(&self) -> String {
         self.revision.map_or_else(|| VERSION.into(), |revision| format!("{VERSION}+{revision}"))
+    }
+
+    /// The version by which Helm and krew tell a newer release, as `make chart` computes it. SemVer ignores a plus.
+    pub fn rising_version(&self) -> String {
+        let (minor, patch) = VERSION.rsplit_once('.').unwrap_or_default();
+        format!("{minor}.{}", 10_000 + 100 * patch.parse::<u64>().unwrap_or(0) + u64::from(self.revision.unwrap_or(0)))
+    }
+
+    /// The same chart under each of its versions.
+    pub fn chart_packages(&self) -> [String; 2] {
+        [self.chart_package(), format!("dapr-{}.tgz", self.rising_version())]
     }
 
     pub fn chart_package(&self) -> String {
@@ -80,7 +91,7 @@ impl Dist {
         let new = scratch.path().join("new");
         fs::create_dir(&new)?;
         let digests = step("writing the images", || self.write_images(programs, &new))?;
-        plugin::write(programs, &self.downloads, &new)?;
+        plugin::write(programs, self, &new)?;
         chart::write(self, &digests, &new)?;
         fs::write(new.join(CHECKSUMS), checksums(&new)?)?;
         if folder.exists() {

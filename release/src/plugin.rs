@@ -8,14 +8,14 @@ use serde_json::json;
 use tar::Builder;
 
 use crate::compile::Programs;
+use crate::dist::Dist;
 use crate::oci::{add_file, gzip, sha256};
-use crate::{VERSION, materials, workspace};
+use crate::{materials, workspace};
 
 pub const PACKAGE: &str = "cli";
 const PROGRAM: &str = "kubectl-dapr";
 
-/// `downloads` is the URL at which the folder is served.
-pub fn write(programs: &[Programs], downloads: &str, folder: &Path) -> Result<()> {
+pub fn write(programs: &[Programs], dist: &Dist, folder: &Path) -> Result<()> {
     let mut platforms = Vec::new();
     for built in programs {
         let architecture = built.architecture.name();
@@ -23,7 +23,7 @@ pub fn write(programs: &[Programs], downloads: &str, folder: &Path) -> Result<()
         fs::write(folder.join(&name), &bytes)?;
         platforms.push(json!({
             "selector": { "matchLabels": { "os": "linux", "arch": architecture } },
-            "uri": format!("{}/{name}", downloads.trim_end_matches('/')),
+            "uri": format!("{}/{name}", dist.downloads.trim_end_matches('/')),
             "sha256": sha256(&bytes),
             "bin": PROGRAM,
         }));
@@ -33,7 +33,7 @@ pub fn write(programs: &[Programs], downloads: &str, folder: &Path) -> Result<()
         "kind": "Plugin",
         "metadata": { "name": "dapr" },
         "spec": {
-            "version": format!("v{VERSION}"),
+            "version": format!("v{}", dist.rising_version()),
             "shortDescription": "Check a Dapr installation and find mistakes",
             "description": "Tells whether Dapr is healthy, what is wrong, and why.",
             "platforms": platforms,

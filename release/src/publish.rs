@@ -59,7 +59,7 @@ impl Publish {
             self.push_image(&tools, service, digest)?;
         }
         // Last, so that no chart names a missing image.
-        self.push_chart(&tools)?;
+        self.dist.chart_packages().iter().try_for_each(|package| self.push_chart(&tools, package))?;
         say(format!(
             "published; to install it:\n  helm install dapr oci://{registry}/charts/dapr --version {} \
              --namespace dapr-system --create-namespace --wait{}",
@@ -81,20 +81,31 @@ impl Publish {
         fs::write(index, table_of_contents(&[listed["manifests"][0].clone()]))?;
         output(Command::new(&tools.crane).arg("push").arg(layout.path()).arg(&image))
             .with_context(|| format!("push to {}; if it needs a login, run `docker login`", self.dist.registry))?;
-        self.sign(tools, "sign", &[image.as_ref()])?;
+        self.sign_pushed(tools, &image)?;
         output(Command::new(&tools.crane).args(["tag", &image, VERSION])).map(drop)
     }
 
-    fn push_chart(&self, tools: &Tools) -> Result<()> {
+    fn push_chart(&self, tools: &Tools, package: &str) -> Result<()> {
         let charts = format!("{}/charts", self.dist.registry);
-        say(format!("pushing {charts}/dapr"));
+        say(format!("pushing {package} to {charts}"));
         let mut push = Command::new(chart::helm()?);
-        push.arg("push").arg(self.dist.folder.join(self.dist.chart_package())).arg(format!("oci://{charts}"));
-        output(push.args(self.dist.registry.is_on_loopback().then_some("--plain-http")))?;
-        // Helm's spelling of a version as a tag.
-        let tagged = format!("{charts}/dapr:{}", self.dist.chart_version().replace('+', "_"));
-        let digest = output(Command::new(&tools.crane).args(["digest", &tagged]))?;
-        self.sign(tools, "sign", &[format!("{charts}/dapr@{}", digest.trim_end()).as_ref()])
+        push.arg("push").arg(self.dist.folder.join(package)).arg(format!("oci://{charts}"));
+        let pushed = push.args(self.dist.registry.is_on_loopback().then_some("--plain-http")).output()?;
+        // The tag may name another chart by now.
+        let said = String::from_utf8_lossy(&[pushed.stdout, pushed.stderr].concat()).into_owned();
+        let digest = said.lines().find_map(|line| line.strip_prefix("Digest: ")).filter(|_| pushed.status.success());
+        self.sign_pushed(tools, &format!("{charts}/dapr@{}", digest.with_context(|| format!("helm push: {said}"))?))
+    }
+
+    /// In both formats, because some policy engines find no bundle of this cosign in a registry without the referrers
+    /// API.
+    fn sign_pushed(&self, tools: &Tools, reference: &str) -> Result<()> {
+        self.sign(tools, "sign", &[reference.as_ref()])?;
+        self.sign(
+            tools,
+            "sign",
+            &["--new-bundle-format=false", "--use-signing-config=false", reference].map(OsStr::new),
+        )
     }
 
     /// cosign gets the terminal, because it may ask for a password or a login.

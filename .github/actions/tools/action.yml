@@ -4,7 +4,7 @@ description: Installs what the README asks for. The runner has rustup, conda, a 
 runs:
   using: composite
   steps:
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
       with:
         go-version: stable
         cache: false

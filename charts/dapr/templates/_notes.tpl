@@ -126,6 +126,11 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
 > Warning: {{ $key }} gives new pods the sidecar {{ $version }}, but this control plane
 > supports only 1.16 to 1.19. Remove the value, or name one of these releases.
 {{- end }}
+{{- if semverCompare ">=1.19.0, <1.19.2" $version }}
+
+> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which has published vulnerabilities
+> in its access control and API token. Name 1.19.2 or a later patch, and restart the applications.
+{{- end }}
 {{- if and $installed (semverCompare (print "<" $installed) $version) }}
 
 > Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which is older than {{ $installed }},

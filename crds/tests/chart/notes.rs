@@ -33,11 +33,11 @@ fn the_notes_list_unknown_keys_and_only_these() {
 
 #[test]
 fn the_notes_say_which_images_run_and_who_chose_them() {
-    let text = notes(&["--set", "dapr_operator.image.name=ghcr.io/dapr/operator:1.19.0"]);
+    let text = notes(&["--set", "dapr_operator.image.name=ghcr.io/dapr/operator:1.19.2"]);
     for line in [
-        "operator   ghcr.io/dapr/operator:1.19.0 (from dapr_operator.image.name)",
-        "sentry     localhost/dapr/sentry:1.19.0\n",
-        "daprd      ghcr.io/dapr/daprd:1.19.0\n",
+        "operator   ghcr.io/dapr/operator:1.19.2 (from dapr_operator.image.name)",
+        "sentry     localhost/dapr/sentry:1.19.2\n",
+        "daprd      ghcr.io/dapr/daprd:1.19.2\n",
     ] {
         assert!(text.contains(line), "{line}: {text}");
     }
@@ -91,12 +91,14 @@ fn the_notes_name_the_value_of_a_sidecar_that_is_not_supported_or_older_than_the
         ("global.tag", "1.20.0-rc.1", true, false),
         ("global.tag", "1.16.0-mariner", false, true),
         ("global.tag", "1.19.0-mariner", false, false),
+        ("global.tag", "1.19.2", false, false),
         ("global.tag", "edge", false, false),
         (pinned, "mirror.example:5000/daprd:1.18.9@sha256:00", false, true),
     ] {
         let text = notes(&[&cluster.flags()[..], &["--set", &format!("{key}={value}")]].concat());
         let warnings: Vec<_> = text.split("> Warning: ").filter(|warning| warning.starts_with(key)).collect();
         let says = |part| warnings.iter().any(|warning| warning.contains(part));
+        assert_eq!(says("vulnerabilities"), value.starts_with("1.19.0"), "{text}");
         assert_eq!((says("only 1.16 to 1.19"), says("older than 1.19.0")), (is_unsupported, is_older), "{text}");
     }
 }
@@ -111,6 +113,6 @@ fn the_notes_name_values_that_may_pin_upstreams_images_and_list_no_image_that_is
     let listed: Vec<&str> = text.lines().filter(|line| line.starts_with("    ")).map(str::trim).collect();
     assert_eq!(listed, ["dapr_operator.image.name"]);
     assert!(!text.contains("placement"), "{text}");
-    let local = "global.controlPlane.registry=mine.example,dapr_placement.image.name=localhost/dapr/placement:1.19.0";
+    let local = "global.controlPlane.registry=mine.example,dapr_placement.image.name=localhost/dapr/placement:1.19.2";
     assert!(!notes(&["--set", local, "--set", "global.actors.enabled=false"]).contains("Warning"));
 }

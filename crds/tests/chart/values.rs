@@ -106,7 +106,7 @@ fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_
             assert_eq!(container["securityContext"]["seccompProfile"]["type"], "RuntimeDefault", "{version}: {name}");
             let image = container["image"].as_str().unwrap();
             let short = name.trim_end_matches("-server").trim_start_matches("sidecar-");
-            assert_eq!(image, format!("localhost/dapr/{short}:1.19.0"), "{version}");
+            assert_eq!(image, format!("localhost/dapr/{short}:1.19.2"), "{version}");
         }
         let sidecar = variable(container(&objects, "dapr-sidecar-injector"), "SIDECAR_IMAGE");
         assert_eq!(sidecar, Some(daprd), "{version}");
@@ -131,6 +131,11 @@ fn reused_values_of_the_former_release_bring_the_images_of_this_one() {
     };
     let former = include_str!("golden/former-values.yaml");
     assert_eq!(reused(former, &[]), render(&["--set-string", "dapr_scheduler.etcdCompactionRetention=1000000"]));
+    // Each further upgrade reuses the same values, or those of the release in between.
+    for chart in ["1.19.0", "1.19.0+1"] {
+        let values = former.replacen("1.18.3", chart, 1).replacen("1.18.3", "1.19.0", 1);
+        assert_eq!(reused(&values, &[]), reused(former, &[]), "{chart}");
+    }
     let pinned = reused(former, &["--set", "global.tag=1.17.5"]);
     assert_eq!(
         variable(container(&pinned, "dapr-sidecar-injector"), "SIDECAR_IMAGE"),
@@ -227,11 +232,11 @@ fn one_value_moves_our_images_and_another_daprd() {
     let objects = render(&["--set", "global.controlPlane.registry=mine.example/x,global.registry=theirs.example"]);
     for name in ["dapr-operator", "dapr-sentry", "dapr-placement-server", "dapr-scheduler-server"] {
         let image = container(&objects, name)["image"].as_str().unwrap();
-        assert!(image.starts_with("mine.example/x/") && image.ends_with(":1.19.0"), "{image}");
+        assert!(image.starts_with("mine.example/x/") && image.ends_with(":1.19.2"), "{image}");
     }
-    assert_eq!(container(&objects, "dapr-sidecar-injector")["image"], "mine.example/x/injector:1.19.0");
+    assert_eq!(container(&objects, "dapr-sidecar-injector")["image"], "mine.example/x/injector:1.19.2");
     let sidecar = variable(container(&objects, "dapr-sidecar-injector"), "SIDECAR_IMAGE");
-    assert_eq!(sidecar, Some("theirs.example/daprd:1.19.0"));
+    assert_eq!(sidecar, Some("theirs.example/daprd:1.19.2"));
     let slashes = render(&["--set", "global.controlPlane.registry=mine.example/x/,global.registry=theirs.example/"]);
     assert_eq!(slashes, objects);
     let whole = render(&["--set", "dapr_operator.image.name=a.example/op@sha256:00"]);

@@ -21,6 +21,8 @@ use crate::{Cluster, nodes};
 const UPSTREAMS_SCHEDULER: &str = "ghcr.io/dapr/scheduler";
 
 const SIDECAR: &str = "daprd";
+/// That of the chart, also for the images of upstream.
+const DEFAULT_TAG: &str = env!("CARGO_PKG_VERSION");
 
 /// The programs for the images in the chart.
 #[derive(Debug, Clone)]
@@ -51,7 +53,7 @@ pub fn sidecar_values(release: &Release, registries: &Registries) -> Result<Opti
     if release.version != V1_19.version {
         return sidecar(release, registries).map(|_| None);
     }
-    let published = release.sidecar_image_name();
+    let published = release.sidecar_image_name().replace(release.version, DEFAULT_TAG);
     if registries.pull(&published).is_some() {
         return Ok(None);
     }
@@ -63,10 +65,11 @@ pub fn sidecar_values(release: &Release, registries: &Registries) -> Result<Opti
     Ok(Some(json!({ "dapr_sidecar_injector": { "image": { "name": V1_18.sidecar_image_name() } } })))
 }
 
-/// Returns the release that the tag of a reference names.
+/// Returns the release that the tag of a reference names. The Go module has no later patch of 1.19 than the first.
 fn release_of(reference: &str) -> Result<&'static Release> {
     let mut releases = [&V1_19, &V1_18, &V1_17, &V1_16].into_iter();
     let named = releases.find(|release| reference.ends_with(&format!(":{}", release.version)));
+    let named = named.or(reference.ends_with(&format!(":{DEFAULT_TAG}")).then_some(&V1_19));
     named.with_context(|| format!("{reference} is not of a release that can be built here"))
 }
 
