@@ -5,9 +5,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, collection};
-use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Right};
+use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Right, Setup};
 use crate::core::pod::Pod;
-use crate::core::seen::{Seen, Unseen};
+use crate::core::seen::{Seen, Unseen, optional};
 use crate::core::service::Role;
 use crate::core::words::text;
 use crate::{control_plane, inventory};
@@ -135,10 +135,36 @@ async fn is_denied(cluster: &Cluster, right: Right) -> Seen<Option<&'static str>
 }
 
 pub async fn prerequisites(cluster: &Cluster) -> Prerequisites {
-    let (denied, nodes, storage_classes) = tokio::join!(
+    let (denied, nodes, storage_classes, setup) = tokio::join!(
         try_join_all(RIGHTS.map(|right| is_denied(cluster, right))),
         cluster.list("/api/v1/nodes", Some),
         cluster.list("/apis/storage.k8s.io/v1/storageclasses", Some),
+        setup(cluster),
     );
-    Prerequisites { denied: denied.map(|denied| denied.into_iter().flatten().collect()), nodes, storage_classes }
+    Prerequisites { denied: denied.map(|denied| denied.into_iter().flatten().collect()), nodes, storage_classes, setup }
+}
+
+async fn setup(cluster: &Cluster) -> Seen<Setup> {
+    let own = async |plural| cluster.list(&collection("v1", plural, Some(cluster.dapr_namespace())), Some).await;
+    let of_dapr = |pod: Value| {
+        pod["metadata"]["annotations"].as_object()?.keys().any(|key| key.starts_with("dapr.io/")).then_some(pod)
+    };
+    let (pods, namespaces, policies, system, quotas, ranges, claims) = tokio::join!(
+        cluster.list("/api/v1/pods", of_dapr),
+        cluster.list("/api/v1/namespaces", Some),
+        cluster.list("/apis/dapr.io/v1alpha1/workflowaccesspolicies", Some),
+        cluster.own_object("dapr.io/v1alpha1", "configurations", "daprsystem"),
+        own("resourcequotas"),
+        own("limitranges"),
+        own("persistentvolumeclaims?labelSelector=app%3Ddapr-scheduler-server"),
+    );
+    let (policies, system) = (optional(policies)?.unwrap_or_default(), optional(system)?.unwrap_or_default());
+    Ok(Setup {
+        pods: pods?,
+        namespaces: namespaces?,
+        policies,
+        system,
+        quotas: [quotas?, ranges?].concat(),
+        claims: claims?,
+    })
 }

@@ -2,6 +2,7 @@
 //! has resources with harmless mistakes, and a sidecar like that of Dapr Shared. Helm 4 waits for them by kstatus, the
 //! library that Flux uses too.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -64,7 +65,13 @@ async fn applications_that_worked_with_upstream_are_still_deployed() -> Result<(
     })
     .await?;
     with_namespace("adoption", async |trial| {
+        trial.wait_for_injection().await?;
         deploy(trial, "3m")?;
+        trial.ready(&App::new("web")).await?;
+        let mut check = Command::new(programs::ours::programs()?.join("kubectl-dapr"));
+        let checked =
+            output(check.args(["check", "--pre", "--timeout=30s"]).env("KUBECONFIG", trial.cluster.kubeconfig()))?;
+        ensure!(checked.contains("no known difference from upstream matters"), "{checked}");
         upgrade(trial, &[], "Valid=False ").await?;
         for _ in 0..2 {
             deploy(trial, "3m")?;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::Verdict;
+use super::{Setup, Verdict};
 use crate::core::seen::Seen;
 use crate::core::words::{count, items, minor_version, text};
 
@@ -35,6 +35,7 @@ pub struct Prerequisites {
     pub denied: Seen<Vec<&'static str>>,
     pub nodes: Seen<Vec<Value>>,
     pub storage_classes: Seen<Vec<Value>>,
+    pub setup: Seen<Setup>,
 }
 
 pub fn version(version: &str) -> Verdict {

@@ -95,6 +95,7 @@ pub fn before_upgrade(facts: &Facts) -> Verdict {
         return Verdict::ok("none is installed; Helm will install them");
     }
     match lacking(facts).as_slice() {
+        [] if facts.lacks_control_plane() => Verdict::ok("the CRDs exist with all fields; install with --skip-crds"),
         [] => Verdict::ok("the CRDs have all fields of this release"),
         lacking => {
             Verdict::warning(format!("Helm does not upgrade CRDs, and these lack {}", some(lacking)), APPLY, UPGRADE)

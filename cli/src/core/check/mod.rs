@@ -3,6 +3,7 @@
 mod certificates;
 mod cluster;
 mod crds;
+mod differences;
 mod services;
 mod sidecars;
 mod stores;
@@ -24,6 +25,7 @@ use super::view::{Block, Cell, Colours, Tone};
 use super::words::printable;
 pub use cluster::{Prerequisites, RIGHTS, Right};
 pub use crds::Definition;
+pub use differences::Setup;
 pub use webhooks::Probe;
 
 /// All that `check` has asked the cluster.
@@ -165,9 +167,18 @@ impl Report {
             report.add("storage", cluster::storage(prerequisites));
         } else {
             report.add("upgrade", services::upgrade(facts));
+            report.add_differences(facts, &prerequisites.setup);
             report.add_installation(facts);
         }
         report
+    }
+
+    fn add_differences(&mut self, facts: &Facts, setup: &Seen<Setup>) {
+        match setup {
+            _ if facts.service(Role::Operator).is_none_or(Service::is_ours) => {}
+            Ok(setup) => differences::find(setup, facts).into_iter().for_each(|(id, verdict)| self.add(id, verdict)),
+            Err(reason) => self.add("differences", Verdict::unknown(reason)),
+        }
     }
 
     fn add_installation(&mut self, facts: &Facts) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use rules::sidecar::annotations::parse_release;
+
 use super::{Facts, Verdict};
 use crate::core::service::{Replica, Role, Service};
 use crate::core::words::{count, minor_version, some};
@@ -140,6 +142,9 @@ pub fn upgrade(facts: &Facts) -> Verdict {
                 "docs/scheduler.md#coming-from-upstreams-scheduler",
             )
         }
+        Some(_) if operator.pod.version().and_then(parse_release) > parse_release(this) => Verdict::ok(format!(
+            "{installed} can be replaced by {this}; note: set global.tag, or new pods get an older sidecar than now"
+        )),
         Some(_) => Verdict::ok(format!("{installed} can be replaced by {this}")),
     }
 }

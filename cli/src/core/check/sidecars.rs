@@ -1,6 +1,9 @@
 //! The pods of the apps, and their resources.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+
+use rules::sidecar::annotations::parse_release;
 
 use super::services::OLDEST;
 use super::{Facts, Verdict};
@@ -9,6 +12,7 @@ use crate::core::pod::Pod;
 use crate::core::service::Role;
 use crate::core::words::{count, minor_version, some};
 
+const VULNERABLE: Range<[u32; 3]> = [1, 19, 0]..[1, 19, 2];
 const RESTART: &str = "restart them, for example with kubectl rollout restart";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
 
@@ -64,6 +68,15 @@ pub fn versions(pods: &[Pod], facts: &Facts) -> Verdict {
         *counts.entry(pod.version().unwrap_or("no tag")).or_default() += 1;
     }
     let parts: Vec<_> = counts.iter().map(|(version, pods)| format!("{version} in {}", count(*pods, "pod"))).collect();
+    let vulnerable: Vec<_> = pods
+        .iter()
+        .filter(|pod| pod.version().and_then(parse_release).is_some_and(|found| VULNERABLE.contains(&found)))
+        .collect();
+    // Only a note, because `--strict` must still pass where it did.
+    if !vulnerable.is_empty() {
+        let note = format!("daprd has published vulnerabilities that 1.19.2 mends in {}", listed(&vulnerable));
+        return Verdict::ok(format!("{}; note: {note}", parts.join(", ")));
+    }
     Verdict::ok(if parts.is_empty() { "there are no sidecars".into() } else { parts.join(", ") })
 }
 

@@ -282,8 +282,12 @@ fn faults_of_sidecars_are_named() {
 
 #[test]
 fn before_an_install_rights_nodes_and_storage_count_and_before_an_upgrade_the_version() {
-    let lacking =
-        Prerequisites { denied: Ok(vec!["secrets"]), nodes: Ok(vec![json!({})]), storage_classes: Ok(vec![]) };
+    let lacking = Prerequisites {
+        denied: Ok(vec!["secrets"]),
+        nodes: Ok(vec![json!({})]),
+        storage_classes: Ok(vec![]),
+        setup: Ok(Setup::default()),
+    };
     let (rights, nodes) = ("rights: Failed: not create secrets", "nodes: Failed: no Linux node");
     let mut facts = healthy();
     each(&mut facts, Role::Operator, |replica| replica.pod.container.as_mut().unwrap().version = Some("1.15.0".into()));
@@ -296,4 +300,70 @@ fn before_an_install_rights_nodes_and_storage_count_and_before_an_upgrade_the_ve
     assert_rows(&Report::readiness(&facts, &lacking), &[rights, nodes, other, storage]);
     facts.injector_webhook = Err(Unseen::Absent);
     assert_rows(&Report::readiness(&facts, &lacking), &[rights, nodes, storage]);
+}
+
+#[test]
+fn a_vulnerable_patch_and_a_downgrade_are_notes() {
+    for (version, is_vulnerable, is_newer) in
+        [("1.19.1", true, false), ("1.19.2", false, false), ("1.19.99", false, true)]
+    {
+        let mut facts = healthy();
+        each(&mut facts, Role::Operator, |replica| {
+            replica.pod.container.as_mut().unwrap().version = Some(version.into())
+        });
+        app(&mut facts).container.as_mut().unwrap().version = Some(version.into());
+        let verdicts = [sidecars::versions(facts.pods.as_ref().unwrap(), &facts), services::upgrade(&facts)];
+        let notes = verdicts.map(|verdict| (verdict.status, verdict.message.contains("note: ")));
+        assert_eq!(notes, [(Status::Ok, is_vulnerable), (Status::Ok, is_newer)], "{version}");
+    }
+}
+
+#[test]
+fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
+    let app = |owner: &str| {
+        json!({
+            "metadata": {
+                "name": owner, "namespace": "shop", "annotations": {"dapr.io/enabled": "true", "dapr.io/app-id": "cart"},
+                "ownerReferences": [{"kind": "ReplicaSet", "name": owner}],
+                "managedFields": [{"fieldsV1": {"f:metadata": {"f:annotations": {"f:dapr.io/enabled": {}}}}}],
+            },
+            "spec": {"initContainers": [{"name": "daprd", "image": "daprd:1.19.2"}], "containers": [{}]},
+        })
+    };
+    let scheduler = json!({
+        "metadata": {"namespace": "dapr-system", "annotations": {"dapr.io/control-plane": "scheduler"}},
+        "spec": {"containers": [{"name": "dapr-s", "image": "ghcr.io/s", "env": []}], "volumes": [{"persistentVolumeClaim": {}}]},
+    });
+    let harmless = json!({
+        "pods": [app("blue-1"), app("blue-2"), scheduler],
+        "namespaces": [{"metadata": {"annotations": {"dapr.io/enabled": "true"}}}],
+        "policies": [{"metadata": {"namespace": "shop"}, "spec": {"requires": []}}],
+        "system": {"spec": {"mtls": {"allowedClockSkew": "15m", "tokenValidators": []}}},
+        "quotas": [{"spec": {"hard": {"pods": 9}}}],
+        "claims": [{"status": {"capacity": {"storage": "16Gi"}}}],
+    });
+    let mut facts = healthy();
+    reports(&mut facts, Role::Scheduler, "etcd_mvcc_db_total_size_in_use_in_bytes 4e8");
+    for (id, pointer, value) in [
+        ("differences", "/quotas/0/spec/hard/pods", json!(10)),
+        ("late-annotation", "/pods/0/metadata/managedFields/0", json!({})),
+        ("native-sidecars", "/pods/0/spec/containers", json!([{}, {}])),
+        ("shared-app-ids", "/pods/1", app("green-1")),
+        ("untagged-sidecars", "/pods/0/spec/initContainers/0/image", json!("daprd@sha256:00")),
+        ("namespace-defaults", "/namespaces/0/metadata/annotations", json!({"dapr.io/log-level": "debug"})),
+        ("token-validators", "/system/spec/mtls/tokenValidators", json!([{"name": "jwks"}])),
+        ("lifetimes", "/system/spec/mtls/allowedClockSkew", json!("0s")),
+        ("proxy", "/pods/2/spec/containers/0/env", json!([{"name": "https_proxy"}])),
+        ("mirror", "/pods/2/spec/containers/0/image", json!("mirror.example/s")),
+        ("requests", "/quotas/0/spec/hard", json!({"requests.cpu": 1})),
+        ("jobs-in-memory", "/pods/2/spec/volumes", json!([])),
+        ("room-for-takeover", "/claims/0/status/capacity/storage", json!("1Gi")),
+    ] {
+        let mut all = harmless.clone();
+        *all.pointer_mut(pointer).unwrap() = value;
+        let lists = ["pods", "namespaces", "policies", "quotas", "claims"];
+        let [pods, namespaces, policies, quotas, claims] = lists.map(|name| all[name].as_array().unwrap().clone());
+        let setup = Setup { pods, namespaces, policies, system: all["system"].take(), quotas, claims };
+        assert_eq!(differences::find(&setup, &facts).into_iter().map(|(id, _)| id).collect::<Vec<_>>(), [id]);
+    }
 }
