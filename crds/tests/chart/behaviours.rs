@@ -89,7 +89,7 @@ fn one_value_puts_upstreams_scheduler_in_the_place_of_ours() {
     let (theirs, ours) = (render(&["--set", UPSTREAMS_SCHEDULER]), render(&[]));
     let changed = ours.iter().filter(|(key, object)| theirs.get(key) != Some(object));
     let kinds: Vec<_> = changed.map(|((kind, _, _), _)| kind.as_str()).collect();
-    assert_eq!(kinds, ["Role", "RoleBinding", "Service", "Service", "StatefulSet"]);
+    assert_eq!(kinds, ["Role", "Role", "RoleBinding", "Service", "Service", "StatefulSet"]);
     let [ours, theirs] = [&ours, &theirs].map(|objects| container(objects, SCHEDULER));
     assert_eq!(ours["image"], "localhost/dapr/scheduler:1.19.2");
     assert_eq!(theirs["image"], "ghcr.io/dapr/scheduler:1.19.2");
