@@ -36,8 +36,7 @@ const RARE: &[&str] = &[
     "dapr-injector configurations/get",
     // Only if a pod asks before its watch has delivered it.
     "dapr-sentry pods/get",
-    // For a scheduler that places actors, and for upstream's, which has the same role.
-    "dapr-scheduler pods/get",
+    // For a scheduler that places actors.
     "dapr-scheduler pods/list",
     "dapr-scheduler pods/watch",
 ];
