@@ -9,26 +9,29 @@ use crate::nearest::nearest_paid;
 
 /// Enough for a hundred findings about ordinary names, each with its suggestion.
 const STEPS: usize = 4_000_000;
-/// Price of an item that needs texts or look-ups.
-const ITEM: usize = 200;
+/// Items of lists within texts, or of other objects. They are counted apart, so that suggestions cost no finding.
+const ITEMS: usize = 20_000;
 
-pub struct Budget(Cell<usize>);
+pub struct Budget {
+    steps: Cell<usize>,
+    items: Cell<usize>,
+}
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(Cell::new(STEPS))
+        Self { steps: Cell::new(STEPS), items: Cell::new(ITEMS) }
     }
 }
 
 impl Budget {
     /// Returns whether the steps were left. If not, nothing is left.
     pub fn spend(&self, steps: usize) -> bool {
-        self.0.replace(self.0.get().saturating_sub(steps)) >= steps
+        self.steps.replace(self.steps.get().saturating_sub(steps)) >= steps
     }
 
     /// The items that can be paid for.
     pub fn afford<I: IntoIterator>(&self, items: I) -> impl Iterator<Item = I::Item> {
-        items.into_iter().take_while(|_| self.spend(ITEM))
+        items.into_iter().take_while(|_| self.items.replace(self.items.get().saturating_sub(1)) > 0)
     }
 
     /// Like [`crate::nearest()`], among the names that can be paid for.

@@ -20,12 +20,15 @@ pub const SUPPRESS_ANNOTATION: &str = "analyze.dapr.io/suppress";
 pub const MAX_FINDINGS: usize = 100;
 /// Limit of characters in each text of a finding.
 const MAX_TEXT: usize = 500;
-/// Each finding has a copy of the object's apps. No further finding is added when these have so many bytes.
+/// Each finding has a copy of the object's apps. The report is full when these have so many bytes.
 const MAX_APP_BYTES: usize = 256 << 10;
 
 /// The words in a value of [`SUPPRESS_ANNOTATION`].
 pub fn suppressed(annotation: &str) -> impl Iterator<Item = &str> {
-    annotation.split([',', ' ']).filter(|word| !word.is_empty()).take(2 * crate::rule::ALL.len())
+    annotation
+        .split(|c: char| c == ',' || c.is_whitespace())
+        .filter(|word| !word.is_empty())
+        .take(2 * crate::rule::ALL.len())
 }
 
 pub(crate) struct Report<'a> {
@@ -122,8 +125,22 @@ impl<'a> Report<'a> {
         }
     }
 
-    fn takes(&self, rule: &Rule) -> bool {
-        self.findings.len() < MAX_FINDINGS && self.app_bytes < MAX_APP_BYTES && !self.suppressed.contains(&rule)
+    fn is_full(&self) -> bool {
+        self.findings.len() >= MAX_FINDINGS || self.app_bytes >= MAX_APP_BYTES
+    }
+
+    /// A full report still takes the worst finding of each rule, so that many of one rule hide no other.
+    fn takes(&self, rule: &Rule, severity: Severity) -> bool {
+        let adds_nothing = self.is_full() && repeats(&self.findings, rule, severity);
+        !adds_nothing && !self.suppressed.contains(&rule)
+    }
+
+    /// Removes the last finding whose rule has an earlier one that is as bad.
+    fn make_room(&mut self) {
+        let mut numbered = self.findings.iter().enumerate();
+        if let Some(at) = numbered.rposition(|(at, found)| repeats(&self.findings[..at], found.rule, found.severity)) {
+            self.findings.remove(at);
+        }
     }
 
     pub fn add(&mut self, draft: Draft<'_>) {
@@ -133,8 +150,11 @@ impl<'a> Report<'a> {
     /// `root` is the object, or another form of it that has no positions.
     pub fn add_within(&mut self, root: &Value, draft: Draft<'_>) {
         let Draft { rule, at, severity, problem, effect, fix } = draft;
-        if !self.takes(rule) {
+        if !self.takes(rule, severity) {
             return;
+        }
+        if self.is_full() {
+            self.make_room();
         }
         self.app_bytes += self.apps.iter().map(|app| size_of::<String>() + app.len()).sum::<usize>();
         let object = self.object;
@@ -166,7 +186,7 @@ impl<'a> Report<'a> {
     /// Reports a reference without a target. If the target may exist elsewhere, only the author of a file is told: by
     /// a warning if the files have a similar name, and otherwise by a note.
     pub fn add_absent(&mut self, draft: Draft<'_>, absent: Absent<'_>) {
-        if !self.takes(draft.rule) {
+        if !self.takes(draft.rule, draft.severity) {
             return;
         }
         let nearest = self.budget.nearest(absent.name, absent.known);
@@ -186,6 +206,10 @@ impl<'a> Report<'a> {
     pub fn finish(self) -> Vec<Finding> {
         self.findings
     }
+}
+
+fn repeats(earlier: &[Finding], rule: &Rule, severity: Severity) -> bool {
+    earlier.iter().any(|found| found.rule == rule && found.severity >= severity)
 }
 
 struct Step<'v> {

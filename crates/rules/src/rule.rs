@@ -28,7 +28,11 @@ impl Rule {
     /// Whether the word is its code or reason, in any case.
     pub fn is_named(&self, word: &str) -> bool {
         let letters = self.name.bytes().filter(|byte| *byte != b'_');
-        self.code.eq_ignore_ascii_case(word) || letters.eq(word.bytes().map(|byte| byte.to_ascii_uppercase()))
+        // The operator finds these two itself, and gives them other reasons.
+        let aliases = [(&MISSING_SECRET, "SecretMissing"), (&MISSING_SECRET_KEY, "SecretKeyMissing")];
+        aliases.iter().any(|(rule, reason)| *rule == self && reason.eq_ignore_ascii_case(word))
+            || self.code.eq_ignore_ascii_case(word)
+            || letters.eq(word.bytes().map(|byte| byte.to_ascii_uppercase()))
     }
 
     /// Such as `UnknownType`, for conditions and Events.
@@ -152,7 +156,8 @@ rules! {
 
     4001 MISSING_CONFIGURATION Error "The Configuration of an app does not exist",
         "the sidecar gets no certificate and does not start", "create the Configuration in the pod's namespace";
-    4002 UNUSED_CONFIGURATION Info "No app uses a Configuration", "it has no effect", "name it in the pods' dapr.io/config";
+    4002 UNUSED_CONFIGURATION Info "No app uses a Configuration",
+        "it has no effect, unless a daprd that was not injected has it in --config", "name it in the pods' dapr.io/config";
     4003 MISSING_HANDLER Error "A handler of a pipeline does not exist for the app",
         "requests silently skip this middleware", "create a Component with this name and type, with the app in its scopes";
     4004 BAD_TRACING Error "A setting of tracing is invalid", "no trace is exported", "correct the value";

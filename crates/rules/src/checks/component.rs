@@ -12,6 +12,7 @@ use crate::finding::Severity;
 use crate::index::{App, Namespace};
 use crate::json::{items, scalar, text};
 use crate::kind::Kind;
+use crate::nearest::nearest;
 use crate::object::Object;
 use crate::report::{Draft, Report};
 use crate::rule::{
@@ -60,7 +61,7 @@ pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
         return;
     }
     if versions.is_empty() {
-        let near = report.budget.nearest(name, catalog::type_names());
+        let near = nearest(name, catalog::type_names());
         let category = name.split_inclusive('.').next().unwrap_or_default();
         let draft = UNKNOWN_TYPE.at(at, format!("there is no component type {}", quoted(name))).effect(failure(object));
         if near.is_some() && !may_be_pluggable || !catalog::type_names().any(|known| known.starts_with(category)) {
@@ -187,7 +188,7 @@ fn state(report: &mut Report<'_>) {
     let object = report.object;
     let prefix = &setting(object, "keyPrefix")["value"];
     let is_strategy = KEY_PREFIXES.iter().any(|known| known.eq_ignore_ascii_case(text(prefix)));
-    if let near @ Some(_) = report.budget.nearest(text(prefix), KEY_PREFIXES).filter(|_| !is_strategy) {
+    if let near @ Some(_) = nearest(text(prefix), KEY_PREFIXES).filter(|_| !is_strategy) {
         report.add(KEY_PREFIX.at(prefix, format!("{} is no strategy", quoted(text(prefix)))).nearest(near));
     }
     let pair = ["outboxPublishPubsub", "outboxPublishTopic"];

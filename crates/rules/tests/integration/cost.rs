@@ -110,3 +110,16 @@ fn scopes_are_not_copied_into_a_hundred_findings() {
         assert_eq!(!assert_cheap(&component).is_empty(), is_checked);
     }
 }
+
+#[test]
+fn many_findings_of_one_rule_hide_no_other_but_suppression_does() {
+    let password = json!({"name": "redisPassword", "secretKeyRef": {"name": "absent"}});
+    let mut component =
+        resource("Component", &json!({"type": "state.reddis", "version": "v1", "metadata": [password]}));
+    component[0]["scopes"] = (0..120).map(|number| similar("app", number)).collect();
+    for (words, wanted) in [("", &["DAPR1003", "DAPR1009"][..]), ("SecretMissing,\tDAPR1003\n", &[])] {
+        component[0]["metadata"]["annotations"] = json!({rules::SUPPRESS_ANNOTATION: words});
+        let errors = assert_cheap(&component).into_iter().filter(|found| found.severity == rules::Severity::Error);
+        assert_eq!(errors.map(|found| found.rule.code).collect::<Vec<_>>(), wanted);
+    }
+}
