@@ -160,10 +160,21 @@ impl<'a> Verified<'a> {
                 let ca: Value =
                     serde_json::from_slice(&fs::read(self.folder.join(CA)).unwrap_or_default()).unwrap_or_default();
                 let of_helm = ca["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
-                of_helm.unwrap_or(DEFAULT_DAPR_NAMESPACE).to_owned()
+                if of_helm.is_none() {
+                    eprintln!(
+                        "note: the backup does not say where it came from; --dapr-namespace names another target"
+                    );
+                }
+                format!("{}\n", of_helm.unwrap_or(DEFAULT_DAPR_NAMESPACE))
             }
             read => read.with_context(|| format!("cannot read {}; use --dapr-namespace", path.display()))?,
         };
+        // The start of a name may be another name.
+        ensure!(
+            noted.ends_with('\n'),
+            "{} is cut off, because its line has no end; use --dapr-namespace",
+            path.display()
+        );
         let name = crate::args::name(noted.trim_start_matches('\u{feff}').trim());
         name.map_err(|allowed| anyhow!("the backup names no valid namespace: {allowed}; use --dapr-namespace"))
     }
@@ -184,6 +195,8 @@ impl<'a> Verified<'a> {
             ca = Some((saved, stored.unwrap_or_default(), step));
         }
         if is_dry_run {
+            let found = optional(cluster.object("/api/v1/namespaces", cluster.dapr_namespace()).await);
+            ensure!(!matches!(found, Ok(None)), "the namespace {} does not exist", cluster.dapr_namespace());
             match ca.map(|(_, _, step)| step) {
                 Some(CaStep::Keep) => eprintln!("the cluster has this CA already"),
                 Some(CaStep::Replace) => eprintln!("would replace the CA in the Secret {SECRET}"),

@@ -12,7 +12,7 @@ use crate::args::Connection;
 use crate::core::pod::{Pod, last_words};
 use crate::core::seen::{Seen, Unseen};
 use crate::core::words::text;
-use crate::kubeconfig::{configuration, log_in};
+use crate::kubeconfig::{configuration, log_in, login_problem};
 
 pub const DEFAULT_DAPR_NAMESPACE: &str = "dapr-system";
 /// Objects of both charts, and their field with the namespace of the control plane.
@@ -46,7 +46,11 @@ pub fn collection(api_version: &str, plural: &str, namespace: Option<&str>) -> S
 
 /// The innermost cause, which the libraries wrap in texts about themselves.
 pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
-    std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error).to_string()
+    let causes = || std::iter::successors(Some(error), |error| error.source());
+    match causes().find_map(|cause| login_problem(cause.downcast_ref()?)) {
+        Some(problem) => format!("the kubeconfig's command {problem}"),
+        None => causes().last().unwrap_or(error).to_string(),
+    }
 }
 
 fn unseen(error: &kube::Error) -> Unseen {
@@ -76,7 +80,9 @@ impl Cluster {
         let mut config = configuration(flags)?;
         // A repeated request would turn the reason of a failure into a timeout.
         config.default_retry = false;
-        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
+        // Without a password.
+        let server =
+            config.cluster_url.to_string().rsplit('@').next().unwrap_or_default().trim_end_matches('/').to_owned();
         let namespace = flags.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let client = log_in(config, flags.timeout).await?;
         let deadline = Instant::now() + timeout;

@@ -12,6 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use kube::client::{AuthError, ClientBuilder, ConfigExt as _};
 use kube::config::{AuthInfo, Cluster, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
+use secrecy::ExposeSecret as _;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -33,24 +34,29 @@ fn kubeconfig_error(error: &KubeconfigError) -> anyhow::Error {
     }
 }
 
-/// `command`: the one that prints the user's credentials. The library's messages would show its variables and output.
+/// What went wrong with the command for credentials. The library's messages would show its variables and output.
+pub fn login_problem(error: &AuthError) -> Option<String> {
+    Some(match error {
+        AuthError::AuthExecStart(cause) => format!("cannot be started: {}", cause.kind()),
+        AuthError::AuthExecRun { out, .. } => {
+            format!("has failed ({}) {}", out.status, String::from_utf8_lossy(&out.stderr)).trim_end().into()
+        }
+        AuthError::AuthExecParse(_) | AuthError::ExecPluginFailed => "has printed no credentials".into(),
+        _ => return None,
+    })
+}
+
+/// `command`: the one that prints the user's credentials.
 fn client_error(error: &kube::Error, command: &str) -> anyhow::Error {
-    let problem = match error {
-        kube::Error::Auth(AuthError::AuthExecStart(cause)) => format!("cannot be started: {}", cause.kind()),
-        kube::Error::Auth(AuthError::AuthExecRun { out, .. }) => {
-            format!("has failed ({}) {}", out.status, String::from_utf8_lossy(&out.stderr))
-        }
-        kube::Error::Auth(AuthError::AuthExecParse(_) | AuthError::ExecPluginFailed) => {
-            "has printed no credentials".into()
-        }
-        other if format!("{other:?}").contains("UnsupportedCertVersion") => {
-            return anyhow!(
-                "kubeconfig: the client certificate is of X.509 version 1; sign it again with an extension"
-            );
-        }
-        other => return anyhow!("kubeconfig: {other}"),
-    };
-    anyhow!("the kubeconfig's command {command} {}", problem.trim_end())
+    if let kube::Error::Auth(cause) = error
+        && let Some(problem) = login_problem(cause)
+    {
+        anyhow!("the kubeconfig's command {command} {problem}")
+    } else if format!("{error:?}").contains("UnsupportedCertVersion") {
+        anyhow!("kubeconfig: the client certificate is of X.509 version 1; sign it again with an extension")
+    } else {
+        anyhow!("kubeconfig: {error}")
+    }
 }
 
 /// Files of `KUBECONFIG` that do not exist are skipped, unless none does.
@@ -63,10 +69,17 @@ fn read(flags: &Connection) -> Result<Kubeconfig, KubeconfigError> {
     if files.is_empty() {
         return Kubeconfig::read();
     }
-    files.iter().try_fold(Kubeconfig::default(), |all, path| all.merge(Kubeconfig::read_from(path)?))
+    files.iter().try_fold(Kubeconfig::default(), |mut all, path| {
+        all.current_context.take_if(|name| name.is_empty());
+        all.merge(Kubeconfig::read_from(path)?)
+    })
 }
 
 pub fn configuration(flags: &Connection) -> Result<Config> {
+    ensure!(
+        flags.certificate_authority.is_none() || !flags.insecure_skip_tls_verify,
+        "--certificate-authority would have no effect with --insecure-skip-tls-verify"
+    );
     let mut config = match read(flags) {
         Ok(file) => of_file(file, flags)?,
         Err(KubeconfigError::ReadConfig(..) | KubeconfigError::FindPath)
@@ -80,13 +93,19 @@ pub fn configuration(flags: &Connection) -> Result<Config> {
             (!is_chosen).then(Config::incluster).and_then(Result::ok).ok_or_else(|| kubeconfig_error(&error))?
         }
     };
+    // The credentials in the file are not meant for a connection without TLS that a flag asks for.
+    if flags.server.is_some() && config.cluster_url.scheme_str() != Some("https") {
+        config.auth_info = AuthInfo::default();
+    }
     override_user(&mut config.auth_info, flags)?;
+    trim_token(&mut config.auth_info)?;
     Ok(config)
 }
 
 fn of_file(file: Kubeconfig, flags: &Connection) -> Result<Config> {
     let missing = |kind: &str, name: &str| format!("the kubeconfig has no {kind} {name}");
-    let name = flags.context.clone().or(file.current_context).filter(|name| !name.is_empty());
+    let name =
+        flags.context.clone().filter(|name| !name.is_empty()).or(file.current_context).filter(|name| !name.is_empty());
     let context =
         name.map(|name| file.contexts.into_iter().find(|it| it.name == name).context(missing("context", &name)));
     let context = context.transpose()?.and_then(|named| named.context).unwrap_or_default();
@@ -128,7 +147,8 @@ fn override_cluster(mut cluster: Cluster, flags: &Connection) -> Cluster {
 }
 
 fn override_user(user: &mut AuthInfo, flags: &Connection) -> Result<()> {
-    if let Some(token) = &flags.token {
+    if let Some(token) = flags.token.as_ref().filter(|token| !token.is_empty()) {
+        user.token_file = None;
         (user.token, user.exec, user.auth_provider, user.username) = (Some(token.as_str().into()), None, None, None);
     }
     if let Some(file) = &flags.client_certificate {
@@ -142,6 +162,19 @@ fn override_user(user: &mut AuthInfo, flags: &Connection) -> Result<()> {
         user.impersonate.clone_from(&flags.as_user);
         user.impersonate_groups = Some(flags.as_group.clone());
     }
+    Ok(())
+}
+
+/// A file wins over a token in the kubeconfig. The library takes a line break for a part of either.
+fn trim_token(user: &mut AuthInfo) -> Result<()> {
+    let written = user.token.take().map(|token| token.expose_secret().to_owned());
+    let token = match user.token_file.as_ref().and_then(|path| std::fs::read_to_string(path).ok()) {
+        // The library reads such a file again when it changes.
+        Some(content) if content.trim() == content => return Ok(()),
+        content => content.or(written).unwrap_or_default(),
+    };
+    ensure!(!token.trim().contains(char::is_control), "the token contains a line break or another control character");
+    user.token = Some(token.trim()).filter(|token| !token.is_empty()).map(Into::into);
     Ok(())
 }
 

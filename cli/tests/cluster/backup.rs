@@ -39,7 +39,10 @@ fn a_backup_is_restored_only_where_it_came_from_or_where_the_user_says() {
         asked.lock().unwrap().iter().filter(|request| !request.starts_with("GET")).cloned().collect::<String>()
     };
     writes(installed(), "backup monday --only ca", "saved the CA");
-    let empty = || World { objects: vec![imitation()], ..World::default() };
+    let empty = || World {
+        objects: vec![imitation(), json!({"kind": "Namespace", "metadata": {"name": "platform"}})],
+        ..World::default()
+    };
     assert_eq!(writes(empty(), "restore monday --dry-run", "would write the CA"), "");
     let restores = |command: &str, namespace: &str| {
         let written = writes(empty(), command, &format!("target: the namespace {namespace} at http"));
@@ -47,6 +50,11 @@ fn a_backup_is_restored_only_where_it_came_from_or_where_the_user_says() {
     };
     restores("restore monday", "platform");
     restores("restore monday --dapr-namespace other", "other");
+    let server = ApiServer::start(empty());
+    let refusal = |command| run(server.dapr(command).env_remove("DAPR_NAMESPACE").current_dir(&folder)).1;
+    assert_has(&refusal("restore monday --dry-run --dapr-namespace other"), &["other does not exist"]);
+    std::fs::write(folder.path().join("monday/namespace"), "plat").unwrap();
+    assert_has(&refusal("restore monday"), &["is cut off"]);
     // Release 1.19.0 does not write it.
     std::fs::remove_file(folder.path().join("monday/namespace")).unwrap();
     restores("restore monday", "by-helm");

@@ -11,7 +11,9 @@ use crate::{dapr, run};
 fn a_missing_file_and_a_proxy_that_is_not_needed_do_no_harm() {
     let server = ApiServer::start(World::default());
     let mut command = server.dapr("sidecars --request-timeout=0");
-    command.env("KUBECONFIG", format!("/absent:{}", server.kubeconfig.path().display()));
+    let empty = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&empty, "current-context: ''").unwrap();
+    command.env("KUBECONFIG", format!("/absent:{}:{}", empty.path().display(), server.kubeconfig.path().display()));
     let (code, text) = run(command.env("HTTPS_PROXY", "http://127.0.0.1:1").env("NO_PROXY", "*.corp.example,<local>"));
     assert_eq!(code, 0, "{text}");
 }
@@ -26,6 +28,11 @@ fn a_token_comes_from_flags_alone_or_from_one_run_of_a_command() {
         assert!(code == 0 && asked.iter().all(|request| request.ends_with(token)), "{text} {asked:?}");
     };
     sends(&["--server", &server.url, "--token=given", "--insecure-skip-tls-verify"], "Bearer given");
+
+    std::fs::write(home.path().join("token"), "saved\n").unwrap();
+    let file = kubeconfig(&server.url, &json!({"token": "written", "tokenFile": home.path().join("token")}));
+    sends(&["--kubeconfig", file.path().to_str().unwrap()], "Bearer saved");
+    sends(&["--kubeconfig", file.path().to_str().unwrap(), "--server", &server.url], " ");
 
     let printed = json!({"status": {"token": "printed", "expirationTimestamp": "2999-01-01T00:00:00Z"}});
     let script = format!("echo ran >>~/runs; echo '{printed}'");

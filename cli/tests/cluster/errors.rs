@@ -71,3 +71,14 @@ fn an_empty_answer_names_the_namespace_that_was_read() {
     }
     assert!(!run(&mut server.dapr("sidecars --timeout 10m")).1.contains("only the namespace"));
 }
+
+#[test]
+fn a_command_that_fails_to_renew_a_token_is_named_without_its_credentials() {
+    let home = tempfile::tempdir().unwrap();
+    let expired = json!({"status": {"token": "hunter2", "expirationTimestamp": "2020-01-01T00:00:00Z"}});
+    let script = format!("echo '{expired}'; test ! -e ~/ran && echo >~/ran");
+    let exec = json!({"apiVersion": "client.authentication.k8s.io/v1", "command": "/bin/sh", "args": ["-c", script]});
+    let file = kubeconfig("http://127.0.0.1:1", &json!({ "exec": exec }));
+    let ended = run(dapr().arg("sidecars").env("KUBECONFIG", file.path()).env("HOME", home.path()));
+    assert_ends(ended, 2, &["the kubeconfig's command has failed"]);
+}
