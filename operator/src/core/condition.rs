@@ -92,7 +92,8 @@ impl Status {
             (true, Checked::Not) => NOT_CHECKED.into(),
             (false, _) => notes.join(". ").into(),
         };
-        let reason = problems.first().map_or(VALID, |problem| problem.reason);
+        let without_problems = if checked == Checked::Not { "NotChecked" } else { VALID };
+        let reason = problems.first().map_or(without_problems, |problem| problem.reason);
         Self { mode, is_valid: !problems.iter().any(|problem| problem.is_error), reason, message, generation, sidecars }
     }
 

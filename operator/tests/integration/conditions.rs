@@ -215,7 +215,7 @@ async fn in_a_very_large_namespace_each_resource_is_checked_alone() {
     rig.apply(COMPONENT, "carts", component("state.in-memory", &["nobody"]));
     rig.shows(COMPONENT, "wrong", "False 0 UnknownType").await;
     rig.shows(COMPONENT, "carts", "True 0 Valid").await;
-    rig.shows(ApiKind::HttpEndpoint, "large", "True 0 Valid").await;
+    rig.shows(ApiKind::HttpEndpoint, "large", "True 0 NotChecked").await;
     assert!(rig.cluster.get("httpendpoints", "shop", "large").unwrap()["status"].to_string().contains("too large"));
     let carts = rig.cluster.get("components", "shop", "carts").unwrap();
     assert!(carts["status"].to_string().contains("too many resources"), "{carts}");

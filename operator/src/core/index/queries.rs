@@ -72,7 +72,9 @@ impl Index {
 
     /// Whether neither a request of the sidecar nor a pod tells which Configuration it has.
     pub fn lacks_pod(&self, id: &SidecarId) -> bool {
-        self.pods_of(&id.app_id) == Some(0) && self.configuration_of(id).is_none()
+        // The watch does not see the flags of a sidecar that was not injected.
+        let has_own_sidecar = || self.pods.iter().any(|pod| !pod.is_injected && pod.app_id() == id.app_id.as_str());
+        self.configuration_of(id).is_none() && (self.pods_of(&id.app_id) == Some(0) || has_own_sidecar())
     }
 
     /// An object whose scopes lack the app is not found.

@@ -110,3 +110,23 @@ async fn the_stream_of_an_app_that_the_watch_does_not_know_follows_its_pods() {
     let event = timeout(DEADLINE, stream.message()).await.expect("it comes").unwrap().unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&event.configuration).unwrap()["metadata"]["name"], "own");
 }
+
+/// Its request for the Configuration went to another replica.
+#[tokio::test]
+async fn the_stream_of_a_sidecar_that_was_not_injected_follows_its_flag() {
+    let rig = Rig::synced().await;
+    let annotations = json!({ "dapr.io/enabled": "true", "dapr.io/app-id": "app" });
+    let containers = json!([{ "name": "daprd", "args": ["--config=own"] }]);
+    rig.api_server.put(
+        "pods",
+        "fuse",
+        "pod",
+        &json!({ "metadata": { "annotations": annotations }, "spec": { "containers": containers } }),
+    );
+    let mut watched = dapr_pod("").unwrap();
+    watched.is_injected = false;
+    rig.store.apply_pod(&key("pod"), Some(watched));
+    let mut stream = stream!(rig.sidecar("app"), configuration_update, ConfigurationUpdateRequest);
+    rig.apply(ApiKind::Configuration, &configuration("own", 2));
+    timeout(DEADLINE, stream.message()).await.expect("it comes").unwrap().unwrap();
+}
