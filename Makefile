@@ -34,7 +34,7 @@ RUNTIME := $(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml)
 REVISION ?=
 CHART_VERSION = $(RUNTIME)$(if $(REVISION),+$(REVISION))
 # SemVer ignores what follows a plus, so the same chart also has a version that rises: 1.19.10200, 1.19.10201, …
-RISING_VERSION = $(shell echo $(RUNTIME).$(REVISION) | awk -F. '{ print $$1 "." $$2 "." 10000 + 100 * $$3 + $$4 }')
+RISING_VERSION = $(shell echo $(RUNTIME).$(REVISION) | awk -F. '$$4 ~ /^[0-9]?[0-9]?$$/ { print $$1 "." $$2 "." 10000 + 100 * $$3 + $$4 }')
 
 # Files in e2e/tests that `make e2e` or `make test-compat` runs instead of all: ONLY=compat_nodes. The start of a
 # test's name may follow: ONLY=compat_nodes::all_nodes. With SHUFFLE=7 the tests run in a random order.
@@ -206,4 +206,5 @@ chart: ## Package the chart with the registry of the images, and its CRDs: make 
 	done
 	$(HELM) show crds $(PACKAGES)/dapr >$(PACKAGES)/crds.yaml
 	$(HELM) package $(PACKAGES)/dapr --destination $(PACKAGES)
-	$(HELM) package $(PACKAGES)/dapr --destination $(PACKAGES) --version $(RISING_VERSION)
+	$(if $(RISING_VERSION),$(HELM) package $(PACKAGES)/dapr --destination $(PACKAGES) --version $(RISING_VERSION), \
+		@echo 'REVISION is no number below 100: no version range will get this chart')

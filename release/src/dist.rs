@@ -34,7 +34,7 @@ pub struct Dist {
     #[arg(long, value_name = "URL", default_value = DOWNLOADS)]
     pub downloads: String,
     /// Counts the releases for one version of the runtime: 1 gives the chart's versions 1.19.2+1 and 1.19.10201.
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(..100))]
     pub revision: Option<u32>,
 }
 
