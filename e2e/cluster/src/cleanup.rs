@@ -13,6 +13,7 @@ use rustix::mount::{UnmountFlags, unmount};
 use rustix::process::Signal;
 
 use crate::engine::{Engine, Provider};
+use crate::nodes::Nodes;
 use crate::process::find;
 use crate::processes::Processes;
 use crate::state::State;
@@ -64,6 +65,8 @@ fn remove_nodes(engine: &Engine) -> Result<()> {
     kind::delete(engine).or_else(|_| end_processes_in_netns().and_then(|()| kind::delete(engine)))?;
     end_processes_in_netns()?;
     netns::delete()?;
+    // After an interrupted test. Other containers may keep the control group.
+    Nodes { engine: engine.clone() }.favour_over_machine(false)?;
     let hierarchies = fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten().map(|entry| entry.path());
     for hierarchy in hierarchies.chain([PathBuf::from("/sys/fs/cgroup")]) {
         remove_empty_cgroups(&hierarchy.join(PODMANS_CGROUP));

@@ -43,6 +43,7 @@ pub fn tidy(cluster: &Cluster) -> Result<()> {
     if cluster.mode() == Mode::Kind && cluster.state().path(DEMANDED).exists() {
         step("removing Dapr and the samples, for a new installation", || {
             cluster.nodes()?.recover()?;
+            cluster.nodes()?.favour_over_machine(false)?;
             kubectl(cluster, &format!("uncordon {}", nodes::ALL.join(" ")))?;
             kubectl(cluster, "wait nodes --all --for=condition=Ready --timeout=2m")?;
             network_policies::stop_enforcing(cluster)?;
