@@ -309,7 +309,7 @@ fn a_vulnerable_patch_and_a_downgrade_are_notes() {
     {
         let mut facts = healthy();
         each(&mut facts, Role::Operator, |replica| {
-            replica.pod.container.as_mut().unwrap().version = Some(version.into())
+            replica.pod.container.as_mut().unwrap().version = Some(version.into());
         });
         app(&mut facts).container.as_mut().unwrap().version = Some(version.into());
         let verdicts = [sidecars::versions(facts.pods.as_ref().unwrap(), &facts), services::upgrade(&facts)];
