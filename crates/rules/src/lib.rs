@@ -41,7 +41,7 @@ pub use nearest::nearest;
 pub use object::{Object, Origin, Positions};
 pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION, is_active, suppressed};
 pub use rule::Rule;
-pub use size::{count_values, is_checkable};
+pub use size::{count_values, is_checkable, parse_checkable};
 
 use index::Index;
 use report::Report;

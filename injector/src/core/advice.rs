@@ -35,7 +35,8 @@ pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Revie
     let Review { api_version, kind, request } = serde_json::from_slice(body).unwrap_or_default();
     let request = request.unwrap_or_default();
     let nothing = (Outcome::NotAsked, Vec::new(), String::new());
-    let [new, old] = [request.object, request.old_object].map(parse);
+    let [new, old] =
+        [request.object, request.old_object].map(|object| rules::parse_checkable(object.map(RawValue::get)));
     let examined = examine_request(&new, &old, &request.namespace, context);
     let (outcome, mut findings, app_id) =
         examined.map_or(nothing, |found| (found.outcome, found.findings, found.app_id));
@@ -75,12 +76,6 @@ pub fn examine(workload: &Workload<'_>, context: &ReviewContext<'_>) -> Reviewed
     reviewed.findings.extend(workload.misspelt());
     reviewed.findings.sort_by(|a, b| a.effect.cmp(&b.effect));
     reviewed
-}
-
-/// Null for a missing object, and for one that is too large to get advice.
-fn parse(object: Option<&RawValue>) -> Value {
-    let json = object.map(RawValue::get).filter(|json| rules::is_checkable(json));
-    json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
 }
 
 /// Empty for other objects, and for updates of metadata or status, which come from controllers.

@@ -44,10 +44,8 @@ pub struct Applied {
 /// The resource of an AdmissionReview, unless it is too large, or at most its metadata changes.
 pub fn read(body: &[u8]) -> Option<Applied> {
     let Review { request } = serde_json::from_slice(body).ok()?;
-    let [new, old]: [Value; 2] = [request.object, request.old_object].map(|object| {
-        let json = object.map(RawValue::get).filter(|json| rules::is_checkable(json));
-        json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
-    });
+    let [new, old] =
+        [request.object, request.old_object].map(|object| rules::parse_checkable(object.map(RawValue::get)));
     let is_changed = ["spec", "scopes", "auth"].iter().any(|field| new[field] != old[field]);
     let object = rules::Object::new(new, &request.namespace).filter(|object| is_changed && object.kind().is_dapr())?;
     Some(Applied { namespace: Namespace::parse(object.namespace()).ok()?, object: object.into() })

@@ -43,11 +43,8 @@ pub fn alone(report: &mut Report<'_>) {
     let budget = report.budget.clone();
     compare(json, schema, schema, &budget, &mut |draft| report.add(draft));
 
-    let applied = object
-        .annotation(LAST_APPLIED)
-        .as_str()
-        .filter(|applied| object.origin().is_none() && crate::is_checkable(applied));
-    let applied: Value = applied.and_then(|applied| serde_json::from_str(applied).ok()).unwrap_or_default();
+    let applied =
+        crate::parse_checkable(object.annotation(LAST_APPLIED).as_str().filter(|_| object.origin().is_none()));
     if let Some(schema) = schema_of(&applied) {
         compare(&applied, schema, schema, &budget, &mut |draft| {
             if draft.is_of(&UNKNOWN_FIELD) {

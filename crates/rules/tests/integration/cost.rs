@@ -25,8 +25,7 @@ fn assert_cheap(objects: &Value) -> Vec<Finding> {
         let mut inventory = Inventory::default();
         Kind::all().for_each(|kind| inventory.mark_listed(kind, None));
         inventory.always_check_scopes();
-        let parsed =
-            texts.iter().filter(|text| rules::is_checkable(text)).map(|text| serde_json::from_str(text).unwrap());
+        let parsed = texts.iter().map(|text| rules::parse_checkable(Some(text)));
         parsed.filter_map(|json| Object::new(json, NAMESPACE)).for_each(|object| inventory.add(object));
         findings = rules::analyze(&inventory);
     });
