@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use crate::core::app_pod::AppPod;
 use crate::core::object::{AppIdentity, ObjectKey};
 use crate::core::sidecar_version;
+use crate::core::watchdog::INJECTED;
 use crate::dynamic_resource::dynamic_api;
 use crate::raw_object::RawObject;
 use crate::watches::NOT_ENDED;
@@ -129,7 +130,7 @@ impl PodReader {
         *lists.begun.lock() += 1;
         let pods = all_pods(Some(&app.namespace)).with_labels(&match search {
             Search::Injected => format!("dapr.io/app-id={}", app.app_id),
-            Search::NotInjected => "!dapr.io/sidecar-injected".to_owned(),
+            Search::NotInjected => format!("!{INJECTED}"),
         });
         let is_of_app = |pod: &AppPod| pod.dapr_pod.app_id() == app.app_id.as_str();
         let listed = list(client, &pods, |pod| AppPod::read(pod.json().get()).filter(is_of_app)).await;
