@@ -156,27 +156,23 @@ impl<'a> Verified<'a> {
     pub fn origin(&self) -> Result<String> {
         let path = self.folder.join(ORIGIN);
         let noted = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let ca: Value =
-                    serde_json::from_slice(&fs::read(self.folder.join(CA)).unwrap_or_default()).unwrap_or_default();
-                let of_helm = ca["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
-                if of_helm.is_none() {
-                    eprintln!(
-                        "note: the backup does not say where it came from; --dapr-namespace names another target"
-                    );
-                }
-                format!("{}\n", of_helm.unwrap_or(DEFAULT_DAPR_NAMESPACE))
-            }
-            read => read.with_context(|| format!("cannot read {}; use --dapr-namespace", path.display()))?,
+            Ok(line) if line.ends_with('\n') => line,
+            // The start of a name may be another name.
+            Ok(_) => bail!("{} is cut off, because its line has no end; use --dapr-namespace", path.display()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.helms_namespace().unwrap_or_else(|| {
+                eprintln!("note: the backup does not say where it came from; --dapr-namespace names another target");
+                DEFAULT_DAPR_NAMESPACE.into()
+            }),
+            Err(error) => return Err(error).context(format!("cannot read {}; use --dapr-namespace", path.display())),
         };
-        // The start of a name may be another name.
-        ensure!(
-            noted.ends_with('\n'),
-            "{} is cut off, because its line has no end; use --dapr-namespace",
-            path.display()
-        );
         let name = crate::args::name(noted.trim_start_matches('\u{feff}').trim());
         name.map_err(|allowed| anyhow!("the backup names no valid namespace: {allowed}; use --dapr-namespace"))
+    }
+
+    /// Reads the file of the CA also if only the jobs are restored.
+    fn helms_namespace(&self) -> Option<String> {
+        let ca: Value = serde_json::from_slice(&fs::read(self.folder.join(CA)).ok()?).ok()?;
+        ca["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str().map(str::to_owned)
     }
 
     /// `may_replace`: whether another CA may be replaced. A refusal comes before any change.

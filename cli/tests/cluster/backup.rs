@@ -67,6 +67,7 @@ fn a_terminated_backup_leaves_no_key_behind() {
     let mut backup =
         server.dapr("backup monday --dapr-namespace platform --timeout 1m").current_dir(&folder).spawn().unwrap();
     let has_key = || folder.path().read_dir().unwrap().any(|draft| draft.unwrap().path().join("ca.json").exists());
+    // The --timeout ends the program, and with it this wait.
     while !has_key() {
         assert_eq!(backup.try_wait().unwrap(), None);
         std::thread::sleep(Duration::from_millis(10));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use literals::duration::GoDuration;
 use literals::quantity;
 use rules::sidecar::annotations::{self as key, parse_release};
+use rules::sidecar::pod::SIDECAR_NAME;
 use serde_json::Value;
 
 use super::{Facts, Verdict};
@@ -23,7 +24,7 @@ pub struct Setup {
     /// Those with an annotation of Dapr, also of the control plane.
     pub pods: Vec<Value>,
     pub namespaces: Vec<Value>,
-    /// WorkflowAccessPolicies.
+    /// The WorkflowAccessPolicies of all namespaces; none if their CRD is missing.
     pub policies: Vec<Value>,
     /// The Configuration `daprsystem`.
     pub system: Value,
@@ -91,14 +92,14 @@ fn late_annotation(apps: &[&Value]) -> Option<Verdict> {
 }
 
 fn native_sidecars(apps: &[&Value]) -> Option<Verdict> {
-    const THRESHOLD: &str = "dapr.io/sidecar-startup-probe-threshold";
+    let threshold = key::STARTUP_THRESHOLD.key;
     let pods = named(apps.iter().copied(), |pod| {
-        let is_native = items(&pod["spec"]["initContainers"]).iter().any(|container| container["name"] == "daprd");
-        is_native && items(&pod["spec"]["containers"]).len() > 1 && annotation(pod, THRESHOLD).is_empty()
+        let is_native = items(&pod["spec"]["initContainers"]).iter().any(|container| container["name"] == SIDECAR_NAME);
+        is_native && items(&pod["spec"]["containers"]).len() > 1 && annotation(pod, threshold).is_empty()
     })?;
     Some(Verdict::warning(
         format!("the containers of {pods} will wait for their native sidecar, for ever if it needs one of them"),
-        format!("if one is a proxy or a component, annotate the pods with {THRESHOLD}: \"0\""),
+        format!("if one is a proxy or a component, annotate the pods with {threshold}: \"0\""),
         "docs/injector.md#native-sidecars",
     ))
 }
