@@ -97,8 +97,7 @@ impl Publish {
         self.sign_pushed(tools, &format!("{charts}/dapr@{}", digest.with_context(|| format!("helm push: {said}"))?))
     }
 
-    /// In both formats, because some policy engines find no bundle of this cosign in a registry without the referrers
-    /// API.
+    /// In both formats, because some policy engines find a bundle only in a registry with the referrers API.
     fn sign_pushed(&self, tools: &Tools, reference: &str) -> Result<()> {
         self.sign(tools, "sign", &[reference.as_ref()])?;
         self.sign(
