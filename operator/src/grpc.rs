@@ -250,8 +250,8 @@ impl Connection {
             Assignment::Named => Ok(true),
             // The watch does not see the flags of a sidecar that was not injected.
             Assignment::NotNamed => {
-                let pods = Box::pin(self.pods.of_app(&caller.app(), Search::NotInjected)).await.unwrap_or_default();
-                Ok(pods.iter().any(|pod| pod.dapr_pod.configuration() == Some(&key.name)))
+                let pods = Box::pin(self.pods.of_app(&caller.app(), Search::NotInjected)).await;
+                pods.map(|pods| pods.iter().any(|pod| pod.dapr_pod.configuration() == Some(&key.name)))
             }
             Assignment::NoPod => self.listed_pods(caller).await.map(|listed| listed.is_named(app_id, &key.name)),
         };

@@ -32,7 +32,7 @@ pub enum Refusal {
     /// No pod of the app names the Configuration, which may or may not exist.
     #[error("configuration {key} is not assigned to app {app_id}")]
     NotAssigned { key: ObjectKey, app_id: AppId },
-    /// The watch knows no pod of the app and may be late, so the same call may succeed later.
+    /// The watch knows no pod that names it, and the API server gave no list. The same call may succeed later.
     #[error("configuration {key} is not assigned to app {app_id}: the pods of this app cannot be read")]
     NoPod { key: ObjectKey, app_id: AppId },
     #[error("error processing configuration secrets: {0}")]

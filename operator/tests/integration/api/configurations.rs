@@ -3,6 +3,7 @@
 use operator::core::api_kind::ApiKind;
 use proto::operator::v1 as pb;
 use serde_json::{Value, json};
+use testkit::api_server::Fault;
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -111,9 +112,8 @@ async fn the_stream_of_an_app_that_the_watch_does_not_know_follows_its_pods() {
     assert_eq!(serde_json::from_slice::<Value>(&event.configuration).unwrap()["metadata"]["name"], "own");
 }
 
-/// Its request for the Configuration went to another replica.
-#[tokio::test]
-async fn the_stream_of_a_sidecar_that_was_not_injected_follows_its_flag() {
+/// The only pod of the app has a hand-written sidecar, which names the Configuration `own` in a flag.
+async fn with_hand_written_sidecar() -> Rig {
     let rig = Rig::synced().await;
     let annotations = json!({ "dapr.io/enabled": "true", "dapr.io/app-id": "app" });
     let containers = json!([{ "name": "daprd", "args": ["--config=own"] }]);
@@ -126,6 +126,26 @@ async fn the_stream_of_a_sidecar_that_was_not_injected_follows_its_flag() {
     let mut watched = dapr_pod("").unwrap();
     watched.is_injected = false;
     rig.store.apply_pod(&key("pod"), Some(watched));
+    rig
+}
+
+/// A sidecar exits after `PermissionDenied`.
+#[tokio::test]
+async fn a_sidecar_that_was_not_injected_may_ask_again_while_pods_cannot_be_read() {
+    let rig = with_hand_written_sidecar().await;
+    rig.apply(ApiKind::Configuration, &configuration("own", 2));
+    let mut sidecar = rig.sidecar("app");
+    let request = pb::GetConfigurationRequest { name: "own".into(), namespace: "fuse".into(), pod_name: String::new() };
+    rig.api_server.fail(|_| Some(Fault::Status(500)));
+    assert_eq!(sidecar.get_configuration(request.clone()).await.unwrap_err().code(), Code::Unavailable);
+    rig.api_server.heal();
+    sidecar.get_configuration(request).await.unwrap();
+}
+
+/// Its request for the Configuration went to another replica.
+#[tokio::test]
+async fn the_stream_of_a_sidecar_that_was_not_injected_follows_its_flag() {
+    let rig = with_hand_written_sidecar().await;
     let mut stream = stream!(rig.sidecar("app"), configuration_update, ConfigurationUpdateRequest);
     rig.apply(ApiKind::Configuration, &configuration("own", 2));
     timeout(DEADLINE, stream.message()).await.expect("it comes").unwrap().unwrap();
