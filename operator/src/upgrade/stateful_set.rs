@@ -13,8 +13,6 @@ use super::{deleted, wait_until};
 const STRATEGY: &str = "dapr.io/update-strategy";
 /// Label of a pod with the revision of its template.
 pub const REVISION: &str = "controller-revision-hash";
-/// Replicas that stop together would wait in vain to hand their leadership over. They lose nothing if they are killed.
-const GRACE_SECONDS: u32 = 2;
 
 pub struct Set {
     name: &'static str,
@@ -89,26 +87,32 @@ impl Set {
         println!("deleting {}", self.name);
         let answer = self.sets.delete(self.name, &DeleteParams::background()).await;
         deleted(answer).with_context(|| format!("delete StatefulSet {}", self.name))?;
+        for pod in self.list_pods().await? {
+            self.delete_pod(&pod.name_any(), &together()).await?;
+        }
         wait_until("its pods have ended", async || Ok(self.list_pods().await?.is_empty())).await
     }
 
     /// Replaces a pod while the others serve.
     pub async fn replace_one(&self, name: Option<String>) -> Result<()> {
-        self.delete_pods(name.as_slice(), &DeleteParams::default()).await
+        self.replace(name.as_slice(), &DeleteParams::default()).await
     }
 
     /// Replaces all pods that still serve.
     pub async fn replace_together(&self, names: &[String]) -> Result<()> {
-        self.delete_pods(names, &DeleteParams::default().grace_period(GRACE_SECONDS)).await
+        self.replace(names, &together()).await
     }
 
-    async fn delete_pods(&self, names: &[String], how: &DeleteParams) -> Result<()> {
+    async fn replace(&self, names: &[String], how: &DeleteParams) -> Result<()> {
         for name in names {
             println!("replacing {name}");
-            let answer = self.pods.delete(name, how).await;
-            deleted(answer).with_context(|| format!("delete pod {name}"))?;
+            self.delete_pod(name, how).await?;
         }
         Ok(())
+    }
+
+    async fn delete_pod(&self, name: &str, how: &DeleteParams) -> Result<()> {
+        deleted(self.pods.delete(name, how).await).with_context(|| format!("delete pod {name}"))
     }
 
     pub async fn wait_for_rollout(&self) -> Result<()> {
@@ -155,6 +159,11 @@ impl Set {
         let answer = self.sets.patch(self.name, &PatchParams::default(), &Patch::Merge(patch)).await;
         answer.map(drop).with_context(|| format!("change StatefulSet {}", self.name))
     }
+}
+
+/// Replicas that stop together would wait in vain to hand their leadership over. They lose nothing if they are killed.
+fn together() -> DeleteParams {
+    DeleteParams::default().grace_period(2)
 }
 
 fn is_ready(pod: &Pod) -> bool {
