@@ -205,7 +205,7 @@ impl Installed {
     fn fault(self, change: Change) -> Fault {
         let with_1_17 = self.control_plane == ControlPlane::Upstream117;
         match change {
-            Change::Rollback => Fault::RolledBack { with_1_17, scheduler_places: self.scheduler_places },
+            Change::Rollback => Fault::RolledBack { scheduler_places: self.scheduler_places },
             Change::SchedulerPlaces(false) => Fault::UpgradedFromOurs,
             _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
             _ => Fault::Upgraded { with_1_17 },

@@ -38,7 +38,10 @@ promises! {
     /// Outside of this code: gRPC in daprd gives an attempt to connect 20 s.
     ONLY_REPLICA = 20_000 + 10_000, "disruptions.md", "If the only replica is evicted, they wait up to 30 s";
     /// Outside of this code: a sidecar closes a silent connection after 15 s, and waits up to 20 s for a new one.
-    UNANSWERED = 15_000 + 20_000, "disruptions.md", "Requests to its scheduler wait or fail for up to 35 s.";
+    UNANSWERED = 15_000 + 20_000, "disruptions.md", "A request to its scheduler waits up to 35 s";
+    /// Outside of this code: a sidecar sends requests there until it has a new list of schedulers. For that it needs DNS
+    /// and a Service, which lead to the silent node for the time below.
+    OUTDATED_LIST = STILL_IN_SERVICES.ms, "disruptions.md", "Some new jobs can therefore fail for up to 76 s.";
     /// Outside of this code: Kubernetes waits 50 s for a node, and looks every 5 s. daprd's last attempt to connect
     /// through a Service then takes 20 s, and the next one follows after a second.
     STILL_IN_SERVICES = 50_000 + 5_000 + 20_000 + 1_000, "disruptions.md", "Actors work again within 76 s";
@@ -48,6 +51,9 @@ promises! {
     UNTIL_RESTART = 7_200_000, "limits.md", "those of that replica keep their old table for two hours";
     /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s.
     UPSTREAMS_ETCD = 30_000 + 10_000, "upgrade.md", "actors then wait up to 40 s";
+    /// Outside of this code: upstream's placement elects a leader 2 to 4 s after its start. It then adds hosts one by
+    /// one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
+    UPSTREAMS_PLACEMENT = 10_000 + 4_000 + 3_000, "disruptions.md", "In a rollback, calls of actors wait up to 17 s";
     SCHEDULER_UPGRADED = 30_000 + 10_000, "disruptions.md", "jobs wait and new ones may be refused for up to 40 s";
     /// Outside of this code: upstream's scheduler lists deleted pods, a request waits 30 s at one, and daprd takes the
     /// next list only afterwards. That can happen with two lists in a row.
@@ -95,7 +101,6 @@ pub enum Fault {
     },
     /// A rollback to upstream.
     RolledBack {
-        with_1_17: bool,
         scheduler_places: bool,
     },
 }
@@ -158,14 +163,21 @@ impl Fault {
             Self::NodeSilent { has_dns, strands_sidecars } => {
                 let actors = if strands_sidecars { UNTIL_RESTART } else { STILL_IN_SERVICES };
                 let invocations_fail = if has_dns { WITHOUT_DNS } else { NOTHING };
-                Bounds { actors, actors_fail: actors, invocations_fail, lists: STILL_IN_SERVICES, ..silent(UNANSWERED) }
+                Bounds {
+                    actors,
+                    actors_fail: actors,
+                    invocations_fail,
+                    lists: OUTDATED_LIST,
+                    new_jobs_fail: OUTDATED_LIST,
+                    ..silent(UNANSWERED)
+                }
             }
             Self::UpgradedFromOurs => {
                 Bounds { actors: ACTORS_MOVE, oldest_actors: ACTORS_OF_1_16, ..without_jobs(SCHEDULER_UPGRADED) }
             }
             Self::Upgraded { with_1_17 } => Bounds { actors: moving(with_1_17), ..exchanged },
-            Self::RolledBack { with_1_17, scheduler_places } => {
-                let actors = if scheduler_places { UPSTREAMS_ETCD } else { moving(with_1_17) };
+            Self::RolledBack { scheduler_places } => {
+                let actors = if scheduler_places { UPSTREAMS_ETCD } else { UPSTREAMS_PLACEMENT };
                 Bounds { actors, forgets_new_jobs: true, ..exchanged }
             }
         }

@@ -189,6 +189,7 @@ fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<Finding> {
             (NOTHING, Some(Promise { ms, ..bounds.deliveries.or_longer(RECONNECT) }))
         }
         NEW_JOB if bounds.new_jobs_fail == NOTHING => (NOTHING, Some(ACKNOWLEDGED)),
+        NEW_JOB if bounds.answers != NOTHING => (bounds.new_jobs_fail, Some(bounds.answers.or_longer(REQUESTS_WAIT))),
         NEW_JOB => (bounds.new_jobs_fail, Some(bounds.new_jobs_fail.or_longer(REQUESTS_WAIT))),
         INVOCATION => (bounds.invocations_fail, None),
         _ => (NOTHING, None),
