@@ -20,7 +20,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
-      # Runs the checks and all tests, those of the cluster on kind with the runner's Docker.
+      # Runs the checks and the short tests, those of the cluster on kind with the runner's Docker.
       - run: .ci/run
         env:
           DAPRCP_PULL: auto

@@ -126,7 +126,7 @@ fn report(record: &Record, pods: &[ServicePod], rows: &[Row], counters: &str, me
         out,
         "  kubectl get --raw '/api/v1/namespaces/fuse/pods/<an order-processor pod>:8080/proxy/check/actors'"
     )?;
-    writeln!(out, "  make test    # runs all tests, also while a pod of each service is replaced")?;
+    writeln!(out, "  make test    # runs the short tests, also while a pod of each service is replaced")?;
     writeln!(out, "  make stop    # removes the cluster")?;
     Ok(out)
 }
