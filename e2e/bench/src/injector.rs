@@ -4,6 +4,7 @@
 //! benchmark itself sends the reviews, so that the API server adds no work of its own. It sends them to one side at a
 //! time.
 
+mod advice;
 mod load;
 
 use std::sync::Arc;
@@ -81,6 +82,8 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
         report.add(format!("latency {what}, p99"), Unit::Seconds, runs.medians(|run| run.p99));
         report.expect_no(&format!("failed reviews {what}"), &runs, |run| run.failed);
     }
+    drop(servers);
+    advice::measure(&cluster, &mut report);
     report.finish()
 }
 
@@ -120,20 +123,11 @@ fn hostile_requests() -> [(usize, &'static str, Bytes); 5] {
     large["request"]["object"]["metadata"]["annotations"]["dapr.io/app-id"] = "A".repeat(3 << 20).into();
     [
         (0, "other clients", Bytes::new()),
-        (2, "requests for costly advice", post("/advise", &json!({"request": {"object": costly_resiliency()}}))),
+        (2, "requests for costly advice", post("/advise", &advice::similar_policies())),
         (HOSTILE_CLIENTS, "silent connections", Bytes::new()),
         (HOSTILE_CLIENTS, "half requests", Bytes::from_static(b"POST /mut")),
         (HOSTILE_CLIENTS, "reviews of 3 MiB", post("/mutate", &large)),
     ]
-}
-
-/// Thousands of targets name a policy that is missing among similar ones. Upstream gives no advice.
-fn costly_resiliency() -> Value {
-    let name = |at: usize| format!("{}x{}", "t".repeat(at), "t".repeat(99 - at));
-    let timeouts: Value = (0..81).filter(|at| *at != 40).map(|at| (name(at), "5s")).collect();
-    let apps: Value = (0..4000).map(|number| (number.to_string(), json!({"timeout": name(40)}))).collect();
-    let spec = json!({"policies": {"timeouts": timeouts}, "targets": {"apps": apps}});
-    json!({"apiVersion": "dapr.io/v1alpha1", "kind": "Resiliency", "metadata": {"name": "costly"}, "spec": spec})
 }
 
 /// Measures reviews beside hostile clients of one pod, which send `request` again after each answer.

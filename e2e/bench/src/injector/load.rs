@@ -18,6 +18,8 @@ use crate::{pods, tls};
 const KEPT: usize = 25;
 /// Part of an answer that adds a sidecar.
 const PATCH: &[u8] = br#""patchType":"JSONPatch""#;
+/// Part of an answer with advice.
+const WARNING: &[u8] = br#""warnings":[""#;
 
 /// Returns the review that the API server sends when a ReplicaSet creates a pod of about `pod_bytes` bytes.
 pub fn review(pod_bytes: usize) -> Value {
@@ -44,10 +46,22 @@ pub fn review(pod_bytes: usize) -> Value {
 pub struct Caller {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     uri: Uri,
+    /// Part of every answer.
+    expected: &'static [u8],
 }
 
 impl Caller {
+    /// Asks for sidecars.
     pub fn new(server: &Server) -> Result<Self> {
+        Self::of_path(server, "/mutate", PATCH)
+    }
+
+    /// Asks for advice on objects with mistakes.
+    pub fn for_advice(server: &Server) -> Result<Self> {
+        Self::of_path(server, "/advise", WARNING)
+    }
+
+    fn of_path(server: &Server, path: &str, expected: &'static [u8]) -> Result<Self> {
         let tls = tls::api_server()?;
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
@@ -55,17 +69,17 @@ impl Caller {
         let connector =
             HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().wrap_connector(tcp);
         let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(KEPT).build(connector);
-        Ok(Self { client, uri: format!("https://{}/mutate?timeout=10s", server.address()).parse()? })
+        Ok(Self { client, uri: format!("https://{}{path}?timeout=10s", server.address()).parse()?, expected })
     }
 
-    /// Sends a review. Fails if its pod gets no sidecar.
+    /// Sends a review. Fails if it gets no sidecar or no advice.
     pub async fn ask(self, review: Bytes) -> Result<()> {
         let request = Request::post(self.uri).header(header::CONTENT_TYPE, "application/json");
         let answer = self.client.request(request.body(Full::new(review))?).await.context("ask the injector")?;
         let status = answer.status();
         let body = answer.into_body().collect().await.context("read the injector's answer")?.to_bytes();
-        let has_patch = body.windows(PATCH.len()).any(|part| part == PATCH);
-        ensure!(status == StatusCode::OK && has_patch, "{status}: {}", String::from_utf8_lossy(&body));
+        let is_expected = body.windows(self.expected.len()).any(|part| part == self.expected);
+        ensure!(status == StatusCode::OK && is_expected, "{status}: {}", String::from_utf8_lossy(&body));
         Ok(())
     }
 }
