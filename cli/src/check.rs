@@ -149,10 +149,11 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
     let of_dapr = |pod: Value| {
         pod["metadata"]["annotations"].as_object()?.keys().any(|key| key.starts_with("dapr.io/")).then_some(pod)
     };
-    let (pods, namespaces, policies, system, quotas, ranges, claims) = tokio::join!(
+    let (pods, namespaces, policies, subscriptions, system, quotas, ranges, claims) = tokio::join!(
         cluster.list("/api/v1/pods", of_dapr),
         cluster.list("/api/v1/namespaces", Some),
         cluster.list("/apis/dapr.io/v1alpha1/workflowaccesspolicies", Some),
+        cluster.list("/apis/dapr.io/v2alpha1/subscriptions", Some),
         cluster.own_object("dapr.io/v1alpha1", "configurations", "daprsystem"),
         own("resourcequotas"),
         own("limitranges"),
@@ -163,6 +164,7 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
         pods: pods?,
         namespaces: namespaces?,
         policies,
+        subscriptions: optional(subscriptions)?.unwrap_or_default(),
         system,
         quotas: [quotas?, ranges?].concat(),
         claims: claims?,

@@ -26,6 +26,9 @@ pub struct Certificate {
     /// Hash of the public key. A root that is issued again with its key stays the same authority.
     #[serde(skip)]
     pub key: String,
+    /// Whether it has name constraints for URIs, which the services cannot verify.
+    #[serde(skip)]
+    pub constrains_uris: bool,
 }
 
 /// How the trust anchors of a sidecar relate to those that sentry publishes.
@@ -47,11 +50,15 @@ impl Certificate {
             GeneralName::URI(uri) => Some((*uri).to_owned()),
             _ => None,
         });
+        let constraints = parsed.name_constraints().ok().flatten();
+        let subtrees = constraints.iter().flat_map(|it| [&it.value.permitted_subtrees, &it.value.excluded_subtrees]);
+        let constrains_uris = subtrees.flatten().flatten().any(|subtree| matches!(subtree.base, GeneralName::URI(_)));
         Some(Self {
             name: uri.unwrap_or_else(|| parsed.subject().to_string()),
             not_after: Timestamp::from_second(parsed.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX),
             sha256: hex::encode(digest(&SHA256, der)),
             key: hex::encode(digest(&SHA256, parsed.public_key().raw)),
+            constrains_uris,
         })
     }
 

@@ -26,6 +26,8 @@ pub struct Setup {
     pub namespaces: Vec<Value>,
     /// The WorkflowAccessPolicies of all namespaces; none if their CRD is missing.
     pub policies: Vec<Value>,
+    /// The Subscriptions of all namespaces.
+    pub subscriptions: Vec<Value>,
     /// The Configuration `daprsystem`.
     pub system: Value,
     /// The ResourceQuotas and LimitRanges beside the control plane.
@@ -44,8 +46,12 @@ pub fn find(setup: &Setup, facts: &Facts) -> Vec<(&'static str, Verdict)> {
         ("native-sidecars", native_sidecars(&apps)),
         ("shared-app-ids", shared_app_ids(&apps)),
         ("untagged-sidecars", untagged_sidecars(&apps, &setup.policies)),
+        ("entry-point", entry_point(&apps)),
+        ("security-context", security_context(&apps)),
+        ("ignored-scopes", ignored_scopes(&setup.subscriptions)),
         ("namespace-defaults", namespace_defaults(&setup.namespaces)),
         ("token-validators", token_validators(&setup.system)),
+        ("name-constraints", name_constraints(facts)),
         ("lifetimes", lifetimes(&setup.system)),
         ("proxy", proxy(&services)),
         ("mirror", mirror(&services)),
@@ -133,6 +139,49 @@ fn untagged_sidecars(apps: &[&Value], policies: &[Value]) -> Option<Verdict> {
     Some(Verdict::warning(message, "give the image its version as tag", "docs/operator.md#workflow-access-policies"))
 }
 
+fn sidecar(pod: &Value) -> &Value {
+    let mut all = ["containers", "initContainers"].into_iter().flat_map(|list| items(&pod["spec"][list]));
+    all.find(|container| container["name"] == SIDECAR_NAME).unwrap_or(&Value::Null)
+}
+
+/// Upstream's injector gives this user to a sidecar with `SSL_CERT_DIR`.
+fn brings_certificates(pod: &Value) -> bool {
+    sidecar(pod)["securityContext"]["windowsOptions"]["runAsUserName"] == "ContainerAdministrator"
+}
+
+fn is_for_linux(pod: &Value) -> bool {
+    pod["spec"]["nodeSelector"]["kubernetes.io/os"] == "linux"
+}
+
+/// Of upstream's images only that for Windows has an entry point, which installs certificates.
+fn entry_point(apps: &[&Value]) -> Option<Verdict> {
+    let pods = named(apps.iter().copied(), |pod| {
+        let tolerates_all =
+            |it: &Value| text(&it["key"]).is_empty() && matches!(text(&it["effect"]), "" | "NoSchedule");
+        brings_certificates(pod) && !is_for_linux(pod) && items(&pod["spec"]["tolerations"]).iter().any(tolerates_all)
+    })?;
+    let message = format!("the sidecars of {pods} will skip the entry point that installs certificates on Windows");
+    Some(Verdict::warning(message, "give each toleration of these pods a key", DIFFERENCES))
+}
+
+fn security_context(apps: &[&Value]) -> Option<Verdict> {
+    let pods = named(apps.iter().copied(), |pod| brings_certificates(pod) && is_for_linux(pod))?;
+    let message = format!("SSL_CERT_DIR will no longer let the sidecars of {pods} run as root or write to their image");
+    Some(Verdict::warning(message, "mount a volume where they write, and use an image without root", DIFFERENCES))
+}
+
+/// Upstream's CRD drops the field, so only the copy that kubectl keeps of the manifest has it.
+fn ignored_scopes(subscriptions: &[Value]) -> Option<Verdict> {
+    let names = named(subscriptions, |subscription| {
+        let applied = annotation(subscription, "kubectl.kubernetes.io/last-applied-configuration");
+        let applied: Value = serde_json::from_str(applied).unwrap_or_default();
+        subscription["scopes"].is_null() && !items(&applied["spec"]["scopes"]).is_empty()
+    })?;
+    let message =
+        format!("upstream ignores spec.scopes of the Subscriptions {names}, but it will count at the next apply");
+    Some(Verdict::warning(message, "remove it if other apps need the messages", "docs/operator.md#subscriptions"))
+}
+
 fn namespace_defaults(namespaces: &[Value]) -> Option<Verdict> {
     let names = named(namespaces, |namespace| {
         let mut annotations = namespace["metadata"]["annotations"].as_object().into_iter().flatten();
@@ -152,6 +201,13 @@ fn token_validators(system: &Value) -> Option<Verdict> {
         "check the tokens, and give sidecars outside of the cluster their Configuration as a file",
         "docs/sentry.md#token-validators",
     ))
+}
+
+fn name_constraints(facts: &Facts) -> Option<Verdict> {
+    let found = facts.issuer_chain.iter().chain(&facts.anchors).flatten().find(|it| it.constrains_uris)?;
+    let message =
+        format!("{} has name constraints for URIs; sentry will not start if they apply to its CA", found.name);
+    Some(Verdict::warning(message, "use a root and an issuer without them", DIFFERENCES))
 }
 
 fn lifetimes(system: &Value) -> Option<Verdict> {

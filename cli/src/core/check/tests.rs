@@ -334,8 +334,17 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
         "metadata": {"namespace": "dapr-system", "annotations": {"dapr.io/control-plane": "scheduler"}},
         "spec": {"containers": [{"name": "dapr-s", "image": "ghcr.io/s", "env": []}], "volumes": [{"persistentVolumeClaim": {}}]},
     });
+    let with_certificates = |os: &str, toleration: Value| {
+        let context = json!({"windowsOptions": {"runAsUserName": "ContainerAdministrator"}});
+        json!({"spec": {
+            "containers": [{"name": "daprd", "securityContext": context}],
+            "nodeSelector": {"kubernetes.io/os": os}, "tolerations": [toleration],
+        }})
+    };
+    let applied = json!({"kubectl.kubernetes.io/last-applied-configuration": r#"{"spec": {"scopes": ["cart"]}}"#});
     let harmless = json!({
-        "pods": [app("blue-1"), app("blue-2"), scheduler],
+        "subscriptions": [{"metadata": {"annotations": applied}, "scopes": ["cart"]}, {}],
+        "pods": [app("blue-1"), app("blue-2"), scheduler, with_certificates("windows", json!({"key": "gpu"}))],
         "namespaces": [{"metadata": {"annotations": {"dapr.io/enabled": "true"}}}],
         "policies": [{"metadata": {"namespace": "shop"}, "spec": {"requires": []}}],
         "system": {"spec": {"mtls": {"allowedClockSkew": "15m", "tokenValidators": []}}},
@@ -350,6 +359,9 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
         ("native-sidecars", "/pods/0/spec/containers", json!([{}, {}])),
         ("shared-app-ids", "/pods/1", app("green-1")),
         ("untagged-sidecars", "/pods/0/spec/initContainers/0/image", json!("daprd@sha256:00")),
+        ("entry-point", "/pods/3/spec/tolerations/0", json!({"operator": "Exists"})),
+        ("security-context", "/pods/3", with_certificates("linux", json!({"operator": "Exists"}))),
+        ("ignored-scopes", "/subscriptions/0/scopes", Value::Null),
         ("namespace-defaults", "/namespaces/0/metadata/annotations", json!({"dapr.io/log-level": "debug"})),
         ("token-validators", "/system/spec/mtls/tokenValidators", json!([{"name": "jwks"}])),
         ("lifetimes", "/system/spec/mtls/allowedClockSkew", json!("0s")),
@@ -361,9 +373,23 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
     ] {
         let mut all = harmless.clone();
         *all.pointer_mut(pointer).unwrap() = value;
-        let lists = ["pods", "namespaces", "policies", "quotas", "claims"];
-        let [pods, namespaces, policies, quotas, claims] = lists.map(|name| all[name].as_array().unwrap().clone());
-        let setup = Setup { pods, namespaces, policies, system: all["system"].take(), quotas, claims };
+        let lists = ["pods", "namespaces", "policies", "subscriptions", "quotas", "claims"];
+        let [pods, namespaces, policies, subscriptions, quotas, claims] =
+            lists.map(|name| all[name].as_array().unwrap().clone());
+        let setup = Setup { pods, namespaces, policies, subscriptions, system: all["system"].take(), quotas, claims };
         assert_eq!(differences::find(&setup, &facts).into_iter().map(|(id, _)| id).collect::<Vec<_>>(), [id]);
+    }
+}
+
+#[test]
+fn name_constraints_are_named_only_if_they_are_for_uris() {
+    for (tag, id) in [(0x86, "name-constraints"), (0x82, "differences")] {
+        // One permitted subtree "a": a URI, or a DNS name.
+        let constraints = vec![0x30, 7, 0xa0, 5, 0x30, 3, tag, 1, b'a'];
+        let mut parameters = rcgen::CertificateParams::default();
+        parameters.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], constraints));
+        let issuer = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        let facts = Facts { issuer_chain: Ok(vec![Certificate::from_der(issuer.der()).unwrap()]), ..healthy() };
+        assert_eq!(differences::find(&Setup::default(), &facts)[0].0, id);
     }
 }
