@@ -85,11 +85,12 @@ impl Set {
 
     pub async fn delete(&self) -> Result<()> {
         println!("deleting {}", self.name);
-        let answer = self.sets.delete(self.name, &DeleteParams::background()).await;
-        deleted(answer).with_context(|| format!("delete StatefulSet {}", self.name))?;
+        // The garbage collector would give them their whole grace period, which the kubelet does not shorten later.
         for pod in self.list_pods().await? {
             self.delete_pod(&pod.name_any(), &together()).await?;
         }
+        let answer = self.sets.delete(self.name, &DeleteParams::background()).await;
+        deleted(answer).with_context(|| format!("delete StatefulSet {}", self.name))?;
         wait_until("its pods have ended", async || Ok(self.list_pods().await?.is_empty())).await
     }
 
