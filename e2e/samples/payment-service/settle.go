@@ -37,7 +37,8 @@ type settled struct {
 func startSettling(ctx context.Context, seen *arrivals.Log) (*settling, error) {
 	conn, err := grpc.NewClient(sidecar.GRPCAddress(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(delayResults),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(largestMessage)))
+		// The pod can be ready while gRPC still pauses after an attempt that came before the sidecar listened.
+		grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(largestMessage)))
 	if err != nil {
 		return nil, err
 	}
