@@ -12,6 +12,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::api_kind::ApiKind;
 use super::condition::{Digest, StoredStatus};
+use super::object_problem::ObjectProblem;
 use super::raw_json::{RawMap, raw_map, raw_text};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,8 +54,12 @@ impl Manifest {
         self.status.as_ref().map(|status| status.digest).unwrap_or_default()
     }
 
+    pub fn suppresses(&self, problem: &ObjectProblem) -> bool {
+        self.suppressed().is_some_and(|words| problem.is_suppressed_by(&words))
+    }
+
     /// The value of [`SUPPRESS_ANNOTATION`].
-    pub fn suppressed(&self) -> Option<String> {
+    fn suppressed(&self) -> Option<String> {
         let members: RawMap<'_> = serde_json::from_str(&self.json).ok()?;
         let metadata: Metadata<'_> = serde_json::from_str(members.get("metadata")?.get()).ok()?;
         serde_json::from_str(metadata.annotations.get(SUPPRESS_ANNOTATION)?.get()).ok()

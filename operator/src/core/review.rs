@@ -78,9 +78,8 @@ pub fn review(snapshot: Snapshot, mode: StatusMode) -> Vec<Verdict> {
             None if !is_small(&resource) => (Vec::new(), Checked::Not),
             None => (problems(&parse(&resource).as_ref().map(rules::check).unwrap_or_default()), Checked::Alone),
         };
-        let is_wanted =
-            |own: &&ObjectProblem| !resource.manifest.suppressed().is_some_and(|words| own.is_suppressed_by(&words));
-        let own = resource.problem.as_ref().filter(is_wanted).map(ObjectProblem::to_problem);
+        let own = resource.problem.as_ref().filter(|own| !resource.manifest.suppresses(own));
+        let own = own.map(ObjectProblem::to_problem);
         let problems: Vec<Problem> = own.into_iter().chain(found).collect();
         let count = resource.object.as_ref().map_or(0, |object| sidecars.in_scope(*kind, object));
         let status = Status::new(mode, &problems, checked, resource.manifest.generation, count);

@@ -74,7 +74,7 @@ impl Policies {
         Ok(())
     }
 
-    /// Reports a grant that the sidecar does not get.
+    /// Reports a grant that the sidecar does not get, unless the policy suppresses that.
     fn form_of(&self, policy: &ObjectVersion) -> Bytes {
         let mut state = self.state.lock();
         let (version, object) = (state.version, &policy.object);
@@ -82,14 +82,13 @@ impl Policies {
             None => drop(state.reported.remove(policy.name())),
             Some(reason) if state.reported.get(policy.name()) == Some(reason) => {}
             Some(reason) => {
-                state.reported.insert(policy.name().to_owned(), Arc::clone(reason));
-                let (app_id, reason) = (self.caller.sidecar.app_id.clone(), Arc::clone(reason));
-                self.store.report(ProblemReport {
-                    kind: ApiKind::WorkflowAccessPolicy,
-                    key: object.key.clone(),
-                    uid: object.uid.clone(),
-                    problem: Some(ObjectProblem::Withheld { app_id, version, reason }),
-                });
+                let (kind, app_id) = (ApiKind::WorkflowAccessPolicy, self.caller.sidecar.app_id.clone());
+                let problem = ObjectProblem::Withheld { app_id, version, reason: Arc::clone(reason) };
+                if !self.store.manifests.get(kind, &object.key).is_some_and(|manifest| manifest.suppresses(&problem)) {
+                    state.reported.insert(policy.name().to_owned(), Arc::clone(reason));
+                    let (key, uid) = (object.key.clone(), object.uid.clone());
+                    self.store.report(ProblemReport { kind, key, uid, problem: Some(problem) });
+                }
             }
         }
         policy.json_for(version)

@@ -80,6 +80,10 @@ impl Manifests {
         self.0.lock().namespaces.entry(key.namespace).or_default().apply((kind, key.name.into()), manifest);
     }
 
+    pub fn get(&self, kind: ApiKind, key: &ObjectKey) -> Option<Arc<Manifest>> {
+        self.0.lock().namespaces.get(&key.namespace)?.manifests.get(&(kind, key.name.as_str().into())).cloned()
+    }
+
     pub fn delete(&self, kind: ApiKind, key: &ObjectKey) {
         if let Some(contents) = self.0.lock().namespaces.get_mut(&key.namespace) {
             contents.manifests.remove(&(kind, key.name.as_str().into()));

@@ -1,6 +1,7 @@
 //! Which grants of a WorkflowAccessPolicy a sidecar receives.
 
 use operator::core::api_kind::ApiKind;
+use operator::core::manifest::Manifest;
 use operator::core::object_problem::ObjectProblem;
 use operator::core::sidecar_version::SidecarVersion;
 use proto::operator::v1 as pb;
@@ -71,6 +72,20 @@ async fn a_grant_with_requires_reaches_only_sidecars_that_are_known_to_check_it(
         assert_eq!(reported.collect::<Vec<_>>(), Vec::from_iter(withheld_from), "{tag}");
         rig.store.delete(KIND, &key("pay"));
         assert_eq!(next().await, denies);
+    }
+}
+
+#[tokio::test]
+async fn a_policy_can_suppress_the_report_of_a_withheld_grant_but_not_the_withholding() {
+    let mut rig = Rig::synced().await;
+    rig.unwatched_pod("caller", "1.18.9", HERE);
+    apply(&rig, 1, &gated());
+    let mut sidecar = rig.sidecar("app");
+    for (words, is_reported) in [("DAPR1008, GrantWithheld", false), ("DAPR1008", true)] {
+        let manifest = json!({ "metadata": { "annotations": { rules::SUPPRESS_ANNOTATION: words } } });
+        rig.store.manifests.apply(KIND, key("pay"), Manifest::read(KIND, &manifest.to_string()));
+        assert_eq!(listed(&mut sidecar, request()).await["spec"], json!({}));
+        assert_eq!(rig.reports.try_recv().is_ok(), is_reported, "{words}");
     }
 }
 
