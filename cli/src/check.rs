@@ -149,7 +149,7 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
     let of_dapr = |pod: Value| {
         pod["metadata"]["annotations"].as_object()?.keys().any(|key| key.starts_with("dapr.io/")).then_some(pod)
     };
-    let (pods, namespaces, policies, subscriptions, system, quotas, ranges, claims) = tokio::join!(
+    let (pods, namespaces, policies, subscriptions, system, quotas, ranges, claims, trust_bundle) = tokio::join!(
         cluster.list("/api/v1/pods", of_dapr),
         cluster.list("/api/v1/namespaces", Some),
         cluster.list("/apis/dapr.io/v1alpha1/workflowaccesspolicies", Some),
@@ -158,6 +158,7 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
         own("resourcequotas"),
         own("limitranges"),
         own("persistentvolumeclaims?labelSelector=app%3Ddapr-scheduler-server"),
+        control_plane::published(cluster),
     );
     let (policies, system) = (optional(policies)?.unwrap_or_default(), optional(system)?.unwrap_or_default());
     Ok(Setup {
@@ -168,5 +169,6 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
         system,
         quotas: [quotas?, ranges?].concat(),
         claims: claims?,
+        trust_bundle: optional(trust_bundle)?.unwrap_or_default(),
     })
 }

@@ -1,6 +1,7 @@
 //! Reads the state of the control plane.
 
 use futures::future::{join_all, try_join_all};
+use serde_json::Value;
 
 use crate::cluster::{Cluster, collection};
 use crate::core::backup::{LAST_BACKUP, SECRET};
@@ -53,7 +54,12 @@ pub async fn services(cluster: &Cluster) -> Seen<Vec<Service>> {
 
 /// The trust anchors that sentry publishes.
 pub async fn anchors(cluster: &Cluster) -> Seen<Vec<Certificate>> {
-    cluster.own_object("v1", "configmaps", SECRET).await.map(|config_map| certificate::published(&config_map))
+    published(cluster).await.map(|config_map| certificate::published(&config_map))
+}
+
+/// The ConfigMap with the public part of the trust bundle.
+pub async fn published(cluster: &Cluster) -> Seen<Value> {
+    cluster.own_object("v1", "configmaps", SECRET).await
 }
 
 /// Only the certificates are kept of the Secret.

@@ -1,16 +1,21 @@
 //! The certificate authority.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
 
 use super::{Facts, Verdict};
 use crate::core::certificate::{RENEWAL_TIME, chain_end};
 use crate::core::seen::Unseen;
 use crate::core::service::{Role, Service};
-use crate::core::words::when;
+use crate::core::words::{items, text, when};
 
 const OWN_CA: &str = "docs/sentry.md#bring-your-own-ca";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
 const STORE_VALID: &str = "store a valid CA in the Secret dapr-trust-bundle, for example with `kubectl dapr restore`";
+/// The largest RSA key in a key set that daprd 1.19.1 and later accept.
+const JWT_KEY_BITS: usize = 4096;
 
 fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
     let time = format!("{}, on {}", when(end, facts.now), end.strftime("%Y-%m-%d"));
@@ -69,4 +74,16 @@ pub fn issuer(facts: &Facts) -> Verdict {
             None => Verdict::of(&facts.issuer_chain, |_| Verdict::unknown(&"sentry does not report it")),
         },
     }
+}
+
+/// `None` if this release's default sidecar accepts the keys of tokens in the ConfigMap, whose items can be renamed.
+pub fn jwt_key(config_map: &Value) -> Option<Verdict> {
+    let values = config_map["data"].as_object()?.values();
+    let sets: Vec<Value> = values.filter_map(|value| serde_json::from_str(text(value)).ok()).collect();
+    let keys = sets.iter().flat_map(|set| items(&set["keys"]));
+    let moduli = keys.filter_map(|key| BASE64_URL_SAFE_NO_PAD.decode(text(&key["n"]).trim_end_matches('=')).ok());
+    let bits = moduli.map(|modulus| 8 * modulus.iter().skip_while(|byte| **byte == 0).count()).max()?;
+    let message = format!("sentry publishes a JWT key of {bits} bits, which daprd 1.19.1 and later refuse");
+    let fix = format!("change to a key of at most {JWT_KEY_BITS} bits, before applications get the new sidecar");
+    (bits > JWT_KEY_BITS).then(|| Verdict::warning(message, fix, "docs/sentry.md#change-the-jwt-signing-key"))
 }

@@ -34,6 +34,8 @@ pub struct Setup {
     pub quotas: Vec<Value>,
     /// The scheduler's PersistentVolumeClaims.
     pub claims: Vec<Value>,
+    /// The ConfigMap `dapr-trust-bundle`.
+    pub trust_bundle: Value,
 }
 
 /// A row for each difference that matters here, by its id.
@@ -71,6 +73,10 @@ fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
     text(&object["metadata"]["annotations"][key])
 }
 
+fn is_enabled(pod: &Value) -> bool {
+    annotation(pod, key::ENABLED.key).eq_ignore_ascii_case("true")
+}
+
 fn service_of(pod: &Value) -> &str {
     annotation(pod, "dapr.io/control-plane")
 }
@@ -91,7 +97,7 @@ fn late_annotation(apps: &[&Value]) -> Option<Verdict> {
         let managers = items(&pod["metadata"]["managedFields"]);
         let lacks_it =
             |manager: &Value| manager["fieldsV1"]["f:metadata"]["f:annotations"]["f:dapr.io/enabled"].is_null();
-        annotation(pod, key::ENABLED.key) == "true" && !managers.is_empty() && managers.iter().all(lacks_it)
+        is_enabled(pod) && !managers.is_empty() && managers.iter().all(lacks_it)
     })?;
     let message = format!("a webhook has added dapr.io/enabled to {pods}, so such pods may get no sidecar");
     Some(Verdict::warning(message, "set dapr_sidecar_injector.webhookOnlyAnnotatedPods=false", DIFFERENCES))
@@ -112,7 +118,7 @@ fn native_sidecars(apps: &[&Value]) -> Option<Verdict> {
 
 fn shared_app_ids(apps: &[&Value]) -> Option<Verdict> {
     let mut workloads = BTreeMap::<_, BTreeSet<&str>>::new();
-    for pod in apps.iter().filter(|pod| annotation(pod, key::ENABLED.key) == "true") {
+    for pod in apps.iter().filter(|pod| is_enabled(pod)) {
         let (metadata, owner) = (&pod["metadata"], &pod["metadata"]["ownerReferences"][0]);
         let workload = match text(&owner["kind"]) {
             "ReplicaSet" => text(&owner["name"]).rsplit_once('-').unwrap_or_default().0,

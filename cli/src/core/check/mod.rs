@@ -168,6 +168,8 @@ impl Report {
         } else {
             report.add("upgrade", services::upgrade(facts));
             report.add_differences(facts, &prerequisites.setup);
+            let setup = prerequisites.setup.as_ref().ok();
+            report.add("jwt-key", setup.and_then(|setup| certificates::jwt_key(&setup.trust_bundle)));
             report.add_installation(facts);
         }
         report

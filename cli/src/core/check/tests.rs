@@ -303,6 +303,21 @@ fn before_an_install_rights_nodes_and_storage_count_and_before_an_upgrade_the_ve
 }
 
 #[test]
+fn a_jwt_key_that_the_new_sidecar_refuses_is_named_before_an_upgrade() {
+    for (bytes, expected) in [(512, &[][..]), (1024, &["jwt-key: Warning: 8192 bits"])] {
+        let modulus = base64::prelude::BASE64_URL_SAFE_NO_PAD.encode([vec![0], vec![0xff; bytes]].concat());
+        let keys = json!({"keys": [{"kty": "EC"}, {"kty": "RSA", "n": modulus}]});
+        let trust_bundle = json!({"data": {"ca.crt": root(300), "jwks.json": keys.to_string()}});
+        let setup = Ok(Setup { trust_bundle, ..Setup::default() });
+        let [nodes, storage_classes] = [(); 2].map(|()| Ok(Vec::new()));
+        let mut report =
+            Report::readiness(&healthy(), &Prerequisites { denied: Ok(Vec::new()), nodes, storage_classes, setup });
+        report.checks.retain(|row| row.id != "nodes");
+        assert_rows(&report, expected);
+    }
+}
+
+#[test]
 fn a_vulnerable_patch_and_a_downgrade_are_notes() {
     for (version, is_vulnerable, is_newer) in
         [("1.19.1", true, false), ("1.19.2", false, false), ("1.19.99", false, true)]
@@ -323,7 +338,7 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
     let app = |owner: &str| {
         json!({
             "metadata": {
-                "name": owner, "namespace": "shop", "annotations": {"dapr.io/enabled": "true", "dapr.io/app-id": "cart"},
+                "name": owner, "namespace": "shop", "annotations": {"dapr.io/enabled": "True", "dapr.io/app-id": "cart"},
                 "ownerReferences": [{"kind": "ReplicaSet", "name": owner}],
                 "managedFields": [{"fieldsV1": {"f:metadata": {"f:annotations": {"f:dapr.io/enabled": {}}}}}],
             },
@@ -376,7 +391,8 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
         let lists = ["pods", "namespaces", "policies", "subscriptions", "quotas", "claims"];
         let [pods, namespaces, policies, subscriptions, quotas, claims] =
             lists.map(|name| all[name].as_array().unwrap().clone());
-        let setup = Setup { pods, namespaces, policies, subscriptions, system: all["system"].take(), quotas, claims };
+        let system = all["system"].take();
+        let setup = Setup { pods, namespaces, policies, subscriptions, system, quotas, claims, ..Setup::default() };
         assert_eq!(differences::find(&setup, &facts).into_iter().map(|(id, _)| id).collect::<Vec<_>>(), [id]);
     }
 }
