@@ -1,6 +1,8 @@
 //! Several writers change the objects of the chart: a GitOps controller, which applies the rendered chart repeatedly,
 //! Helm 4, which uses server-side apply, and the services.
 
+use std::path::Path;
+
 use anyhow::{Result, ensure};
 use cluster::Cluster;
 use cluster::helm::{self, NAMESPACE, RELEASE, WAIT, acceptance_values};
@@ -51,6 +53,23 @@ fn take_over_crds(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// As docs/install.md says, Helm 4 needs a flag to replace the CRDs that upstream's chart has left.
+fn helm_4_installs_over_left_crds(cluster: &Cluster, program: &Path) -> Result<()> {
+    output(cluster.helm().args(["uninstall", RELEASE, "--namespace", NAMESPACE]))?;
+    cluster.kubectl(&["apply", "--filename", &programs::upstream::V1_19.crds()?.to_string_lossy()])?;
+    let install = |flags: &[&str]| {
+        let mut install = helm::command(program, cluster.kubeconfig());
+        output(install.args(["install", RELEASE]).arg(chart_folder()).args(["--namespace", NAMESPACE]).args(flags))
+    };
+    let refusal = install(&[]).err().map(|error| format!("{error:#}")).unwrap_or_default();
+    ensure!(refusal.contains("conflict"), "the manual names a flag that is not needed: {refusal}");
+    install(&["--force-conflicts"])?;
+    let columns = "--output=jsonpath={.spec.versions[*].additionalPrinterColumns[*].name}";
+    let columns = cluster.kubectl(&["get", "crd", "components.dapr.io", columns])?;
+    ensure!(columns.contains("Valid"), "the CRD is still upstream's, with the columns {columns:?}");
+    Ok(())
+}
+
 /// One test, because Helm 4 must find what Helm 3 installed.
 fn the_chart_and_its_crds_are_applied_by_anybody_without_harm() -> Result<()> {
     let cluster = Cluster::current()?;
@@ -76,5 +95,5 @@ fn the_chart_and_its_crds_are_applied_by_anybody_without_harm() -> Result<()> {
             cluster.kubectl(&["get", object, "--namespace", NAMESPACE, "--show-managed-fields", "-o", managers])?;
         ensure!(found.split(' ').any(|name| name == manager), "{object} is written by {found}, not by {manager}");
     }
-    Ok(())
+    helm_4_installs_over_left_crds(&cluster, &program)
 }
