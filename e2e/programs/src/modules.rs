@@ -1,5 +1,6 @@
 //! Go modules in `e2e/modules`, which pin the dependencies of programs that nobody ships prebuilt.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -45,9 +46,17 @@ pub fn kube_router(cache: &Cache) -> Result<PathBuf> {
     tool(cache, "kube-router", "2.1.0", "github.com/cloudnativelabs/kube-router/v2/cmd/kube-router")
 }
 
+/// The same for a program that prints how kstatus judges each item of a list.
+pub fn kstatus(cache: &Cache) -> Result<PathBuf> {
+    tool(cache, "kstatus", "1.2.3", ".")
+}
+
 fn tool(cache: &Cache, name: &str, version: &str, package: &str) -> Result<PathBuf> {
     let module = e2e_folder().join("modules").join(name);
-    let recipe = std::fs::read(module.join("go.sum")).with_context(|| format!("read the pinned version of {name}"))?;
+    let mut recipe = fs::read(module.join("go.sum")).with_context(|| format!("read the pinned version of {name}"))?;
+    if package == "." {
+        recipe.extend(fs::read(module.join("main.go")).with_context(|| format!("read the source of {name}"))?);
+    }
     let folder = cache.get(&Entry { name, version, recipe: &recipe }, |to, log| {
         command::logged(go_build("-s -w", &to.join(name)).arg(package).current_dir(&module), log)
     })?;

@@ -37,6 +37,8 @@ pub enum Program {
     /// Delays the calls of fsync in another program.
     SlowSync,
     Helm4,
+    /// The library by which Flux decides whether a resource is ready.
+    Kstatus,
     Crane,
     Cosign,
     ExternalEtcd,
@@ -74,6 +76,7 @@ impl Program {
             Self::PolicyController => modules::kube_router(cache).map(drop),
             Self::SlowSync => bench::go_programs::build("slow-sync").map(drop),
             Self::Helm4 => HELM_4.install(cache).map(drop),
+            Self::Kstatus => modules::kstatus(cache).map(drop),
             Self::Crane => CRANE.install(cache).map(drop),
             Self::Cosign => COSIGN.install(cache).map(drop),
             Self::ExternalEtcd => ETCD.install(cache).map(drop),
