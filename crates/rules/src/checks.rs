@@ -7,13 +7,18 @@ pub mod reload;
 pub mod resiliency;
 pub mod secrets;
 pub mod subscription;
+pub mod values;
 mod workload;
 
+use literals::names::is_subdomain;
+
+use crate::finding::Severity;
 use crate::index::{Index, Namespace};
 use crate::json::text;
 use crate::kind::Kind;
+use crate::placeholder::is_placeholder;
 use crate::report::Report;
-use crate::rule::{DEFINED_TWICE, ENDPOINT_HIDES_APP, NO_APPS, UNKNOWN_SCOPE};
+use crate::rule::{BAD_NAME, DEFINED_TWICE, ENDPOINT_HIDES_APP, NO_APPS, REFUSED_UNLESS_SELF_HOSTED, UNKNOWN_SCOPE};
 use crate::sidecar::finding::quoted;
 
 pub fn alone(report: &mut Report<'_>) {
@@ -67,6 +72,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &
         _ => workload::together(report, namespace),
     }
     if object.kind().is_dapr() {
+        name(report, namespace);
         secrets::together(report, namespace);
         reload::together(report, namespace);
     }
@@ -74,13 +80,36 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &
 
 fn defined_twice(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     let object = report.object;
-    let earlier = namespace.contents.entry(object.kind(), object.name()).and_then(|entry| entry.replaced.as_ref());
+    let earlier = namespace.contents.entry(object.kind(), object.name()).and_then(|entry| entry.earlier.last());
     let different = earlier.filter(|earlier| object.kind().is_dapr() && earlier.json() != object.json());
     if let Some(origin) = different.and_then(|earlier| earlier.origin()) {
         let problem =
             format!("another {} is defined in {}, line {}", object.title(), origin.file, origin.positions.line);
-        report.add(DEFINED_TWICE.at(&object.json()["metadata"]["name"], problem));
+        let draft = DEFINED_TWICE.at(&object.json()["metadata"]["name"], problem);
+        let is_beside = earlier.is_some_and(|earlier| earlier.folder() == object.folder());
+        let are_both_applied = object.origin().is_some_and(|own| own.file == origin.file)
+            || is_beside && namespace.is_listed(object.kind());
+        report.add(if are_both_applied {
+            draft
+        } else {
+            draft.severity(Severity::Info).effect("only the last one counts, if both files are applied")
+        });
     }
+}
+
+/// `dapr run` takes any name, so it is an error only in a file that is surely meant for a cluster.
+fn name(report: &mut Report<'_>, namespace: &Namespace<'_>) {
+    let (object, name) = (report.object, report.object.name());
+    let Some(folder) = object.folder().filter(|_| !name.is_empty() && !is_subdomain(name) && !is_placeholder(name))
+    else {
+        return;
+    };
+    let meant = name.to_ascii_lowercase().replace(['_', ' '], "-");
+    let draft = BAD_NAME.at(&object.json()["metadata"]["name"], format!("{} is not a valid name", quoted(name)));
+    let draft = draft.nearest(Some(meant.as_str()).filter(|meant| is_subdomain(meant)));
+    let is_for_cluster =
+        namespace.app_folders.contains(folder) || namespace.inventory.control_plane_namespace().is_some();
+    report.add(if is_for_cluster { draft } else { draft.severity(Severity::Info).effect(REFUSED_UNLESS_SELF_HOSTED) });
 }
 
 fn scopes(report: &mut Report<'_>, namespace: &Namespace<'_>) {

@@ -2,6 +2,7 @@
 //! number of others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use serde_json::Value;
 
@@ -15,7 +16,7 @@ use crate::json::{items, scalar, text};
 use crate::kind::Kind;
 use crate::nearest::neighbours;
 use crate::object::Object;
-use crate::report::Absent;
+use crate::report::{APP, Absent};
 use crate::sidecar::annotations::{APP_ID, APP_PORT, Annotation, COMPONENTS, CONFIG, ENABLED};
 use crate::sidecar::pod::SIDECAR_NAME;
 use crate::sidecar::workload::Workload;
@@ -33,6 +34,8 @@ pub struct Namespace<'a> {
     /// Those of the cluster come first, so that a conflict is reported on the object of a file.
     pub objects: Vec<&'a Object>,
     pub apps: BTreeMap<&'a str, App<'a>>,
+    /// Folders with the manifest of an app.
+    pub app_folders: BTreeSet<&'a Path>,
     /// Pods of all apps that have a port.
     pub listening_pods: u64,
     pub has_pluggable_components: bool,
@@ -108,13 +111,14 @@ impl<'a> Index<'a> {
 impl<'a> Namespace<'a> {
     fn new(name: &'a str, contents: &'a Contents, inventory: &'a Inventory) -> Self {
         let mut objects: Vec<&Object> = contents.objects().collect();
-        objects.sort_by_key(|object| object.origin().is_some());
+        objects.sort_by_key(|object| (object.origin().is_some(), inventory.is_aside(object)));
         let mut namespace = Self {
             name,
             inventory,
             contents,
             objects: Vec::new(),
             apps: BTreeMap::new(),
+            app_folders: BTreeSet::new(),
             listening_pods: 0,
             has_pluggable_components: false,
             users: BTreeMap::new(),
@@ -140,6 +144,7 @@ impl<'a> Namespace<'a> {
 
     fn add_member(&mut self, member: Member<'a>) {
         let id = member.id();
+        self.app_folders.extend(member.object.folder());
         self.users.entry(text(member.annotation(&CONFIG))).or_default().insert(id);
         self.has_pluggable_components |= !member.annotation(&COMPONENTS).is_null();
         if id.is_empty() {
@@ -184,11 +189,11 @@ impl<'a> Namespace<'a> {
                     fixed_consumer: ["consumerGroup", "consumerID"].into_iter().find(is_fixed),
                 };
                 self.components.insert(object.name(), component);
-                if is_actor_store(object) {
+                if is_actor_store(object) && !self.inventory.is_aside(object) {
                     self.actor_stores.add(object);
                 }
             }
-            Kind::Subscription => {
+            Kind::Subscription if !self.inventory.is_aside(object) => {
                 self.topics.entry((text(&spec["pubsubname"]), text(&spec["topic"]))).or_default().add(object);
             }
             Kind::Resiliency => self.policies.add(object),
@@ -215,19 +220,21 @@ impl<'a> Namespace<'a> {
 
     /// Describes an object that [`Self::get`] did not find.
     pub fn absent<'n>(&'n self, kind: Kind, name: &'n str) -> Absent<'n> {
+        let is_possible = self.contents.is_possible(kind, name);
+        let known = self.contents.objects.get(&kind).filter(|_| !is_possible);
         Absent {
             noun: kind.name(),
             name,
             namespace: self.name,
-            is_certain: self.is_listed(kind) || self.contents.is_marked_absent(kind, name),
-            known: Box::new(self.contents.objects.get(&kind).into_iter().flat_map(|known| neighbours(name, known))),
+            is_certain: !is_possible && (self.is_listed(kind) || self.contents.is_marked_absent(kind, name)),
+            known: Box::new(known.into_iter().flat_map(|known| neighbours(name, known))),
         }
     }
 
     /// `None` if the app exists.
     pub fn absent_app<'n>(&'n self, name: &'n str) -> Option<Absent<'n>> {
         (!self.apps.contains_key(name)).then(|| Absent {
-            noun: "app",
+            noun: APP,
             name,
             namespace: self.name,
             is_certain: self.knows_all_apps(),

@@ -1,6 +1,7 @@
 //! The objects that are known, and what is known to be absent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use literals::names::is_subdomain;
@@ -19,6 +20,8 @@ pub struct Inventory {
     listed: BTreeSet<Kind>,
     control_plane_namespace: Option<String>,
     pub(crate) always_checks_scopes: bool,
+    /// The folder whose objects are applied together. Those of other folders may be alternatives to them.
+    focus: Option<PathBuf>,
 }
 
 /// What is known about one namespace.
@@ -28,6 +31,7 @@ pub(crate) struct Contents {
     pub objects: BTreeMap<Kind, BTreeMap<String, Entry>>,
     listed: BTreeSet<Kind>,
     absent: BTreeMap<Kind, BTreeSet<String>>,
+    possible: BTreeMap<Kind, BTreeSet<String>>,
     /// By app ID.
     pub actor_types: BTreeMap<String, Vec<String>>,
 }
@@ -35,13 +39,22 @@ pub(crate) struct Contents {
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub object: Arc<Object>,
-    /// The object with the same name in an earlier file, or else in the cluster.
-    pub replaced: Option<Arc<Object>>,
+    /// The objects with the same name in earlier files.
+    pub earlier: Vec<Arc<Object>>,
+    /// The cluster's, if `object` is of a file.
+    pub stored: Option<Arc<Object>>,
+}
+
+impl Entry {
+    /// In the order in which they were added.
+    pub fn copies(&self) -> impl Iterator<Item = &Arc<Object>> {
+        self.earlier.iter().chain([&self.object])
+    }
 }
 
 impl Inventory {
-    /// Adds an object. It replaces one with the same name, but an object of a file is never replaced by one of the
-    /// cluster.
+    /// Adds an object. An object of a file hides the cluster's with the same name; those of earlier files are still
+    /// checked.
     pub fn add(&mut self, object: impl Into<Arc<Object>>) {
         let object = object.into();
         let of_kind = self.contents(object.namespace()).objects.entry(object.kind()).or_default();
@@ -51,11 +64,16 @@ impl Inventory {
             (name, _) => name.to_owned(),
         };
         match of_kind.get_mut(&key) {
-            None => drop(of_kind.insert(key, Entry { object, replaced: None })),
+            None => drop(of_kind.insert(key, Entry { object, earlier: Vec::new(), stored: None })),
             Some(entry) if object.origin().is_some() => {
-                entry.replaced = Some(std::mem::replace(&mut entry.object, object));
+                let hidden = std::mem::replace(&mut entry.object, object);
+                if hidden.origin().is_some() {
+                    entry.earlier.push(hidden);
+                } else {
+                    entry.stored = Some(hidden);
+                }
             }
-            Some(entry) if entry.object.origin().is_some() => drop(entry.replaced.get_or_insert(object)),
+            Some(entry) if entry.object.origin().is_some() => entry.stored = Some(object),
             Some(entry) => entry.object = object,
         }
     }
@@ -71,6 +89,11 @@ impl Inventory {
     /// Declares that the cluster has no such object.
     pub fn mark_absent(&mut self, kind: Kind, namespace: &str, name: &str) {
         self.contents(namespace).absent.entry(kind).or_default().insert(name.to_owned());
+    }
+
+    /// Declares that an object which was not added may exist, even if its kind is listed.
+    pub fn mark_possible(&mut self, object: &Object) {
+        self.contents(object.namespace()).possible.entry(object.kind()).or_default().insert(object.name().to_owned());
     }
 
     /// Adds the actor types that an app's sidecars report. Placement does not know those of an app without a store.
@@ -91,7 +114,7 @@ impl Inventory {
     /// Namespace and name of each Secret that an object refers to and that was not added yet.
     pub fn wanted_secrets(&self) -> Vec<(String, String)> {
         let mut wanted = BTreeSet::new();
-        for object in self.objects() {
+        for object in self.copies() {
             let names = secrets::kubernetes_references(object).into_iter().map(|reference| reference.name);
             let names = names.filter(|name| is_subdomain(name));
             let unknown = names.filter(|name| self.get(Kind::Secret, object.namespace(), name).is_none());
@@ -110,9 +133,33 @@ impl Inventory {
         self.namespaces.values().flat_map(Contents::objects)
     }
 
+    /// Like [`Self::objects`], with every copy of an object that several files define.
+    pub fn copies(&self) -> impl Iterator<Item = &Object> {
+        self.entries().flat_map(Entry::copies).map(|object| &**object)
+    }
+
     /// `None` does not mean that it is absent. Of a file's object and the cluster's, this is the file's.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<&Object> {
         self.namespaces.get(namespace)?.entry(kind, name).map(|entry| &*entry.object)
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.namespaces.values().flat_map(|contents| contents.objects.values()).flat_map(BTreeMap::values)
+    }
+
+    /// The same inventory, with `choose` applied to each entry that has several copies.
+    pub(crate) fn view(&self, focus: Option<&Path>, choose: impl Fn(&Entry) -> Entry) -> Self {
+        let mut view = Self { focus: focus.map(Path::to_owned), ..self.clone() };
+        let kinds = view.namespaces.values_mut().flat_map(|contents| contents.objects.values_mut());
+        for entry in kinds.flat_map(BTreeMap::values_mut).filter(|entry| !entry.earlier.is_empty()) {
+            *entry = choose(entry);
+        }
+        view
+    }
+
+    /// Whether the object may be an alternative to those that are judged. It then conflicts with none of them.
+    pub(crate) fn is_aside(&self, object: &Object) -> bool {
+        self.focus.as_deref().is_some_and(|focus| object.folder().is_some_and(|folder| folder != focus))
     }
 
     pub(crate) fn all_contents(&self) -> impl Iterator<Item = (&str, &Contents)> {
@@ -139,6 +186,10 @@ impl Contents {
 
     pub fn entry(&self, kind: Kind, name: &str) -> Option<&Entry> {
         self.objects.get(&kind)?.get(name)
+    }
+
+    pub fn is_possible(&self, kind: Kind, name: &str) -> bool {
+        self.possible.get(&kind).is_some_and(|names| names.contains(name))
     }
 
     pub fn is_marked_absent(&self, kind: Kind, name: &str) -> bool {

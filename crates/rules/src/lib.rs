@@ -19,6 +19,7 @@ mod budget;
 mod catalog;
 mod cel;
 mod checks;
+mod copies;
 mod cron;
 mod finding;
 mod index;
@@ -27,11 +28,13 @@ mod json;
 mod kind;
 mod nearest;
 mod object;
+mod placeholder;
 mod report;
 pub mod rule;
 mod schema;
 pub mod sidecar;
 mod size;
+mod usage;
 
 pub use checks::component::is_actor_store;
 pub use finding::{Finding, Position, Reference, Severity};
@@ -42,6 +45,9 @@ pub use object::{Object, Origin, Positions};
 pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION, is_active, suppressed};
 pub use rule::Rule;
 pub use size::{count_values, is_checkable, parse_checkable};
+pub use usage::Usage;
+
+use std::collections::BTreeSet;
 
 use index::Index;
 use report::Report;
@@ -69,9 +75,27 @@ pub fn analyze_each(
     is_wanted: impl Fn(Kind) -> bool,
     mut take: impl FnMut(&Object, Vec<Finding>),
 ) {
+    if inventory.entries().all(|entry| entry.earlier.is_empty()) {
+        return judge(inventory, |object| is_wanted(object.kind()), take);
+    }
+    judge(inventory, |object| is_wanted(object.kind()) && object.origin().is_none(), &mut take);
+    for copies::Turn { mut objects, view } in copies::turns(inventory) {
+        objects.retain(|object| is_wanted(object.kind()));
+        if let Some(view) = view {
+            let due: BTreeSet<_> = objects.into_iter().map(std::ptr::from_ref).collect();
+            judge(&view, |object| due.contains(&std::ptr::from_ref(object)), &mut take);
+        } else {
+            for object in objects {
+                take(object, check(object));
+            }
+        }
+    }
+}
+
+fn judge(inventory: &Inventory, is_due: impl Fn(&Object) -> bool, mut take: impl FnMut(&Object, Vec<Finding>)) {
     let index = Index::new(inventory);
     for namespace in index.namespaces() {
-        for object in namespace.objects.iter().filter(|object| is_wanted(object.kind())) {
+        for object in namespace.objects.iter().filter(|object| is_due(object)) {
             let mut report = Report::new(object);
             checks::together(&mut report, namespace, &index);
             take(object, report.finish());

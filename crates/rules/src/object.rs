@@ -1,14 +1,19 @@
 //! An object as JSON, and where it stands in its file.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+use crate::checks::secrets::kubernetes_references;
+use crate::checks::values::has_loopback_address;
 use crate::json::{entries, items, text};
 use crate::kind::{DAPR_GROUP, Kind, group};
 use crate::nearest::nearest;
+use crate::schema;
 use crate::sidecar::finding::quoted;
 use crate::sidecar::workload::Workload;
+use crate::usage::{Usage, read_as_daprd};
 
 /// An object that rules read. Of a Secret it holds only the names of the keys.
 #[derive(Debug, Clone)]
@@ -17,6 +22,7 @@ pub struct Object {
     namespace: String,
     json: Value,
     origin: Option<Origin>,
+    usage: Usage,
 }
 
 /// Only objects of files have one, and it gives their findings a line.
@@ -55,13 +61,35 @@ impl Object {
         let named = text(&json["metadata"][if kind == Kind::Namespace { "name" } else { "namespace" }]);
         let namespace = if named.is_empty() { default_namespace } else { named }.to_owned();
         let json = if kind == Kind::Secret { without_values(&json) } else { json };
-        Some(Self { kind, namespace, json, origin: None })
+        Some(Self { kind, namespace, json, origin: None, usage: Usage::Applied })
     }
 
     /// Marks the object as read from a file.
     #[must_use]
     pub fn with_origin(self, origin: Origin) -> Self {
         Self { origin: Some(origin), ..self }
+    }
+
+    /// Says how the object of a file reaches daprd.
+    #[must_use]
+    pub fn with_usage(mut self, usage: Usage) -> Self {
+        if let Some(schema) = schema::of(&self.json).filter(|_| usage == Usage::SelfHosted) {
+            // daprd reads a Configuration with another parser than the other kinds.
+            read_as_daprd(&mut self.json, schema, self.kind != Kind::Configuration);
+        }
+        Self { usage, ..self }
+    }
+
+    /// Whether it shows that it is meant for a developer's machine: by a local secret store or a loopback address.
+    pub fn looks_self_hosted(&self) -> bool {
+        self.kind == Kind::Component
+            && (text(&self.spec()["type"]).starts_with("secretstores.local.")
+                || items(&self.spec()["metadata"]).iter().any(|entry| has_loopback_address(self, entry)))
+    }
+
+    /// Whether it is one of Kubernetes' own objects, or refers to a Secret.
+    pub fn needs_cluster(&self) -> bool {
+        !self.kind.is_dapr() || !kubernetes_references(self).is_empty()
     }
 
     /// Its kind, whatever the version.
@@ -79,7 +107,7 @@ impl Object {
         text(&self.json["metadata"]["name"])
     }
 
-    /// As it was given, except for a Secret.
+    /// As it was given, except for a Secret and for [`Usage::SelfHosted`].
     pub fn json(&self) -> &Value {
         &self.json
     }
@@ -87,6 +115,15 @@ impl Object {
     /// `None` for an object of the cluster.
     pub fn origin(&self) -> Option<&Origin> {
         self.origin.as_ref()
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage
+    }
+
+    /// That of its file.
+    pub(crate) fn folder(&self) -> Option<&Path> {
+        Path::new(&*self.origin.as_ref()?.file).parent()
     }
 
     pub(crate) fn spec(&self) -> &Value {

@@ -13,11 +13,14 @@ use crate::json::{entries, items, text};
 use crate::object::Object;
 use crate::rule::Rule;
 use crate::sidecar::finding::{cut, quoted, shortened};
+use crate::usage::Usage;
 
 /// Annotation of an object with the codes or reasons of rules that do not apply to it, separated by commas.
 pub const SUPPRESS_ANNOTATION: &str = "analyze.dapr.io/suppress";
 /// Limit of findings about one object.
 pub const MAX_FINDINGS: usize = 100;
+/// The [`Absent::noun`] of an app.
+pub(crate) const APP: &str = "app";
 /// Limit of characters in each text of a finding.
 const MAX_TEXT: usize = 500;
 /// Each finding has a copy of the object's apps. The report is full when these have so many bytes.
@@ -150,9 +153,8 @@ impl<'a> Report<'a> {
     /// `root` is the object, or another form of it that has no positions.
     pub fn add_within(&mut self, root: &Value, draft: Draft<'_>) {
         let Draft { rule, at, severity, problem, effect, fix } = draft;
-        if !self.takes(rule, severity) {
-            return;
-        }
+        let judged = self.object.usage().judge(rule, severity, effect);
+        let Some((severity, effect)) = judged.filter(|(severity, _)| self.takes(rule, *severity)) else { return };
         if self.is_full() {
             self.make_room();
         }
@@ -186,7 +188,9 @@ impl<'a> Report<'a> {
     /// Reports a reference without a target. If the target may exist elsewhere, only the author of a file is told: by
     /// a warning if the files have a similar name, and otherwise by a note.
     pub fn add_absent(&mut self, draft: Draft<'_>, absent: Absent<'_>) {
-        if !self.takes(draft.rule, draft.severity) {
+        // No manifest defines the apps of `dapr run`.
+        let is_unknowable = self.object.usage() == Usage::SelfHosted && absent.noun == APP;
+        if is_unknowable || !self.takes(draft.rule, draft.severity) {
             return;
         }
         let nearest = self.budget.nearest(absent.name, absent.known);

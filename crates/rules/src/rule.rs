@@ -39,6 +39,24 @@ impl Rule {
     pub fn reason(&self) -> String {
         self.name.split('_').map(|word| word[..1].to_owned() + &word[1..].to_ascii_lowercase()).collect()
     }
+
+    /// Sentences that belong to the example.
+    pub fn remarks(&self) -> impl Iterator<Item = &'static str> {
+        self.example_lines().filter_map(|line| line.strip_prefix("## "))
+    }
+
+    /// Manifests as a diff: `-` marks the lines that cause a finding, and `+` those that mend it.
+    pub fn example(&self) -> String {
+        let marked = |line: &'static str| {
+            let (wrong, right) = (line.strip_suffix(" # wrong"), line.strip_suffix(" # right"));
+            wrong.map(|line| ["-", line, "\n"]).or(right.map(|line| ["+", line, "\n"])).unwrap_or([" ", line, "\n"])
+        };
+        self.example_lines().filter(|line| !line.starts_with('#')).flat_map(marked).collect()
+    }
+
+    fn example_lines(&self) -> std::str::Lines<'static> {
+        ALL.iter().position(|rule| *rule == self).map_or("", |at| EXAMPLES[at]).lines()
+    }
 }
 
 impl PartialEq for Rule {
@@ -65,10 +83,15 @@ macro_rules! rules {
 
         /// All rules, by code.
         pub static ALL: &[&Rule] = &[$(&$name),*];
+
+        /// In the order of [`ALL`]. `tests/integration/examples.rs` runs them, and describes their form.
+        static EXAMPLES: &[&str] = &[$(include_str!(concat!("../tests/examples/DAPR", $number, ".yaml"))),*];
     };
 }
 
 pub(crate) const REFUSED: &str = "the API server refuses the object";
+pub(crate) const REFUSED_UNLESS_SELF_HOSTED: &str =
+    "the API server refuses the object, unless it is only for `dapr run`";
 pub(crate) const EXITS: &str = "sidecars that get it exit at their start";
 
 rules! {
@@ -124,6 +147,12 @@ rules! {
         "if it fails to start, the sidecar is ready without it", "remove ignoreErrors if the app needs the component";
     1027 WRONG_TYPE Error "A field has the wrong type or value", REFUSED, "correct the value";
     1028 DEFINED_TWICE Warning "An object or key is defined twice", "only the last one counts", "remove or rename one of them";
+    1029 VALUE_NOT_ALLOWED Warning "A key has a value that the component does not know", EXITS, "write one of these values";
+    1030 BAD_NAME Error "The name of a resource is invalid",
+        REFUSED, "use at most 253 lower-case letters, digits, dashes and dots";
+    1031 LOOPBACK_ADDRESS Info "A component connects to its own pod",
+        "the component cannot connect, unless its server or a proxy runs in each pod that gets it",
+        "write the name of the server's Service";
 
     2001 MISSING_PUBSUB Error "The pub/sub of a Subscription does not exist for the app",
         "no message is delivered", "create the pub/sub in this namespace, with the app in its scopes";
@@ -153,6 +182,8 @@ rules! {
         "it is never used", "name it in a target, or give it the name of a default policy";
     3006 ENDLESS_RETRIES Info "Retries never end",
         "a call that always fails is retried for ever", "set maxRetries, or add a circuit breaker to the target";
+    3007 UNREAD_INTERVAL Info "A retry policy has the interval of the other kind of policy",
+        "the default interval applies", "set duration for a constant policy, and maxInterval for an exponential one";
 
     4001 MISSING_CONFIGURATION Error "The Configuration of an app does not exist",
         "the sidecar gets no certificate and does not start", "create the Configuration in the pod's namespace";

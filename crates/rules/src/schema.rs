@@ -6,6 +6,11 @@
 
 use std::sync::LazyLock;
 
+use serde_json::Value;
+
+use crate::json::text;
+use crate::kind::DAPR_GROUP;
+
 const FACTS: &str = include_str!("../facts/fields.txt");
 
 static KINDS: LazyLock<Vec<Field>> = LazyLock::new(|| fields(&mut FACTS.lines().skip(1).peekable(), 0));
@@ -18,6 +23,12 @@ pub struct Field {
     /// Separated by `|`; empty if any value is allowed.
     pub allowed: &'static str,
     pub children: Vec<Field>,
+}
+
+/// `None` if no CRD serves the object's kind and version.
+pub fn of(object: &Value) -> Option<&'static Field> {
+    let version = text(&object["apiVersion"]).strip_prefix(DAPR_GROUP)?.strip_prefix('/')?;
+    versions(text(&object["kind"])).find(|(served, _)| *served == version).map(|(_, schema)| schema)
 }
 
 /// The served versions of a kind, with their schemas.

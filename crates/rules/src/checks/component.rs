@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use literals::duration::GoDuration;
 use literals::is_truthy;
 use serde_json::Value;
 
+use super::values::{self, is_duration};
 use crate::catalog::{self, ComponentType, Key};
 use crate::cron;
 use crate::finding::Severity;
@@ -17,12 +17,10 @@ use crate::object::Object;
 use crate::report::{Draft, Report};
 use crate::rule::{
     self, BAD_SCHEDULE, BAD_VALUE, BROKEN_OUTBOX, CHANGING_CONSUMER, CRON_ON_REPLICAS, DEFINED_TWICE, IGNORED_ERRORS,
-    KEY_PREFIX, MISSING_KEY, PLAIN_SECRET, TOPIC_SCOPES, TWO_ACTOR_STORES, UNFIT_ACTOR_STORE, UNKNOWN_KEY,
-    UNKNOWN_TYPE,
+    KEY_PREFIX, MISSING_KEY, TOPIC_SCOPES, TWO_ACTOR_STORES, UNFIT_ACTOR_STORE, UNKNOWN_KEY, UNKNOWN_TYPE,
 };
 use crate::sidecar::annotations::COMPONENT_CONTAINER;
 use crate::sidecar::finding::quoted;
-use crate::sidecar::value_type::ValueType;
 
 const KEY_PREFIXES: [&str; 4] = ["appid", "name", "namespace", "none"];
 /// Keys of which a component needs one. The facts cannot express that.
@@ -31,6 +29,18 @@ const ALTERNATIVES: [(&str, &[&str]); 3] = [
     ("pubsub.kafka", &["authType", "authRequired"]),
     ("secretstores.hashicorp.vault", &["vaultToken", "vaultTokenMountPath"]),
 ];
+/// Keys of which a database needs one, by a part of its type. PostgreSQL also takes the parts of a connection string.
+const CONNECTIONS: [(&str, &str); 6] = [
+    (".postgres", POSTGRES),
+    ("state.cockroachdb", POSTGRES),
+    ("state.yugabyte", POSTGRES),
+    ("state.mysql", "connectionString"),
+    ("state.sqlite", "connectionString"),
+    ("state.sqlserver", "connectionString"),
+];
+const POSTGRES: &str = "connectionString host hostaddr port database user password sslRootCert";
+/// A shorter key is a part of too many others.
+const MIN_PART: usize = 4;
 
 /// The entry of `spec.metadata` with this name in any case, or null.
 pub fn setting<'a>(component: &'a Object, name: &str) -> &'a Value {
@@ -43,12 +53,12 @@ pub fn is_actor_store(component: &Object) -> bool {
     type_of(component).starts_with("state.") && is_truthy(&scalar(&setting(component, "actorStateStore")["value"]))
 }
 
-fn type_of(component: &Object) -> &str {
+pub fn type_of(component: &Object) -> &str {
     text(&component.spec()["type"])
 }
 
 /// What happens if the component cannot start.
-fn failure(component: &Object) -> &'static str {
+pub fn failure(component: &Object) -> &'static str {
     if component.spec()["ignoreErrors"] == true { "sidecars start without the component" } else { rule::EXITS }
 }
 
@@ -62,9 +72,8 @@ pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
     }
     if versions.is_empty() {
         let near = nearest(name, catalog::type_names());
-        let category = name.split_inclusive('.').next().unwrap_or_default();
         let draft = UNKNOWN_TYPE.at(at, format!("there is no component type {}", quoted(name))).effect(failure(object));
-        if near.is_some() && !may_be_pluggable || !catalog::type_names().any(|known| known.starts_with(category)) {
+        if near.is_some() && !may_be_pluggable || !name.is_empty() && !is_known_category(name) {
             report.add(draft.nearest(near.or_else(|| namesake(name))));
         } else if !may_be_pluggable {
             let effect = format!("{}, unless it is a pluggable component or newer than Dapr 1.19", failure(object));
@@ -75,6 +84,11 @@ pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
         let draft = UNKNOWN_TYPE.at(version, format!("{name} has no version {}", quoted(text(version))));
         report.add(draft.effect(failure(object)).fix(format!("write {}", known.join(" or "))));
     }
+}
+
+fn is_known_category(type_name: &str) -> bool {
+    let category = type_name.split_inclusive('.').next();
+    category.is_some_and(|category| catalog::type_names().any(|known| known.starts_with(category)))
 }
 
 /// The type with the same last word in a similar category, such as `bindings.aws.s3` for `binding.s3`.
@@ -113,10 +127,6 @@ pub fn alone(report: &mut Report<'_>) {
     }
 }
 
-fn is_duration(text: &str) -> bool {
-    text.parse::<GoDuration>().is_ok()
-}
-
 fn keys(report: &mut Report<'_>, known: &ComponentType) {
     let (object, list) = (report.object, &report.object.spec()["metadata"]);
     let all: Vec<Key> = known.keys().collect();
@@ -128,10 +138,11 @@ fn keys(report: &mut Report<'_>, known: &ComponentType) {
         given.extend(same.iter().flat_map(|key| key.names()));
         if same.is_empty() {
             let near = report.budget.nearest(name, all.iter().flat_map(|key| key.names()));
+            let near = near.or_else(|| longer_key(report, name, &all));
             given.extend(near);
             let problem = format!("{} has no key {}", type_of(object), quoted(name));
             report.add(UNKNOWN_KEY.at(&entry["name"], problem).nearest(near));
-        } else if let Some(draft) = value(entry, &same) {
+        } else if let Some(draft) = values::check(object, entry, &same) {
             report.add(draft);
         }
     }
@@ -142,36 +153,26 @@ fn keys(report: &mut Report<'_>, known: &ComponentType) {
         let draft = MISSING_KEY.at(list, format!("{} needs the key {}", type_of(object), names.join(" or ")));
         report.add(draft.fix(format!("add an entry with the name {}", names[0])));
     }
+    let connection = CONNECTIONS.iter().find(|(part, _)| type_of(object).contains(part));
+    if connection.is_some_and(|(_, names)| list.is_array() && !names.split(' ').any(is_given)) {
+        let draft = MISSING_KEY.at(list, format!("{} needs the key connectionString", type_of(object)));
+        let draft = draft.severity(values::severity_of_failure(object)).effect(failure(object));
+        report.add(draft.fix("add an entry with the name connectionString"));
+    }
 }
 
-/// `keys`: all declarations of the entry's key.
-fn value<'v>(entry: &'v Value, keys: &[Key]) -> Option<Draft<'v>> {
-    let (name, at, value) = (text(&entry["name"]), &entry["value"], scalar(&entry["value"]));
-    if value.is_empty() || !entry["secretKeyRef"].is_null() {
+/// The key that begins or ends with the name and is not given, such as `redisHost` for `host`. The shortest wins.
+fn longer_key(report: &Report<'_>, name: &str, all: &[Key]) -> Option<&'static str> {
+    let given = items(&report.object.spec()["metadata"]).len();
+    if name.len() < MIN_PART || !report.budget.spend(all.len() * (name.len() + given)) {
         return None;
     }
-    let value_type = keys.iter().map(|key| key.value_type).max().unwrap_or_default();
-    if value_type.is_empty() && keys.iter().any(|key| key.is_sensitive) {
-        return is_credential(name, &value).then(|| PLAIN_SECRET.at(at, format!("{name} is in plain text")));
-    }
-    let (fits, wanted) = match value_type {
-        "bool" => (ValueType::Flag.check(&value).is_none(), "\"true\" or \"false\""),
-        "number" => (value.parse::<f64>().is_ok() || value.starts_with("0x"), "a number"),
-        "duration" => (is_duration(&value) || value.parse::<i64>().is_ok(), "a duration such as 5s or 1m30s"),
-        _ => return None,
+    let has_part = |key: &&str| {
+        let ends = [key.get(..name.len()), key.get(key.len().saturating_sub(name.len())..)];
+        ends.into_iter().flatten().any(|end| end.eq_ignore_ascii_case(name))
     };
-    (!fits).then(|| BAD_VALUE.at(at, format!("{name} cannot be {}", quoted(&value))).fix(format!("write {wanted}")))
-}
-
-/// Addresses, user names and paths are also marked as sensitive, but are no credentials by themselves.
-fn is_credential(name: &str, value: &str) -> bool {
-    let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
-    let ends = ["password", "passphrase", "secret", "token", "key", "seed", "jwt"];
-    let has_user_and_password =
-        value.split_once('@').is_some_and(|(user, _)| user.rsplit('/').next().is_some_and(|user| user.contains(':')));
-    ends.iter().any(|end| name.ends_with(end)) && !value.starts_with('/')
-        || has_user_and_password
-        || ["password=", "pwd=", "key=", "secret="].iter().any(|part| value.contains(part))
+    let keys = all.iter().flat_map(|key| key.names()).filter(has_part);
+    keys.min_by_key(|key| key.len()).filter(|key| setting(report.object, key).is_null())
 }
 
 fn repeated_keys(report: &mut Report<'_>) {
@@ -273,6 +274,10 @@ pub fn uses<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, draft: Draft
         return false;
     };
     if !component.type_name.starts_with(category) {
+        // A misspelt or missing type is the Component's mistake.
+        if !is_known_category(component.type_name) {
+            return false;
+        }
         let problem = format!("{} has the type {}", component.object.title(), quoted(component.type_name));
         report.add(draft.problem(problem).fix(format!("name a Component of a type {category}*")));
         return false;

@@ -3,13 +3,15 @@
 use serde_json::Value;
 
 use crate::budget::Budget;
+use crate::finding::Severity;
 use crate::json::{entries, items, text, type_name};
 use crate::kind::{DAPR_GROUP, Kind, group};
 use crate::nearest::nearest;
 use crate::report::{Draft, Report};
-use crate::rule::{MISSING_FIELD, UNKNOWN_API, UNKNOWN_FIELD, WRONG_TYPE};
+use crate::rule::{MISSING_FIELD, REFUSED_UNLESS_SELF_HOSTED, UNKNOWN_API, UNKNOWN_FIELD, WRONG_TYPE};
 use crate::schema::{self, Field};
 use crate::sidecar::finding::quoted;
+use crate::usage::Usage;
 
 /// `kubectl apply` keeps the manifest in it, also the fields that the API server dropped.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -33,30 +35,47 @@ const METADATA: [&str; 15] = [
     "uid",
 ];
 
+/// The object of which a part is compared.
+struct Whole<'a> {
+    json: &'a Value,
+    schema: &'a Field,
+    usage: Usage,
+    budget: &'a Budget,
+}
+
+impl Whole<'_> {
+    /// Whether a field stands at the top, where it is reported as unknown.
+    fn has_misplaced(&self, name: &str) -> bool {
+        !self.json[name].is_null() && self.schema.child(name).is_none()
+    }
+}
+
 pub fn alone(report: &mut Report<'_>) {
     let (object, json) = (report.object, report.object.json());
     if !object.kind().is_dapr() && group(text(&json["apiVersion"])) != DAPR_GROUP {
         return;
     }
-    let Some(schema) = schema_of(json) else { return report.add(unknown_api(json, object.kind())) };
+    let Some(schema) = schema::of(json) else { return report.add(unknown_api(json, object.kind())) };
     metadata(report);
     let budget = report.budget.clone();
-    compare(json, schema, schema, &budget, &mut |draft| report.add(draft));
+    compare(json, schema, &Whole { json, schema, usage: object.usage(), budget: &budget }, &mut |draft| {
+        report.add(draft)
+    });
 
     let applied =
         crate::parse_checkable(object.annotation(LAST_APPLIED).as_str().filter(|_| object.origin().is_none()));
-    if let Some(schema) = schema_of(&applied) {
-        compare(&applied, schema, schema, &budget, &mut |draft| {
-            if draft.is_of(&UNKNOWN_FIELD) {
-                report.add_within(&applied, draft.effect("the field of the last `kubectl apply` was dropped"));
-            }
-        });
+    if let Some(schema) = schema::of(&applied) {
+        compare(
+            &applied,
+            schema,
+            &Whole { json: &applied, schema, usage: Usage::Applied, budget: &budget },
+            &mut |draft| {
+                if draft.is_of(&UNKNOWN_FIELD) {
+                    report.add_within(&applied, draft.effect("the field of the last `kubectl apply` was dropped"));
+                }
+            },
+        );
     }
-}
-
-fn schema_of(json: &Value) -> Option<&'static Field> {
-    let version = text(&json["apiVersion"]).strip_prefix(DAPR_GROUP)?.strip_prefix('/')?;
-    schema::versions(text(&json["kind"])).find(|(served, _)| *served == version).map(|(_, schema)| schema)
 }
 
 fn unknown_api(json: &Value, kind: Kind) -> Draft<'_> {
@@ -71,7 +90,9 @@ fn unknown_api(json: &Value, kind: Kind) -> Draft<'_> {
 
 fn metadata(report: &mut Report<'_>) {
     let metadata = &report.object.json()["metadata"];
-    if text(&metadata["name"]).is_empty() && metadata["generateName"].is_null() {
+    // daprd is given the path of a Configuration.
+    let needs_name = report.object.usage() != Usage::SelfHosted || report.object.kind() != Kind::Configuration;
+    if needs_name && text(&metadata["name"]).is_empty() && metadata["generateName"].is_null() {
         report.add(MISSING_FIELD.at(metadata, "the object has no name").fix("add metadata.name"));
     }
     for (name, value) in entries(metadata).filter(|(name, _)| !METADATA.contains(name)) {
@@ -83,8 +104,9 @@ fn metadata(report: &mut Report<'_>) {
     }
 }
 
-/// `root` is the schema of the whole object. As for the API server, null is the same as a missing field.
-fn compare<'v>(value: &'v Value, field: &Field, root: &Field, budget: &Budget, found: &mut impl FnMut(Draft<'v>)) {
+/// As for the API server, null is the same as a missing field.
+fn compare<'v>(value: &'v Value, field: &Field, whole: &Whole<'_>, found: &mut impl FnMut(Draft<'v>)) {
+    let (root, budget) = (whole.schema, whole.budget);
     if let Some(draft) = wrong_value(value, field) {
         return found(draft);
     }
@@ -93,13 +115,13 @@ fn compare<'v>(value: &'v Value, field: &Field, root: &Field, budget: &Budget, f
         return;
     }
     if let Some(item) = field.child("*") {
-        items(value).iter().filter(|item| !item.is_null()).for_each(|value| compare(value, item, root, budget, found));
+        items(value).iter().filter(|item| !item.is_null()).for_each(|value| compare(value, item, whole, found));
     }
     let mut meant = Vec::new();
     for (name, child) in entries(value) {
         match field.child(name) {
             Some(_) if child.is_null() => {}
-            Some(field) => compare(child, field, root, budget, found),
+            Some(field) => compare(child, field, whole, found),
             None if name == "status" && std::ptr::eq(field, root) => {}
             None => {
                 let near = budget.nearest(name, field.children.iter().map(|child| child.name));
@@ -112,15 +134,20 @@ fn compare<'v>(value: &'v Value, field: &Field, root: &Field, budget: &Budget, f
             }
         }
     }
-    let required = field.children.iter().filter(|child| child.is_required && !meant.contains(&child.name));
-    for missing in required.filter(|child| value[child.name].is_null()) {
+    let required = field.children.iter().filter(|child| whole.usage.requires(child) && !meant.contains(&child.name));
+    for missing in required.filter(|child| value[child.name].is_null() && !whole.has_misplaced(child.name)) {
         let example = match (missing.name, missing.value_type) {
             ("version", _) => ": v1",
             (_, "array") => ": []",
             _ => "",
         };
         let draft = MISSING_FIELD.at(value, format!("the field {} is missing", quoted(missing.name)));
-        found(draft.fix(format!("add {}{example}", missing.name)));
+        let draft = draft.fix(format!("add {}{example}", missing.name));
+        found(if whole.usage == Usage::Uncertain && !Usage::SelfHosted.requires(missing) {
+            draft.severity(Severity::Info).effect(REFUSED_UNLESS_SELF_HOSTED)
+        } else {
+            draft
+        });
     }
 }
 

@@ -18,7 +18,9 @@ use crate::kind::Kind;
 use crate::nearest::neighbours;
 use crate::object::Object;
 use crate::report::Report;
-use crate::rule::{BAD_POLICY, ENDLESS_RETRIES, NOT_A_DEFAULT, SCOPED_TO_CALLEE, UNDEFINED_POLICY, UNKNOWN_TARGET};
+use crate::rule::{
+    BAD_POLICY, ENDLESS_RETRIES, NOT_A_DEFAULT, SCOPED_TO_CALLEE, UNDEFINED_POLICY, UNKNOWN_TARGET, UNREAD_INTERVAL,
+};
 use crate::sidecar::finding::quoted;
 
 /// Timeouts, retries or circuit breakers. Each has its own names.
@@ -129,9 +131,19 @@ fn meant_duration(text: &str) -> Option<String> {
 
 fn retry(report: &mut Report<'_>, policy: &Value) {
     let at = &policy["policy"];
-    if !matches!(text(at).to_ascii_lowercase().as_str(), "" | "constant" | "exponential") {
+    let is_known = matches!(text(at).to_ascii_lowercase().as_str(), "" | "constant" | "exponential");
+    if !is_known {
         let draft = BAD_POLICY.at(at, format!("{} is no policy of retries", quoted(text(at))));
         report.add(draft.fix("write constant or exponential"));
+    }
+    let (kind, read, unread) = if text(at).eq_ignore_ascii_case("exponential") {
+        ("an exponential", "maxInterval", "duration")
+    } else {
+        ("a constant", "duration", "maxInterval")
+    };
+    if is_known && policy[read].is_null() && text(&policy[unread]).parse::<GoDuration>().is_ok() {
+        let draft = UNREAD_INTERVAL.at(&policy[unread], format!("{kind} policy does not read {unread}"));
+        report.add(draft.fix(format!("set {read}, or choose the other policy")));
     }
     for (field, codes) in [("httpStatusCodes", 100..=599), ("gRPCStatusCodes", 0..=16)] {
         let at = &policy["matching"][field];

@@ -4,6 +4,7 @@ use literals::names::is_subdomain;
 use serde_json::Value;
 
 use super::component::uses;
+use crate::finding::Severity;
 use crate::index::{Member, Namespace};
 use crate::json::{entries, items, text};
 use crate::kind::Kind;
@@ -13,6 +14,7 @@ use crate::rule::{MISSING_SECRET, MISSING_SECRET_KEY, MISSING_SECRET_STORE, Rule
 use crate::sidecar::annotations::{API_TOKEN_SECRET, APP_TOKEN_SECRET, ENV_FROM_SECRET};
 use crate::sidecar::env_list;
 use crate::sidecar::finding::quoted;
+use crate::usage::Usage;
 
 /// The store that the operator resolves from Kubernetes Secrets.
 pub const BUILT_IN_STORE: &str = "kubernetes";
@@ -32,7 +34,9 @@ pub fn kubernetes_references(object: &Object) -> Vec<Reference<'_>> {
     if !object.kind().is_dapr() {
         return Member::of(object, None).map(of_sidecar).unwrap_or_default();
     }
-    let references = if other_store(object).is_some() { Vec::new() } else { fields(object.spec(), "secretKeyRef") };
+    let is_elsewhere =
+        other_store(object).is_some() || has_misplaced_store(object) || object.usage() == Usage::SelfHosted;
+    let references = if is_elsewhere { Vec::new() } else { fields(object.spec(), "secretKeyRef") };
     let named = references.into_iter().filter(|at| !text(&at["name"]).is_empty());
     named.map(of_resource).collect()
 }
@@ -74,6 +78,14 @@ fn other_store(object: &Object) -> Option<&Value> {
     Some(store).filter(|store| !matches!(text(store), "" | BUILT_IN_STORE))
 }
 
+/// Whether a store is named in a field that does not exist. That is the one mistake, and no Secret is meant.
+fn has_misplaced_store(object: &Object) -> bool {
+    let (json, spec) = (object.json(), object.spec());
+    let misspelt = entries(&json["auth"]).filter(|(name, _)| *name != "secretStore").map(|(_, store)| store);
+    let mut stores = misspelt.chain([&spec["auth"]["secretStore"], &spec["secretStore"], &json["secretStore"]]);
+    object.kind() == Kind::Component && stores.any(|store| !matches!(text(store), "" | BUILT_IN_STORE))
+}
+
 /// The store that the object waits for.
 pub fn needed_store(object: &Object) -> Option<&Value> {
     other_store(object).filter(|_| !fields(object.spec(), "secretKeyRef").is_empty())
@@ -82,6 +94,15 @@ pub fn needed_store(object: &Object) -> Option<&Value> {
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let object = report.object;
     follow(report, namespace, &MISSING_SECRET, &MISSING_SECRET_KEY);
+    if object.usage() == Usage::SelfHosted
+        && other_store(object).is_none()
+        && !has_misplaced_store(object)
+        && let Some(at) = fields(object.spec(), "secretKeyRef").first()
+    {
+        let draft = MISSING_SECRET_STORE.at(at, "outside of Kubernetes there is no default secret store");
+        let draft = draft.severity(Severity::Info).effect("with `dapr run` the key has no value");
+        report.add(draft.fix("name a secret store in auth.secretStore"));
+    }
     let Some(store) = needed_store(object) else { return };
     if uses(report, namespace, MISSING_SECRET_STORE.reference(store), "secretstores.")
         && object.kind() == Kind::Component

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::component::{setting, uses};
 use crate::cel::{self, Mistake};
 use crate::index::{Component, Namespace};
-use crate::json::{items, text};
+use crate::json::{entries, items, text};
 use crate::kind::Kind;
 use crate::object::Object;
 use crate::report::Report;
@@ -67,7 +67,10 @@ pub fn alone(report: &mut Report<'_>) {
         return;
     }
     let (route, routes) = (&spec["route"], &spec["routes"]);
-    if spec.is_object() && route.is_null() && routes.is_null() {
+    let names = ["route", "routes"];
+    let mut others = entries(spec).filter(|(name, _)| !names.contains(name));
+    let mut is_misspelt = || others.any(|(name, _)| report.budget.nearest(name, names).is_some());
+    if spec.is_object() && route.is_null() && routes.is_null() && !is_misspelt() {
         report.add(ROUTE_FORMS.at(spec, "there is no route").fix("add routes.default with the app's path"));
     }
     let forms = [(route, &routes["default"], "routes.default"), (&spec["scopes"], &object.json()["scopes"], "scopes")];
@@ -99,9 +102,8 @@ pub fn alone(report: &mut Report<'_>) {
 
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let (object, spec) = (report.object, report.object.spec());
-    let stored = namespace.contents.entry(Kind::Subscription, object.name()).and_then(|entry| entry.replaced.as_ref());
-    let has_rules =
-        stored.is_some_and(|stored| stored.origin().is_none() && stored.spec()["routes"]["rules"][0].is_object());
+    let stored = namespace.contents.entry(Kind::Subscription, object.name()).and_then(|entry| entry.stored.as_ref());
+    let has_rules = stored.is_some_and(|stored| stored.spec()["routes"]["rules"][0].is_object());
     if is_first_version(object) && has_rules && object.annotation(NEWER_FORM).is_null() {
         report.add(RULES_STAY.at(&spec["route"], "the Subscription in the cluster has routing rules"));
     }

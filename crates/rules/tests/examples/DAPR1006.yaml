@@ -1,4 +1,5 @@
-## Keys for authentication are not checked, except those of Kafka and Vault.
+## Keys for authentication are not checked, except those of Kafka and Vault and the connection strings of SQL databases.
+## A required key with an empty value is reported too.
 apiVersion: dapr.io/v1alpha1
 kind: Component
 metadata: {name: events}

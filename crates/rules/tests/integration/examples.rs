@@ -85,15 +85,8 @@ fn the_page_of_rules_shows_the_examples_and_their_findings() {
     for rule in ALL {
         let example = example(rule);
         writeln!(page, "\n## {}\n\n**{}.**", rule.code, rule.title).unwrap();
-        example.lines().filter_map(|line| line.strip_prefix("## ")).for_each(|line| writeln!(page, "{line}").unwrap());
-        page.push_str("\n```diff\n");
-        for line in example.lines().filter(|line| !line.starts_with('#')) {
-            let marked =
-                line.strip_suffix(WRONG).map(|line| ('-', line)).or(line.strip_suffix(RIGHT).map(|line| ('+', line)));
-            let (sign, line) = marked.unwrap_or((' ', line));
-            writeln!(page, "{sign}{line}").unwrap();
-        }
-        page.push_str("```\n\n```text\n");
+        rule.remarks().for_each(|line| writeln!(page, "{line}").unwrap());
+        writeln!(page, "\n```diff\n{}```\n\n```text", rule.example()).unwrap();
         for Finding { severity, problem, effect, fix, .. } in findings(&without(&example, RIGHT)).iter().take(1) {
             writeln!(page, "{severity:7} {problem}\neffect  {effect}\nfix     {fix}").unwrap();
         }

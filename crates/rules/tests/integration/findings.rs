@@ -334,6 +334,7 @@ fn rarer_mistakes_of_one_object_are_found_too() {
         (scope(json!({"storeName": "a", "defaultAccess": "none"})), "\"none\" is no access"),
         (scope(json!({"storeName": "a", "allowedSecrets": ["b"], "deniedSecrets": ["c"]})), "deniedSecrets is ignored"),
         (with(configuration(json!({})), "metadata", json!({})), "the object has no name"),
+        (resource("Subscription", &json!({"pubsubname": "a", "topic": "b", "routes": null})), "there is no route"),
         (resource("Resiliency", &breaker), "this is not CEL"),
         (first_version, "the stored Subscription has routing rules"),
     ] {
@@ -408,4 +409,60 @@ kind: Pod
 metadata: {name: app, annotations: {dapr.io/enabled: 'true', dapr.io/pluggable-components: store}}
 spec: {containers: [{name: app}, {name: store}]}";
     assert_eq!(rules::analyze(&inventory(yaml)), []);
+}
+
+#[test]
+fn a_value_is_a_warning_only_if_the_component_fails_with_it() {
+    let kafka = |key: &str, value: &str| {
+        component("pubsub.kafka", &with(json!({"brokers": "a", "authType": "None"}), key, value.into()))
+    };
+    let optional = with(kafka("authType", "passwrd"), "spec.ignoreErrors", true.into());
+    for (json, severity, wanted) in [
+        (kafka("authType", "passwrd"), Severity::Warning, "write \"password\""),
+        (optional, Severity::Info, "sidecars start without the component"),
+        (kafka("saslMechanism", "SCRAM-SHA-256"), Severity::Info, "write \"SHA-256\""),
+        (kafka("brokers", ""), Severity::Warning, "brokers is empty"),
+        (kafka("brokers", "a:1,127.0.0.1:2"), Severity::Info, "DAPR1031"),
+        (component("state.postgresql", &json!({})), Severity::Warning, "needs the key connectionString"),
+        (component("state.sqlite", &json!({"connectionString": ""})), Severity::Info, "connectionString is empty"),
+    ] {
+        let found = rules::check(&object(json));
+        assert!(found[0].severity == severity && found[0].summary().contains(wanted), "{wanted}: {found:#?}");
+    }
+    for json in [
+        kafka("authType", "certificate"),
+        kafka("saslMechanism", "plaintext"),
+        kafka("brokers", "localhost.example.com:1"),
+        component("state.postgresql", &json!({"host": "db"})),
+        component("state.sqlite", &json!({"url": "a.db"})),
+    ] {
+        assert_eq!(lines(&rules::check(&object(json))), [""; 0]);
+    }
+}
+
+#[test]
+fn a_placeholder_in_a_file_is_no_credential_and_no_wrong_value() {
+    for text in ["${PASSWORD}", "$PASSWORD", "<password>", "{{ a }}", "#{a}#", "__A__", "YOUR_PASSWORD", "*****"] {
+        let json = component("state.redis", &json!({"redisHost": "a", "redisPassword": text, "redisDB": text}));
+        let origin = Origin { file: "a.yaml".into(), positions: Positions::default() };
+        assert_eq!(lines(&rules::check(&object(json).with_origin(origin))), [""; 0], "{text}");
+    }
+}
+
+#[test]
+fn one_mistake_gives_one_finding() {
+    let secret = json!([{"name": "keyPrefix", "secretKeyRef": {"name": "A_B"}}]);
+    let store = with(component("state.in-memory", &json!({})), "spec.metadata", secret);
+    let untyped = resource("Component", &json!({"type": "state.in-memory", "metadata": []}));
+    let subscription = |route: &str| resource("Subscription", &json!({"pubsubname": "it", "topic": "a", route: "/"}));
+    for (objects, wanted) in [
+        (vec![with(store.clone(), "auth.secretstore", "env".into())], "write \"secretStore\""),
+        (vec![with(store, "spec.auth.secretStore", "env".into())], "the auth at the top"),
+        (vec![with(untyped, "version", "v1".into())], "spec.version, move it there"),
+        (vec![component("state.redis", &json!({"host": "a"}))], "write \"redisHost\""),
+        (vec![component("pubsb.in-memory", &json!({})), subscription("route")], "write \"pubsub.in-memory\""),
+        (vec![component("pubsub.in-memory", &json!({})), subscription("Route")], "write \"route\""),
+    ] {
+        assert_one(&in_cluster(objects.into_iter().chain([deployment("cart", &json!({}))])), wanted);
+    }
 }

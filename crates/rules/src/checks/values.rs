@@ -1,0 +1,172 @@
+//! Checks the values of a Component's keys.
+
+use std::net::IpAddr;
+
+use literals::duration::GoDuration;
+use serde_json::Value;
+
+use super::component::{failure, type_of};
+use crate::catalog::Key;
+use crate::finding::Severity;
+use crate::json::{scalar, text};
+use crate::nearest::nearest;
+use crate::object::Object;
+use crate::placeholder::is_placeholder;
+use crate::report::Draft;
+use crate::rule::{BAD_VALUE, LOOPBACK_ADDRESS, MISSING_KEY, PLAIN_SECRET, VALUE_NOT_ALLOWED};
+use crate::sidecar::finding::quoted;
+use crate::sidecar::value_type::ValueType;
+use crate::usage::Usage;
+
+/// What a component does with a value that is not in its list.
+#[derive(Clone, Copy)]
+enum Other {
+    /// It fails to start.
+    Refused,
+    /// The same, but it ignores case.
+    RefusedInAnyCase,
+    /// It silently takes this value. It does not ignore case.
+    Means(&'static str),
+    /// Only its documentation has the list.
+    Undocumented,
+}
+
+/// A part of the type, a key, and its values. `allowedValues` in the metadata of components-contrib lacks values that
+/// work, so a value counts as refused only where the component's code refuses it.
+const CHOICES: [(&str, &str, &str, Other); 26] = [
+    (".kafka", "authType", "none password mtls certificate oidc oidc_private_key_jwt awsiam", Other::RefusedInAnyCase),
+    (".kafka", "initialOffset", "newest oldest", Other::RefusedInAnyCase),
+    (".kafka", "saslMechanism", "SHA-256 SHA-512 PLAINTEXT PLAIN", Other::Means("PLAINTEXT")),
+    (".kafka", "consumerGroupRebalanceStrategy", "range sticky roundrobin", Other::Undocumented),
+    ("", "queryExecMode", "cache_statement cache_describe describe_exec exec simple_protocol", Other::Refused),
+    (".jetstream", "deliverPolicy", "all last new sequence time", Other::Refused),
+    (".jetstream", "ackPolicy", "explicit all none", Other::Means("explicit")),
+    (".sqlserver", "keyType", "string uuid integer", Other::Refused),
+    (".cassandra", "consistency", "Any One Two Three Quorum All LocalQuorum EachQuorum LocalOne", Other::Refused),
+    (".mongodb", "readConcern", "available local linearizable majority snapshot", Other::Refused),
+    (".redis", "redisType", "node cluster sentinel", Other::Means("node")),
+    (".rabbitmq", "exchangeKind", "fanout topic direct headers", Other::Undocumented),
+    (".rabbitmq", "concurrency", "parallel single", Other::Undocumented),
+    (".kinesis", "mode", "shared extended", Other::Undocumented),
+    (".blobstorage", "publicAccessLevel", "none blob container", Other::Undocumented),
+    (
+        ".http",
+        "MTLSRenegotiation",
+        "RenegotiateNever RenegotiateOnceAsClient RenegotiateFreelyAsClient",
+        Other::Undocumented,
+    ),
+    (".anthropic", "apiType", "anthropic foundry", Other::Undocumented),
+    (".openai", "apiType", "open_ai azure", Other::Undocumented),
+    (".oauth2clientcredentials", "authStyle", "0 1 2", Other::Undocumented),
+    (".mqtt", "qos", "0 1 2", Other::Undocumented),
+    (".pulsar", "compressionType", "none lz4 zlib zstd", Other::Undocumented),
+    (".pulsar", "compressionLevel", "default faster better", Other::Undocumented),
+    (".pulsar", "processMode", "sync async", Other::Undocumented),
+    (".rocketmq", "accessProto", "tcp tcp-cgo http", Other::Undocumented),
+    (".rocketmq", "producerQueueSelector", "hash random manual roundRobin dapr", Other::Undocumented),
+    (
+        ".rocketmq",
+        "fromWhere",
+        "ConsumeFromLastOffset ConsumeFromFirstOffset ConsumeFromTimestamp",
+        Other::Undocumented,
+    ),
+];
+/// Ends of the keys that say where the server is.
+const ADDRESSES: [&str; 9] =
+    ["host", "hosts", "url", "brokers", "address", "addr", "endpoint", "endpoints", "connectionstring"];
+
+pub fn is_duration(text: &str) -> bool {
+    text.parse::<GoDuration>().is_ok()
+}
+
+/// The first mistake in an entry of `spec.metadata`. `keys`: all declarations of its key.
+pub fn check<'v>(component: &Object, entry: &'v Value, keys: &[Key]) -> Option<Draft<'v>> {
+    let (name, at, value) = (text(&entry["name"]), &entry["value"], scalar(&entry["value"]));
+    if !entry["secretKeyRef"].is_null() || component.origin().is_some() && is_placeholder(&value) {
+        return None;
+    }
+    if value.is_empty() {
+        return empty(component, entry)
+            .filter(|_| keys.iter().any(|key| key.is_required) || name == "connectionString");
+    }
+    let value_type = keys.iter().map(|key| key.value_type).max().unwrap_or_default();
+    if value_type.is_empty() && keys.iter().any(|key| key.is_sensitive) && is_credential(name, &value) {
+        return Some(PLAIN_SECRET.at(at, format!("{name} is in plain text")));
+    }
+    let wanted = match value_type {
+        "bool" if ValueType::Flag.check(&value).is_some() => "\"true\" or \"false\"",
+        "number" if value.parse::<f64>().is_err() && !value.starts_with("0x") => "a number",
+        "duration" if !is_duration(&value) && value.parse::<i64>().is_err() => "a duration such as 5s or 1m30s",
+        _ if has_loopback_address(component, entry) => {
+            return Some(LOOPBACK_ADDRESS.at(at, format!("{name} is a loopback address, which is the pod itself")));
+        }
+        _ => return choice(component, name, at),
+    };
+    Some(BAD_VALUE.at(at, format!("{name} cannot be {}", quoted(&value))).fix(format!("write {wanted}")))
+}
+
+/// A note if the sidecar is meant to run without the component.
+pub fn severity_of_failure(component: &Object) -> Severity {
+    if component.spec()["ignoreErrors"] == true { Severity::Info } else { Severity::Warning }
+}
+
+/// An entry with other fields has its value from elsewhere, or has a misspelt field.
+fn empty<'v>(component: &Object, entry: &'v Value) -> Option<Draft<'v>> {
+    let (name, at) = (text(&entry["name"]), entry.get("value").unwrap_or(entry));
+    let is_bare = entry.as_object()?.keys().all(|field| field == "name" || field == "value");
+    // Without an address some clients try this machine, and other keys may have a default.
+    let is_fatal = is_address(name) && name != "connectionString" && component.usage() != Usage::SelfHosted;
+    let severity = if is_fatal { severity_of_failure(component) } else { Severity::Info };
+    let draft = MISSING_KEY.at(at, format!("{name} is empty")).severity(severity).fix("give the key a value");
+    (is_bare && (entry["value"].is_null() || entry["value"] == "")).then_some(draft)
+}
+
+fn choice<'v>(component: &Object, name: &str, at: &'v Value) -> Option<Draft<'v>> {
+    let is_it = |part: &str, key: &str| key.eq_ignore_ascii_case(name) && type_of(component).contains(part);
+    let (_, _, allowed, other) = CHOICES.iter().find(|(part, key, ..)| is_it(part, key))?;
+    let (value, words) = (scalar(at), allowed.split(' '));
+    let ignores_case = matches!(other, Other::RefusedInAnyCase | Other::Undocumented);
+    let is_default = matches!(other, Other::Means(default) if default.eq_ignore_ascii_case(&value));
+    if is_default || words.clone().any(|word| word == value || ignores_case && word.eq_ignore_ascii_case(&value)) {
+        return None;
+    }
+    let problem = format!("{name} is {}, which is not one of {}", quoted(&value), allowed.replace(' ', ", "));
+    let meant = nearest(&value, words.clone()).or_else(|| words.clone().find(|word| value.ends_with(word)));
+    let draft = VALUE_NOT_ALLOWED.at(at, problem).nearest(meant);
+    Some(match other {
+        Other::Refused | Other::RefusedInAnyCase => {
+            draft.severity(severity_of_failure(component)).effect(failure(component))
+        }
+        Other::Means(default) => draft.severity(Severity::Info).effect(format!("it silently means {default}")),
+        Other::Undocumented => draft.severity(Severity::Info).effect("the component may refuse or ignore it"),
+    })
+}
+
+fn is_address(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    ADDRESSES.iter().any(|end| name.ends_with(end))
+}
+
+/// The addresses of a middleware are also those to which it sends a browser.
+pub fn has_loopback_address(component: &Object, entry: &Value) -> bool {
+    is_address(text(&entry["name"]))
+        && is_loopback(text(&entry["value"]))
+        && !type_of(component).starts_with("middleware.")
+}
+
+fn is_loopback(value: &str) -> bool {
+    let mut words = value.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '.' | '-' | '_'));
+    let is_own = |word: &str| word.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    value.contains("[::1]") || words.any(|word| word.eq_ignore_ascii_case("localhost") || is_own(word))
+}
+
+/// Addresses, user names and paths are also marked as sensitive, but are no credentials by themselves.
+fn is_credential(name: &str, value: &str) -> bool {
+    let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
+    let ends = ["password", "passphrase", "secret", "token", "key", "seed", "jwt"];
+    let has_user_and_password =
+        value.split_once('@').is_some_and(|(user, _)| user.rsplit('/').next().is_some_and(|user| user.contains(':')));
+    ends.iter().any(|end| name.ends_with(end)) && !value.starts_with('/')
+        || has_user_and_password
+        || ["password=", "pwd=", "key=", "secret="].iter().any(|part| value.contains(part))
+}

@@ -1,0 +1,14 @@
+//! Recognises text that a person or a script replaces before the file is used.
+
+/// What stands around the name of a variable.
+const BRACKETS: [(&str, &str); 6] = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("#{", "}"), ("<", ">"), ("__", "__")];
+const REQUESTS: [&str; 4] = ["your-", "your_", "your ", "replace"];
+
+pub fn is_placeholder(text: &str) -> bool {
+    let is_variable = |name: &str| name.bytes().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == b'_');
+    let begins_with = |word: &&str| text.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+    BRACKETS.iter().any(|(open, close)| text.split_once(open).is_some_and(|(_, rest)| rest.contains(close)))
+        || text.strip_prefix('$').is_some_and(is_variable)
+        || REQUESTS.iter().any(begins_with)
+        || text.len() > 2 && text.bytes().all(|c| matches!(c, b'*' | b'x' | b'X' | b'.'))
+}
