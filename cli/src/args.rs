@@ -97,6 +97,12 @@ pub enum Command {
     },
     /// Find mistakes in manifests, or in the cluster.
     Analyze(analyze::Args),
+    /// Explain a rule of analyze, with an example.
+    Explain {
+        /// A code such as DAPR1003, or a reason such as UnknownType. Without one, all rules are listed.
+        #[arg(value_name = "CODE", value_parser = analyze::rule)]
+        rule: Option<&'static rules::Rule>,
+    },
     /// Show an app: what it gets, what it does not get, and why.
     #[command(subcommand)]
     Describe(Described),

@@ -15,7 +15,7 @@ use crate::core::check::{Report, Status};
 use crate::core::resource::Gap;
 use crate::core::view::{self, Block, Colours};
 use crate::core::words::printable;
-use crate::core::{self, sidecar};
+use crate::core::{self, explain, sidecar};
 use crate::{analyze, apps, backup, check, inventory, jobs, ui};
 
 /// Leaves a second of five for the start and the output.
@@ -28,7 +28,10 @@ fn colours() -> Colours {
 }
 
 fn print(output: Output, result: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
-    let text = if output.format == Format::Json { serde_json::to_string_pretty(result)? + "\n" } else { text() };
+    write(&if output.format == Format::Json { serde_json::to_string_pretty(result)? + "\n" } else { text() })
+}
+
+fn write(text: &str) -> Result<()> {
     match io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => Ok(written?),
@@ -78,6 +81,7 @@ pub async fn run(Args { command, connection: mut flags }: Args) -> Result<u8> {
             Ok(u8::from(!passed))
         }
         Command::Analyze(args) => analyze(&flags, &args).await,
+        Command::Explain { rule } => write(&rule.map_or_else(explain::all, explain::one)).map(|()| 0),
         Command::Describe(Described::App { app_id, output }) => describe(&flags, &app_id, output).await,
         Command::Sidecars(output) => {
             let cluster = connect(&flags).await?;
@@ -147,17 +151,17 @@ async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
     let connected = async { connect(flags).await.map_err(|error| anyhow!("{error:#}{hint}")) };
     let cluster = if args.wants_cluster() { Some(connected.await?) } else { None };
     let namespace = flags.namespace.as_ref().or(cluster.as_ref().map(|cluster| &cluster.namespace));
-    let mut objects =
-        analyze::read(args, namespace.map_or("default", String::as_str)).map_err(|error| anyhow!("{error}"))?;
+    let (namespace, time) = (namespace.map_or("default", String::as_str), flags.timeout.unwrap_or(TIME));
+    let mut loaded = analyze::read(args, namespace, time).map_err(|error| anyhow!("{error}"))?;
     if let Some(cluster) = &cluster {
-        let cluster = cluster.within(flags.timeout.unwrap_or(TIME));
+        let (cluster, objects) = (cluster.within(time), &mut loaded.inventory);
         let mut named = objects.namespaces();
         named.retain(|name| crate::args::name(name).is_ok());
         let namespaces: Vec<_> = match scope(flags, &cluster) {
             Some(_) if !named.is_empty() => named.iter().map(|name| Some(name.as_str())).collect(),
             scope => vec![scope],
         };
-        let gaps = inventory::read(&cluster, &mut objects, &namespaces).await;
+        let gaps = inventory::read(&cluster, objects, &namespaces).await;
         let gap_of = |kind: &Kind| gaps.iter().find(|gap| gap.plural == kind.plural());
         if let Some(all) = Kind::LISTED.iter().filter(|kind| kind.is_dapr()).map(gap_of).collect::<Option<Vec<_>>>() {
             bail!("no resource of Dapr could be read: {}", all[0]);
@@ -169,7 +173,7 @@ async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
         let is_there = |object: &Object| object.kind().is_dapr() && object.namespace() == cluster.namespace;
         explain_emptiness(flags, &cluster, !args.has_files() && !objects.objects().any(is_there));
     }
-    Ok(analyze::report(args, &objects, &mut io::stdout().lock())?)
+    Ok(analyze::report(args, &loaded, &mut io::stdout().lock())?)
 }
 
 async fn describe(flags: &Connection, app_id: &str, output: Output) -> Result<u8> {

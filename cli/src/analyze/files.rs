@@ -1,21 +1,22 @@
-//! Finds manifests in files, folders and standard input, and adds their objects to an inventory.
+//! Reads the objects of one file.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use rules::{Inventory, Object, Origin, Positions};
+use rules::{Object, Origin, Positions};
 use serde_json::Value;
 
 use super::yaml;
 
 /// Limit of one file, checked before it is parsed.
-const MAX_MIB: u64 = 64;
-const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+pub const MAX_MIB: u64 = 64;
+const RENDER: &str = "if this is a template, render it first: helm template CHART | kubectl dapr analyze -";
 /// Marks of a text that is not YAML, with what to do. The last two come with a copy from a web page.
-const CAUSES: [(&str, &str); 3] = [
-    ("{{", "if this is a template, render it first: helm template CHART | kubectl dapr analyze -"),
+const CAUSES: [(&str, &str); 4] = [
+    ("{{", RENDER),
+    ("{%", RENDER),
     ("\u{a0}", "replace the no-break space (U+00A0) in this line or the one before"),
     ("```", "remove the lines with ```"),
 ];
@@ -43,71 +44,58 @@ pub enum Error {
     NoObjects,
 }
 
-struct Reader<'a> {
-    namespace: &'a str,
-    inventory: Inventory,
-    /// Whether any object was seen, also of a kind without rules.
-    has_objects: bool,
-}
-
-pub fn read(paths: &[PathBuf], namespace: &str) -> Result<Inventory, Error> {
-    let mut reader = Reader { namespace, inventory: Inventory::default(), has_objects: false };
-    for path in paths {
-        if path == Path::new("-") {
-            reader.add_text("stdin", &text("stdin", io::stdin().lock())?)?;
-        } else if path.is_dir() {
-            reader.add_folder(path)?;
-        } else {
-            reader.add_text(&name(path), &file_text(path)?)?;
-        }
+impl Error {
+    /// Whether the text is invalid where it has the marks of a template.
+    pub fn is_of_template(&self) -> bool {
+        matches!(self, Self::Explained(_, _, RENDER))
     }
-    if reader.has_objects || paths.is_empty() { Ok(reader.inventory) } else { Err(Error::NoObjects) }
 }
 
-fn name(path: &Path) -> String {
+/// The objects of one text.
+#[derive(Default)]
+pub struct Parsed {
+    pub objects: Vec<Object>,
+    /// Whether it has any, also of a kind without rules.
+    pub has_objects: bool,
+}
+
+pub fn name(path: &Path) -> String {
     path.to_string_lossy().replace(rules::is_active, " ")
 }
 
-impl Reader<'_> {
-    /// Skips hidden entries, links to folders, and files that cannot be manifests.
-    fn add_folder(&mut self, folder: &Path) -> Result<(), Error> {
-        let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let mut entries = entries.map_err(|error| Error::Unreadable(name(folder), error))?;
-        entries.retain(|entry| {
-            !entry.file_name().as_encoded_bytes().starts_with(b".") && entry.file_name() != "node_modules"
-        });
-        entries.sort_by_key(fs::DirEntry::file_name);
-        for entry in entries {
-            let path = entry.path();
-            let is_manifest =
-                path.extension().is_some_and(|found| EXTENSIONS.iter().any(|known| found.eq_ignore_ascii_case(known)));
-            if entry.file_type().is_ok_and(|found| found.is_dir()) {
-                self.add_folder(&path)?;
-            } else if is_manifest && path.is_file() {
-                let text = file_text(&path)?;
-                if text.contains("apiVersion") || text.contains("dapr.io/v") {
-                    self.add_text(&name(&path), &text)?;
-                }
-            }
+/// `namespace` applies to objects that name none.
+pub fn parse(name: &str, text: &str, namespace: &str) -> Result<Parsed, Error> {
+    let (file, mut parsed) = (Arc::from(name), Parsed::default());
+    documents(name, text, &mut |value, positions| parsed.add(&file, namespace, value, positions))?;
+    Ok(parsed)
+}
+
+/// Null if there is none.
+pub fn first_document(name: &str, text: &str) -> Result<Value, Error> {
+    let mut first = Value::Null;
+    documents(name, text, &mut |value, _| {
+        if first.is_null() {
+            first = value;
         }
-        Ok(())
-    }
+    })?;
+    Ok(first)
+}
 
-    fn add_text(&mut self, name: &str, text: &str) -> Result<(), Error> {
-        let file = Arc::from(name);
-        yaml::documents(text, &mut |value, positions| self.add(&file, value, positions)).map_err(|error| {
-            // The parser may notice a mistake only in the next line.
-            let lines: Vec<_> =
-                text.lines().take(error.line as usize).skip(error.line.saturating_sub(2) as usize).collect();
-            match CAUSES.iter().find(|(mark, _)| lines.iter().any(|line| line.contains(mark))) {
-                Some((_, advice)) => Error::Explained(name.to_owned(), error, advice),
-                None => Error::Yaml(name.to_owned(), error),
-            }
-        })
-    }
+fn documents(name: &str, text: &str, found: &mut impl FnMut(Value, Positions)) -> Result<(), Error> {
+    yaml::documents(text, found).map_err(|error| {
+        // The parser may notice a mistake only in the next line.
+        let lines: Vec<_> =
+            text.lines().take(error.line as usize).skip(error.line.saturating_sub(2) as usize).collect();
+        match CAUSES.iter().find(|(mark, _)| lines.iter().any(|line| line.contains(mark))) {
+            Some((_, advice)) => Error::Explained(name.to_owned(), error, advice),
+            None => Error::Yaml(name.to_owned(), error),
+        }
+    })
+}
 
+impl Parsed {
     /// Adds an object, or the items of a list.
-    fn add(&mut self, file: &Arc<str>, mut value: Value, mut positions: Positions) {
+    fn add(&mut self, file: &Arc<str>, namespace: &str, mut value: Value, mut positions: Positions) {
         self.has_objects |= value["apiVersion"].is_string() && value["kind"].is_string();
         let item_kind = value["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
         let items_at = value.as_object().and_then(|map| map.keys().position(|key| key == "items"));
@@ -119,17 +107,20 @@ impl Reader<'_> {
                 item.entry("apiVersion").or_insert_with(|| value["apiVersion"].clone());
                 item.entry("kind").or_insert_with(|| item_kind.as_str().into());
             }
-            self.add(file, items, positions.children.swap_remove(at));
+            self.add(file, namespace, items, positions.children.swap_remove(at));
         } else if let Value::Array(items) = value {
-            items.into_iter().zip(positions.children).for_each(|(item, positions)| self.add(file, item, positions));
-        } else if let Some(object) = Object::new(value, self.namespace) {
+            items
+                .into_iter()
+                .zip(positions.children)
+                .for_each(|(item, positions)| self.add(file, namespace, item, positions));
+        } else if let Some(object) = Object::new(value, namespace) {
             self.has_objects = true;
-            self.inventory.add(object.with_origin(Origin { file: file.clone(), positions }));
+            self.objects.push(object.with_origin(Origin { file: file.clone(), positions }));
         }
     }
 }
 
-fn file_text(path: &Path) -> Result<String, Error> {
+pub fn file_text(path: &Path) -> Result<String, Error> {
     let file = File::open(path).map_err(|error| Error::Unreadable(name(path), error))?;
     if file.metadata().is_ok_and(|metadata| metadata.len() > MAX_MIB << 20) {
         return Err(Error::TooLarge(name(path)));
@@ -138,7 +129,7 @@ fn file_text(path: &Path) -> Result<String, Error> {
 }
 
 /// PowerShell writes UTF-16 with a byte order mark.
-fn text(name: &str, source: impl Read) -> Result<String, Error> {
+pub fn text(name: &str, source: impl Read) -> Result<String, Error> {
     let mut bytes = Vec::new();
     let limited = source.take((MAX_MIB << 20) + 1).read_to_end(&mut bytes);
     if limited.map_err(|error| Error::Unreadable(name.to_owned(), error))? as u64 > MAX_MIB << 20 {

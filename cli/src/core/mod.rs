@@ -6,11 +6,13 @@ pub mod backup;
 pub mod certificate;
 pub mod check;
 pub mod delivery;
+pub mod explain;
 pub mod graph;
 pub mod jobs;
 pub mod metrics;
 pub mod pod;
 pub mod proxy;
+pub mod repository;
 pub mod resource;
 #[cfg(test)]
 pub mod sample;

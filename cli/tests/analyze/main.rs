@@ -3,6 +3,8 @@
 
 mod forms;
 mod limits;
+mod render;
+mod repository;
 mod scale;
 
 use std::io::Write;
@@ -19,9 +21,19 @@ struct Run {
 }
 
 /// There is no kubeconfig, so a command that wants the cluster fails.
-fn analyze(args: &[&str], stdin: &[u8]) -> Run {
+fn plugin() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-dapr"));
-    command.arg("analyze").args(args).current_dir(env!("CARGO_MANIFEST_DIR")).env_clear();
+    command.current_dir(env!("CARGO_MANIFEST_DIR")).env_clear();
+    command
+}
+
+fn analyze(args: &[&str], stdin: &[u8]) -> Run {
+    let mut command = plugin();
+    command.arg("analyze").args(args);
+    run(command, stdin)
+}
+
+fn run(mut command: Command, stdin: &[u8]) -> Run {
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
     // It may end before it has read everything.
@@ -132,4 +144,18 @@ spec:
             assert!(run.code == code && !printed.contains("hunter2"), "{printed}");
         }
     }
+}
+
+#[test]
+fn explain_tells_a_rule_by_its_code_or_reason() {
+    let explain = |args: &[&str]| {
+        let mut command = plugin();
+        command.arg("explain").args(args);
+        run(command, b"")
+    };
+    let text = explain(&["dapr1003"]).out;
+    assert!(text.starts_with("DAPR1003: A component type") && text.contains("\n-  type: state.reddis\n"), "{text}");
+    assert_eq!(explain(&["UnknownType"]).out, text);
+    assert_eq!(explain(&[]).out.lines().count(), rules::rule::ALL.len());
+    assert_eq!(explain(&["DAPR0000"]).code, 2);
 }

@@ -1,0 +1,128 @@
+//! Turns the user's paths into inventories, and says what was skipped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rules::{Inventory, Kind, Object, Usage};
+
+use super::files::{Error, name};
+use super::walk::{self, Found};
+use super::{Args, render};
+use crate::core::repository::Manifest;
+use crate::core::words::{count, some};
+
+/// The objects of the files.
+#[derive(Default)]
+pub struct Loaded {
+    /// Those for Kubernetes, to which the cluster's may be added.
+    pub inventory: Inventory,
+    /// Those for `dapr run`, by folder. A daprd sees only its own.
+    pub(super) self_hosted: BTreeMap<PathBuf, Inventory>,
+    /// Whether a chart or an overlay could not be rendered.
+    pub(super) is_partial: bool,
+}
+
+/// Reads the files. `namespace` applies to objects that name none, and `time` is for all rendering together.
+pub fn read(args: &Args, namespace: &str, time: Duration) -> Result<Loaded, Error> {
+    let mut found = walk::find(&args.all_paths(), &args.exclude, namespace)?;
+    for (paths, usage) in [(&args.self_hosted, Usage::SelfHosted), (&args.kubernetes, Usage::Applied)] {
+        for path in paths {
+            found.layout.stated.insert(walk::absolute(path)?, usage);
+        }
+    }
+    let mut loaded = Loaded::default();
+    if args.render {
+        loaded.add_rendered(&mut found, namespace, Instant::now() + time);
+    }
+    let advice = if args.render { "" } else { "; --render checks those of Helm and Kustomize" };
+    note("skipped", "template", found.templates.values(), advice);
+    note("skipped", "invalid file", &found.invalid, "; they are not YAML, and do not mention dapr.io");
+    let patches = found.layout.patches();
+    let (patches, manifests): (Vec<_>, Vec<_>) =
+        found.manifests.into_iter().partition(|file| !file.is_named && patches.contains(&*file.path));
+    note("skipped", "patch file", patches.iter().map(|file| &file.shown), advice);
+    if args.has_files() && !found.has_objects {
+        return Err(Error::NoObjects);
+    }
+    found.manifests = manifests;
+    loaded.add_manifests(found, &patches, !args.live);
+    for kind in Kind::all().filter(|_| args.complete) {
+        loaded.inventory.mark_listed(kind, None);
+    }
+    Ok(loaded)
+}
+
+fn note(verb: &str, noun: &str, paths: impl IntoIterator<Item = impl AsRef<Path>>, advice: &str) {
+    let names: BTreeSet<String> = paths.into_iter().map(|path| name(path.as_ref())).collect();
+    if !names.is_empty() {
+        eprintln!("note: {verb} {}: {}{advice}", count(names.len(), noun), some(&names));
+    }
+}
+
+impl Loaded {
+    /// What was rendered replaces the files that it was made of.
+    fn add_rendered(&mut self, found: &mut Found, namespace: &str, deadline: Instant) {
+        let mut take = |shown: &Path, rendered: anyhow::Result<String>| {
+            match rendered.and_then(|text| render::objects(shown, &text, namespace)) {
+                Ok(objects) => {
+                    for object in objects {
+                        self.inventory.add(object);
+                    }
+                    return true;
+                }
+                Err(error) => eprintln!("error: {} was not rendered: {error:#}", name(shown)),
+            }
+            self.is_partial = true;
+            false
+        };
+        let is_subchart = |folder: &Path| {
+            let parent = folder.parent().filter(|parent| parent.ends_with("charts")).and_then(Path::parent);
+            parent.is_some_and(|parent| found.charts.contains_key(parent))
+        };
+        let mut charts: Vec<&PathBuf> = found.charts.keys().filter(|folder| !is_subchart(folder)).collect();
+        charts.retain(|folder| take(&found.charts[*folder], render::chart(folder, namespace, deadline)));
+        let mut overlays = found.layout.overlays();
+        overlays.retain(|folder| take(&found.kustomizations[*folder], render::overlay(folder, deadline)));
+        found.has_objects |= !charts.is_empty() || !overlays.is_empty();
+        let parts = found.layout.parts(overlays);
+        let is_rendered = |path: &Path| {
+            let is_part_of =
+                |own: &Path| charts.iter().any(|chart| own == *chart || own.starts_with(chart.join("charts")));
+            parts.contains(path) || walk::chart_of(path).is_some_and(is_part_of)
+        };
+        found.templates.retain(|path, _| !is_rendered(path));
+        found.manifests.retain(|file| file.is_named || !is_rendered(&file.path));
+    }
+
+    fn add_manifests(&mut self, Found { manifests, layout, .. }: Found, patches: &[Manifest], guesses: bool) {
+        let usages = layout.usages(&manifests, guesses);
+        let files = manifests.iter().zip(&usages).filter(|(_, usage)| **usage == Usage::SelfHosted);
+        let files =
+            files.map(|(file, _)| file).filter(|file| layout.stated(&file.path).is_none() && !file.objects.is_empty());
+        let advice = "; --kubernetes PATH checks one for a cluster";
+        note("`dapr run` seems to read", "folder", files.filter_map(|file| file.shown.parent()), advice);
+        let resources = layout.resources();
+        let patched: BTreeSet<_> =
+            patches.iter().flat_map(|file| &file.objects).map(|object| (object.kind(), object.name())).collect();
+        let is_patched = |object: &Object| {
+            patched.contains(&(object.kind(), object.name()))
+                || layout.kustomizations.values().any(|found| found.may_patch(object))
+        };
+        for (file, usage) in manifests.into_iter().zip(usages) {
+            if usage == Usage::SelfHosted {
+                let inventory = self.self_hosted.entry(file.folder().to_owned()).or_default();
+                for object in file.objects {
+                    // The folder may be applied to a cluster too.
+                    self.inventory.mark_possible(&object);
+                    inventory.add(object.with_usage(usage));
+                }
+            } else {
+                for object in file.objects {
+                    let is_base = resources.contains(&*file.path) && is_patched(&object);
+                    self.inventory.add(object.with_usage(if is_base { Usage::Patched } else { usage }));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Renders charts and overlays whose author is not trusted: without plugins, downloads and links to other files.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use rules::{Object, Origin, Positions};
+
+use super::files::{self, MAX_MIB, name};
+use super::program::Program;
+use crate::core::repository::kustomization::{self, FILE_NAMES};
+
+/// With the chart's default values.
+pub fn chart(folder: &Path, namespace: &str, deadline: Instant) -> Result<String> {
+    let folder = fs::canonicalize(folder)?;
+    refuse_links(&folder, &folder)?;
+    let mut helm = Program::new("helm", "template")?;
+    let plugins = helm.folder().join("plugins");
+    // A schema may refer to others by URL, which Helm would download.
+    helm.command.args(["--skip-schema-validation", "--namespace", namespace, "release"]).arg(folder);
+    helm.command.env("HELM_PLUGINS", plugins);
+    helm.output(deadline)
+}
+
+/// Helm follows links, and a template could print what they lead to.
+fn refuse_links(chart: &Path, folder: &Path) -> Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let (path, file_type) = (entry.path(), entry.file_type()?);
+        if file_type.is_dir() {
+            refuse_links(chart, &path)?;
+        } else if file_type.is_symlink() {
+            let is_inside = fs::canonicalize(&path).is_ok_and(|target| target.starts_with(chart));
+            ensure!(is_inside, "the link {} leads out of the chart", name(&path));
+        }
+    }
+    Ok(())
+}
+
+/// No flag keeps Kustomize from downloading. So it gets a copy, with each kustomization written as it was judged.
+pub fn overlay(folder: &Path, deadline: Instant) -> Result<String> {
+    let folder = fs::canonicalize(folder)?;
+    let mut kubectl = Program::new("kubectl", "kustomize")?;
+    let mut copy = Mirror { root: kubectl.folder().join("copy"), seen: BTreeSet::new(), bytes: 0 };
+    let mut open = vec![folder.clone()];
+    while let Some(folder) = open.pop() {
+        open.extend(copy.add_kustomization(&folder)?);
+    }
+    kubectl.command.arg(copy.path_of(&folder)).envs([("KUBERC", "off"), ("GIT_ALLOW_PROTOCOL", "none")]);
+    kubectl.output(deadline)
+}
+
+/// Copies of files, each at its absolute path below `root`.
+struct Mirror {
+    root: PathBuf,
+    seen: BTreeSet<PathBuf>,
+    bytes: u64,
+}
+
+impl Mirror {
+    fn path_of(&self, path: &Path) -> PathBuf {
+        self.root.join(path.components().filter(|part| matches!(part, Component::Normal(_))).collect::<PathBuf>())
+    }
+
+    /// Returns the folders of its bases that are not copied yet.
+    fn add_kustomization(&mut self, folder: &Path) -> Result<Vec<PathBuf>> {
+        let file = FILE_NAMES.iter().map(|name| folder.join(name)).find(|file| file.is_file());
+        let file = file.with_context(|| format!("{} has no kustomization.yaml", name(folder)))?;
+        let target = self.admit(&file)?;
+        let json = files::first_document(&name(&file), &files::file_text(&file)?)?;
+        let (mut resources, texts) = kustomization::inputs(folder, &json).with_context(|| name(&file))?;
+        fs::write(target, json.to_string())?;
+        if let Some(missing) = resources.iter().find(|path| !path.exists()) {
+            return Err(anyhow!("{} does not exist", name(missing)));
+        }
+        for path in texts {
+            let is_judged = path.file_name().is_some_and(kustomization::is_file_name);
+            if path.is_file() && !is_judged && self.seen.insert(path.clone()) {
+                let target = self.admit(&path)?;
+                fs::copy(&path, target)?;
+            }
+        }
+        resources.retain(|path| path.is_dir() && self.seen.insert(path.clone()));
+        Ok(resources)
+    }
+
+    /// Returns where to write the copy of the file.
+    fn admit(&mut self, file: &Path) -> Result<PathBuf> {
+        ensure!(fs::canonicalize(file)? == file, "the path {} has a link", name(file));
+        self.bytes += file.metadata()?.len();
+        ensure!(self.bytes <= MAX_MIB << 20, "its files have more than {MAX_MIB} MiB");
+        let target = self.path_of(file);
+        fs::create_dir_all(target.parent().unwrap_or(&self.root))?;
+        Ok(target)
+    }
+}
+
+/// The lines of a rendered text are in no file, so its objects stand at the start of `source`.
+pub fn objects(source: &Path, text: &str, namespace: &str) -> Result<Vec<Object>> {
+    let origin =
+        Origin { file: name(source).into(), positions: Positions { line: 1, column: 1, children: Vec::new() } };
+    let objects = files::parse("the output", text, namespace)?.objects;
+    Ok(objects.into_iter().map(|object| object.with_origin(origin.clone())).collect())
+}

@@ -1,0 +1,167 @@
+//! Finds the files below the user's paths, and sorts them by what they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::files::{self, Error, name};
+use crate::core::repository::glob::Glob;
+use crate::core::repository::kustomization::{self, Kustomization};
+use crate::core::repository::{Layout, Manifest, clean, dapr_run};
+
+pub const STDIN: &str = "-";
+pub const CHART: &str = "Chart.yaml";
+const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+/// A larger script is not searched for commands.
+const MAX_SCRIPT: u64 = 1 << 20;
+
+/// The keys of maps are absolute paths, and their values the paths as the user gave them.
+#[derive(Default)]
+pub struct Found {
+    pub manifests: Vec<Manifest>,
+    pub layout: Layout,
+    /// The `Chart.yaml` in each folder of a chart that can be installed.
+    pub charts: BTreeMap<PathBuf, PathBuf>,
+    /// The file in each folder of a kustomization.
+    pub kustomizations: BTreeMap<PathBuf, PathBuf>,
+    pub templates: BTreeMap<PathBuf, PathBuf>,
+    /// Files that are not YAML and do not mention Dapr.
+    pub invalid: Vec<PathBuf>,
+    /// Whether any object was seen, also of a kind without rules.
+    pub has_objects: bool,
+}
+
+struct Walk<'a> {
+    namespace: &'a str,
+    excluded: &'a [Glob],
+    seen: BTreeSet<PathBuf>,
+    found: Found,
+}
+
+/// `namespace` applies to objects that name none.
+pub fn find(paths: &[&PathBuf], excluded: &[Glob], namespace: &str) -> Result<Found, Error> {
+    let mut walk = Walk { namespace, excluded, seen: BTreeSet::new(), found: Found::default() };
+    for shown in paths {
+        if !walk.is_due(shown)? {
+            continue;
+        }
+        if *shown == Path::new(STDIN) {
+            walk.add_named(Path::new("stdin"), STDIN.into(), &files::text("stdin", io::stdin().lock())?)?;
+        } else if shown.is_dir() {
+            walk.add_folder(shown)?;
+        } else {
+            walk.add_named(shown, absolute(shown)?, &files::file_text(shown)?)?;
+        }
+    }
+    Ok(walk.found)
+}
+
+/// Standard input keeps its name.
+pub fn absolute(path: &Path) -> Result<PathBuf, Error> {
+    if path == Path::new(STDIN) {
+        return Ok(path.to_owned());
+    }
+    std::path::absolute(path).map(|path| clean(&path)).map_err(|error| Error::Unreadable(name(path), error))
+}
+
+/// The folder of the chart among whose templates the file is.
+pub fn chart_of(path: &Path) -> Option<&Path> {
+    let is_templates = |folder: &&Path| folder.ends_with("templates") && folder.with_file_name(CHART).is_file();
+    path.ancestors().find(is_templates)?.parent()
+}
+
+impl Walk<'_> {
+    /// Whether the path is neither excluded nor read already.
+    fn is_due(&mut self, shown: &Path) -> Result<bool, Error> {
+        Ok(!self.excluded.iter().any(|glob| glob.matches(shown)) && self.seen.insert(absolute(shown)?))
+    }
+
+    fn add_named(&mut self, shown: &Path, path: PathBuf, text: &str) -> Result<(), Error> {
+        let parsed = files::parse(&name(shown), text, self.namespace)?;
+        self.found.has_objects |= parsed.has_objects;
+        self.found.manifests.push(Manifest { path, shown: shown.to_owned(), is_named: true, objects: parsed.objects });
+        Ok(())
+    }
+
+    /// Skips hidden entries and links to folders.
+    fn add_folder(&mut self, folder: &Path) -> Result<(), Error> {
+        let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let mut entries = entries.map_err(|error| Error::Unreadable(name(folder), error))?;
+        entries.retain(|entry| {
+            !entry.file_name().as_encoded_bytes().starts_with(b".") && entry.file_name() != "node_modules"
+        });
+        entries.sort_by_key(fs::DirEntry::file_name);
+        for entry in entries {
+            let (shown, file_name) = (entry.path(), entry.file_name());
+            let is_data = kustomization::is_file_name(&file_name)
+                || shown
+                    .extension()
+                    .is_some_and(|found| EXTENSIONS.iter().any(|known| found.eq_ignore_ascii_case(known)));
+            if entry.file_type().is_ok_and(|found| found.is_dir()) {
+                if self.is_due(&shown)? {
+                    self.add_folder(&shown)?;
+                }
+            } else if is_data && shown.is_file() && self.is_due(&shown)? {
+                self.add_file(&absolute(folder)?, shown)?;
+            } else if dapr_run::is_script(&file_name.to_string_lossy()) && self.is_due(&shown)? {
+                self.add_script(&absolute(folder)?, &shown);
+            }
+        }
+        Ok(())
+    }
+
+    /// A script gives only hints, so one that cannot be read is no error.
+    fn add_script(&mut self, folder: &Path, shown: &Path) {
+        if shown.metadata().is_ok_and(|found| found.is_file() && found.len() <= MAX_SCRIPT)
+            && let Ok(script) = files::file_text(shown)
+        {
+            self.found.layout.mentioned.extend(dapr_run::mentioned(folder, &script));
+            self.found.layout.applied.extend(dapr_run::applied(folder, &script));
+        }
+    }
+
+    fn add_file(&mut self, folder: &Path, shown: PathBuf) -> Result<(), Error> {
+        let text = match files::file_text(&shown) {
+            Err(Error::Encoding(..))
+                if fs::read(&shown).is_ok_and(|bytes| !mentions_dapr(&String::from_utf8_lossy(&bytes))) =>
+            {
+                self.found.invalid.push(shown);
+                return Ok(());
+            }
+            text => text?,
+        };
+        let document = || files::first_document(&name(&shown), &text).unwrap_or_default();
+        if shown.file_name().is_some_and(kustomization::is_file_name) {
+            self.found.layout.kustomizations.insert(folder.to_owned(), Kustomization::new(folder, &document()));
+            self.found.kustomizations.insert(folder.to_owned(), shown.clone());
+        } else if shown.ends_with(CHART) && document()["type"] != "library" {
+            self.found.charts.insert(folder.to_owned(), shown.clone());
+        } else if dapr_run::may_name_paths(&text) {
+            self.found.layout.given_to_daprd.extend(dapr_run::paths(folder, &document()));
+        }
+        let path = absolute(&shown)?;
+        let is_template = text.contains("{{") && chart_of(&path).is_some();
+        if !is_template && !text.contains("apiVersion") && !text.contains("dapr.io/v") {
+            return Ok(());
+        }
+        let parsed = files::parse(&name(&shown), &text, self.namespace);
+        self.found.has_objects |= parsed.as_ref().is_ok_and(|parsed| parsed.has_objects);
+        match parsed {
+            Ok(parsed) if !is_template => {
+                self.found.manifests.push(Manifest { path, shown, is_named: false, objects: parsed.objects });
+            }
+            Err(error) if !is_template && !error.is_of_template() => {
+                if mentions_dapr(&text) {
+                    return Err(error);
+                }
+                self.found.invalid.push(shown);
+            }
+            _ => drop(self.found.templates.insert(path, shown)),
+        }
+        Ok(())
+    }
+}
+
+fn mentions_dapr(text: &str) -> bool {
+    text.contains("dapr.io")
+}
