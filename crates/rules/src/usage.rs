@@ -61,7 +61,9 @@ pub(crate) fn read_as_daprd(value: &mut Value, field: &Field, ignores_case: bool
         Value::Bool(_) | Value::Number(_) if field.value_type == "string" => *value = value.to_string().into(),
         Value::Array(items) => {
             if let Some(field) = field.child("*") {
-                items.iter_mut().for_each(|item| read_as_daprd(item, field, ignores_case));
+                for item in items {
+                    read_as_daprd(item, field, ignores_case);
+                }
             }
         }
         Value::Object(map) => {

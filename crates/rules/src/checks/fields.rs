@@ -58,23 +58,18 @@ pub fn alone(report: &mut Report<'_>) {
     let Some(schema) = schema::of(json) else { return report.add(unknown_api(json, object.kind())) };
     metadata(report);
     let budget = report.budget.clone();
-    compare(json, schema, &Whole { json, schema, usage: object.usage(), budget: &budget }, &mut |draft| {
-        report.add(draft)
-    });
+    let whole = Whole { json, schema, usage: object.usage(), budget: &budget };
+    compare(json, schema, &whole, &mut |draft| report.add(draft));
 
     let applied =
         crate::parse_checkable(object.annotation(LAST_APPLIED).as_str().filter(|_| object.origin().is_none()));
     if let Some(schema) = schema::of(&applied) {
-        compare(
-            &applied,
-            schema,
-            &Whole { json: &applied, schema, usage: Usage::Applied, budget: &budget },
-            &mut |draft| {
-                if draft.is_of(&UNKNOWN_FIELD) {
-                    report.add_within(&applied, draft.effect("the field of the last `kubectl apply` was dropped"));
-                }
-            },
-        );
+        let whole = Whole { json: &applied, schema, usage: Usage::Applied, budget: &budget };
+        compare(&applied, schema, &whole, &mut |draft| {
+            if draft.is_of(&UNKNOWN_FIELD) {
+                report.add_within(&applied, draft.effect("the field of the last `kubectl apply` was dropped"));
+            }
+        });
     }
 }
 
