@@ -52,7 +52,8 @@ impl Programs {
         let upstream = V1_19.build(&cache, Part::ControlPlane)?;
         let upstreams_scheduler = V1_19.build(&cache, Part::Scheduler)?;
         let ours = match ours {
-            Some(folder) => folder.to_path_buf(),
+            // A server runs in a folder of its own.
+            Some(folder) => std::path::absolute(folder)?,
             None => build_released(services)?,
         };
         Ok(Self { ours, upstream, upstreams_scheduler })
