@@ -128,7 +128,7 @@ fn compare_in_cluster(options: &Options, programs: &Programs, report: &mut Repor
         report.add(format!("peak memory with {} pods", grouped(count)), Unit::Bytes, after.medians(|usage| usage.peak));
     }
     let time = Duration::from_secs(options.hostile_time);
-    let attacked = |attack: Attack| {
+    let mut attacked = |attack: Attack| {
         let runs = report.measure(&format!("{attack:?}"), &SIDES, 1, |side| {
             let server = cluster.start_sentry(side)?;
             let load = Load::new(&server, &requests)?;
@@ -137,11 +137,10 @@ fn compare_in_cluster(options: &Options, programs: &Programs, report: &mut Repor
         report.expect_no("failed requests beside hostile clients", &runs, |run| run.failed);
         runs
     };
-    let [stalled, redialled, flooded] = [Attack::Stall, Attack::StallAgain, Attack::Flood].map(attacked);
+    let (stalled, flooded) = (attacked(Attack::Stall), attacked(Attack::Flood));
     let what = format!("latency beside {} stalled connections, p50", grouped(STALLED));
     report.add(what, Unit::Seconds, stalled.medians(|run| run.p50));
     report.add("the same, p99", Unit::Seconds, stalled.medians(|run| run.p99));
-    report.add("the same if each closed one is opened again, p99", Unit::Seconds, redialled.medians(|run| run.p99));
     let all = u64::from(options.hostile_rate) * options.hostile_time;
     let what = format!("failed requests of {all} beside invalid tokens and huge requests");
     report.add(what, Unit::Count, flooded.medians(|run| crate::count_of(run.failed as u64)));

@@ -30,11 +30,8 @@ const AUDIENCES: usize = 2_000_000;
 
 #[derive(Debug, Clone, Copy)]
 pub enum Attack {
-    /// Idle connections, and large requests without their last byte. Each is opened once.
+    /// Idle connections, and large requests without their last byte.
     Stall,
-    /// The same, but a client dials again when sentry closes its connection. Upstream closes none, so only this sentry
-    /// has the work of further connections.
-    StallAgain,
     /// Invalid tokens, and huge lists of audiences.
     Flood,
 }
@@ -46,15 +43,15 @@ impl Attack {
             (HostileClients::against(sentry)?, sentry.socket_address(), tls::anonymous()?);
         let mut add_callers = |count, pod, message: Bytes| {
             let tls = Arc::clone(&tls);
-            clients.add(count, move |_| self.then_rest(self.repeat(pod, address, Arc::clone(&tls), message.clone())));
+            clients.add(count, move |_| self.repeat(pod, address, Arc::clone(&tls), message.clone()));
         };
         match self {
-            Self::Stall | Self::StallAgain => {
+            Self::Stall => {
                 let large = invalid(honest, LARGE_TOKEN, 0);
                 add_callers(INCOMPLETE, HOSTILE_POD - 2, large.slice(..large.len() - 1));
                 let silence =
                     move |number| async move { pods::dial(HOSTILE_POD - number % 2, address).await?.read_u8().await };
-                clients.add(2 * SILENT, move |number| self.then_rest(silence(number)));
+                clients.add(2 * SILENT, silence);
             }
             Self::Flood => {
                 add_callers(INVALID, HOSTILE_POD, invalid(honest, 2000, 0));
@@ -62,14 +59,6 @@ impl Attack {
             }
         }
         Ok(clients)
-    }
-
-    /// A client that ends is started again, so one that must not dial again never ends.
-    async fn then_rest(self, client: impl Future) {
-        drop(client.await);
-        if matches!(self, Self::Stall) {
-            std::future::pending::<()>().await;
-        }
     }
 
     /// Sends the message again after each answer, until the connection is lost.
