@@ -169,6 +169,7 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
         system,
         quotas: [quotas?, ranges?].concat(),
         claims: claims?,
-        trust_bundle: optional(trust_bundle)?.unwrap_or_default(),
+        // The row `root` reports a ConfigMap that cannot be read, and the differences do not need it.
+        trust_bundle: trust_bundle.unwrap_or_default(),
     })
 }
