@@ -65,11 +65,12 @@ fn watch(child: &mut Child, output: &Path, deadline: Instant) -> Result<ExitStat
             memory_kib(child).unwrap_or(0) <= MAX_MEMORY_MIB << 10,
             "it used more than {MAX_MEMORY_MIB} MiB of memory"
         );
+        // Neither the size of a file nor the memory of a process can be awaited.
         std::thread::sleep(POLL);
     }
 }
 
-/// Only Linux tells.
+/// The resident memory. `None` where there is no `/proc`, so the limit holds only on Linux.
 fn memory_kib(child: &Child) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{}/status", child.id())).ok()?;
     status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?.parse().ok()

@@ -32,7 +32,7 @@ pub struct Manifest {
 pub struct Layout {
     /// Files and folders of `--self-hosted` and `--kubernetes`.
     pub stated: BTreeMap<PathBuf, Usage>,
-    /// By their folders.
+    /// The key is the folder of the `kustomization.yaml`.
     pub kustomizations: BTreeMap<PathBuf, Kustomization>,
     /// Files and folders that a run file or a Compose file gives to daprd.
     pub given_to_daprd: BTreeSet<PathBuf>,

@@ -20,7 +20,7 @@ const TEXTS: [&str; 7] = ["annotations", "commonAnnotations", "commonLabels", "l
 pub struct Kustomization {
     /// Files, and the folders of other kustomizations.
     pub resources: Vec<PathBuf>,
-    /// Files.
+    /// The files of patches and replacements; inline ones are not among them.
     pub patches: Vec<PathBuf>,
     /// It cannot be built alone.
     pub is_component: bool,
