@@ -11,9 +11,8 @@
 #![allow(clippy::panic, clippy::missing_panics_doc, reason = "these are assertions")]
 
 use std::future::Future;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 #[cfg(feature = "api-server")]
@@ -25,6 +24,7 @@ pub mod flags;
 pub mod http;
 #[cfg(feature = "log")]
 pub mod log;
+mod ports;
 pub mod process;
 #[cfg(feature = "ring")]
 pub mod ring;
@@ -35,6 +35,8 @@ pub mod seeds;
 pub mod sentry;
 #[cfg(feature = "tls")]
 pub mod tls;
+
+pub use ports::free_port;
 
 /// Compares `actual` with the file `path`, relative to `manifest_dir` (`env!("CARGO_MANIFEST_DIR")`). With
 /// `UPDATE_GOLDEN=1`, as in `make golden`, writes the file instead.
@@ -62,20 +64,6 @@ fn first_difference(expected: &str, actual: &str) -> String {
         Some((index, (e, a))) => format!("line {}:\n  expected: {e}\n  actual:   {a}", index + 1),
         None => format!("{} lines expected, {} found", expected.lines().count(), actual.lines().count()),
     }
-}
-
-/// Returns a free TCP port for a process that cannot report which port it uses. Linux uses no port of this range for
-/// outgoing connections, and each test program starts its search at another port. So the port stays free until the
-/// process listens.
-pub fn free_port() -> u16 {
-    const FIRST: u32 = 10_000;
-    const COUNT: u32 = 20_000;
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let begin = std::process::id().wrapping_mul(97);
-    let next = || begin.wrapping_add(TAKEN.fetch_add(1, Ordering::Relaxed)) % COUNT + FIRST;
-    let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_ok();
-    let mut ports = (0..COUNT).filter_map(|_| u16::try_from(next()).ok());
-    ports.find(is_free).expect("one of 20,000 ports is free")
 }
 
 /// Connects from the address 127.0.0.`last`, as one of several clients with their own addresses.

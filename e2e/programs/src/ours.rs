@@ -93,7 +93,8 @@ fn unoptimised(cargo: &mut Command) -> Result<&mut Command> {
 /// Runs `cargo install --git` with the last commit that changed the programs. Returns their folder and the commit.
 pub fn cargo_installed(cache: &Cache) -> Result<(PathBuf, String)> {
     let mut log = Command::new("git");
-    log.args(["log", "-1", "--format=%H", "--", "*/src/*", "*Cargo.*", "*/build.rs", ":!e2e"]).current_dir(workspace());
+    log.args(["log", "-1", "--format=%H", "--", "*/src/*", "*Cargo.*", "*/build.rs", ":!e2e", ":!crates/testkit"]);
+    log.current_dir(workspace());
     let commit = output(&mut log)?.trim_end().to_owned();
     let folder = cache.get(&Entry { name: "cargo-install", version: &commit, recipe: b"" }, |to, log| {
         // Cargo takes what it has compiled from any commit for this one. So only other crates may stay in the folder.
