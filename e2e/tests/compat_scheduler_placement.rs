@@ -15,7 +15,7 @@ use cluster::{Cluster, wait_for};
 use e2e::compat::placement_hosts::{PlacementHosts, Report};
 use e2e::compat::replicas::{PLACEMENT, SCHEDULER, end_scheduler, voters};
 use e2e::compat::{self};
-use e2e::traffic::bounds::Fault;
+use e2e::traffic::bounds::{ACTORS_MOVE, FIRST_ENDPOINT};
 use e2e::traffic::timeline::now;
 use e2e::trial::{Trial, with_namespace};
 use programs::progress::say;
@@ -123,6 +123,12 @@ async fn daprd_hosts_its_actors(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
+/// Single hosts may connect at a bad moment. A delay in the control plane would reach all of them.
+async fn waited_only_for_the_switch(hosts: &PlacementHosts, until: &str) -> Result<()> {
+    ACTORS_MOVE.allows(&format!("until {until}, actors of the median host waited"), hosts.median_wait().await?)?;
+    FIRST_ENDPOINT.allows(&format!("until {until}, actors waited"), hosts.longest_wait().await?)
+}
+
 /// `early` has hosts from before the switch, which may stay with the protocol of placement.
 async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
     let (access, cluster) = (&late.access, &late.cluster);
@@ -133,8 +139,7 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
     use_protocol(&early.settled().await?, "placement")?;
 
     switch(access, cluster, true).await?;
-    let limit = Fault::PlacementChanged.bounds().actors;
-    limit.allows("until the scheduler placed them, actors waited", early.longest_wait().await?)?;
+    waited_only_for_the_switch(&early, "the scheduler placed them").await?;
     stage.scale(3).await?;
     let hosts = PlacementHosts::start(late, HOSTS).await?;
     use_protocol(&hosts.settled().await?, "scheduler")?;
@@ -145,7 +150,7 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
         kill_disturbs_no_other_host(late, &hosts, &replica).await?;
         daprd_hosts_its_actors(stage).await?;
     }
-    limit.allows("while replicas were killed, actors waited", hosts.longest_wait().await?)?;
+    ACTORS_MOVE.allows("while replicas were killed, actors waited", hosts.longest_wait().await?)?;
     reminders_go_to_the_owners(&hosts).await?;
 
     switch(access, cluster, false).await?;
@@ -156,7 +161,7 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
         .await?;
         hosts.had_single_owners().await?;
     }
-    limit.allows("until placement placed them again, actors waited", hosts.longest_wait().await?)?;
+    waited_only_for_the_switch(&hosts, "placement placed them again").await?;
     daprd_hosts_its_actors(stage).await
 }
 

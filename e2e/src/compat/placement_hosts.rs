@@ -103,8 +103,19 @@ impl PlacementHosts {
 
     /// The longest time in which a host could place no actor, since it first could.
     pub async fn longest_wait(&self) -> Result<Duration> {
-        let waits = self.settled().await?.into_iter().map(|report| report.longest_wait);
-        Ok(Duration::from_micros(waits.max().unwrap_or_default()))
+        Ok(self.waits().await?.pop().unwrap_or_default())
+    }
+
+    /// Half of the hosts never waited longer than this.
+    pub async fn median_wait(&self) -> Result<Duration> {
+        let waits = self.waits().await?;
+        waits.get(waits.len().saturating_sub(1) / 2).copied().context("there are no hosts")
+    }
+
+    async fn waits(&self) -> Result<Vec<Duration>> {
+        let mut waits: Vec<_> = self.settled().await?.iter().map(|r| Duration::from_micros(r.longest_wait)).collect();
+        waits.sort_unstable();
+        Ok(waits)
     }
 }
 

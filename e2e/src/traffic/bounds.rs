@@ -37,6 +37,9 @@ promises! {
     SUSPENDED = 20_000 + 10_000, "disruptions.md", "If a sidecar is suspended for 20 s, its actors wait up to 30 s.";
     /// Outside of this code: gRPC in daprd gives an attempt to connect 20 s.
     ONLY_REPLICA = 20_000 + 10_000, "disruptions.md", "If the only replica is evicted, they wait up to 30 s";
+    /// Outside of this code: for the first endpoint of a Service, kube-proxy removes the rule that refuses connections
+    /// before it adds the one that forwards them. An attempt in between gets no answer, and gRPC gives it 20 s.
+    FIRST_ENDPOINT = 20_000 + 10_000, "disruptions.md", "those of single sidecars may wait up to 30 s";
     /// Outside of this code: a sidecar closes a silent connection after 15 s, and waits up to 20 s for a new one.
     UNANSWERED = 15_000 + 20_000, "disruptions.md", "A request to its scheduler waits up to 35 s";
     /// Outside of this code: a sidecar sends requests there until it has a new list of schedulers. For that it needs DNS
