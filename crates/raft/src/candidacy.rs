@@ -9,6 +9,7 @@ use std::time::Duration;
 use openraft::ServerState;
 use runtime::{BoxError, CancellationToken};
 
+use crate::abstention::Comparison;
 use crate::node::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,22 +24,25 @@ impl CandidacyTask {
         Self { node }
     }
 
-    /// Runs until stopped, and never fails.
+    /// Runs until stopped. Fails if the log cannot be read.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
-        let work = async {
-            loop {
-                let leads = self.node.metrics().state == ServerState::Leader;
-                // Comes last, because the node may begin to stop while the others answer.
-                let may_stand = !leads && self.node.majority_lacks_leader().await && !self.node.is_stopping();
-                self.node.raft().runtime_config().elect(may_stand);
-                // A lost leader announces nothing: its messages only stop.
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            }
-        };
         tokio::select! {
             biased;
             () = stop.cancelled() => Ok(()),
-            () = work => Ok(()),
+            failed = self.switch_elections() => failed,
+        }
+    }
+
+    async fn switch_elections(&self) -> Result<(), BoxError> {
+        let mut comparison = Comparison::new();
+        loop {
+            comparison.attempt(&self.node).await?;
+            let leads = self.node.metrics().state == ServerState::Leader;
+            // Comes last, because the node may begin to stop while the others answer.
+            let may_stand = !leads && self.node.majority_lacks_leader().await && self.node.is_eligible();
+            self.node.raft().runtime_config().elect(may_stand);
+            // A lost leader announces nothing: its messages only stop.
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }

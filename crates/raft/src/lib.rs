@@ -6,13 +6,14 @@
 //!
 //! | part | does |
 //! |---|---|
-//! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness |
+//! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness, torn writes |
 //! | [`Node`] | a running member: its state, and proposals of records |
 //! | `start`, `replacement`, `stopping` | start of a member, also as a new cluster; hand-over of leadership before it stops |
 //! | [`Leadership`], `liveness` | whether this node leads, and when each member last accepted its messages |
 //! | `membership`, `departed`, `membership_changes` | founding and joining a cluster; removal of members |
 //! | [`UplinkTask`] | connects a follower to the leader, for messages of the service |
 //! | [`CandidacyTask`] | no election while a majority has a leader |
+//! | `abstention` | no vote from a member whose log may lack what it acknowledged |
 //! | [`SuccessionTask`] | elections without openraft's random delay |
 //! | [`Store`], [`Machine`] | log, vote and snapshots; the service's state |
 //! | `compaction`, `format_guard` | for a [`Durable`] state: checkpoints and purges; no member below the format |
@@ -76,6 +77,7 @@
 //! ```
 #![allow(clippy::result_large_err, reason = "openraft's storage errors are that large, and rare")]
 
+mod abstention;
 mod addresses;
 pub mod args;
 mod candidacy;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ServerState;
+use openraft::{LogId, ServerState};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -41,6 +41,8 @@ struct Signs {
     claim: Option<Claim>,
     /// An entry that this node has acknowledged, and does not have.
     lost_entry: Option<u64>,
+    /// The last entry of the longest log, if all voters have named theirs to this node.
+    longest_log: Option<LogId<NodeId>>,
 }
 
 /// Clones share the signs.
@@ -132,6 +134,16 @@ impl Liveness {
     /// See [`Liveness::lost`].
     pub fn lost_entry(&self) -> Option<u64> {
         self.signs.lock().lost_entry
+    }
+
+    /// All voters have named their last entries, and this is the highest.
+    pub fn compared_logs(&self, longest: LogId<NodeId>) {
+        self.signs.lock().longest_log = Some(longest);
+    }
+
+    /// Whether a log that ends with `last` is known to be as long as that of any voter.
+    pub fn is_longest_log(&self, last: LogId<NodeId>) -> bool {
+        self.signs.lock().longest_log.is_some_and(|longest| last >= longest)
     }
 
     /// Members that accepted a message which this node sent at `since` or later.

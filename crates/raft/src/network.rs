@@ -69,6 +69,24 @@ impl Peers {
         }
     }
 
+    /// Asks for a vote that the member must refuse, because members of all releases then name their last entry.
+    pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId<NodeId>>, Status> {
+        let request = VoteRequest::new(Vote::new(0, self.local.id), None);
+        Ok(self.ask_vote(member, &request, PROBE_LIMIT).await?.last_log_id)
+    }
+
+    async fn ask_vote(
+        &self,
+        to: &Contact,
+        rpc: &VoteRequest<NodeId>,
+        limit: Duration,
+    ) -> Result<VoteResponse<NodeId>, Status> {
+        match self.call(to, request::Body::Vote(codec::vote_request(rpc)), limit).await? {
+            reply::Body::Vote(reply) => codec::read_vote_reply(reply).map_err(incomplete),
+            _ => Err(unexpected()),
+        }
+    }
+
     /// Whether this member answers, and belongs to no other cluster than this node.
     async fn reaches(&self, to: &Contact) -> bool {
         let state = self.probe_node(to.node, &to.member).await;
@@ -261,13 +279,6 @@ impl Peer {
         codec::read_append_reply(reply).map_err(incomplete)
     }
 
-    async fn ask_vote(&self, rpc: &VoteRequest<NodeId>, limit: Duration) -> Result<VoteResponse<NodeId>, Status> {
-        match self.call(request::Body::Vote(codec::vote_request(rpc)), limit).await? {
-            reply::Body::Vote(reply) => codec::read_vote_reply(reply).map_err(incomplete),
-            _ => Err(unexpected()),
-        }
-    }
-
     /// Sends all parts of a snapshot, each after the answer to the one before. Returns the member's vote.
     async fn send(&self, vote: Vote<NodeId>, snapshot: Snapshot<Types>) -> Result<Vote<NodeId>, Status> {
         match *snapshot.snapshot {
@@ -393,7 +404,7 @@ impl RaftNetwork<Types> for Peer {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<NodeId>, option: RPCOption) -> Result<VoteResponse<NodeId>, Failure> {
-        self.ask_vote(&rpc, option.hard_ttl()).await.map_err(|status| failure(&status))
+        self.peers.ask_vote(&self.target, &rpc, option.hard_ttl()).await.map_err(|status| failure(&status))
     }
 
     async fn full_snapshot(

@@ -196,6 +196,11 @@ impl Node {
         self.gate().is_shut()
     }
 
+    /// Whether this node may become the leader.
+    pub(crate) fn is_eligible(&self) -> bool {
+        !self.is_stopping() && !self.store.is_torn()
+    }
+
     /// Founds a cluster with only this node, which others can join.
     pub(crate) async fn found(&self) -> Result<(), BoxError> {
         let cluster = ClusterId::mint();

@@ -17,6 +17,7 @@ use tokio::sync::RwLockReadGuard;
 use tonic::{Request, Response, Status};
 
 use crate::MAX_MESSAGE;
+use crate::abstention::completes_log;
 use crate::codec::{self, Missing};
 use crate::gate::WriteGate;
 use crate::incoming_checkpoint::IncomingCheckpoint;
@@ -145,6 +146,7 @@ impl PeerService {
             // Limits how often the leader sends them.
             tokio::time::sleep(BACKLOG_PAUSE).await;
         }
+        let mends = self.store.is_torn() && completes_log(&rpc);
         let reply = match (self.raft.append_entries(rpc).await.map_err(stopped)?, previous) {
             (AppendEntriesResponse::Success, _) if postpones => AppendEntriesResponse::PartialSuccess(previous),
             // A heartbeat names the last entry that this member has acknowledged.
@@ -157,6 +159,9 @@ impl PeerService {
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
             self.liveness.leader_contacted(committed);
         }
+        if mends && reply == AppendEntriesResponse::Success && self.store.mended().await {
+            tracing::info!("the leader has completed the log, and this member votes again");
+        }
         Ok(codec::append_reply(&reply))
     }
 
@@ -167,9 +172,13 @@ impl PeerService {
     }
 
     async fn vote(&self, rpc: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
-        let rpc = codec::read_vote_request(rpc).map_err(incomplete)?;
+        let mut rpc = codec::read_vote_request(rpc).map_err(incomplete)?;
         self.refuse_own_vote(&rpc.vote)?;
         self.refuse_while_leading()?;
+        if self.store.is_torn() {
+            // Raft refuses a candidate without a log.
+            rpc.last_log_id = rpc.last_log_id.filter(|last| self.liveness.is_longest_log(*last));
+        }
         let reply = self.raft.vote(rpc).await.map_err(stopped)?;
         Ok(codec::vote_reply(&reply))
     }
@@ -226,6 +235,9 @@ impl PeerService {
     async fn take_over(&self, from: Option<wire::Member>) -> Result<reply::Body, Status> {
         // A member that is about to stop would become a leader that writes nothing.
         let _writing = self.may_write().await?;
+        if self.store.is_torn() {
+            return Err(Status::failed_precondition("the log of this member is not complete yet"));
+        }
         if let Some(leader) = self.state().leader
             && leader.name != self.local.member.name
             && from.is_none_or(|from| from.name != leader.name)

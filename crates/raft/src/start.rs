@@ -127,6 +127,7 @@ impl Start {
         let peers = self.peers(identity);
         let Self { options, store, machine, durable, .. } = self;
         let mut config = config(options.snapshot_after.unwrap_or(SNAPSHOT_AFTER))?;
+        config.enable_elect = !store.is_torn();
         if let Some((_, limits)) = durable {
             store.track(identity.node, limits)?;
             // Only `Compaction` purges.

@@ -8,13 +8,16 @@
 mod entries;
 mod format;
 mod log;
+mod overlay;
 mod tail;
+mod torn_tail;
 mod wal;
+mod wal_files;
 
 use std::fmt::{self, Debug};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -28,8 +31,10 @@ use redb::{
 };
 use tokio::task::JoinError;
 
+use self::overlay::Overlay;
 use self::tail::Tail;
 use self::wal::Wal;
+use self::wal_files::StoppedWal;
 use crate::codec;
 use crate::random::random_id;
 use crate::types::{ClusterId, NodeId, StorageError, Work};
@@ -50,6 +55,8 @@ const COMMITTED: &str = "committed";
 const SNAPSHOT: &str = "snapshot";
 /// Missing in format 1.
 const FORMAT: &str = "format";
+/// Exists while the log may lack acknowledged entries, because its torn tail was dropped.
+const TORN: &str = "torn";
 
 /// Why the database cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +78,17 @@ pub enum OpenError {
         /// Error of the database.
         #[source]
         source: Box<redb::Error>,
+    },
+    /// The log has a fault that no crash explains.
+    #[error(
+        "raft log {path} is damaged: {what}. If the other members have a leader, replace this member's volume; \
+         without others, restore a backup"
+    )]
+    Damaged {
+        /// Path of the folder.
+        path: String,
+        /// The file and the place.
+        what: String,
     },
     /// A later release wrote the store.
     #[error("the store has format {found}, and this release reads only up to format {supported}: use a later release")]
@@ -109,6 +127,8 @@ pub type Settling = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 enum Medium {
     Memory,
     File,
+    /// A file that is only read.
+    Overlay,
     Simulated(Settling),
 }
 
@@ -131,6 +151,9 @@ struct Shared {
     /// Folder of the write-ahead log. Without one, the log stays in redb in all formats.
     folder: Option<PathBuf>,
     wal: OnceLock<Wal>,
+    /// Takes the place of `wal` if the store is only read. With the bytes of its torn tail.
+    stopped_wal: OnceLock<(StoppedWal, usize)>,
+    is_torn: AtomicBool,
     /// Only for a durable state.
     tail: Mutex<Option<Tail>>,
 }
@@ -154,9 +177,23 @@ impl Store {
             std::fs::create_dir_all(folder)
                 .map_err(|source| OpenError::Folder { path: folder.display().to_string(), source })?;
         }
-        let mut folder = file.as_os_str().to_owned();
-        folder.push(".d/log");
-        Self::prepare(&file.display().to_string(), builder().create(file), Medium::File, Some(folder.into()))
+        Self::prepare(&file.display().to_string(), builder().create(file), Medium::File, Some(Self::log_folder(file)))
+    }
+
+    /// Opens the store of a member that does not run, for [`Machine::read_stopped`](crate::Machine::read_stopped).
+    /// Changes no file.
+    pub fn open_to_read(file: &Path) -> Result<Self, OpenError> {
+        let opened = Overlay::open(file).and_then(|overlay| builder().create_with_backend(overlay));
+        let store = Self::prepare(&file.display().to_string(), opened, Medium::Overlay, Some(Self::log_folder(file)))?;
+        if file.metadata().is_ok_and(|file| file.len() == 0) {
+            store.open_wal_without_file()?;
+        }
+        Ok(store)
+    }
+
+    /// Where the store with this file has its log, from format 2 on.
+    pub fn log_folder(file: &Path) -> PathBuf {
+        file.with_added_extension("d").join("log")
     }
 
     /// Opens the database on a simulated disk.
@@ -182,6 +219,7 @@ impl Store {
         let shared = Arc::new(Shared { folder, ..Shared::default() });
         let store = Self { db: Arc::new(db), medium, shared, done: None };
         store.read_format().map_err(fail)?;
+        store.shared.is_torn.store(store.raw(TORN).map_err(fail)?.is_some(), Ordering::Release);
         store.open_known_wal()?;
         Ok(store)
     }
@@ -393,7 +431,7 @@ impl Store {
     ) -> Result<T, JoinError> {
         match self.medium {
             Medium::Simulated(_) => Ok(run()),
-            Medium::Memory | Medium::File => tokio::task::spawn_blocking(run).await,
+            Medium::Memory | Medium::File | Medium::Overlay => tokio::task::spawn_blocking(run).await,
         }
     }
 
@@ -401,7 +439,7 @@ impl Store {
     async fn run<T: Send + 'static>(&self, run: impl FnOnce(&Self) -> Io<T> + Send + 'static) -> Io<T> {
         match &self.medium {
             Medium::Memory => run(self),
-            Medium::File => {
+            Medium::File | Medium::Overlay => {
                 let store = self.clone();
                 let result = tokio::task::spawn_blocking(move || run(&store)).await;
                 result.unwrap_or_else(|error| Err(redb::Error::Io(io::Error::other(error))))

@@ -49,7 +49,7 @@ impl SuccessionTask {
                 && self.node.majority_lacks_leader().await
                 // Comes last, because this node may vote while the others answer.
                 && self.may_vote().await?
-                && !self.node.is_stopping()
+                && self.node.is_eligible()
             {
                 stood = Some(metrics.vote);
                 tracing::info!(term = metrics.current_term, "the leader is lost; this node stands for election");

@@ -1,5 +1,5 @@
 //! Decisions without clock, network or disk: how long a leader leads, which member founds a cluster, which members
-//! lose their votes, and when a member without a leader is ready.
+//! lose their votes, when a member without a leader is ready, and whether a log is torn or damaged.
 
 mod founding;
 mod lease;
@@ -7,6 +7,7 @@ mod leaving;
 mod log_sizes;
 mod readiness;
 mod replacing;
+mod torn_write;
 
 pub use founding::{Answer, ClusterView, Step, Wait, next_step};
 pub use lease::{Acknowledgements, Moment};
@@ -14,3 +15,4 @@ pub use leaving::{losing_votes, majority};
 pub use log_sizes::{LogLimits, LogSizes};
 pub use readiness::Leaderless;
 pub use replacing::{OldCluster, old_cluster};
+pub use torn_write::{BrokenRecord, IntactRow};

@@ -1,5 +1,6 @@
 //! Entries on the disk. The older ones may be in redb and the newer ones in the write-ahead log. All calls block.
 
+use std::io;
 use std::ops::Range;
 
 use openraft::{Entry, LogId, StorageIOError};
@@ -27,6 +28,20 @@ struct Logged {
     committed: Option<wire::LogId>,
 }
 
+/// The commit index in a row. This member had these entries on its disk before.
+pub(super) fn committed_in(row: &[u8]) -> Option<u64> {
+    Some(Logged::decode(row).ok()?.committed?.index)
+}
+
+/// Bytes of the entry with which a row begins, if they agree with the `length` of the row. The row may be incomplete.
+pub(super) fn entry_bytes(row: &[u8], length: usize) -> Option<usize> {
+    const ENTRY_TAG: u8 = 0x0a;
+    const MOST_AFTER_ENTRY: usize = 40;
+    let entry = prost::decode_length_delimiter(row.strip_prefix(&[ENTRY_TAG])?).ok()?;
+    let bytes = entry.checked_add(1 + prost::length_delimiter_len(entry))?;
+    (length.checked_sub(bytes)? <= MOST_AFTER_ENTRY).then_some(bytes)
+}
+
 impl Store {
     pub(super) fn wal(&self) -> Option<&Wal> {
         self.shared.wal.get()
@@ -38,6 +53,14 @@ impl Store {
         }
         let table = self.db.begin_read()?.open_table(LOG)?;
         table.last()?.map(|(_, bytes)| read_entry(decode(bytes.value())?)).transpose()
+    }
+
+    fn first_logged(&self, range: Range<u64>) -> io::Result<Option<Row>> {
+        match (self.wal(), self.shared.stopped_wal.get()) {
+            (Some(wal), _) => wal.first_in(range),
+            (None, Some((stopped, _))) => stopped.first_in(range),
+            (None, None) => Ok(None),
+        }
     }
 
     fn last_logged(&self) -> Io<Option<Logged>> {
@@ -62,8 +85,7 @@ impl Store {
             }
         }
         while bytes < most
-            && let Some(wal) = self.wal()
-            && let Some((index, row)) = wal.first_in(range.clone())?
+            && let Some((index, row)) = self.first_logged(range.clone())?
         {
             bytes += row.len();
             range.start = index + 1;

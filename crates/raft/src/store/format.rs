@@ -1,5 +1,7 @@
 //! The format of a store. From format 2 on, new entries are in a write-ahead log, and the state has the snapshot.
 
+use std::io::ErrorKind::{InvalidData, UnexpectedEof};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use openraft::StorageIOError;
@@ -7,8 +9,10 @@ use prost::Message as _;
 use proto::raft::v1 as wire;
 use redb::Durability;
 
+use super::torn_tail::TornTail;
 use super::wal::Wal;
-use super::{FORMAT, Io, META, OpenError, SNAPSHOT, Store, corrupted};
+use super::wal_files::StoppedWal;
+use super::{FORMAT, Io, META, Medium, OpenError, SNAPSHOT, Store, corrupted};
 use crate::types::StorageError;
 
 /// The first format with a write-ahead log.
@@ -28,16 +32,45 @@ impl Store {
 
     /// Opens the write-ahead log, unless the format is above `newest`.
     pub(super) fn open_wal(&self, newest: u32) -> Result<(), OpenError> {
-        let is_due = (WITH_WAL..=newest).contains(&self.format()) && self.wal().is_none();
+        let is_open = self.wal().is_some() || self.shared.stopped_wal.get().is_some();
+        let is_due = (WITH_WAL..=newest).contains(&self.format()) && !is_open;
         let Some(folder) = self.shared.folder.as_ref().filter(|_| is_due) else { return Ok(()) };
         let path = folder.display().to_string();
-        let fail = |source: redb::Error| OpenError::Database { path: path.clone(), source: Box::new(source) };
+        let fail = |source: redb::Error| match source {
+            redb::Error::Io(error) if matches!(error.kind(), InvalidData | UnexpectedEof) => {
+                OpenError::Damaged { path: path.clone(), what: error.to_string() }
+            }
+            source => OpenError::Database { path: path.clone(), source: Box::new(source) },
+        };
         if !Wal::exists(folder).map_err(|e| fail(e.into()))? {
             return Err(OpenError::LogMissing { path, format: self.format() });
         }
-        let wal = Wal::open(folder).map_err(|e| fail(e.into()))?;
+        self.open_wal_in(folder).map_err(fail)
+    }
+
+    fn open_wal_in(&self, folder: &Path) -> Io<()> {
+        let tail = TornTail::find(folder)?;
+        let torn = tail.as_ref().map_or(0, |tail| tail.bytes.len());
+        if matches!(self.medium, Medium::Overlay) {
+            let stopped = StoppedWal::read(folder, torn)?;
+            self.shared.stopped_wal.get_or_init(|| (stopped, torn));
+            return Ok(());
+        }
+        if let Some(tail) = tail {
+            // A log that is also damaged stays as it is.
+            StoppedWal::read(folder, torn)?;
+            self.drop_tail(&tail, folder)?;
+        }
+        let wal = Wal::open(folder)?;
         self.shared.wal.get_or_init(|| wal);
-        self.finish_purge().map_err(fail)
+        self.finish_purge()
+    }
+
+    /// For a store whose file has lost its content. The folder has all entries, once a checkpoint has those that came
+    /// during the raise.
+    pub(super) fn open_wal_without_file(&self) -> Result<(), OpenError> {
+        self.shared.format.store(WITH_WAL, Ordering::Release);
+        self.open_known_wal()
     }
 
     /// Like [`Store::open_wal`], for a format that this crate knows by itself.

@@ -33,7 +33,7 @@ impl Callback for Flushed {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Rows;
+pub struct Rows;
 
 impl raft_log::Types for Rows {
     /// Truncations and index.
@@ -81,11 +81,13 @@ impl Wal {
         Ok(folder.try_exists()? && fs::read_dir(folder)?.flatten().any(is_log))
     }
 
+    /// Fails at any broken record, so a torn tail must be dropped before.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let mut config = Config::new(folder.to_str().ok_or_else(|| io::Error::other("the path is not UTF-8"))?);
         config.log_cache_max_items = Some(0);
         config.wal.chunk_max_size = Some(FILE_BYTES);
         config.wal.read_buffer_size = Some(READ_BUFFER);
+        config.wal.truncate_incomplete_record = Some(false);
         config.wal.flush_batch_wait = Some(Duration::ZERO);
         let mut files = Files { log: RaftLog::open(Arc::new(config))?, room: 0 };
         // The last process may have written rows without a sync.

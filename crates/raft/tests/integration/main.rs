@@ -11,3 +11,4 @@ mod replication;
 mod rollouts;
 mod storage;
 mod support;
+mod torn;

@@ -1,0 +1,227 @@
+//! The end of a write-ahead log that a crash left incomplete. `raft-log` would refuse some such ends, and would take a
+//! damaged length anywhere in the last file for one.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use redb::Durability;
+
+use super::entries::{committed_in, entry_bytes};
+use super::wal_files::{damaged, into_row, list, record_at};
+use super::{Io, META, Store, TORN};
+use crate::core::{BrokenRecord, IntactRow};
+
+/// The last dropped tail, beside the log's folder.
+const KEPT: &str = "torn-tail";
+/// A row begins with its type, its id, and the length of its content.
+const ROW_TYPE: [u8; 4] = 1_u32.to_be_bytes();
+const ID_BYTES: usize = 16;
+const ROW_HEADER: usize = 24;
+/// The search for intact rows ends when it has read the file so often. Only content made of row headers gets there.
+const MOST_PASSES: usize = 16;
+
+pub struct TornTail {
+    file: PathBuf,
+    offset: usize,
+    pub bytes: Vec<u8>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum End {
+    Whole,
+    TornAt(usize),
+    DamagedAt(usize),
+}
+
+impl TornTail {
+    /// Fails with [`io::ErrorKind::InvalidData`] if the last file is damaged. Changes nothing.
+    pub fn find(folder: &Path) -> io::Result<Option<Self>> {
+        let mut files = list(folder)?;
+        let last = files.pop().ok_or_else(|| damaged("its files are empty"))?;
+        let mut bytes = fs::read(&last.path)?;
+        match end_of(&bytes) {
+            End::Whole => Ok(None),
+            // The first record of a log is synced before the log is used.
+            End::TornAt(0) if files.is_empty() => Err(last.broken_at(0)),
+            End::TornAt(offset) => Ok(Some(Self { file: last.path, offset, bytes: bytes.split_off(offset) })),
+            End::DamagedAt(offset) => Err(last.broken_at(offset)),
+        }
+    }
+}
+
+fn end_of(file: &[u8]) -> End {
+    let mut offset = 0;
+    while offset < file.len() {
+        match record_at(file, offset) {
+            Ok((_, end)) => offset = end,
+            Err(error) => {
+                let is_short = error.kind() == io::ErrorKind::UnexpectedEof;
+                let later = rows_from(file, offset + least_size(&file[offset..]));
+                let is_torn = BrokenRecord { file, offset, is_short, later: &later }.is_torn();
+                return if is_torn { End::TornAt(offset) } else { End::DamagedAt(offset) };
+            }
+        }
+    }
+    End::Whole
+}
+
+/// Tries each byte from `offset` on as the beginning of a row.
+fn rows_from(file: &[u8], mut offset: usize) -> Vec<IntactRow> {
+    let (mut rows, mut read) = (Vec::new(), 0);
+    while offset < file.len() && read < MOST_PASSES * file.len() {
+        if let Some(length) = claimed_length(&file[offset..]).filter(|length| *length < file.len() - offset) {
+            read += ROW_HEADER + length;
+            if let Ok((record, end)) = record_at(file, offset)
+                && let Some((index, row)) = into_row(record)
+            {
+                rows.push(IntactRow { offset, index, synced: committed_in(&row) });
+                offset = end;
+                continue;
+            }
+        }
+        offset += 1;
+    }
+    rows
+}
+
+/// The length of the content, if these bytes begin like a row.
+fn claimed_length(bytes: &[u8]) -> Option<usize> {
+    let length = bytes.strip_prefix(&ROW_TYPE)?.get(ID_BYTES..)?.first_chunk()?;
+    Some(u32::from_be_bytes(*length) as usize)
+}
+
+/// How many bytes certainly belong to this broken record. Rows among them would be data of a user.
+fn least_size(record: &[u8]) -> usize {
+    let entry = claimed_length(record).and_then(|length| entry_bytes(&record[ROW_HEADER..], length));
+    entry.map_or(1, |bytes| ROW_HEADER + bytes)
+}
+
+impl Store {
+    /// Whether the log may lack entries that this member has acknowledged, because its tail was dropped.
+    pub(crate) fn is_torn(&self) -> bool {
+        self.shared.is_torn.load(Ordering::Acquire)
+    }
+
+    /// Bytes at the end of the log that [`Store::open_to_read`] leaves out, because they are an incomplete write.
+    pub fn torn_bytes(&self) -> usize {
+        self.shared.stopped_wal.get().map_or(0, |(_, torn)| *torn)
+    }
+
+    /// The mark comes first, so that the member abstains after another crash too.
+    pub(super) fn drop_tail(&self, tail: &TornTail, folder: &Path) -> Io<()> {
+        self.put(TORN, &[], Durability::Immediate)?;
+        self.shared.is_torn.store(true, Ordering::Release);
+        let (copy, bytes) = (folder.with_file_name(KEPT), tail.bytes.len());
+        // A full disk also leaves such a tail, and must not prevent the start.
+        if let Err(error) = fs::write(&copy, &tail.bytes) {
+            tracing::warn!(%error, copy = %copy.display(), "cannot keep a copy of the end of the log");
+        }
+        let file = File::options().write(true).open(&tail.file)?;
+        file.set_len(tail.offset as u64)?;
+        file.sync_all()?;
+        let (file, copy) = (tail.file.display(), copy.display());
+        tracing::warn!(%file, bytes, %copy, "dropped an incomplete write at the end of the log");
+        Ok(())
+    }
+
+    /// The log has all acknowledged entries again that any member has. Returns false if that was known.
+    pub(crate) async fn mended(&self) -> bool {
+        let was_torn = self.shared.is_torn.swap(false, Ordering::AcqRel);
+        let unmark = |store: &Self| {
+            store.write(Durability::Immediate, |write| {
+                write.open_table(META)?.remove(TORN)?;
+                Ok(())
+            })
+        };
+        if was_torn && let Err(error) = self.run(unmark).await {
+            tracing::warn!(%error, "cannot store that the log is complete: its next start compares it again");
+        }
+        was_torn
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId};
+    use raft_log::codeq::Encode as _;
+    use raft_log::{RaftLogAction, WALRecord};
+
+    use super::super::wal_files::Record;
+    use super::*;
+
+    /// A file, and where each of its rows begins. `appends`: the contents of the rows that are written together. All
+    /// earlier ones are committed by then.
+    fn written(appends: &[&[&[u8]]]) -> (Vec<u8>, Vec<usize>) {
+        let (store, mut file, mut offsets) = (Store::open(None).expect("memory"), Vec::new(), Vec::new());
+        for contents in appends {
+            let entry = |(index, content): (u64, &&[u8])| Entry {
+                log_id: LogId::new(CommittedLeaderId::new(1, 1), index),
+                payload: EntryPayload::Normal(crate::Record(content.to_vec().into())),
+            };
+            let entries: Vec<_> = (offsets.len() as u64..).zip(*contents).map(entry).collect();
+            for (index, row) in store.rows(&entries) {
+                offsets.push(file.len());
+                let record: Record = WALRecord::Action(RaftLogAction::Append((0, index), row));
+                record.encode(&mut file).expect("memory");
+            }
+            *store.shared.committed.lock() = entries.last().map(|entry| entry.log_id);
+        }
+        (file, offsets)
+    }
+
+    const SMALL: &[u8] = b"a job";
+    const LARGE: &[u8] = &[7; 2000];
+
+    #[test]
+    fn a_file_that_is_cut_or_zeroed_from_any_sector_on_is_torn_at_the_row_that_this_breaks() {
+        let (file, offsets) = written(&[&[SMALL], &[LARGE, SMALL, LARGE]]);
+        assert_eq!(end_of(&file), End::Whole);
+        let row_of = |byte| *offsets.iter().rfind(|offset| **offset <= byte).expect("the first is at 0");
+        for length in (offsets[1]..file.len()).filter(|length| !offsets.contains(length)) {
+            assert_eq!(end_of(&file[..length]), End::TornAt(row_of(length)), "cut to {length} bytes");
+        }
+        for from in (512..file.len()).step_by(512).chain([offsets[1]]) {
+            let mut zeroed = file.clone();
+            zeroed[from..].fill(0);
+            assert_eq!(end_of(&zeroed), End::TornAt(row_of(from)), "zeros from byte {from}");
+        }
+    }
+
+    #[test]
+    fn a_sector_of_zeros_is_damage_unless_it_may_be_in_the_last_append() {
+        let (mut file, offsets) = written(&[&[SMALL], &[LARGE, SMALL, SMALL], &[SMALL]]);
+        file[512..1024].fill(0);
+        assert_eq!(end_of(&file[..offsets[4]]), End::TornAt(offsets[1]));
+        assert_eq!(end_of(&file), End::DamagedAt(offsets[1]));
+    }
+
+    #[test]
+    fn a_flipped_bit_is_damage_unless_it_makes_the_last_row_too_long() {
+        let (file, offsets) = written(&[&[SMALL], &[SMALL], &[SMALL, SMALL]]);
+        let header_of_last = offsets[3]..offsets[3] + ROW_HEADER;
+        for (byte, bit) in (0..file.len()).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
+            let mut flipped = file.clone();
+            flipped[byte] ^= 1 << bit;
+            let (row, end) = (*offsets.iter().rfind(|offset| **offset <= byte).expect("a row"), end_of(&flipped));
+            let looks_torn = header_of_last.contains(&byte) && end == End::TornAt(row);
+            assert!(end == End::DamagedAt(row) || looks_torn, "bit {bit} of byte {byte}: {end:?}");
+        }
+    }
+
+    #[test]
+    fn rows_in_the_data_of_a_torn_job_are_no_sign_of_damage() {
+        let (data, _) = written(&[&[SMALL], &[SMALL], &[SMALL]]);
+        let (file, offsets) = written(&[&[SMALL], &[&data]]);
+        assert_eq!(end_of(&file[..file.len() - 30]), End::TornAt(offsets[1]));
+    }
+
+    /// It would have to read 60 GB to get past this job.
+    #[test]
+    fn the_search_for_rows_gives_up_in_a_job_that_consists_of_their_headers() {
+        let header = [ROW_TYPE.as_slice(), &[7; ID_BYTES], &(2_u32 << 20).to_be_bytes()].concat();
+        let (file, _) = written(&[&[&header.repeat(120_000)], &[SMALL]]);
+        assert!(rows_from(&file, 1).is_empty());
+    }
+}

@@ -1,0 +1,116 @@
+//! Reads the files of a write-ahead log without opening it, which would change them.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+use raft_log::chunked_wal::Config;
+use raft_log::codeq::Decode as _;
+use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
+
+use super::wal::{Row, Rows};
+
+pub type Record = RaftLogRecord<Rows>;
+
+pub struct WalFile {
+    /// Bytes of all earlier files, also of removed ones.
+    start: u64,
+    pub path: PathBuf,
+}
+
+/// The files in their order. An empty one was created just before a crash, and is left out.
+pub fn list(folder: &Path) -> io::Result<Vec<WalFile>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if let Ok(start) = Config::parse_chunk_file_name(&entry.file_name().to_string_lossy())
+            && entry.path().metadata()?.len() > 0
+        {
+            files.push(WalFile { start, path: entry.path() });
+        }
+    }
+    files.sort_by_key(|file| file.start);
+    Ok(files)
+}
+
+/// Returns the record that begins at `offset`, and its end.
+pub fn record_at(file: &[u8], offset: usize) -> io::Result<(Record, usize)> {
+    let mut rest = &file[offset..];
+    let record = Record::decode(&mut rest)?;
+    Ok((record, file.len() - rest.len()))
+}
+
+pub fn into_row(record: Record) -> Option<Row> {
+    match record {
+        WALRecord::Action(RaftLogAction::Append((_, index), row)) => Some((index, row)),
+        WALRecord::Action(_) | WALRecord::Checkpoint(_) => None,
+    }
+}
+
+pub fn damaged(what: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.to_string())
+}
+
+impl WalFile {
+    pub fn broken_at(&self, offset: usize) -> io::Error {
+        damaged(format!("the record at byte {offset} of {} cannot be read", self.name()))
+    }
+
+    fn name(&self) -> impl Display {
+        self.path.file_name().unwrap_or_default().display()
+    }
+}
+
+/// The log of a member that does not run.
+#[derive(Default)]
+pub struct StoppedWal {
+    files: Mutex<Vec<File>>,
+    /// Number of the file and place in it, by index.
+    rows: BTreeMap<u64, (usize, Range<usize>)>,
+}
+
+impl StoppedWal {
+    /// Verifies all records, except in the last `torn` bytes.
+    pub fn read(folder: &Path, torn: usize) -> io::Result<Self> {
+        let (files, mut wal, mut expected) = (list(folder)?, Self::default(), None);
+        for (number, file) in files.iter().enumerate() {
+            if expected.is_some_and(|start| start != file.start) {
+                return Err(damaged(format!("records before {} are missing", file.name())));
+            }
+            let bytes = fs::read(&file.path)?;
+            expected = Some(file.start + bytes.len() as u64);
+            let (mut offset, length) = (0, bytes.len() - if number + 1 == files.len() { torn } else { 0 });
+            while offset < length {
+                let (record, end) = record_at(&bytes, offset).map_err(|_| file.broken_at(offset))?;
+                wal.apply(&record, (number, offset..end));
+                offset = end;
+            }
+            wal.files.get_mut().push(File::open(&file.path)?);
+        }
+        Ok(wal)
+    }
+
+    fn apply(&mut self, record: &Record, place: (usize, Range<usize>)) {
+        let WALRecord::Action(action) = record else { return };
+        match action {
+            RaftLogAction::Append((_, index), _) => drop(self.rows.insert(*index, place)),
+            RaftLogAction::TruncateAfter(last) => drop(self.rows.split_off(&last.map_or(0, |(_, index)| index + 1))),
+            RaftLogAction::PurgeUpto((_, last)) => self.rows = self.rows.split_off(&(last + 1)),
+            RaftLogAction::SaveVote(_) | RaftLogAction::Commit(_) => {}
+        }
+    }
+
+    /// The first row in the range.
+    pub fn first_in(&self, range: Range<u64>) -> io::Result<Option<Row>> {
+        let first = self.rows.range(range.start..).next().filter(|(index, _)| range.contains(*index));
+        let Some((_, (number, place))) = first else { return Ok(None) };
+        let (mut files, mut bytes) = (self.files.lock(), vec![0; place.len()]);
+        files[*number].seek(SeekFrom::Start(place.start as u64))?;
+        files[*number].read_exact(&mut bytes)?;
+        Ok(into_row(record_at(&bytes, 0)?.0))
+    }
+}
