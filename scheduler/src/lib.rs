@@ -7,7 +7,7 @@
 //! | `scheduler.identity` | SVID, anchors | sentry | every task that uses TLS | stop |
 //! | `scheduler.raft-leadership` | the current leader | Raft | hub, requests | stop, Raft fails or is silent for 30 s |
 //! | `scheduler.raft-succession` | early elections | Raft | Raft | stop, Raft fails |
-//! | `scheduler.raft-candidacy` | no election while a majority has a leader | other replicas | Raft | stop |
+//! | `scheduler.raft-candidacy` | no election while a majority has a leader, or with a torn log | other replicas | Raft | stop, the log cannot be read |
 //! | `scheduler.raft-membership` | founding and joining a cluster, addresses of replicas | other replicas | Raft | stop, the cluster is lost |
 //! | `scheduler.raft-departed` | removal of members that are gone | Raft | Raft | stop |
 //! | `scheduler.peers` | the port for other replicas | other replicas | Raft, hub | stop |
@@ -333,6 +333,15 @@ async fn open_store(
     if !file.try_exists().map_err(in_folder)? {
         let most = limits.takeover();
         tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
+    }
+    // Other replicas would send the jobs again.
+    if members.len() <= 1 && volume::has_only_its_folder(&file) {
+        return Err(format!(
+            "{0} is empty, but its folder has jobs: save them with `scheduler backup --store {0}`, delete the empty \
+             file, and restore the backup",
+            file.display()
+        )
+        .into());
     }
     let store = Store::open(Some(&file))?;
     store.admit(<ReplicatedState as raft::Durable>::NEWEST_FORMAT)?;

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use raft::Store;
 
 use crate::core::{DiskError, Table};
 use tree::Tree;
@@ -48,6 +49,11 @@ fn failure(path: &Path, error: impl Display) -> DiskError {
 /// The folder that belongs to the file of a store. The log of format 2 is in it, too.
 pub fn folder_of(store: &Path) -> PathBuf {
     store.with_added_extension("d")
+}
+
+/// Whether the file of a store has lost its content, while its folder has the jobs.
+pub fn has_only_its_folder(store: &Path) -> bool {
+    store.metadata().is_ok_and(|file| file.len() == 0) && Store::log_folder(store).is_dir()
 }
 
 /// The numbers of the trees in a folder.
@@ -130,6 +136,11 @@ impl Volume for Folder {
         let Some(number) = current.0 else { return Ok(None) };
         if !self.path_of(number).is_dir() {
             return Err(failure(&self.path_of(number), "it is missing"));
+        }
+        // `lsm-tree` would begin an empty tree, and remove all tables at its next start.
+        let list_of_tables = self.path_of(number).join(lsm_tree::file::CURRENT_VERSION_FILE);
+        if !list_of_tables.is_file() {
+            return Err(failure(&list_of_tables, "it is missing"));
         }
         let tree = Tree::open(self.clone(), number, true)?;
         current.1 = Arc::downgrade(&tree);

@@ -1,28 +1,59 @@
-//! Makes a backup from the store of a replica that does not run.
+//! Makes a backup from the store of a replica that does not run, and changes none of its files.
 
-use std::io::Write;
-use std::path::Path;
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, absolute};
 use std::sync::Arc;
 
 use raft::{Durable as _, Machine, Store};
 use runtime::BoxError;
+use tempfile::TempDir;
 
 use super::file;
+use crate::STORE_FILE;
 use crate::replicated_state::ReplicatedState;
-use crate::volume::{Folder, Volume};
+use crate::volume::{Folder, Volume, folder_of, has_only_its_folder};
 
 /// Returns the number of jobs. Waits for the disk.
 pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
-    // A file that is missing or empty would become a new store.
-    if !store.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
-        return Err(format!("{} is not the file of a store, such as {}", store.display(), crate::STORE_FILE).into());
+    // An empty file would be read as a new store.
+    if !store.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && !has_only_its_folder(store) {
+        return Err(format!("{} is not the file of a store, such as {STORE_FILE}", store.display()).into());
     }
-    let opened = Store::open(Some(store))?;
+    // No replica can start while this is open.
+    let opened = Store::open_to_read(store)?;
     opened.admit(ReplicatedState::NEWEST_FORMAT)?;
-    let volume: Arc<dyn Volume> = Arc::new(Folder::open(store)?);
-    let state = Machine::<ReplicatedState>::read_stopped(opened, volume)?;
+    let links =
+        links_to_folder(store).map_err(|error| format!("cannot fill a temporary folder with links: {error}"))?;
+    let volume: Arc<dyn Volume> = Arc::new(Folder::open(&links.path().join(STORE_FILE))?);
+    let state = Machine::<ReplicatedState>::read_stopped(opened.clone(), volume)?;
     if !state.is_complete() {
         return Err(format!("{} has not got the jobs of its cluster: use another replica's", store.display()).into());
     }
+    if let bytes @ 1.. = opened.torn_bytes() {
+        eprintln!("warning: the log ends with an incomplete write of {bytes} bytes, which the backup lacks");
+    }
     Ok(file::write(state.jobs(), output)?)
+}
+
+/// Opening a tree removes the files that it does not need. In the returned folder, that removes only links.
+fn links_to_folder(store: &Path) -> io::Result<TempDir> {
+    let store = absolute(store)?;
+    // A pod can write only to its volume.
+    let links = tempfile::tempdir().or_else(|error| store.parent().map_or(Err(error), tempfile::tempdir_in))?;
+    if folder_of(&store).try_exists()? {
+        link_all(&folder_of(&store), &folder_of(&links.path().join(STORE_FILE)))?;
+    }
+    Ok(links)
+}
+
+fn link_all(original: &Path, link: &Path) -> io::Result<()> {
+    if !original.is_dir() {
+        return std::os::unix::fs::symlink(original, link);
+    }
+    fs::create_dir(link)?;
+    fs::read_dir(original)?.try_for_each(|entry| {
+        let name = entry?.file_name();
+        link_all(&original.join(&name), &link.join(&name))
+    })
 }

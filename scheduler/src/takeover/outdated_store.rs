@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use raft::Store;
+
 use super::DATABASE;
 use super::bolt::Bolt;
 use crate::volume::folder_of;
@@ -48,7 +50,7 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
 
 /// Renames the folder of a store in format 1 if it has the log of format 2, and so belongs to a store that was removed.
 pub fn set_aside_stray_folder(store: &Path) -> io::Result<()> {
-    if folder_of(store).join("log").try_exists()? {
+    if Store::log_folder(store).try_exists()? {
         let former = folder_of(&free_name(store)?);
         fs::rename(folder_of(store), &former)?;
         tracing::warn!(folder = %former.display(), "setting the folder of an earlier store aside");

@@ -2,6 +2,7 @@
 
 mod authorization;
 mod backup;
+mod damage;
 mod dispatch;
 mod formats;
 mod ipv6;

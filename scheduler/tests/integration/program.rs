@@ -1,6 +1,6 @@
 //! Schedulers in processes of their own.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
@@ -70,6 +70,11 @@ impl Replica {
     /// Starts a process that has ended again, with its store and ports.
     pub fn start_again(&mut self) {
         self.process = run(&self.flags, self.folder.path());
+    }
+
+    /// The file of the store, if this is the first replica.
+    pub fn store(&self) -> PathBuf {
+        self.folder.path().join("default-0/jobs.redb")
     }
 
     pub async fn status(&self) -> Option<Value> {

@@ -55,7 +55,7 @@ fn names(state: &ReplicatedState) -> Vec<String> {
     state.jobs().all().map(|job| job.name().to_owned()).collect()
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
+pub fn files(folder: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
