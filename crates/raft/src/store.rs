@@ -100,8 +100,8 @@ pub enum OpenError {
     },
     /// The file was copied or restored without its folder.
     #[error(
-        "the store has format {format}, but its log {path} is missing: put the folder back, or delete the store's \
-         file too, and the member gets the state from the others"
+        "the store has format {format}, but its log {path} is missing: put the folder back. If the other members \
+         have a leader, you can instead delete the store's file too, and the member gets the state from them"
     )]
     LogMissing {
         /// Path of the folder.
@@ -152,7 +152,7 @@ struct Shared {
     folder: Option<PathBuf>,
     wal: OnceLock<Wal>,
     /// Takes the place of `wal` if the store is only read. With the bytes of its torn tail.
-    stopped_wal: OnceLock<(StoppedWal, usize)>,
+    stopped_wal: OnceLock<(StoppedWal, Option<usize>)>,
     is_torn: AtomicBool,
     /// Only for a durable state.
     tail: Mutex<Option<Tail>>,

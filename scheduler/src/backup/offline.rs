@@ -23,15 +23,27 @@ pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
     // No replica can start while this is open.
     let opened = Store::open_to_read(store)?;
     opened.admit(ReplicatedState::NEWEST_FORMAT)?;
-    let links =
-        links_to_folder(store).map_err(|error| format!("cannot fill a temporary folder with links: {error}"))?;
-    let volume: Arc<dyn Volume> = Arc::new(Folder::open(&links.path().join(STORE_FILE))?);
+    let links = links_to_folder(store)
+        .map_err(|error| format!("cannot fill a temporary folder with links; TMPDIR can name another: {error}"))?;
+    let linked = links.path().join(STORE_FILE);
+    let jobs = write(store, &opened, &linked, output)
+        .map_err(|error| runtime::error_chain(&*error).replace(&*linked.to_string_lossy(), &store.to_string_lossy()))?;
+    match opened.torn_bytes() {
+        Some(0) => eprintln!("warning: the newest file of the log is empty or missing, so the backup may lack jobs"),
+        Some(bytes) => {
+            eprintln!("warning: the log ends with an incomplete write of {bytes} bytes, which the backup lacks");
+        }
+        None => {}
+    }
+    Ok(jobs)
+}
+
+/// `linked` stands for `store` among the links to its folder.
+fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Result<u64, BoxError> {
+    let volume: Arc<dyn Volume> = Arc::new(Folder::open(linked)?);
     let state = Machine::<ReplicatedState>::read_stopped(opened.clone(), volume)?;
     if !state.is_complete() {
         return Err(format!("{} has not got the jobs of its cluster: use another replica's", store.display()).into());
-    }
-    if let bytes @ 1.. = opened.torn_bytes() {
-        eprintln!("warning: the log ends with an incomplete write of {bytes} bytes, which the backup lacks");
     }
     Ok(file::write(state.jobs(), output)?)
 }

@@ -111,6 +111,8 @@ async fn a_tree_without_its_list_of_tables_is_refused_and_keeps_them() {
     fs::remove_file(&list).expect("a file");
     let log = refusal(&mut replica).await;
     assert!(log.contains(&format!("{}: it is missing", list.display())), "{log}");
+    let message = backup(&replica).await.expect_err("it is damaged");
+    assert!(message.contains(&list.display().to_string()), "{message}");
     fs::write(&list, content).expect("a file");
     fs::write(list.with_file_name("tables").join("999"), "left by a merge").expect("a file");
     assert_eq!(backup(&replica).await, Ok(format!("jobs saved: {JOBS}\n")));

@@ -50,15 +50,15 @@ impl Store {
 
     fn open_wal_in(&self, folder: &Path) -> Io<()> {
         let tail = TornTail::find(folder)?;
-        let torn = tail.as_ref().map_or(0, |tail| tail.bytes.len());
+        let torn = tail.as_ref().map(|tail| tail.bytes.len());
         if matches!(self.medium, Medium::Overlay) {
-            let stopped = StoppedWal::read(folder, torn)?;
+            let stopped = StoppedWal::read(folder, torn.unwrap_or_default())?;
             self.shared.stopped_wal.get_or_init(|| (stopped, torn));
             return Ok(());
         }
         if let Some(tail) = tail {
             // A log that is also damaged stays as it is.
-            StoppedWal::read(folder, torn)?;
+            StoppedWal::read(folder, torn.unwrap_or_default())?;
             self.drop_tail(&tail, folder)?;
         }
         let wal = Wal::open(folder)?;

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use redb::Durability;
 
 use super::entries::{committed_in, entry_bytes};
+use super::wal::FILE_BYTES;
 use super::wal_files::{damaged, into_row, list, record_at};
 use super::{Io, META, Store, TORN};
 use crate::core::{BrokenRecord, IntactRow};
@@ -25,6 +26,7 @@ const MOST_PASSES: usize = 16;
 pub struct TornTail {
     file: PathBuf,
     offset: usize,
+    /// Empty if all that is missing belongs into a later file.
     pub bytes: Vec<u8>,
 }
 
@@ -38,10 +40,14 @@ enum End {
 impl TornTail {
     /// Fails with [`io::ErrorKind::InvalidData`] if the last file is damaged. Changes nothing.
     pub fn find(folder: &Path) -> io::Result<Option<Self>> {
-        let mut files = list(folder)?;
+        let (mut files, has_empty_file) = list(folder)?;
         let last = files.pop().ok_or_else(|| damaged("its files are empty"))?;
         let mut bytes = fs::read(&last.path)?;
         match end_of(&bytes) {
+            // A full file has a successor, whose first record is written at once.
+            End::Whole if has_empty_file || bytes.len() >= FILE_BYTES => {
+                Ok(Some(Self { file: last.path, offset: bytes.len(), bytes: Vec::new() }))
+            }
             End::Whole => Ok(None),
             // The first record of a log is synced before the log is used.
             End::TornAt(0) if files.is_empty() => Err(last.broken_at(0)),
@@ -104,25 +110,31 @@ impl Store {
         self.shared.is_torn.load(Ordering::Acquire)
     }
 
-    /// Bytes at the end of the log that [`Store::open_to_read`] leaves out, because they are an incomplete write.
-    pub fn torn_bytes(&self) -> usize {
-        self.shared.stopped_wal.get().map_or(0, |(_, torn)| *torn)
+    /// Bytes of the incomplete write that [`Store::open_to_read`] leaves out, if there is one. They are 0 if the newest
+    /// file is empty or missing.
+    pub fn torn_bytes(&self) -> Option<usize> {
+        self.shared.stopped_wal.get()?.1
     }
 
     /// The mark comes first, so that the member abstains after another crash too.
     pub(super) fn drop_tail(&self, tail: &TornTail, folder: &Path) -> Io<()> {
         self.put(TORN, &[], Durability::Immediate)?;
         self.shared.is_torn.store(true, Ordering::Release);
-        let (copy, bytes) = (folder.with_file_name(KEPT), tail.bytes.len());
-        // A full disk also leaves such a tail, and must not prevent the start.
-        if let Err(error) = fs::write(&copy, &tail.bytes) {
-            tracing::warn!(%error, copy = %copy.display(), "cannot keep a copy of the end of the log");
+        if tail.bytes.is_empty() {
+            tracing::warn!(folder = %folder.display(), "the newest file of the log is empty or missing");
+            return Ok(());
         }
+        let copy = folder.with_file_name(KEPT);
+        // A full disk also leaves such a tail, and must not prevent the start.
+        let copy = match fs::write(&copy, &tail.bytes) {
+            Ok(()) => copy.display().to_string(),
+            Err(error) => format!("none: {error}"),
+        };
         let file = File::options().write(true).open(&tail.file)?;
         file.set_len(tail.offset as u64)?;
         file.sync_all()?;
-        let (file, copy) = (tail.file.display(), copy.display());
-        tracing::warn!(%file, bytes, %copy, "dropped an incomplete write at the end of the log");
+        let (file, bytes) = (tail.file.display(), tail.bytes.len());
+        tracing::warn!(%file, bytes, copy, "dropped an incomplete write at the end of the log");
         Ok(())
     }
 

@@ -15,7 +15,7 @@ use raft_log::api::raft_log_writer::RaftLogWriter as _;
 use raft_log::{Callback, Config, RaftLog};
 
 /// Size of a file. The rows of the last one are also in memory.
-const FILE_BYTES: usize = 8 << 20;
+pub const FILE_BYTES: usize = 8 << 20;
 const READ_BUFFER: usize = 256 << 10;
 /// A row needs less than so many bytes beside its content.
 const ROW_OVERHEAD: usize = 64;

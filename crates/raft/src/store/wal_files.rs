@@ -19,22 +19,25 @@ pub type Record = RaftLogRecord<Rows>;
 pub struct WalFile {
     /// Bytes of all earlier files, also of removed ones.
     start: u64,
+    is_empty: bool,
     pub path: PathBuf,
 }
 
-/// The files in their order. An empty one was created just before a crash, and is left out.
-pub fn list(folder: &Path) -> io::Result<Vec<WalFile>> {
+/// The files in their order, and whether empty ones follow. A file is created before the one before it is synced.
+pub fn list(folder: &Path) -> io::Result<(Vec<WalFile>, bool)> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        if let Ok(start) = Config::parse_chunk_file_name(&entry.file_name().to_string_lossy())
-            && entry.path().metadata()?.len() > 0
-        {
-            files.push(WalFile { start, path: entry.path() });
+        let path = entry?.path();
+        if let Ok(start) = Config::parse_chunk_file_name(&path.file_name().unwrap_or_default().to_string_lossy()) {
+            files.push(WalFile { start, is_empty: path.metadata()?.len() == 0, path });
         }
     }
     files.sort_by_key(|file| file.start);
-    Ok(files)
+    let empty = files.split_off(files.iter().rposition(|file| !file.is_empty).map_or(0, |last| last + 1));
+    match files.iter().find(|file| file.is_empty) {
+        Some(file) => Err(damaged(format!("{} is empty", file.name()))),
+        None => Ok((files, !empty.is_empty())),
+    }
 }
 
 /// Returns the record that begins at `offset`, and its end.
@@ -76,7 +79,7 @@ pub struct StoppedWal {
 impl StoppedWal {
     /// Verifies all records, except in the last `torn` bytes.
     pub fn read(folder: &Path, torn: usize) -> io::Result<Self> {
-        let (files, mut wal, mut expected) = (list(folder)?, Self::default(), None);
+        let (files, mut wal, mut expected) = (list(folder)?.0, Self::default(), None);
         for (number, file) in files.iter().enumerate() {
             if expected.is_some_and(|start| start != file.start) {
                 return Err(damaged(format!("records before {} are missing", file.name())));

@@ -161,6 +161,40 @@ async fn files_of_the_write_ahead_log_are_truncated_purged_and_cut_after_a_torn_
     assert_eq!(reopen(blank(), &file).await.1, [3, 4, 5]);
 }
 
+#[tokio::test]
+async fn a_file_of_the_log_that_is_emptied_or_removed_is_noticed() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("raft.redb");
+    let mut store = Store::open(Some(&file)).expect("it opens");
+    store.raise_format(2).expect("raised");
+    for index in 0..4 {
+        let payload = EntryPayload::Normal(Record(vec![7; 3 << 20].into()));
+        store.blocking_append([Entry { payload, ..entry(index) }]).await.expect("written");
+    }
+    drop(store);
+    let all = std::fs::read_dir(Store::log_folder(&file)).expect("a folder").flatten().map(|file| file.path());
+    let files = Vec::from_iter(all.filter(|path| path.extension().is_some()).collect::<BTreeSet<_>>());
+    let [older, newest] = &files[..] else { panic!("{files:?}") };
+    let torn_bytes = || Store::open_to_read(&file).expect("it opens").torn_bytes();
+    assert_eq!(torn_bytes(), None);
+
+    let content = std::fs::read(older).expect("a file");
+    std::fs::write(older, "").expect("a file");
+    let error = Store::open(Some(&file)).expect_err("it is damaged").to_string();
+    assert!(error.contains("is damaged: r-") && error.contains(".wal is empty"), "{error}");
+    std::fs::write(older, content).expect("a file");
+
+    std::fs::write(newest, "").expect("a file");
+    assert_eq!(torn_bytes(), Some(0));
+    std::fs::remove_file(newest).expect("a file");
+    assert_eq!(torn_bytes(), Some(0));
+    let (mut store, indexes) = reopen(blank(), &file).await;
+    assert_eq!(indexes, [0, 1, 2]);
+    store.blocking_append([entry(3)]).await.expect("written");
+    drop(store);
+    assert_eq!(torn_bytes(), None);
+}
+
 /// The records in the snapshot of a store.
 fn restored(store: &Store) -> Vec<String> {
     Machine::<Records>::open(store.clone()).expect("it opens").read().0
