@@ -383,16 +383,20 @@ impl Store {
     }
 
     pub(crate) fn set_forced(&self, is_forced: bool) -> Result<(), StorageError> {
-        let set = self.write(Durability::Immediate, |write| {
+        self.mark(FORCED, is_forced).map_err(|e| StorageIOError::write(&e).into())
+    }
+
+    /// Durably adds or removes a key that has no value.
+    fn mark(&self, key: &'static str, is_set: bool) -> Io<()> {
+        self.write(Durability::Immediate, |write| {
             let mut meta = write.open_table(META)?;
-            if is_forced {
-                meta.insert(FORCED, [].as_slice())?;
+            if is_set {
+                meta.insert(key, [].as_slice())?;
             } else {
-                meta.remove(FORCED)?;
+                meta.remove(key)?;
             }
             Ok(())
-        });
-        set.map_err(|e| StorageIOError::write(&e).into())
+        })
     }
 
     /// Makes this the log of a new cluster that starts after `last`, the last of all entries. If there were none, the log

@@ -9,7 +9,7 @@ const SECTOR: usize = 512;
 /// The first record in the last file of a log that cannot be read.
 #[derive(Clone, Copy, Debug)]
 pub struct BrokenRecord<'a> {
-    /// The whole file.
+    /// The file from its first byte, where its sectors begin.
     pub file: &'a [u8],
     /// Where the record begins.
     pub offset: usize,
@@ -22,7 +22,7 @@ pub struct BrokenRecord<'a> {
 /// A row with the right checksum.
 #[derive(Clone, Copy, Debug)]
 pub struct IntactRow {
-    /// Where it begins.
+    /// Bytes of the file before this row.
     pub offset: usize,
     /// Index of its entry.
     pub index: u64,

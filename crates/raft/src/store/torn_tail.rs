@@ -6,12 +6,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use redb::Durability;
-
 use super::entries::{committed_in, entry_bytes};
 use super::wal::FILE_BYTES;
 use super::wal_files::{damaged, into_row, list, record_at};
-use super::{Io, META, Store, TORN};
+use super::{Io, Store, TORN};
 use crate::core::{BrokenRecord, IntactRow};
 
 /// The last dropped tail, beside the log's folder.
@@ -118,7 +116,7 @@ impl Store {
 
     /// The mark comes first, so that the member abstains after another crash too.
     pub(super) fn drop_tail(&self, tail: &TornTail, folder: &Path) -> Io<()> {
-        self.put(TORN, &[], Durability::Immediate)?;
+        self.mark(TORN, true)?;
         self.shared.is_torn.store(true, Ordering::Release);
         if tail.bytes.is_empty() {
             tracing::warn!(folder = %folder.display(), "the newest file of the log is empty or missing");
@@ -141,13 +139,7 @@ impl Store {
     /// The log has all acknowledged entries again that any member has. Returns false if that was known.
     pub(crate) async fn mended(&self) -> bool {
         let was_torn = self.shared.is_torn.swap(false, Ordering::AcqRel);
-        let unmark = |store: &Self| {
-            store.write(Durability::Immediate, |write| {
-                write.open_table(META)?.remove(TORN)?;
-                Ok(())
-            })
-        };
-        if was_torn && let Err(error) = self.run(unmark).await {
+        if was_torn && let Err(error) = self.run(|store| store.mark(TORN, false)).await {
             tracing::warn!(%error, "cannot store that the log is complete: its next start compares it again");
         }
         was_torn
