@@ -437,8 +437,17 @@ dapr_scheduler:
   # added: size limit for the jobs of each app, and for the reminders of each actor
   # type. Upstream's scheduler has no such limit.
   # appSpaceQuota: 64Mi
+  # added: size limit for all jobs of each namespace, such as 256Mi. Upstream's scheduler
+  # has no such limit.
+  namespaceSpaceQuota: ""
   # added: size limit of one job, from 4Mi to 1Gi. Unset: 128Mi.
   # maxJobSize: 128Mi
+  # added: whether a replica with a damaged store is rebuilt from the others by itself.
+  autoRepair: true
+  # added: true: the store gets its newest format as soon as all replicas can read it,
+  # which rules out a rollback to a release that cannot. false: only when the scheduler
+  # needs that format, or after a day.
+  raiseFormat: false
   # added: backups of all jobs on a schedule.
   backup:
     # As in a CronJob. Empty: no backups.

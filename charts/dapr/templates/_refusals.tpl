@@ -42,7 +42,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- if and (ne (int .replicas) 3) (ne .implementation "rust") -}}
 {{- fail (printf "dapr_scheduler.replicas is %d, but upstream's scheduler always has 3: remove it, or set dapr_scheduler.implementation to rust" (int .replicas)) -}}
 {{- end -}}
-{{- range $key := list "appSpaceQuota" "maxJobSize" -}}
+{{- range $key := list "appSpaceQuota" "namespaceSpaceQuota" "maxJobSize" -}}
 {{- if and (index $ $key) (ne $.implementation "rust") -}}
 {{- fail (printf "dapr_scheduler.%s is set, but upstream's scheduler has no such limit: remove it, or set dapr_scheduler.implementation to rust" $key) -}}
 {{- end -}}

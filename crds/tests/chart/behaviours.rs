@@ -169,6 +169,24 @@ fn workers_tick_advance_and_broadcast_address_follow_their_values() {
 }
 
 #[test]
+fn repair_format_and_namespace_quota_are_flags_only_if_changed_and_only_for_our_scheduler() {
+    let changed = "dapr_scheduler.autoRepair=false,dapr_scheduler.raiseFormat=true";
+    let cases: [(&str, &[&str]); 5] = [
+        (DEFAULT, &[]),
+        ("dapr_scheduler.autoRepair=null,dapr_scheduler.raiseFormat=null,dapr_scheduler.namespaceSpaceQuota=null", &[]),
+        (changed, &["--auto-repair=false", "--raise-format=true"]),
+        ("dapr_scheduler.namespaceSpaceQuota=256Mi", &["--namespace-space-quota=256Mi"]),
+        (&format!("{UPSTREAMS_SCHEDULER},{changed}"), &[]),
+    ];
+    let flags = ["--auto-repair", "--raise-format", "--namespace-space-quota"];
+    for (set, expected) in cases {
+        let mut found = arguments_of(set, SCHEDULER);
+        found.retain(|text| flags.iter().any(|flag| text.starts_with(flag)));
+        assert_eq!(found, expected, "{set}");
+    }
+}
+
+#[test]
 fn an_older_scheduler_gets_only_flags_that_it_knows() {
     let cases: [(&str, &[&str]); 6] = [
         ("global.tag=1.18.0-rc.1", &["--workers=2048", "--etcd-max-txn-ops=10000"]),

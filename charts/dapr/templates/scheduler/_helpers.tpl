@@ -92,8 +92,19 @@ set only if its value is not the default.
 {{- with $values.appSpaceQuota }}
 - "--app-space-quota={{ include "dapr.text" . }}"
 {{- end }}
+{{- with $values.namespaceSpaceQuota }}
+- "--namespace-space-quota={{ include "dapr.text" . }}"
+{{- end }}
 {{- with $values.maxJobSize }}
 - "--max-job-size={{ include "dapr.text" . }}"
+{{- end }}
+{{- if eq $values.implementation "rust" }}
+{{- if not $values.autoRepair }}
+- "--auto-repair=false"
+{{- end }}
+{{- if $values.raiseFormat }}
+- "--raise-format=true"
+{{- end }}
 {{- end }}
 {{- end -}}
 
