@@ -106,3 +106,12 @@ rows:
     queries:
       voters: max(dapr_scheduler_raft_voters)
       missing: max(dapr_scheduler_raft_missing_voters)
+
+  Volumes of the scheduler:
+  - title: Share of the volume used
+    help: Files of each replica's store, as a share of those plus the free space. The alert fires above 80 %.
+    unit: percentunit
+    queries: {'{{pod}}': dapr_scheduler_volume_used_bytes / dapr_scheduler_volume_size_bytes}
+  - title: Size of the store's files
+    unit: bytes
+    queries: {'{{pod}}': dapr_scheduler_volume_used_bytes}

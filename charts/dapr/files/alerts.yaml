@@ -220,3 +220,38 @@ groups:
     annotations:
       summary: "The schedule of a stored job cannot be read, so it is not delivered any more. The log of {{ $labels.pod }} names it."
       runbook_url: docs/monitoring.md#daprschedulerjobsuspended
+  - alert: DaprSchedulerStoreDamaged
+    expr: dapr_scheduler_store_damaged == 1
+    for: 10m
+    labels: {severity: critical}
+    annotations:
+      summary: "The store of {{ $labels.pod }} is damaged, and has not been repaired. Its log names the file."
+      runbook_url: docs/monitoring.md#daprschedulerstoredamaged
+  - alert: DaprSchedulerStoreRepaired
+    expr: time() - (dapr_scheduler_store_last_repair_timestamp_seconds != 0) < 86400
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.pod }} has set a damaged store aside within the last day. Its disk may be failing."
+      runbook_url: docs/monitoring.md#daprschedulerstorerepaired
+  - alert: DaprSchedulerVolumeAlmostFull
+    expr: dapr_scheduler_volume_used_bytes / dapr_scheduler_volume_size_bytes > 0.8
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The store of {{ $labels.pod }} takes {{ $value | humanizePercentage }} of the space that its volume has for it. When space is short, new jobs are refused."
+      runbook_url: docs/monitoring.md#daprschedulervolumealmostfull
+  - alert: DaprSchedulerOutOfSpace
+    expr: dapr_scheduler_volume_short == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "The volume of {{ $labels.pod }} is short of space, so the scheduler refuses new jobs."
+      runbook_url: docs/monitoring.md#daprscheduleroutofspace
+  - alert: DaprSchedulerClockWrong
+    # After a jump of the clock, the offset lasts only 10 s.
+    expr: abs(dapr_scheduler_clock_offset_seconds) > 0
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: "The clock of {{ $labels.pod }} differs by {{ $value }} s from those of the other replicas."
+      runbook_url: docs/monitoring.md#daprschedulerclockwrong

@@ -188,3 +188,34 @@ DaprSchedulerAppAlmostFull:
 DaprSchedulerJobSuspended:
 - {series: {'dapr_scheduler_parked_jobs_total{pod="a"}': 0x2 1x9}, fires: 3, labels: {pod: a}}
 - series: {dapr_scheduler_parked_jobs_total: 1x9 0x20}
+DaprSchedulerStoreDamaged:
+- series: {'dapr_scheduler_store_damaged{pod="a"}': 0 1x20, 'dapr_scheduler_store_damaged{pod="b"}': 0x20}
+  fires: 11
+  labels: {pod: a}
+- series: {dapr_scheduler_store_damaged: 0 1x8 0x20}
+DaprSchedulerStoreRepaired:
+- {series: {'dapr_scheduler_store_last_repair_timestamp_seconds{pod="a"}': 0x2 170x9}, fires: 3, labels: {pod: a}}
+- series: {dapr_scheduler_store_last_repair_timestamp_seconds: 0x30}
+# The time of a case begins at 0, so these repairs are almost a day old, and a day.
+- {series: {'dapr_scheduler_store_last_repair_timestamp_seconds{pod="a"}': -86399x9}, fires: 0, labels: {pod: a}}
+- series: {dapr_scheduler_store_last_repair_timestamp_seconds: -86400x30}
+DaprSchedulerVolumeAlmostFull:
+- series:
+    dapr_scheduler_volume_used_bytes{pod="a"}: 80 85x20
+    dapr_scheduler_volume_size_bytes{pod="a"}: 100x20
+    dapr_scheduler_volume_used_bytes{pod="b"}: 85x20
+    dapr_scheduler_volume_size_bytes{pod="b"}: 200x20
+  fires: 11
+  labels: {pod: a}
+  value: 85%
+# A merge of files needs space for some minutes.
+- series: {dapr_scheduler_volume_used_bytes: 45 90x5 45x25, dapr_scheduler_volume_size_bytes: 100x30}
+DaprSchedulerOutOfSpace:
+- series: {'dapr_scheduler_volume_short{pod="a"}': 0 1x9, 'dapr_scheduler_volume_short{pod="b"}': 0x9}
+  fires: 2
+  labels: {pod: a}
+- series: {dapr_scheduler_volume_short: 1 0x30}
+DaprSchedulerClockWrong:
+- {series: {'dapr_scheduler_clock_offset_seconds{pod="a"}': 0 90x9}, fires: 3, labels: {pod: a}, value: '90'}
+- {series: {'dapr_scheduler_clock_offset_seconds{pod="a"}': 0 -90x9}, fires: 3, labels: {pod: a}, value: '90'}
+- series: {dapr_scheduler_clock_offset_seconds: 0 86400 0x30}
