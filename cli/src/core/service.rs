@@ -44,6 +44,22 @@ pub struct Raft {
     pub missing: Vec<String>,
     /// Whether the scheduler has the jobs of upstream's.
     pub complete: Option<bool>,
+    /// What is damaged in the scheduler's store.
+    pub damage: Option<String>,
+    /// `None` for placement, and for a scheduler of an earlier release, which does not tell of damage either.
+    pub room: Option<Room>,
+    /// The replica has dropped a torn write, and does not vote yet.
+    #[serde(default)]
+    pub abstains: bool,
+}
+
+/// The free space on the volume of a scheduler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Room {
+    Enough,
+    Short,
+    Full,
 }
 
 impl Role {
@@ -87,6 +103,16 @@ impl Service {
     /// The metrics of the replicas that answered, each with its pod.
     pub fn metrics(&self) -> impl Iterator<Item = (&Pod, &Metrics)> {
         self.replicas.iter().filter_map(|replica| Some((&replica.pod, replica.metrics.as_ref().ok()?)))
+    }
+
+    /// The pages `/readyz` of the replicas that answered, ready or not, each with its pod.
+    pub fn states(&self) -> impl Iterator<Item = (&Pod, &Raft)> {
+        self.replicas.iter().filter_map(|replica| Some((&replica.pod, replica.raft.as_ref().ok()?)))
+    }
+
+    /// The names of the replicas whose state meets the condition.
+    pub fn named(&self, condition: impl Fn(&Raft) -> bool) -> Vec<&str> {
+        self.states().filter(|(_, state)| condition(state)).map(|(pod, _)| pod.name.as_str()).collect()
     }
 
     /// Why there are no metrics.

@@ -195,6 +195,8 @@ impl Report {
         self.add("issuer", certificates::issuer(facts));
         self.add("placement-quorum", facts.of_service(Role::Placement, |service| Some(stores::quorum(service))));
         self.add("scheduler-quorum", facts.of_service(Role::Scheduler, |service| Some(stores::quorum(service))));
+        self.add("scheduler-store", facts.of_service(Role::Scheduler, |service| stores::damage(facts, service)));
+        self.add("scheduler-volumes", facts.of_service(Role::Scheduler, stores::volumes));
         self.add("room-for-jobs", facts.of_service(Role::Scheduler, |service| Some(stores::room(service))));
         self.add("backup", facts.of_service(Role::Scheduler, |service| Some(stores::backup(facts, service))));
         self.add("sidecars-injected", Verdict::of(&facts.pods, |pods| sidecars::injected(pods)));

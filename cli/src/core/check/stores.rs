@@ -1,15 +1,17 @@
-//! Placement and the scheduler: their majorities, the room for jobs, and backups.
+//! Placement and the scheduler: their majorities, damage, the room for jobs, and backups.
 
 use jiff::SignedDuration;
 
 use super::{Facts, Verdict};
 use crate::core::metrics::Metrics;
 use crate::core::seen::Unseen;
-use crate::core::service::{Raft, Role, Service};
+use crate::core::service::{Raft, Role, Room, Service};
 use crate::core::words::{count, items, size, time, when};
 
 const LOST: &str = "docs/placement.md#lost-replicas";
 const LIMITS: &str = "docs/scheduler.md#size-limits";
+const DAMAGE: &str = "docs/scheduler.md#damage";
+const FULL_VOLUME: &str = "docs/scheduler.md#a-full-volume";
 const SCHEDULED: &str = "docs/backup.md#on-a-schedule";
 /// As in the alert `DaprSchedulerAlmostFull`.
 const ALMOST_FULL: f64 = 0.8;
@@ -25,12 +27,27 @@ fn no_leader(service: &Service) -> Verdict {
     let voters = service.replicas.iter().filter_map(|replica| replica.raft.as_ref().ok()).map(|raft| raft.voters).max();
     let members = voters.filter(|voters| *voters > 0).or(service.wanted).unwrap_or_default();
     let (effect, port) = if service.role == Role::Placement { ("actors stop", 8201) } else { ("jobs wait", 2380) };
-    let fix = if running > members / 2 {
-        format!("let the replicas reach each other on port {port}, and read their logs")
+    let abstaining = service.named(|state| state.abstains);
+    let damaged = service.named(|state| state.damage.is_some());
+    let hindered = service.named(|state| state.abstains || state.damage.is_some()).len();
+    let (fix, link) = if running.saturating_sub(hindered) > members / 2 {
+        (format!("let the replicas reach each other on port {port}, and read their logs"), LOST)
+    } else if !abstaining.is_empty() {
+        (format!("bring back all replicas, and let them reach each other on port {port} to compare their logs"), DAMAGE)
+    } else if running > members / 2 {
+        ("follow the line scheduler-store".into(), DAMAGE)
     } else {
-        format!("bring back a majority: {} must run", count(members / 2 + 1, "replica"))
+        (format!("bring back a majority: {} must run", count(members / 2 + 1, "replica")), LOST)
     };
-    Verdict::failed(format!("no quorum, so {effect}: {running} of {} running", count(members, "member")), fix, LOST)
+    let mut causes = vec![format!("no quorum, so {effect}: {running} of {} running", count(members, "member"))];
+    causes.extend(listed("not voting yet after a torn write", &abstaining));
+    causes.extend(listed("with a damaged store", &damaged));
+    Verdict::failed(causes.join("; "), fix, link)
+}
+
+/// "what: a, b"; `None` without names.
+fn listed(what: &str, names: &[&str]) -> Option<String> {
+    (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
 }
 
 pub fn quorum(service: &Service) -> Verdict {
@@ -68,6 +85,40 @@ fn quorum_by_metrics(service: &Service) -> Verdict {
         None if told.len() == running || running <= service.wanted.unwrap_or_default() / 2 => no_leader(service),
         None => Verdict::unknown(&service.silence()),
     }
+}
+
+/// `None` if no replica tells, as in upstream's scheduler and earlier releases.
+pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
+    let damaged: Vec<_> =
+        scheduler.states().filter_map(|(pod, state)| Some((&pod.name, state.damage.as_ref()?))).collect();
+    let Some((first, _)) = damaged.first() else {
+        let telling = scheduler.named(|state| state.room.is_some()).len();
+        return (telling > 0).then(|| Verdict::ok(format!("no damage is known in {}", count(telling, "replica"))));
+    };
+    let each: Vec<_> = damaged.iter().map(|(pod, damage)| format!("the store of {pod} is damaged: {damage}")).collect();
+    let message = each.join("; ");
+    let repair = format!("kubectl exec --namespace {} {first} -- /scheduler repair", facts.namespace);
+    Some(if scheduler.states().any(|(_, state)| state.quorum && state.damage.is_none()) {
+        Verdict::warning(message, format!("unless it is repaired automatically within minutes: {repair}"), DAMAGE)
+    } else if scheduler.wanted == Some(1) || scheduler.states().any(|(_, state)| state.quorum) {
+        Verdict::failed(message, repair, DAMAGE)
+    } else {
+        let fix = format!("bring back a leader, or see the manual if the majority is lost for good; then: {repair}");
+        Verdict::failed(message, fix, DAMAGE)
+    })
+}
+
+/// `None` if no replica tells, as in upstream's scheduler and earlier releases.
+pub fn volumes(scheduler: &Service) -> Option<Verdict> {
+    let with = |room: Room| scheduler.named(|state| state.room == Some(room));
+    let lacking = [listed("full", &with(Room::Full)), listed("short of space", &with(Room::Short))];
+    let lacking: Vec<_> = lacking.into_iter().flatten().collect();
+    if lacking.is_empty() {
+        let roomy = with(Room::Enough).len();
+        return (roomy > 0).then(|| Verdict::ok(format!("there is enough space on {}", count(roomy, "volume"))));
+    }
+    let message = format!("new jobs are refused because of a volume; {}", lacking.join("; "));
+    Some(Verdict::failed(message, "enlarge the volumes, or delete jobs that nobody needs", FULL_VOLUME))
 }
 
 pub fn room(scheduler: &Service) -> Verdict {

@@ -10,7 +10,7 @@ use super::*;
 use crate::core::metrics::Metrics;
 use crate::core::sample::{self, now, root};
 use crate::core::seen::Unseen;
-use crate::core::service::{Raft, Replica};
+use crate::core::service::{Raft, Replica, Room};
 
 const STORE: &str = "etcd_server_quota_backend_bytes 1000\netcd_mvcc_db_total_size_in_bytes ";
 
@@ -22,7 +22,8 @@ fn service(role: Role) -> Service {
     let replica = |number| {
         let mut pod = Pod::read(&sample::pod(&format!("{}-{number}", role.name()), "")).unwrap();
         pod.is_ours = true;
-        let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, ..Raft::default() };
+        let room = (role == Role::Scheduler).then_some(Room::Enough);
+        let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, room, ..Raft::default() };
         Replica { pod, metrics: Ok(Metrics(format!("{STORE}10\n"))), raft: Ok(raft) }
     };
     Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect(), backed_up: None }
@@ -69,6 +70,14 @@ fn reports(facts: &mut Facts, role: Role, page: &str) {
     each(facts, role, |replica| replica.metrics = Ok(Metrics(page.into())));
 }
 
+fn scheduler_state(facts: &mut Facts, number: usize) -> &mut Raft {
+    of(facts, Role::Scheduler).replicas[number].raft.as_mut().unwrap()
+}
+
+fn fix_of(facts: &Facts, id: &str) -> String {
+    Report::health(facts).checks.into_iter().find(|row| row.id == id).unwrap().verdict.fix.unwrap()
+}
+
 fn app(facts: &mut Facts) -> &mut Pod {
     &mut facts.pods.as_mut().unwrap()[0]
 }
@@ -110,7 +119,7 @@ fn assert_named(fault: impl FnOnce(&mut Facts), expected: &[&str]) {
 fn a_healthy_cluster_has_only_good_rows() {
     let text = Report::health(&healthy()).text(Colours::Off);
     assert!(
-        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n22 ok\n"),
+        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n24 ok\n"),
         "{text}"
     );
 }
@@ -226,6 +235,83 @@ fn faults_of_the_majorities_are_named() {
         upstream(Err(Unseen::Forbidden("forward".into()))),
         &["placement-quorum: Unknown: you may not forward"],
     );
+}
+
+#[test]
+fn a_damaged_replica_among_sound_ones_is_a_warning_also_if_it_is_not_ready() {
+    let mut facts = healthy();
+    scheduler_state(&mut facts, 1).damage = Some("tables/7".into());
+    let damaged = "scheduler-store: Warning: the store of scheduler-1 is damaged: tables/7";
+    assert_rows(&Report::health(&facts), &[damaged]);
+    let command = "kubectl exec --namespace dapr-system scheduler-1 -- /scheduler repair";
+    assert!(fix_of(&facts, "scheduler-store").ends_with(command));
+
+    let page = json!({
+        "leader": null, "quorum": false, "voters": 0, "missing": [],
+        "damage": "tables/7", "room": "enough", "abstains": false,
+    });
+    *scheduler_state(&mut facts, 1) = serde_json::from_value(page).unwrap();
+    of(&mut facts, Role::Scheduler).replicas[1].pod.is_ready = false;
+    assert_rows(&Report::health(&facts), &["scheduler: Warning: 2 of 3 replicas ready", damaged]);
+}
+
+#[test]
+fn damage_of_the_only_replica_fails_and_its_text_cannot_steer_the_terminal() {
+    let mut facts = healthy();
+    let scheduler = of(&mut facts, Role::Scheduler);
+    scheduler.wanted = Some(1);
+    scheduler.replicas.truncate(1);
+    scheduler_state(&mut facts, 0).damage = Some("log\u{1b}[2J\nok".into());
+    let report = Report::health(&facts);
+    assert_rows(&report, &["scheduler-store: Failed: the store of scheduler-0 is damaged"]);
+    assert!(report.text(Colours::Off).contains(r"is damaged: log\u{1b}[2J\nok"));
+    assert!(fix_of(&facts, "scheduler-store").starts_with("kubectl exec"));
+}
+
+#[test]
+fn a_missing_leader_is_explained_by_abstentions_and_damage() {
+    let mut leaderless = healthy();
+    each(&mut leaderless, Role::Scheduler, |one| one.raft.as_mut().unwrap().quorum = false);
+
+    let mut facts = leaderless.clone();
+    scheduler_state(&mut facts, 0).abstains = true;
+    assert!(fix_of(&facts, "scheduler-quorum").starts_with("let the replicas reach each other"));
+    of(&mut facts, Role::Scheduler).replicas.truncate(2);
+    let abstention = "scheduler-quorum: Failed: 2 of 3 members running; not voting yet after a torn write: scheduler-0";
+    assert_rows(&Report::health(&facts), &["scheduler: Warning: 2 of 3", abstention]);
+    assert!(fix_of(&facts, "scheduler-quorum").starts_with("bring back all replicas"));
+
+    let mut facts = leaderless;
+    for number in [0, 2] {
+        scheduler_state(&mut facts, number).damage = Some("log".into());
+    }
+    let quorum = "scheduler-quorum: Failed: with a damaged store: scheduler-0, scheduler-2";
+    assert_rows(&Report::health(&facts), &[quorum, "scheduler-store: Failed: log; the store of scheduler-2"]);
+    assert!(fix_of(&facts, "scheduler-quorum").contains("scheduler-store"));
+    assert!(fix_of(&facts, "scheduler-store").starts_with("bring back a leader"));
+}
+
+#[test]
+fn one_volume_without_space_fails() {
+    let room = |word: &'static str| {
+        move |f: &mut Facts| scheduler_state(f, 2).room = serde_json::from_value(json!(word)).unwrap()
+    };
+    assert_named(room("enough"), &[]);
+    assert_named(room("short"), &["scheduler-volumes: Failed: short of space: scheduler-2"]);
+    assert_named(room("full"), &["scheduler-volumes: Failed: full: scheduler-2"]);
+}
+
+#[test]
+fn a_scheduler_that_tells_nothing_of_its_store_gets_no_rows_for_it() {
+    let earlier = json!({"leader": "a", "quorum": true, "voters": 3, "missing": [], "complete": true});
+    for raft in [Ok(serde_json::from_value::<Raft>(earlier).unwrap()), Err(Unseen::Absent)] {
+        let mut facts = healthy();
+        reports(&mut facts, Role::Scheduler, &format!("{STORE}10\netcd_server_is_leader 1"));
+        each(&mut facts, Role::Scheduler, |one| one.raft.clone_from(&raft));
+        let report = Report::health(&facts);
+        assert_rows(&report, &[]);
+        assert!(report.checks.iter().all(|row| row.id != "scheduler-store" && row.id != "scheduler-volumes"));
+    }
 }
 
 #[test]
