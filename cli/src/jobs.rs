@@ -42,7 +42,9 @@ async fn range(client: &mut KvClient<Channel>, prefix: String, limit: u32) -> Se
     let key = prefix.into_bytes();
     let mut range_end = key.clone();
     *range_end.last_mut().expect("it begins with a folder") += 1;
-    let request = RangeRequest { key, range_end, limit: limit.into(), ..RangeRequest::default() };
+    // Upstream's scheduler and earlier releases send the payloads anyway.
+    let request =
+        RangeRequest { key, range_end, limit: limit.into(), without_payloads: true, ..RangeRequest::default() };
     client.range(request).await.map(tonic::Response::into_inner).map_err(|status| Unseen::Failed(explained(&status)))
 }
 
