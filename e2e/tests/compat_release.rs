@@ -36,7 +36,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[FormerRelease, Helm4]) => [
+    EMPTY_CLUSTER.with(&[FirstRelease, Helm4]) => [
         the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
     ],
     EMPTY_CLUSTER => [the_static_manifest_installs_the_control_plane],
@@ -74,7 +74,7 @@ async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrad
         terminal.follow(README)?;
         cluster::reset::remove_dapr(cluster)?;
 
-        let (built, values) = (former::build(&Cache::of_user()?)?, values_file(&json!({}))?);
+        let (built, values) = (former::build(&Cache::of_user()?, former::FIRST)?, values_file(&json!({}))?);
         let values = vec![values.path().to_owned()];
         change_control_plane(Up { chart: Some(built.join("chart")), binaries: Some(built), values, ..Up::default() })
             .await?;

@@ -2,6 +2,8 @@
 //! are plain processes on loopback. `DAPRCP_SCHEDULER=upstream` runs the tests with upstream's scheduler, which refuses
 //! jobs above 2 MiB.
 
+mod mixed;
+
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -18,6 +20,7 @@ use cluster::process::Suspended;
 use cluster::processes::{Processes, Program, StopOnDrop};
 use cluster::state::State;
 use cluster::wait_for;
+use e2e::trial::holds_for;
 use programs::cache::Cache;
 use programs::progress::say;
 use programs::upstream::{Part, V1_18};
@@ -26,6 +29,11 @@ use serde_json::{Value, json};
 use testkit::free_port;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
+
+use self::mixed::{
+    placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
+    schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
+};
 
 e2e::tests! {
     PROCESSES.with(&[Daprd, SlowSync]) => [no_job_is_acknowledged_before_its_fsync_has_returned],
@@ -36,8 +44,12 @@ e2e::tests! {
     PROCESSES.with(&[Daprd]).timed() => [
         a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_running_job,
     ],
-    PROCESSES.with(&[Daprd, FormerRelease]) => [
-        a_rollback_works_until_all_replicas_are_upgraded_and_then_harms_nothing,
+    PROCESSES.with(&[Daprd, FirstRelease]) => [
+        a_rollback_works_until_the_format_is_raised_and_then_harms_nothing,
+    ],
+    PROCESSES.with(&[Daprd, SecondRelease]).timed() => [
+        schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
+        placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
     ],
 }
 
@@ -54,6 +66,7 @@ const PAUSE: Duration = Duration::from_secs(4);
 const RECOVERY: Duration = Duration::from_secs(2);
 /// How long jobs are observed after each pause, and after the long ones.
 const OBSERVED: Duration = Duration::from_secs(10);
+const RAISE: &[&str] = &["--raise-format"];
 const CONFIGURATION: &str = "
 apiVersion: dapr.io/v1alpha1
 kind: Configuration
@@ -122,6 +135,19 @@ struct Stage {
     inbox: Inbox,
     http_port: u16,
     replicas: [Ports; REPLICAS],
+    placements: Vec<Ports>,
+    worker: Program,
+}
+
+/// The services with which a stage begins.
+#[derive(Debug, Clone, Copy)]
+struct Setup<'a> {
+    /// Folder of the scheduler, and its added flags.
+    scheduler: &'a Path,
+    flags: &'a [&'a str],
+    /// Folder of placement, and the number of its replicas.
+    placement: &'a Path,
+    placements: usize,
 }
 
 /// The ports of a service.
@@ -136,10 +162,26 @@ impl Ports {
     fn free() -> Self {
         Self { grpc: free_port(), health: free_port(), raft: free_port() }
     }
+
+    /// What the replica says about itself. Fails unless it is ready.
+    async fn readiness(self) -> Result<Value> {
+        let url = format!("http://127.0.0.1:{}/readyz", self.health);
+        let Answer { status, body } = http::request("GET", &url, String::new()).await?;
+        ensure!(status == 200, "{body}");
+        Ok(serde_json::from_str(&body)?)
+    }
 }
 
 fn replica(id: usize) -> String {
     format!("scheduler-{id}")
+}
+
+fn placement(id: usize) -> String {
+    format!("placement-{id}")
+}
+
+fn addresses(replicas: &[Ports]) -> String {
+    replicas.iter().map(|ports| format!("127.0.0.1:{}", ports.grpc)).collect::<Vec<_>>().join(",")
 }
 
 fn service(name: &str, program: &Path, ports: Ports) -> Program {
@@ -161,33 +203,33 @@ impl Stage {
     }
 
     /// Starts all programs. The application listens at this port.
-    fn start(app_port: u16, scheduler: &Path) -> Result<Self> {
+    fn start(app_port: u16, setup: Setup<'_>) -> Result<Self> {
         let (cache, folder) = (Cache::of_user()?, tempfile::tempdir()?);
-        let ours = programs::ours::programs()?;
         let stop = StopOnDrop(Processes::of_command(&State::at(folder.path().to_owned()))?);
         let replicas = std::array::from_fn(|_| Ports::free());
-        let stage = Self { stop, folder, inbox: Inbox::default(), http_port: free_port(), replicas };
-        (0..REPLICAS).try_for_each(|id| stage.start_replica(id, scheduler))?;
-        let schedulers = replicas.map(|ports| format!("127.0.0.1:{}", ports.grpc)).join(",");
-        let (placement, grpc_port) = (Ports::free(), free_port());
-        let member = format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", placement.raft);
-        stage.processes().start(&service("placement", &ours.join("placement"), placement).args([member]))?;
+        let (placements, grpc_port) = ((0..setup.placements).map(|_| Ports::free()).collect(), free_port());
+        let worker = Program::new("worker", samples::build(&cache)?.join("payment-service"));
+        let worker = worker.env("LISTEN", "127.0.0.1:0").env("DAPR_GRPC_PORT", grpc_port.to_string());
+        let stage =
+            Self { stop, folder, inbox: Inbox::default(), http_port: free_port(), replicas, placements, worker };
+        (0..REPLICAS).try_for_each(|id| stage.start_replica(id, setup.scheduler, setup.flags))?;
+        (0..setup.placements).try_for_each(|id| stage.start_placement(id, setup.placement))?;
         let sidecar = stage.sidecar(&V1_18.build(&cache, Part::Daprd)?.join("daprd"))?.args([
             format!("--app-port={app_port}"),
             format!("--dapr-grpc-port={grpc_port}"),
-            format!("--placement-host-address=127.0.0.1:{}", placement.grpc),
-            format!("--scheduler-host-address={schedulers}"),
+            format!("--placement-host-address={}", addresses(&stage.placements)),
+            format!("--scheduler-host-address={}", addresses(&replicas)),
         ]);
         stage.processes().start(&sidecar)?;
-        let worker = Program::new("worker", samples::build(&cache)?.join("payment-service"));
-        stage.processes().start(&worker.env("LISTEN", "127.0.0.1:0").env("DAPR_GRPC_PORT", grpc_port.to_string()))?;
+        stage.processes().start(&stage.worker)?;
         Ok(stage)
     }
 
     /// Starts a replica with the scheduler in this folder.
-    fn start_replica(&self, id: usize, folder: &Path) -> Result<()> {
+    fn start_replica(&self, id: usize, folder: &Path, flags: &[&str]) -> Result<()> {
         let members = self.replicas.iter().enumerate().map(|(id, at)| format!("{id}=http://127.0.0.1:{}", at.raft));
-        self.processes().start(&service(&replica(id), &folder.join("scheduler"), self.replicas[id]).args([
+        let program = service(&replica(id), &folder.join("scheduler"), self.replicas[id]).args(flags.iter().copied());
+        self.processes().start(&program.args([
             format!("--id={id}"),
             format!("--etcd-initial-cluster={}", members.collect::<Vec<_>>().join(",")),
             format!("--etcd-client-port={}", free_port()),
@@ -195,15 +237,27 @@ impl Stage {
         ]))
     }
 
+    /// Starts a replica with placement in this folder.
+    fn start_placement(&self, id: usize, folder: &Path) -> Result<()> {
+        let members = self.placements.iter().enumerate().map(|(id, at)| format!("{id}=127.0.0.1:{}", at.raft));
+        self.processes().start(&service(&placement(id), &folder.join("placement"), self.placements[id]).args([
+            format!("--id={id}"),
+            format!("--initial-cluster={}", members.collect::<Vec<_>>().join(",")),
+            format!("--raft-logstore-path={}", self.path(&placement(id)).display()),
+        ]))
+    }
+
     /// Waits until a replica is ready, and returns what it says about itself.
     async fn readiness(&self, id: usize) -> Result<Value> {
-        let url = format!("http://127.0.0.1:{}/readyz", self.replicas[id].health);
-        wait_for(&format!("replica {id} is ready"), LIMIT, async || {
-            let Answer { status, body } = http::request("GET", &url, String::new()).await?;
-            ensure!(status == 200, "{body}");
-            Ok(Some(serde_json::from_str(&body)?))
-        })
-        .await
+        wait_for(&format!("replica {id} is ready"), LIMIT, async || self.replicas[id].readiness().await.map(Some)).await
+    }
+
+    async fn all_have_format_2(&self) -> Result<()> {
+        for id in 0..REPLICAS {
+            let is_raised = async || Ok((self.readiness(id).await?["format"] == 2).then_some(()));
+            wait_for(&format!("replica {id} has format 2"), LIMIT, is_raised).await?;
+        }
+        Ok(())
     }
 
     fn sidecar(&self, daprd: &Path) -> Result<Program> {
@@ -276,10 +330,15 @@ async fn with_stage(test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> 
 }
 
 async fn with_scheduler(folder: &Path, test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
+    let ours = programs::ours::programs()?;
+    with_setup(Setup { scheduler: folder, flags: &[], placement: &ours, placements: 1 }, test).await
+}
+
+async fn with_setup(setup: Setup<'_>, test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let stage = Stage::start(listener.local_addr()?.port(), folder)?;
+    let stage = Stage::start(listener.local_addr()?.port(), setup)?;
     let outcome = tokio::select! {
-        outcome = async { stage.delivers_jobs().await?; test(&stage).await } => outcome,
+        outcome = Box::pin(async { stage.delivers_jobs().await?; test(&stage).await }) => outcome,
         ended = stage.inbox.serve(listener) => ended.and(Err(anyhow::anyhow!("the application has ended"))),
     };
     outcome.inspect_err(|_| stage.print_logs())
@@ -325,10 +384,7 @@ async fn no_job_is_acknowledged_before_its_fsync_has_returned() -> Result<()> {
     )?;
     std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755))?;
     with_scheduler(folder.path(), async |stage| {
-        for id in 0..REPLICAS {
-            let is_raised = async || Ok((stage.readiness(id).await?["format"] == 2).then_some(()));
-            wait_for("the store has its current format", LIMIT, is_raised).await?;
-        }
+        stage.all_have_format_2().await?;
         for number in 0..20 {
             let began = Instant::now();
             stage.schedule(&format!("durable-{number}"), &json!({ "dueTime": "1h", "data": "kept" })).await?;
@@ -382,9 +438,9 @@ async fn a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_ru
 }
 
 /// Replaces a replica, stores one more job, and reads all earlier ones through each replica.
-async fn replace(stage: &Stage, id: usize, folder: &Path, jobs: &mut Vec<String>) -> Result<()> {
+async fn replace(stage: &Stage, id: usize, folder: &Path, flags: &[&str], jobs: &mut Vec<String>) -> Result<()> {
     stage.processes().stop(&replica(id))?;
-    stage.start_replica(id, folder)?;
+    stage.start_replica(id, folder, flags)?;
     stage.readiness(id).await?;
     let name = format!("kept-{}", jobs.len());
     let job = json!({ "dueTime": "1h", "data": name, "overwrite": true });
@@ -399,27 +455,39 @@ async fn replace(stage: &Stage, id: usize, folder: &Path, jobs: &mut Vec<String>
     Ok(())
 }
 
-async fn a_rollback_works_until_all_replicas_are_upgraded_and_then_harms_nothing() -> Result<()> {
-    let (old, new) = (former::build(&Cache::of_user()?)?, programs::ours::programs()?);
+async fn keeps_format_1(stage: &Stage) -> Result<()> {
+    holds_for(OBSERVED, async || {
+        ensure!(stage.readiness(0).await?["format"] == 1, "the format was raised");
+        Ok(())
+    })
+    .await
+}
+
+async fn a_rollback_works_until_the_format_is_raised_and_then_harms_nothing() -> Result<()> {
+    let (old, new) = (former::build(&Cache::of_user()?, former::FIRST)?, programs::ours::programs()?);
     with_scheduler(&old, async |stage| {
         let mut jobs = Vec::new();
         // After the third step, a new replica leads.
         for (id, release) in [(0, &new), (1, &new), (2, &old)] {
-            replace(stage, id, release, &mut jobs).await?;
+            replace(stage, id, release, if release == &new { RAISE } else { &[] }, &mut jobs).await?;
         }
-        sleep(OBSERVED).await;
-        ensure!(stage.readiness(0).await?["format"] == 1, "the format was raised beside the former release");
-        for (id, release) in [(0, &old), (1, &old), (0, &new), (1, &new), (2, &new)] {
-            replace(stage, id, release, &mut jobs).await?;
+        keeps_format_1(stage).await.context("beside the former release")?;
+        for id in 0..REPLICAS {
+            replace(stage, id, &new, &[], &mut jobs).await?;
         }
-        let is_raised = async || Ok((stage.readiness(0).await?["format"] == 2).then_some(()));
-        wait_for("the format is raised", LIMIT, is_raised).await?;
+        keeps_format_1(stage).await.context("without the flag")?;
+        for (release, flags) in [(&old, &[][..]), (&new, RAISE)] {
+            for id in 0..REPLICAS {
+                replace(stage, id, release, flags, &mut jobs).await?;
+            }
+        }
+        stage.all_have_format_2().await?;
         stage.processes().stop(&replica(0))?;
-        stage.start_replica(0, &old)?;
+        stage.start_replica(0, &old, &[])?;
         let has_ended = async || Ok((!stage.processes().is_alive(&replica(0))).then_some(()));
         wait_for("the former release refuses the store", LIMIT, has_ended).await?;
         say(format!("the former release said:\n{}", stage.processes().log_tail(&replica(0))));
-        replace(stage, 0, &new, &mut jobs).await
+        replace(stage, 0, &new, &[], &mut jobs).await
     })
     .await
 }

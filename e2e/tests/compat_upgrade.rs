@@ -48,7 +48,7 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[PlacementHost, Upstream119]).timed() => [
         upstreams_1_19_with_placement_in_its_scheduler_is_replaced_and_comes_back,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, FormerRelease]).timed() => [the_former_release_with_ha_is_replaced_under_load],
+    EMPTY_CLUSTER.with(&[AllSidecars, FirstRelease]).timed() => [the_former_release_with_ha_is_replaced_under_load],
 }
 
 /// Sidecars compare their resources with those of the operator once a minute.
@@ -174,8 +174,9 @@ impl Installed {
     async fn install(self, values: &Path) -> Result<()> {
         let cache = Cache::of_user()?;
         let release = self.control_plane.release();
-        let built = release.map_or_else(|| former::build(&cache), |it| it.build(&cache, Part::ControlPlane))?;
-        say(format!("installing {}, HA: {}", release.map_or(former::COMMIT, |it| it.version), self.ha));
+        let built =
+            release.map_or_else(|| former::build(&cache, former::FIRST), |it| it.build(&cache, Part::ControlPlane))?;
+        say(format!("installing {}, HA: {}", release.map_or(former::FIRST, |it| it.version), self.ha));
         let options = Up {
             control_plane: self.control_plane,
             chart: Some(built.join("chart")),
@@ -415,7 +416,7 @@ async fn the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_
     replace(Installed::upstreams(ControlPlane::Upstream118, false), &changes).await
 }
 
-/// No rollback follows, because that release cannot read the scheduler's new store.
+/// `compat_scheduler_processes` tests the way back.
 async fn the_former_release_with_ha_is_replaced_under_load() -> Result<()> {
     replace(Installed::former(true), &[Change::ReuseValues]).await
 }

@@ -10,15 +10,18 @@ use crate::cache::{Cache, Entry};
 use crate::command::logged;
 use crate::ours::{CONTROL_PLANE, cargo, target_folder, workspace};
 
-/// The first release with the scheduler in Rust.
-pub const COMMIT: &str = "f76a02a5";
+/// The first release with the scheduler in Rust. Its store has format 1.
+pub const FIRST: &str = "f76a02a5";
+/// A release whose store has format 2, and whose replicas use openraft 0.9.
+pub const SECOND: &str = "15f06633";
 
 /// Returns a folder with the five programs and the folder `chart`.
-pub fn build(cache: &Cache) -> Result<PathBuf> {
-    cache.get(&Entry { name: "former-control-plane", version: COMMIT, recipe: b"dev" }, |to, log| {
+pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
+    cache.get(&Entry { name: "former-control-plane", version: commit, recipe: b"dev" }, |to, log| {
         let sources = to.join("sources");
-        check_out(&sources, log).with_context(|| format!("read commit {COMMIT}, which a shallow clone lacks"))?;
-        mark_version(&sources.join("Cargo.toml"))?;
+        check_out(commit, &sources, log)
+            .with_context(|| format!("read commit {commit}, which a shallow clone lacks"))?;
+        mark_version(&sources.join("Cargo.toml"), commit)?;
         let mut build = Command::new(cargo());
         build.arg("build").args(CONTROL_PLANE.map(|name| format!("--bin={name}")));
         // With these packages, libraries have the features with which they are already compiled.
@@ -35,18 +38,18 @@ pub fn build(cache: &Cache) -> Result<PathBuf> {
     })
 }
 
-fn check_out(folder: &Path, log: &Path) -> Result<()> {
+fn check_out(commit: &str, folder: &Path, log: &Path) -> Result<()> {
     fs::create_dir(folder)?;
     let archive = folder.join("sources.tar");
-    logged(Command::new("git").args(["archive", COMMIT, "--output"]).arg(&archive).current_dir(workspace()), log)?;
+    logged(Command::new("git").args(["archive", commit, "--output"]).arg(&archive).current_dir(workspace()), log)?;
     Ok(tar::Archive::new(fs::File::open(archive)?).unpack(folder)?)
 }
 
 /// Adds the commit to the version. Otherwise cargo would take the crates for the current ones, which have the same
 /// names, versions and relative paths.
-fn mark_version(manifest: &Path) -> Result<()> {
+fn mark_version(manifest: &Path, commit: &str) -> Result<()> {
     let text = fs::read_to_string(manifest)?;
     let version = text.lines().find(|line| line.starts_with("version = ")).context("the workspace has no version")?;
-    let marked = format!("{}+{COMMIT}\"", version.trim_end_matches('"'));
+    let marked = format!("{}+{commit}\"", version.trim_end_matches('"'));
     Ok(fs::write(manifest, text.replacen(version, &marked, 1))?)
 }

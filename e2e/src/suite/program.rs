@@ -27,7 +27,8 @@ pub enum Program {
     Upstream119,
     UpstreamsCases,
     PlacementHost,
-    FormerRelease,
+    FirstRelease,
+    SecondRelease,
     CargoInstalled,
     OtherArchitecture,
     /// The test programs of other crates, and what their ignored tests need.
@@ -65,7 +66,8 @@ impl Program {
                 go(&[(&V1_19, Part::Suites), (&V1_18_SQLITE, Part::Daprd)])
             }
             Self::PlacementHost => go(&[(&V1_19, Part::PlacementHost)]),
-            Self::FormerRelease => former::build(cache).map(drop),
+            Self::FirstRelease => former::build(cache, former::FIRST).map(drop),
+            Self::SecondRelease => former::build(cache, former::SECOND).map(drop),
             Self::CargoInstalled => ours::cargo_installed(cache).map(drop),
             Self::OtherArchitecture => packages::ensure(packages::QEMU).and_then(|()| ours::cross_compile()),
             Self::IgnoredTests => {
