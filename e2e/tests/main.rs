@@ -33,6 +33,7 @@ mod compat_rights;
 mod compat_rollouts;
 mod compat_rotation;
 mod compat_scheduler;
+mod compat_scheduler_damage;
 mod compat_scheduler_placement;
 mod compat_scheduler_processes;
 mod compat_scheduler_rollouts;
@@ -90,6 +91,7 @@ fn main() -> std::process::ExitCode {
         compat_rollouts::TESTS,
         compat_rotation::TESTS,
         compat_scheduler::TESTS,
+        compat_scheduler_damage::TESTS,
         compat_scheduler_placement::TESTS,
         compat_scheduler_processes::TESTS,
         compat_scheduler_rollouts::TESTS,

@@ -76,7 +76,7 @@ pub fn replace_storage(admin: &Admin, nodes: &Nodes) -> Result<()> {
         "volumeBindingMode": "WaitForFirstConsumer",
     })];
     for node in nodes::ALL {
-        items.extend(folders.iter().enumerate().map(|(number, folder)| volume(node, number, folder)));
+        items.extend(folders.iter().enumerate().map(|(number, folder)| local_volume(node, number, folder)));
     }
     admin.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }))
 }
@@ -96,7 +96,8 @@ pub fn recycle_volumes(admin: &Admin, nodes: &Nodes) -> Result<()> {
     side_by_side(released.split_whitespace(), recycle).map(drop)
 }
 
-fn volume(node: &str, number: usize, folder: &str) -> Value {
+/// A PersistentVolume for this folder of a node.
+pub fn local_volume(node: &str, number: usize, folder: &str) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",

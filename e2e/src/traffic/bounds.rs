@@ -83,6 +83,8 @@ pub enum Fault {
     SchedulerLeaderLost,
     /// For 10 s.
     SchedulerLeaderCutOff,
+    /// The volume of one replica, which may lead. New jobs are refused for lack of space as long as it is full.
+    SchedulerVolumeFull,
     HostsScaled {
         with_1_17: bool,
     },
@@ -153,7 +155,7 @@ impl Fault {
             Self::Resized => Bounds { actors: ACTORS_MOVE, deliveries: LEADER_LOST, ..UNNOTICED },
             Self::ResizedWithSingle => Bounds { actors: ONLY_REPLICA, ..without_jobs(SINGLE_SCHEDULER) },
             Self::SchedulerFollowerLost => without_jobs(FOLLOWER_LOST),
-            Self::SchedulerLeaderLost => without_jobs(LEADER_LOST),
+            Self::SchedulerLeaderLost | Self::SchedulerVolumeFull => without_jobs(LEADER_LOST),
             Self::SchedulerLeaderCutOff => silent(SHORT_PARTITION),
             Self::HostsScaled { with_1_17 } => {
                 Bounds { actors: moving(with_1_17), actors_fail: HOST_STOPS, ..UNNOTICED }

@@ -13,6 +13,8 @@ pub const ACTOR: &str = "actor";
 pub const NEW_JOB: &str = "new job";
 /// The delivery of a new job, as a call that begins when the job is due.
 pub const DUE_JOB: &str = "due job";
+/// Part of the error with which the scheduler refuses a job for lack of space.
+pub const NO_SPACE: &str = "database space exceeded";
 const INVOCATION: &str = "invoke";
 /// When one of its streams fails, this sidecar has none until a replica answers with a new list.
 const ENDS_ALL_STREAMS: &str = "1.16.5";
@@ -90,6 +92,14 @@ impl Recurring {
             Self::Reminder => 2_000,
             Self::Workflow => 4_000,
         }
+    }
+}
+
+impl Event {
+    /// Whether the call was refused for lack of space while a volume was full.
+    fn has_no_space_for(&self, call: &Call) -> bool {
+        let is_refused = call.error.as_ref().is_some_and(|error| error.contains(NO_SPACE));
+        self.fault == Fault::SchedulerVolumeFull && is_refused && call.at <= self.until
     }
 }
 
@@ -195,6 +205,7 @@ fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<Finding> {
         _ => (NOTHING, None),
     };
     let (mut failed, slow): (Vec<&Call>, Vec<&Call>) = calls.iter().partition(|call| call.error.is_some());
+    failed.retain(|call| !event.has_no_space_for(call));
     failed.sort_by_key(|call| call.at);
     let failures = failed.first().zip(failed.last()).map(|(first, last)| {
         let is_brief = last.at - first.at < fail.ms && last.at <= event.until + fail.ms;
@@ -245,6 +256,14 @@ mod tests {
             let call = Call { at, took: 5, error: Some("refused".into()) };
             assert_eq!(allows(fault, kind, call), is_allowed, "{fault:?}, {kind} at {at}");
         }
+    }
+
+    #[test]
+    fn jobs_may_be_refused_for_lack_of_space_only_while_a_volume_is_full() {
+        let allows = |fault, at| allows(fault, NEW_JOB, Call { at, took: 5, error: Some(NO_SPACE.into()) });
+        assert!(allows(Fault::SchedulerVolumeFull, 10_000));
+        assert!(!allows(Fault::SchedulerVolumeFull, 20_000));
+        assert!(!allows(Fault::Unnoticed, 10_000));
     }
 
     #[test]
