@@ -8,12 +8,14 @@
 //! | `replicas`, `slow_disk` | the three processes of a side; a delay for each of their fsyncs |
 //! | `sidecar`, `reminder` | a sidecar with its streams; the reminders that it stores |
 //! | `tally` | delays of jobs |
-//! | `workflows` | whole workflows with daprd |
+//! | `workflows` | whole workflows with daprd; memory under them for a long time |
 //! | `deliveries` | due jobs, also while a replica stops or is killed |
 //! | `stored` | storing reminders, and a restart with them |
 //! | `many` | millions of reminders |
+//! | `backlog` | memory with gibibytes of due jobs, and a sidecar that does not keep up |
 //! | `rows` | the rows of the report |
 
+mod backlog;
 mod deliveries;
 mod many;
 mod reminder;
@@ -41,6 +43,7 @@ use crate::report::{Report, Runs};
 use crate::server::Usage;
 use crate::sides::{Programs, SIDES, Side};
 use crate::{Bench, IDLE, load_runtime};
+use backlog::Backlog;
 use deliveries::Deliveries;
 use many::Many;
 use replicas::Replicas;
@@ -49,7 +52,7 @@ use stored::Stored;
 use tally::Plan;
 use workflows::Application;
 
-/// Time limits for one part on one side, and for the part `many`. What is missing then has no results.
+/// Time limits for one part on one side, and for the parts `many` and `backlog`. What is missing then has no results.
 const LIMIT: Duration = Duration::from_mins(10);
 const MANY_LIMIT: Duration = Duration::from_hours(1);
 /// Time limit for scheduling the jobs of a measurement.
@@ -61,7 +64,7 @@ const STOPPED: i32 = 130;
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// Parts to measure, comma separated. Default: all.
+    /// Parts to measure, comma separated. Default: all but `soak`.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     pub only: Vec<Part>,
     /// Leave out upstream's scheduler, for example to profile ours.
@@ -79,6 +82,15 @@ pub struct Options {
     /// Number of reminders in the part `many`.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000_000, value_parser = positive())]
     pub many: usize,
+    /// Size of the due jobs in the part `backlog`. Three times as much must be free in the temporary folder.
+    #[arg(long, value_name = "MIB", default_value_t = 4096, value_parser = positive())]
+    pub backlog: usize,
+    /// Duration of each sidecar in the part `backlog`.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    pub backlog_time: u64,
+    /// Duration of the part `soak`.
+    #[arg(long, value_name = "MINUTES", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
+    pub soak_time: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -97,6 +109,10 @@ pub enum Part {
     Outages,
     /// Millions of reminders, without upstream.
     Many,
+    /// Memory with a backlog of due jobs, without upstream.
+    Backlog,
+    /// Memory during a long time of workflows, without upstream. Only runs if it is named.
+    Soak,
 }
 
 /// What all measurements need.
@@ -107,7 +123,7 @@ struct Setup<'a> {
 }
 
 pub fn run(bench: &Bench, options: &Options) -> Result<()> {
-    let has_workflows = options.has(Part::Workflows) || options.has(Part::SlowWorkflows);
+    let has_workflows = [Part::Workflows, Part::SlowWorkflows, Part::Soak].into_iter().any(|part| options.has(part));
     let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
     let programs = Programs::build(bench.binaries.as_deref(), services)?;
     let application = has_workflows.then(Application::build).transpose()?;
@@ -147,19 +163,36 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
             rows::restart(&mut report, sides.map(|side| side.restart));
         }
     }
+    measure_ours_alone(&mut report, &setup, application.as_ref());
+    report.finish()
+}
+
+fn measure_ours_alone(report: &mut Report, setup: &Setup<'_>, application: Option<&Application>) {
+    let options = setup.options;
     if options.has(Part::Many) {
         let mut results = Many::default();
-        let measure = |_| finish(MANY_LIMIT, many::measure(&setup, &mut results)).map(|()| results);
+        let measure = |_| finish(MANY_LIMIT, many::measure(setup, &mut results)).map(|()| results);
         let runs: Runs<Many> = report.measure("many reminders", &[Side::Ours], 1, measure);
         report.expect_no("failed writes", &runs, |run| run.failed);
-        rows::many(&mut report, options.many, &results);
+        rows::many(report, options.many, &results);
     }
-    report.finish()
+    if options.has(Part::Backlog) {
+        let mut results = Backlog::default();
+        let measure = |_| finish(MANY_LIMIT, backlog::measure(setup, &mut results)).map(|()| results.clone());
+        let runs: Runs<Backlog> = report.measure("backlog", &[Side::Ours], 1, measure);
+        report.expect_no("replicas above their bound of memory", &runs, Backlog::oversized_replicas);
+        rows::backlog(report, options.backlog, &results);
+    }
+    if let Some(application) = application.filter(|_| options.has(Part::Soak)) {
+        let time = Duration::from_mins(options.soak_time.into());
+        let runs = report.measure("soak", &[Side::Ours], 1, |_| finish(time + LIMIT, application.soak(setup, time)));
+        rows::soak(report, options.soak_time, &runs);
+    }
 }
 
 impl Options {
     fn has(&self, part: Part) -> bool {
-        self.only.is_empty() || self.only.contains(&part)
+        (self.only.is_empty() && part != Part::Soak) || self.only.contains(&part)
     }
 }
 

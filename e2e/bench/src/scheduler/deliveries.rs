@@ -89,14 +89,14 @@ fn half(rate: f64) -> usize {
 }
 
 /// Jobs of every second, and the sidecar that gets them.
-struct Steady {
+pub struct Steady {
     sidecar: Sidecar,
     ticks: Ticks,
 }
 
 impl Steady {
     /// Schedules the jobs, and returns when the first one is due.
-    async fn start(replicas: &Replicas, jobs: usize) -> Result<Self> {
+    pub async fn start(replicas: &Replicas, jobs: usize) -> Result<Self> {
         let sidecar = Sidecar::start("steady", replicas.addresses())?;
         let plan = Plan { jobs, begin: SystemTime::now() + LEAD };
         let stored = sidecar.schedule(every_second(plan)?, LEAD).await?;
@@ -106,7 +106,7 @@ impl Steady {
     }
 
     /// Delays of the jobs that have arrived since the last call, and of those that are overdue.
-    fn delays(&mut self) -> Vec<Duration> {
+    pub fn delays(&mut self) -> Vec<Duration> {
         self.ticks.lateness(&self.sidecar.arrivals(), SystemTime::now())
     }
 

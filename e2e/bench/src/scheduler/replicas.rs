@@ -17,7 +17,7 @@ use tonic::Response;
 use crate::server::{Server, ServerCommand, Usage};
 use crate::sides::{Programs, Side};
 
-const COUNT: usize = 3;
+pub const COUNT: usize = 3;
 /// Time limit for the replicas to find each other, and to have a leader.
 const FORMED: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(100);
@@ -83,10 +83,14 @@ impl Replicas {
         self.servers.iter().map(|server| Ok(server.usage()?.cpu)).sum()
     }
 
+    /// Usage of each replica.
+    pub fn usages(&self) -> Result<Vec<Usage>> {
+        self.servers.iter().map(Server::usage).collect()
+    }
+
     /// Usage of the replica with the most memory.
     pub fn largest_usage(&self) -> Result<Usage> {
-        let usages = self.servers.iter().map(Server::usage).collect::<Result<Vec<_>>>()?;
-        usages.into_iter().max_by(|a, b| a.rss.total_cmp(&b.rss)).context("there are no replicas")
+        self.usages()?.into_iter().max_by(|a, b| a.rss.total_cmp(&b.rss)).context("there are no replicas")
     }
 
     /// The largest peak of memory among the running processes.

@@ -1,10 +1,12 @@
 //! The rows of the report. Pairs have upstream's results first.
 
+use super::backlog::Backlog;
 use super::deliveries::Deliveries;
 use super::many::{CATCH_UP, Many, RATE};
+use super::replicas::COUNT;
 use super::slow_disk::SlowDisk;
 use super::stored::{PATIENCE, Restart, Stored};
-use super::workflows::{AT_ONCE, Workflows};
+use super::workflows::{AT_ONCE, Soak, Workflows};
 use crate::cost::Cost;
 use crate::report::{Report, Runs, Unit, grouped};
 use crate::server::Usage;
@@ -57,6 +59,31 @@ pub fn many(report: &mut Report, count: usize, results: &Many) {
     add("memory of a replica with them", Unit::Bytes, results.rss);
     add("peak memory of a replica with them", Unit::Bytes, results.peak);
     restart(report, [None, results.restart]);
+}
+
+/// `size`: that of the backlog in MiB.
+pub fn backlog(report: &mut Report, size: usize, results: &Backlog) {
+    let peaks = |report: &mut Report, when: &str, peaks: &[f64]| {
+        for (replica, peak) in peaks.iter().enumerate() {
+            report.add(format!("peak memory of replica {replica} {when}"), Unit::Bytes, [None, Some(*peak)]);
+        }
+    };
+    peaks(report, &format!("with {} MiB of due jobs", grouped(size)), &results.stored);
+    for phase in &results.phases {
+        peaks(report, &format!("after a sidecar that {}", phase.reader.behaviour()), &phase.peaks);
+        report.add("jobs that it has read", Unit::Count, [None, Some(phase.read)]);
+        report.add("delay of another namespace's jobs meanwhile, p99", Unit::Seconds, [None, Some(phase.late)]);
+        report.add("their longest delay", Unit::Seconds, [None, Some(phase.latest)]);
+    }
+}
+
+pub fn soak(report: &mut Report, minutes: u32, runs: &Runs<Soak>) {
+    report.add(format!("workflows in {minutes} minutes"), Unit::Count, runs.medians(|run| run.workflows));
+    for replica in 0..COUNT {
+        let title = format!("memory of replica {replica} in the first third");
+        report.add(title, Unit::Bytes, runs.medians(|run| run.first[replica]));
+        report.add("the same in the last third", Unit::Bytes, runs.medians(|run| run.last[replica]));
+    }
 }
 
 /// `all` and `one`: what is counted, in the plural and in the singular.

@@ -28,9 +28,9 @@ use crate::NAMESPACE;
 const STREAMS: usize = 3;
 /// Mean pauses of daprd before it repeats a failed connection for the list of replicas, or for a stream.
 const LIST_PAUSE: Duration = Duration::from_secs(1);
-const STREAM_PAUSE: Duration = Duration::from_millis(500);
+pub const STREAM_PAUSE: Duration = Duration::from_millis(500);
 /// Capacity for results that wait to be sent.
-const RESULTS: usize = 64;
+pub const RESULTS: usize = 64;
 /// Concurrent calls of `ScheduleJob`.
 const CALLERS: usize = 128;
 /// Time limit for a call. Upstream's replicas answer no call while they agree on the number of replicas.
@@ -180,6 +180,6 @@ impl Watcher {
     }
 }
 
-fn request(message: WatchJobRequestType) -> WatchJobsRequest {
+pub fn request(message: WatchJobRequestType) -> WatchJobsRequest {
     WatchJobsRequest { watch_job_request_type: Some(message) }
 }

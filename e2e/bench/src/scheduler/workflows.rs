@@ -6,9 +6,11 @@
 //!
 //! A run has one workflow at a time, and then 32. Their rate counts until the last one has ended. The CPU time is that
 //! of the three replicas for these concurrent ones; daprd and the application only share the cores with them.
+//!
+//! A soak has 32 at a time throughout. It purges each workflow that has ended, or daprd would keep them all in memory.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use programs::cache::Cache;
@@ -18,21 +20,22 @@ use serde::Deserialize;
 use tokio::time::sleep;
 
 use super::Setup;
-use super::replicas::Replicas;
+use super::replicas::{COUNT, Replicas};
 use super::slow_disk::SlowDisk;
-use crate::NAMESPACE;
 use crate::cost::Cost;
-use crate::go_programs;
 use crate::placement::lead;
 use crate::quantiles::median;
 use crate::server::{Server, ServerCommand};
 use crate::sides::Side;
+use crate::{NAMESPACE, count_of, go_programs};
 
 /// Concurrent workflows for the rate.
 pub const AT_ONCE: usize = 32;
 const WARM_UP: Duration = Duration::from_secs(1);
 /// The replicas delete the last reminders of a workflow after its end.
 const AFTERWARDS: Duration = Duration::from_millis(250);
+/// Time between two samples of memory in a soak.
+const SAMPLE: Duration = Duration::from_secs(10);
 
 const STATE_STORE: &str = r#"
 apiVersion: dapr.io/v1alpha1
@@ -62,6 +65,15 @@ pub struct Workflows {
     pub duration: f64,
     /// Cost of concurrent workflows.
     pub cost: Cost,
+}
+
+/// Results of a soak.
+#[derive(Debug, Clone, Copy)]
+pub struct Soak {
+    pub workflows: f64,
+    /// Median `VmRSS` of each replica in bytes: in the first third of the time, and in the last.
+    pub first: [f64; COUNT],
+    pub last: [f64; COUNT],
 }
 
 /// The programs that both sides share.
@@ -96,6 +108,32 @@ impl Application {
         let results = compare(setup, &worker, &replicas).await;
         results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))
     }
+
+    /// Runs workflows for `time` with our replicas, and samples their memory.
+    pub async fn soak(&self, setup: &Setup<'_>, time: Duration) -> Result<Soak> {
+        say(format!("{}: running workflows for {time:?}", Side::Ours.name()));
+        let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
+        let replicas = Replicas::start(&setup.programs, Side::Ours).await?;
+        let daprd = start_daprd(&self.daprd, &placement, &replicas)?;
+        let worker = start_worker(&self.worker, &daprd)?;
+        let results = sample_memory(&worker, &replicas, time).await;
+        results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))
+    }
+}
+
+async fn sample_memory(worker: &Server, replicas: &Replicas, time: Duration) -> Result<Soak> {
+    run(worker, 1, Duration::ZERO).await?;
+    let path = format!("/run?at-once={AT_ONCE}&time={}ms&purge=true", SAMPLE.as_millis());
+    let (started, mut workflows, mut samples) = (Instant::now(), 0, Vec::new());
+    while started.elapsed() < time {
+        workflows += serde_json::from_str::<Outcome>(&worker.get(&path).await?)?.workflows;
+        samples.push(replicas.usages()?);
+    }
+    let third = samples.len().div_ceil(3);
+    let medians = |from: usize| -> [f64; COUNT] {
+        std::array::from_fn(|replica| median(samples[from..from + third].iter().map(|usages| usages[replica].rss)))
+    };
+    Ok(Soak { workflows: count_of(workflows as u64), first: medians(0), last: medians(samples.len() - third) })
 }
 
 async fn compare(setup: &Setup<'_>, worker: &Server, replicas: &Replicas) -> Result<Workflows> {
