@@ -5,13 +5,19 @@
 #[derive(Debug, Default)]
 pub struct Histogram;
 
-/// All are zero.
-#[derive(Debug, Default)]
+/// All are zero. openraft names each field.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs, reason = "they are named after their percentiles")]
 pub struct PercentileStats {
+    pub samples: u64,
+    pub p0_1: u64,
+    pub p1: u64,
+    pub p5: u64,
+    pub p10: u64,
     pub p50: u64,
     pub p90: u64,
     pub p99: u64,
+    pub p99_9: u64,
 }
 
 impl Histogram {
@@ -21,5 +27,11 @@ impl Histogram {
     /// The percentiles of no values.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
+    }
+}
+
+impl std::fmt::Display for PercentileStats {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("not recorded")
     }
 }

@@ -8,14 +8,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use openraft::LogId;
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftLogStorage as _;
 use tokio::time::Instant;
 
 use crate::codec;
 use crate::node::Node;
-use crate::types::{ClusterId, Contact, Member, NodeId, StorageError, Types};
+use crate::types::{ClusterId, Contact, LogId, Member, StorageError, Types};
 
 /// Members that start together answer within this time. Afterwards a warning names the missing ones.
 const LONG_WAIT: Duration = Duration::from_secs(10);
@@ -23,8 +22,7 @@ const LONG_WAIT: Duration = Duration::from_secs(10);
 /// Whether a member that accepts this has all that it ever acknowledged and that can be committed. Entries of earlier
 /// leaders come before those of this one, which continues where the member's last acknowledgement ended.
 pub fn completes_log(append: &AppendEntriesRequest<Types>) -> bool {
-    let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
-    last.is_some_and(|last| last.leader_id == append.vote.leader_id)
+    append.last_log_id().is_some_and(|last| last.leader_id == append.vote.leader_id)
 }
 
 /// Compares the log of a node with those of the other voters, while it is torn.
@@ -67,7 +65,7 @@ impl Comparison {
 /// The highest last entry of the other voters. Fails with the names of those that do not answer.
 ///
 /// The dropped entries may have added voters. So this also asks all that another one names.
-async fn longest_log(node: &Node) -> Result<Option<LogId<NodeId>>, Vec<String>> {
+async fn longest_log(node: &Node) -> Result<Option<LogId>, Vec<String>> {
     let mut next: Vec<_> = node.voters().into_values().collect();
     let (mut asked, mut longest, mut silent) = (BTreeSet::from([node.member().name.clone()]), None, Vec::new());
     while !next.is_empty() {
@@ -88,13 +86,17 @@ async fn longest_log(node: &Node) -> Result<Option<LogId<NodeId>>, Vec<String>> 
 /// What a member has of this node's cluster.
 #[derive(Default)]
 struct Log {
-    last: Option<LogId<NodeId>>,
+    last: Option<LogId>,
     voters: Vec<Member>,
 }
 
 /// `None` if the member does not answer.
 async fn log_of(node: &Node, member: &Member) -> Option<Log> {
     let state = node.peers().probe(member).await?;
+    // The store that it cannot use may have the dropped entries.
+    if state.had_log && state.stops {
+        return None;
+    }
     if ClusterId::parse(&state.cluster) != node.local().cluster() {
         return Some(Log::default());
     }

@@ -1,8 +1,8 @@
 //! Lets this node stand for election only while a majority has no leader.
 //!
 //! A candidate begins a new term, and the current leader steps down when it hears of it. So a member that was suspended
-//! or cut off would replace a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote, which openraft
-//! 0.9 lacks.
+//! or cut off would replace a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote. Members of
+//! earlier releases do not answer openraft's, so this task asks with probes.
 
 use std::time::Duration;
 

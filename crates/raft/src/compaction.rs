@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use runtime::BoxError;
 
+use crate::core::LogLimits;
 use crate::machine::Checkpoints;
 use crate::node::Node;
 use crate::service::PeerService;
@@ -20,6 +21,7 @@ pub struct Compaction {
     pub node: Node,
     pub service: PeerService,
     pub state: Arc<dyn Checkpoints>,
+    pub limits: LogLimits,
 }
 
 impl Compaction {
@@ -32,7 +34,9 @@ impl Compaction {
             let applied = metrics.last_applied.map_or(0, |id| id.index);
             let is_due = self.state.is_due();
             // Triggers fail only if Raft has stopped, and the task that runs this one reports why.
-            if store.log_bytes(snapshot, applied) > self.state.log_limit() || (is_due && store.format() > 1) {
+            if store.log_bytes(snapshot, applied) > self.state.log_limit(self.limits.most)
+                || (is_due && store.format() > 1)
+            {
                 drop(self.node.raft().trigger().snapshot().await);
             } else if is_due {
                 self.state.free_memory().await?;

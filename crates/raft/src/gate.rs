@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use tokio::sync::{RwLock, RwLockReadGuard};
 
-/// Open at first. Once closed it stays closed.
+/// Open at first. Once shut it stays shut.
 #[derive(Debug, Default)]
 pub struct WriteGate {
     shut: AtomicBool,
+    paused: AtomicBool,
     /// Locked for reading by each write.
     writing: RwLock<()>,
 }
@@ -18,7 +19,7 @@ impl WriteGate {
     /// Hold the guard while writing. Returns `None` if the gate is closed.
     pub async fn enter(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let writing = self.writing.read().await;
-        (!self.is_shut()).then_some(writing)
+        (!self.is_closed()).then_some(writing)
     }
 
     /// Whether this node is about to stop.
@@ -26,10 +27,25 @@ impl WriteGate {
         self.shut.load(Ordering::Acquire)
     }
 
+    /// Whether this node hands leadership over, or is about to stop.
+    pub fn is_closed(&self) -> bool {
+        self.is_shut() || self.paused.load(Ordering::Acquire)
+    }
+
+    /// Closes the gate for a while, or ends that.
+    pub fn pause(&self, is_paused: bool) {
+        self.paused.store(is_paused, Ordering::Release);
+    }
+
+    /// Waits until no write is running. Returns false if that takes longer than `limit`.
+    pub async fn drain(&self, limit: Duration) -> bool {
+        tokio::time::timeout(limit, self.writing.write()).await.is_ok()
+    }
+
     /// Closes the gate and waits until no write is running. Returns false if that takes longer than `limit`.
     pub async fn shut(&self, limit: Duration) -> bool {
         self.shut.store(true, Ordering::Release);
-        tokio::time::timeout(limit, self.writing.write()).await.is_ok()
+        self.drain(limit).await
     }
 }
 

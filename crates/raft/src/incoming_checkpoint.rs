@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::Vote;
+use crate::types::Vote;
 use proto::raft::v1 as wire;
 use runtime::BoxError;
 use tokio::sync::Mutex;
@@ -14,7 +14,6 @@ use crate::incoming_snapshot::Progress;
 use crate::machine::Checkpoints;
 use crate::snapshot::{Arriving, SnapshotData};
 use crate::store::Store;
-use crate::types::NodeId;
 
 /// The checkpoint that a leader is sending, if there is one. Clones share it.
 #[derive(Clone)]
@@ -25,7 +24,7 @@ pub struct IncomingCheckpoint {
 }
 
 struct Partial {
-    vote: Vote<NodeId>,
+    vote: Vote,
     id: String,
     bytes: u64,
     last_part: Instant,
@@ -37,7 +36,7 @@ impl IncomingCheckpoint {
         Self { state, store, partial: Arc::default() }
     }
 
-    pub async fn add(&self, vote: Vote<NodeId>, id: String, part: wire::SnapshotPart) -> Result<Progress, Status> {
+    pub async fn add(&self, vote: Vote, id: String, part: wire::SnapshotPart) -> Result<Progress, Status> {
         let (mut partial, state, now) = (self.partial.clone().lock_owned().await, self.state.clone(), Instant::now());
         let add = move || -> Result<Progress, BoxError> {
             if part.offset == 0 {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::types::Vote;
 use bytes::BytesMut;
-use openraft::Vote;
 use parking_lot::Mutex;
 use proto::raft::v1 as wire;
 use tokio::time::Instant;
@@ -12,7 +12,6 @@ use tonic::Status;
 
 use crate::MAX_SNAPSHOT;
 use crate::snapshot::SnapshotData;
-use crate::types::NodeId;
 
 /// The snapshot that a leader is sending, if there is one. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +19,7 @@ pub struct IncomingSnapshot(Arc<Mutex<Option<Partial>>>);
 
 #[derive(Debug)]
 struct Partial {
-    vote: Vote<NodeId>,
+    vote: Vote,
     id: String,
     data: BytesMut,
     last_part: Instant,
@@ -35,7 +34,7 @@ pub struct Progress {
 }
 
 impl IncomingSnapshot {
-    pub fn add(&self, vote: Vote<NodeId>, id: &str, part: &wire::SnapshotPart) -> Result<Progress, Status> {
+    pub fn add(&self, vote: Vote, id: &str, part: &wire::SnapshotPart) -> Result<Progress, Status> {
         let mut incoming = self.0.lock();
         if part.offset == 0 {
             *incoming = Some(Partial { vote, id: id.to_owned(), data: BytesMut::new(), last_part: Instant::now() });

@@ -1,10 +1,13 @@
 //! Determines from Raft's state whether this node is proven to lead and has applied all entries that may have been
 //! committed before.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::ReadPolicy;
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -13,7 +16,7 @@ use crate::compaction::Compaction;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
 use crate::types::{ClusterId, Member, Metrics, Raft};
-use crate::{LEASE, VOTER_LEASE};
+use crate::{HEARTBEAT, LEASE, VOTER_LEASE};
 
 /// Interval of checks whether the proof of leadership has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -82,10 +85,13 @@ pub struct Status {
     pub lag: u64,
     /// Entries in the log, without those that a snapshot replaced.
     pub log: u64,
+    /// Whether this node stays out of elections, because it dropped the end of its log.
+    #[serde(skip)]
+    pub abstains: bool,
 }
 
 impl Status {
-    pub(crate) fn read(metrics: &Metrics, liveness: &Liveness, local: &LocalNode) -> Self {
+    pub(crate) fn read(metrics: &Metrics, liveness: &Liveness, local: &LocalNode, abstains: bool) -> Self {
         let members = metrics.membership_config.membership();
         let leader = metrics.current_leader.and_then(|id| members.get_node(&id));
         let last = metrics.last_log_index.unwrap_or_default();
@@ -105,6 +111,7 @@ impl Status {
             quorum: if leads { liveness.leads_until(metrics).is_some() } else { follows },
             lag: last.saturating_sub(slowest.unwrap_or(last)),
             log: last.saturating_sub(metrics.purged.map_or(0, |id| id.index)),
+            abstains,
         }
     }
 }
@@ -131,16 +138,30 @@ impl LeadershipTask {
 
     /// Runs until stopped. Fails if Raft fails or does not respond.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
-        let Some(compaction) = &self.compaction else { return self.watch(stop).await };
+        let compaction = async {
+            let Some(compaction) = &self.compaction else { return std::future::pending().await };
+            compaction.run().await
+        };
         tokio::select! {
             biased;
             ended = self.watch(stop) => ended,
-            failed = compaction.run() => match failed? {},
+            failed = self.ping_core() => match failed? {},
+            failed = compaction => match failed? {},
+        }
+    }
+
+    /// An idle core publishes nothing.
+    async fn ping_core(&self) -> Result<Infallible, BoxError> {
+        loop {
+            self.raft.with_raft_state(|_| ()).await?;
+            self.liveness.core_reported();
+            // Its answer is the only sign that its disk does not hang.
+            tokio::time::sleep(HEARTBEAT).await;
         }
     }
 
     async fn watch(&self, stop: CancellationToken) -> Result<(), BoxError> {
-        let (mut metrics, mut roles) = (self.raft.metrics(), self.raft.server_metrics());
+        let (mut metrics, mut roles) = (self.raft.metrics(), self.raft.watch_vote_progress());
         let mut silent_checks = 0;
         loop {
             let now = metrics.borrow_and_update().clone();
@@ -156,11 +177,11 @@ impl LeadershipTask {
                 changed = metrics.changed() => {
                     changed?;
                     self.liveness.core_reported();
-                    silent_checks = 0;
                 }
                 // Raft's state does not change when a proof expires, or while a disk hangs.
-                () = tokio::time::sleep(CHECK_INTERVAL) => silent_checks += 1,
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
             }
+            silent_checks = if self.liveness.core_silence() < STATE_EXPIRES { 0 } else { silent_checks + 1 };
         }
     }
 
@@ -169,6 +190,9 @@ impl LeadershipTask {
             return Err(Unhealthy::Silent { for_secs: self.liveness.core_silence().as_secs() });
         }
         if let Some(index) = self.liveness.lost_entry() {
+            if let Some(compaction) = &self.compaction {
+                compaction.node.store().faults().damaged(format!("the log lacks entry {index}, which it once had"));
+            }
             return Err(Unhealthy::LostEntries { index });
         }
         match self.liveness.claim() {
@@ -203,10 +227,10 @@ impl LeadershipTask {
     /// Returns when this node has applied all entries that earlier leaders committed, and all in its own log. After a
     /// short failure it may lead again in the same term, and entries that it appended before may be committed only now.
     async fn catch_up(&self) -> Result<(), BoxError> {
-        self.raft.ensure_linearizable().await?;
+        self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await?;
         let mut metrics = self.raft.metrics();
-        let last = metrics.borrow().last_log_index;
-        metrics.wait_for(|now| now.last_applied.map(|id| id.index) >= last).await?;
+        let last = metrics.borrow_watched().last_log_index;
+        metrics.wait_until(|now| now.last_applied.map(|id| id.index) >= last).await?;
         Ok(())
     }
 

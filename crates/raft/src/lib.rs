@@ -8,7 +8,8 @@
 //! |---|---|
 //! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness, torn writes |
 //! | [`Node`] | a running member: its state, and proposals of records |
-//! | `start`, `replacement`, `stopping` | start of a member, also as a new cluster; hand-over of leadership before it stops |
+//! | `start`, `replacement`, `hand_over`, `stopping` | start of a member, also as a new cluster; its successor; its stop |
+//! | [`Faults`], `retirement`, [`Remains`] | damage; removal of a damaged member; what is left of its store |
 //! | [`Leadership`], `liveness` | whether this node leads, and when each member last accepted its messages |
 //! | `membership`, `departed`, `membership_changes` | founding and joining a cluster; removal of members |
 //! | [`UplinkTask`] | connects a follower to the leader, for messages of the service |
@@ -75,7 +76,6 @@
 //! # Ok(())
 //! # }
 //! ```
-#![allow(clippy::result_large_err, reason = "openraft's storage errors are that large, and rare")]
 
 mod abstention;
 mod addresses;
@@ -88,8 +88,10 @@ mod credentials;
 mod departed;
 mod discovery;
 mod durable;
+mod faults;
 mod format_guard;
 mod gate;
+mod hand_over;
 mod incoming_checkpoint;
 mod incoming_snapshot;
 mod leadership;
@@ -104,6 +106,7 @@ mod openraft_runtime;
 mod options;
 mod random;
 mod replacement;
+mod retirement;
 mod server;
 mod service;
 mod snapshot;
@@ -124,21 +127,23 @@ pub use candidacy::CandidacyTask;
 pub use credentials::Credentials;
 pub use departed::DepartedTask;
 pub use durable::{Durable, Incoming, Parts, Task};
+pub use faults::Faults;
 pub use leadership::{Leadership, LeadershipTask, Status};
 pub use machine::{Application, Machine, StateMachine};
 pub use membership::MembershipTask;
 pub use node::{Node, NotReplicated};
 pub use options::{Discovery, Options, Roster, Shrinking};
 pub use random::seed_thread;
+pub use retirement::{NotRetired, OtherLeader};
 pub use server::{bind, serve};
 pub use service::PeerService;
 pub use snapshot::{Arriving, SnapshotData};
 pub use start::{StartError, Tasks};
-pub use store::{Identity, OpenError, Settling, Store};
+pub use store::{Identity, OpenError, Origin, Remains, Salvaged, Settling, Store};
 pub use succession::SuccessionTask;
 pub use suspension::Suspension;
 pub use transport::{Channels, Transport, peer_address};
-pub use types::{ClusterId, Member, NodeId, Record, StorageError, Types, Work};
+pub use types::{ClusterId, Entry, LogId, Member, NodeId, Record, StorageError, Types, Vote, Work};
 pub use uplink::{Follower, Uplink, UplinkTask};
 
 /// How long a leader acts on a majority's answer, counted from its request. Voters vote for no other member for longer,

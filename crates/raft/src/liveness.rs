@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{LogId, ServerState};
+use openraft::ServerState;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::core::{Acknowledgements, Answer, Leaderless, Moment};
-use crate::types::{ClusterId, Metrics, NodeId};
+use crate::types::{ClusterId, LogId, Metrics, NodeId};
 use crate::{LEASE, VOTER_LEASE};
 
 /// A claim expires after this time. Leaders contact their members several times a second.
@@ -29,7 +29,7 @@ struct Claim {
 
 #[derive(Debug, Default)]
 struct Signs {
-    /// When the core last published metrics.
+    /// When the core last showed that it runs.
     core: Moment,
     /// When this node last accepted a leader's message.
     leader: Option<Moment>,
@@ -42,7 +42,11 @@ struct Signs {
     /// An entry that this node has acknowledged, and does not have.
     lost_entry: Option<u64>,
     /// The last entry of the longest log, if all voters have named theirs to this node.
-    longest_log: Option<LogId<NodeId>>,
+    longest_log: Option<LogId>,
+    /// This node hands leadership over, and acts on no proof that it leads.
+    resigns: bool,
+    /// This node has asked to be removed, because its store is damaged.
+    retires: bool,
 }
 
 /// Clones share the signs.
@@ -61,12 +65,12 @@ impl Liveness {
         self.origin.elapsed()
     }
 
-    /// The core published metrics.
+    /// The core showed that it runs.
     pub fn core_reported(&self) {
         self.signs.lock().core = self.now();
     }
 
-    /// Time since the core last published metrics.
+    /// Time since the core last showed that it runs.
     pub fn core_silence(&self) -> Duration {
         self.now().saturating_sub(self.signs.lock().core)
     }
@@ -137,18 +141,33 @@ impl Liveness {
     }
 
     /// All voters have named their last entries, and this is the highest.
-    pub fn compared_logs(&self, longest: LogId<NodeId>) {
+    pub fn compared_logs(&self, longest: LogId) {
         self.signs.lock().longest_log = Some(longest);
     }
 
     /// Whether a log that ends with `last` is known to be as long as that of any voter.
-    pub fn is_longest_log(&self, last: LogId<NodeId>) -> bool {
+    pub fn is_longest_log(&self, last: LogId) -> bool {
         self.signs.lock().longest_log.is_some_and(|longest| last >= longest)
     }
 
     /// Members that accepted a message which this node sent at `since` or later.
     pub fn followers(&self, since: Moment) -> BTreeSet<NodeId> {
         self.signs.lock().acknowledgements.since(since).collect()
+    }
+
+    /// Gives up the proof of leadership, or takes it back.
+    pub fn resign(&self, resigns: bool) {
+        self.signs.lock().resigns = resigns;
+    }
+
+    /// This node asks to be removed, and so never to be added again.
+    pub fn retire(&self) {
+        self.signs.lock().retires = true;
+    }
+
+    /// See [`Liveness::retire`].
+    pub fn retires(&self) -> bool {
+        self.signs.lock().retires
     }
 
     /// Until when this node is proven to lead; `None` if it is not.
@@ -161,7 +180,7 @@ impl Liveness {
         let followed = signs.acknowledgements.majority(metrics.current_term, configs, metrics.id, signs.core)?;
         // A leader cannot commit anything while its own core is silent.
         let until = self.origin + followed.min(signs.core) + LEASE;
-        (Instant::now() < until).then_some(until)
+        (Instant::now() < until && !signs.resigns).then_some(until)
     }
 
     /// The leader of another cluster sent this node log entries.

@@ -7,15 +7,13 @@ mod on_disk;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
-use openraft::storage::{RaftStateMachine, Snapshot};
-use openraft::{
-    AnyError, Entry, EntryPayload, LogId, Membership, OptionalSend, RaftSnapshotBuilder, StorageIOError,
-    StoredMembership,
-};
+use futures::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use proto::raft::v1 as wire;
 use runtime::BoxError;
@@ -24,17 +22,20 @@ use tokio::sync::Notify;
 pub use self::in_memory::Application;
 pub use self::on_disk::{Checkpoints, OnDisk};
 use crate::codec;
-use crate::snapshot::{Meta, SnapshotData};
+use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::store::Store;
-use crate::types::{ClusterId, Member, NodeId, StorageError, Types};
+use crate::types::{ClusterId, Entry, LogId, Member, Membership, NodeId, StorageError, StoredMembership, Types};
+
+/// Entries after which a durable state may write a checkpoint.
+const APPLIED_AT_ONCE: usize = 32;
 
 /// The last entry that a state includes, and the members at that entry.
-type Applied = (Option<LogId<NodeId>>, StoredMembership<NodeId, Member>);
+type Applied = (Option<LogId>, StoredMembership);
 
 #[derive(Clone, Debug, Default)]
 struct State<A> {
-    last_applied: Option<LogId<NodeId>>,
-    membership: StoredMembership<NodeId, Member>,
+    last_applied: Option<LogId>,
+    membership: StoredMembership,
     application: A,
 }
 
@@ -45,7 +46,7 @@ impl<A> State<A> {
 
     fn apply(
         &mut self,
-        entries: Vec<Entry<Types>>,
+        entries: Vec<Entry>,
         apply: impl Fn(&mut A, &[u8]) -> Result<(), BoxError>,
     ) -> Result<(), StorageError> {
         for entry in entries {
@@ -54,7 +55,7 @@ impl<A> State<A> {
                 EntryPayload::Membership(of) => self.membership = StoredMembership::new(Some(entry.log_id), of),
                 EntryPayload::Normal(record) => {
                     let applied = apply(&mut self.application, &record.0);
-                    applied.map_err(|e| StorageIOError::apply(entry.log_id, AnyError::error(e)))?;
+                    applied.map_err(|e| io::Error::other(format!("cannot apply entry {}: {e}", entry.log_id)))?;
                 }
             }
             self.last_applied = Some(entry.log_id);
@@ -67,17 +68,12 @@ impl<A> State<A> {
     }
 
     fn meta(&self) -> Meta {
-        let (term, index) = self.last_applied.map_or((0, 0), |id| (id.leader_id.term, id.index));
-        Meta {
-            last_log_id: self.last_applied,
-            last_membership: self.membership.clone(),
-            snapshot_id: format!("{term}-{index}"),
-        }
+        Meta { last_log_id: self.last_applied, last_membership: self.membership.clone() }
     }
 
     /// Makes `node` the only member.
     fn leave_alone(&mut self, node: NodeId, me: &Member) {
-        let alone = Membership::new(vec![[node].into()], BTreeMap::from([(node, me.clone())]));
+        let alone = Membership::from(BTreeMap::from([(node, me.clone())]));
         self.membership = StoredMembership::new(self.last_applied, alone);
     }
 }
@@ -124,27 +120,27 @@ impl<A> Machine<A> {
         &self,
         run: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
-        self.store.compute(run).await.map_err(|e| StorageIOError::read_state_machine(&e))?
+        self.store.compute(run).await.map_err(io::Error::other)?
     }
 }
 
 fn unreadable(error: impl Display) -> StorageError {
-    StorageIOError::read_snapshot(None, AnyError::error(error)).into()
+    io::Error::new(io::ErrorKind::InvalidData, format!("cannot read the snapshot: {error}"))
 }
 
 /// A snapshot of format 1 for openraft.
-fn whole(snapshot: wire::Snapshot) -> Result<Snapshot<Types>, StorageError> {
+fn whole(snapshot: wire::Snapshot) -> Result<Snapshot, StorageError> {
     let meta = codec::read_meta(snapshot.meta.unwrap_or_default()).map_err(unreadable)?;
-    Ok(Snapshot { meta, snapshot: Box::new(SnapshotData::Whole(snapshot.state)) })
+    Ok(Snapshot { meta, snapshot: SnapshotData::Whole(snapshot.state) })
 }
 
 /// A kind of state, as openraft uses it.
 pub(crate) trait Replicated: Send + Sync + 'static {
     fn applied(&self) -> Applied;
-    fn apply(&self, entries: Vec<Entry<Types>>) -> BoxFuture<'_, Result<(), StorageError>>;
-    fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot<Types>, StorageError>>;
+    fn apply(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), StorageError>>;
+    fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot, StorageError>>;
     fn install_snapshot(&self, meta: Meta, data: SnapshotData) -> BoxFuture<'_, Result<(), StorageError>>;
-    fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot<Types>>, StorageError>>;
+    fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot>, StorageError>>;
     /// See [`StateMachine::replace_cluster`].
     fn replace_cluster(&self, cluster: ClusterId, node: NodeId, me: &Member) -> Result<(), StorageError>;
 }
@@ -160,7 +156,7 @@ impl StateMachine {
     }
 
     /// The members at the end of the log. Only for the start, when blocking is allowed.
-    pub(crate) fn last_members(&self, store: &Store) -> Result<Membership<NodeId, Member>, StorageError> {
+    pub(crate) fn last_members(&self, store: &Store) -> Result<Membership, StorageError> {
         let (applied, members) = self.0.applied();
         let mut last = members.membership().clone();
         store.replay(applied, |entries| {
@@ -184,42 +180,43 @@ impl StateMachine {
 }
 
 impl RaftSnapshotBuilder<Types> for StateMachine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         self.0.build_snapshot().await
     }
 }
 
 impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<Applied, StorageError> {
         Ok(self.0.applied())
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> Result<(), StorageError>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = Result<EntryResponder<Types>, StorageError>> + Unpin + OptionalSend,
     {
-        let entries: Vec<_> = entries.into_iter().collect();
-        let replies = vec![(); entries.len()];
-        self.0.apply(entries).await?;
-        Ok(replies)
+        let mut batches = entries.try_ready_chunks(APPLIED_AT_ONCE);
+        while let Some(batch) = batches.try_next().await.map_err(|error| error.1)? {
+            let (entries, responders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+            self.0.apply(entries).await?;
+            responders.into_iter().flatten().for_each(|responder| responder.send(()));
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
-        Ok(Box::new(SnapshotData::Whole(Bytes::new())))
+    async fn install_snapshot(&mut self, meta: &Meta, snapshot: SnapshotData) -> Result<(), StorageError> {
+        self.0.install_snapshot(meta.clone(), snapshot).await
     }
 
-    async fn install_snapshot(&mut self, meta: &Meta, snapshot: Box<SnapshotData>) -> Result<(), StorageError> {
-        self.0.install_snapshot(meta.clone(), *snapshot).await
-    }
-
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
         self.0.current_snapshot().await
     }
 }

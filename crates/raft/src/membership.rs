@@ -17,6 +17,7 @@ use crate::core::{Answer, ClusterView, Step, Wait, majority, next_step};
 use crate::discovery::keep_in_touch;
 use crate::node::Node;
 use crate::random::mix;
+use crate::store::Origin;
 use crate::types::{ClusterId, Contact, Member, NodeId};
 
 /// Pause between two attempts, in milliseconds; see [`pause`].
@@ -75,7 +76,7 @@ impl Probed {
         match &self.state {
             None => Answer::Silent,
             Some(state) if state.leads => Answer::Leads,
-            Some(state) if state.cluster.is_empty() => Answer::Blank,
+            Some(state) if state.cluster.is_empty() && !state.had_log => Answer::Blank,
             Some(_) => Answer::Belongs,
         }
     }
@@ -121,7 +122,8 @@ impl MembershipTask {
     fn is_settled(&self) -> bool {
         let belongs = self.node.leads_until().is_some() || self.node.liveness().follows_leader();
         let local = self.node.local();
-        self.node.is_stopping() || (belongs && self.node.voters().get(&local.id) == Some(&local.member))
+        let asks_nothing = self.node.is_stopping() || self.node.store().origin() == Origin::StandIn;
+        asks_nothing || (belongs && self.node.voters().get(&local.id) == Some(&local.member))
     }
 
     /// Asks the other members for their state, and acts on it.
@@ -209,6 +211,9 @@ impl MembershipTask {
                     self.join(member, leader).await?;
                 }
             }
+            Step::Found if self.node.store().origin() != Origin::Own && !options.force_new_cluster => {
+                self.wait(Wait::HadLog);
+            }
             Step::Found if self.started.elapsed() < self.founding_delay(others) => {}
             Step::Found => self.node.found().await?,
             Step::Wait(reason) => self.wait(reason),
@@ -252,7 +257,8 @@ impl MembershipTask {
 
     async fn join(&self, member: &Member, leader: &wire::ProbeReply) -> Result<(), BoxError> {
         let local = self.node.local();
-        let Some(cluster) = ClusterId::parse(&leader.cluster) else { return Ok(()) };
+        let cluster = ClusterId::parse(&leader.cluster).filter(|_| !self.node.liveness().retires());
+        let Some(cluster) = cluster else { return Ok(()) };
         if !local.join(cluster, self.node.store()).await? {
             return Ok(());
         }
@@ -272,8 +278,11 @@ impl MembershipTask {
     /// Checks whether a majority of the cluster is permanently lost. A member that answers with another node id has
     /// lost its log, and its vote.
     fn check_majority(&self, others: &[Probed]) -> Result<(), MajorityLost> {
+        // A member that cannot use its store may still get it back.
+        let usable =
+            others.iter().filter(|other| other.state.as_ref().is_some_and(|state| !(state.had_log && state.stops)));
         let current_ids: BTreeMap<_, _> =
-            others.iter().filter_map(|other| Some((&other.member.name, other.node_id()?))).collect();
+            usable.filter_map(|other| Some((&other.member.name, other.node_id()?))).collect();
         let voters = self.node.voters();
         let has_new_id =
             |(id, member): &(&NodeId, &Member)| current_ids.get(&member.name).is_some_and(|current| current != *id);

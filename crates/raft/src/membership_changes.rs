@@ -5,15 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use openraft::{ChangeMembers, Membership, ServerState};
+use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::{ChangeMembers, ServerState};
 use tokio::sync::Mutex;
 use tonic::Status;
 
+use crate::LEASE;
 use crate::core::losing_votes;
 use crate::format_guard::FormatGuard;
 use crate::network::Peers;
 use crate::options::Shrinking;
-use crate::types::{Member, Metrics, NodeId, Raft};
+use crate::types::{Member, Membership, Metrics, NodeId, Raft};
 
 /// Interval of checks which members have answered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,6 +49,13 @@ impl MembershipChanges {
 
     /// See [`Node::common_format`](crate::Node::common_format).
     pub(crate) async fn common_format(&self) -> Option<u32> {
+        let (format, members) = self.readable_format().await?;
+        // A member that joins later is checked by the guard.
+        (self.formats.expect(format) && self.members().await.ok()? == members).then_some(format)
+    }
+
+    /// The newest format that all read, and the members that were asked.
+    pub(crate) async fn readable_format(&self) -> Option<(u32, Membership)> {
         let (peers, local, members) = (&self.peers, &self.peers.local, self.members().await.ok()?);
         let others = members.nodes().filter(|(id, _)| **id != local.id);
         let of_members = join_all(others.map(|(id, member)| peers.probe_node(*id, member)));
@@ -55,12 +65,11 @@ impl MembershipChanges {
         let of_members: Vec<_> = of_members.into_iter().collect::<Option<_>>()?;
         let states = of_members.iter().chain(of_others.iter().flatten());
         let format = states.map(|state| state.newest_format.max(1)).fold(local.newest_format, u32::min);
-        // A member that joins later is checked by the guard.
-        (self.formats.expect(format) && self.members().await.ok()? == members).then_some(format)
+        Some((format, members))
     }
 
     /// Reads the members from Raft's core, because metrics may be outdated.
-    async fn members(&self) -> Result<Membership<NodeId, Member>, Status> {
+    async fn members(&self) -> Result<Membership, Status> {
         let members = self.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
         members.await.map_err(|e| Status::unavailable(e.to_string()))
     }
@@ -68,7 +77,7 @@ impl MembershipChanges {
     /// Fails if this node does not lead. A leader that has just lost its majority would otherwise send log entries that
     /// the next leader does not keep.
     async fn confirm_leadership(&self) -> Result<(), Status> {
-        let leads = tokio::time::timeout(CONFIRM_LIMIT, self.raft.ensure_linearizable()).await;
+        let leads = tokio::time::timeout(CONFIRM_LIMIT, self.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
         leads.map_err(|_elapsed| Status::deadline_exceeded("no majority answers"))?.map_err(refused)?;
         Ok(())
     }
@@ -100,7 +109,7 @@ impl MembershipChanges {
         let _changing = self.changing.lock().await;
         let members = self.members().await?;
         let predecessors = predecessors(&members, node, name);
-        let learners: BTreeSet<_> = members.learner_ids().filter(|id| predecessors.contains(id)).collect();
+        let learners: BTreeSet<_> = members.non_write_voter_ids().filter(|id| predecessors.contains(id)).collect();
         if !learners.is_empty() {
             self.commit(Change::RemoveNodes(learners)).await?;
         }
@@ -111,8 +120,7 @@ impl MembershipChanges {
     /// it: a voter that does not answer could cost the majority.
     async fn catch_up(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
         let asked = self.peers.liveness.now();
-        // After each change of members openraft sends all snapshots from the beginning. So a member that asks again
-        // while it gets one is not added again.
+        // A member asks again while it gets a snapshot, and a change of members could interrupt that.
         if self.members().await?.get_node(&node).is_none() {
             let _admitted = self.formats.admit(&member.name, newest_format).await?;
             self.raft.add_learner(node, member, false).await.map_err(refused)?;
@@ -125,7 +133,7 @@ impl MembershipChanges {
             let answers = self.peers.liveness.followers(asked).contains(&node);
             (answers && matched >= changed) || m.state != ServerState::Leader
         };
-        let state = metrics.wait_for(has_it).await.map_err(refused)?.state;
+        let state = metrics.wait_until(has_it).await.map_err(refused)?.state;
         if state == ServerState::Leader { Ok(()) } else { Err(Status::failed_precondition("leadership is lost")) }
     }
 
@@ -195,6 +203,36 @@ impl MembershipChanges {
         Ok(stopping.into_iter().map(|(id, _)| id).chain(silent).collect())
     }
 
+    /// Removes all members with the name of `damaged`, so that it may give its store up. Refuses while any other
+    /// member is missing: members are repaired one at a time.
+    pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
+        let (peers, _changing) = (&self.peers, self.changing.lock().await);
+        let asked = peers.liveness.now();
+        self.confirm_leadership().await?;
+        if peers.store.faults().damage().is_some() {
+            return Err(Status::failed_precondition("the store of the leader is damaged too"));
+        }
+        let members = self.members().await?;
+        let gone = predecessors(&members, 0, &damaged.name);
+        if gone.is_empty() {
+            // The last leader may have ended before its removal was committed.
+            return self.raft.write_blank().await.map(drop).map_err(refused);
+        }
+        // The request may be older than the last repair of its sender.
+        if !peers.probe(damaged).await.is_some_and(|state| state.damaged) {
+            return Err(Status::failed_precondition(format!("{} does not say that it is damaged", damaged.name)));
+        }
+        let present = peers.liveness.followers(asked.saturating_sub(LEASE));
+        let is_present = |id: &NodeId| *id == peers.local.id || present.contains(id);
+        let name_of = |id: NodeId| members.get_node(&id).map(|member| &member.name);
+        let sound: BTreeSet<_> = members.voter_ids().filter(is_present).filter_map(name_of).collect();
+        let mut expected = members.voter_ids().filter_map(name_of).chain(peers.local.addresses.listed());
+        if let Some(missing) = expected.find(|name| **name != damaged.name && !sound.contains(name)) {
+            return Err(Status::failed_precondition(format!("{missing} does not vote, and only one may be missing")));
+        }
+        self.remove_from(&members, &gone).await
+    }
+
     /// Removes these members. The last voter always stays.
     pub(crate) async fn remove(&self, gone: &BTreeSet<NodeId>) -> Result<(), Status> {
         let _changing = self.changing.lock().await;
@@ -203,7 +241,7 @@ impl MembershipChanges {
     }
 
     /// The caller holds the lock since it read `members`.
-    async fn remove_from(&self, members: &Membership<NodeId, Member>, gone: &BTreeSet<NodeId>) -> Result<(), Status> {
+    async fn remove_from(&self, members: &Membership, gone: &BTreeSet<NodeId>) -> Result<(), Status> {
         let (voters, gone_voters): (BTreeSet<_>, BTreeSet<_>) = members.voter_ids().partition(|id| !gone.contains(id));
         if voters.is_empty() {
             return Err(Status::failed_precondition("the last member with a vote cannot be removed"));
@@ -211,7 +249,7 @@ impl MembershipChanges {
         if !gone_voters.is_empty() {
             self.commit(Change::ReplaceAllVoters(voters)).await?;
         }
-        let learners: BTreeSet<_> = members.learner_ids().filter(|id| gone.contains(id)).collect();
+        let learners: BTreeSet<_> = members.non_write_voter_ids().filter(|id| gone.contains(id)).collect();
         if !learners.is_empty() {
             self.commit(Change::RemoveNodes(learners)).await?;
         }
@@ -241,7 +279,7 @@ impl MembershipChanges {
 }
 
 /// Members that had the name `name` before `node`. Each lost its log, and with it its node id.
-fn predecessors(members: &Membership<NodeId, Member>, node: NodeId, name: &str) -> BTreeSet<NodeId> {
+fn predecessors(members: &Membership, node: NodeId, name: &str) -> BTreeSet<NodeId> {
     members.nodes().filter(|(id, member)| **id != node && member.name == name).map(|(id, _)| *id).collect()
 }
 

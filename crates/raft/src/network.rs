@@ -1,30 +1,27 @@
 //! Sends requests to other members: for openraft, and for the rest of this crate.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
-use openraft::storage::Snapshot;
-use openraft::{EntryPayload, LogId, OptionalSend, Vote};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::{EntryPayload, OptionalSend};
 use proto::raft::v1::{self as wire, reply, request};
 use tonic::Status;
 
 use crate::HEARTBEAT;
-use crate::codec::{self, Missing};
+use crate::codec::{self, Appended, Missing};
 use crate::core::Moment;
 use crate::durable::Parts;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
-use crate::openraft_runtime::MIN_CALL_LIMIT;
-use crate::snapshot::{Meta, SnapshotData};
+use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::store::Store;
 use crate::transport::Transport;
-use crate::types::{ClusterId, Contact, Member, NodeId, Types};
+use crate::types::{ClusterId, Contact, LogId, Member, NodeId, Types, Vote};
 
 /// Members in the same Kubernetes cluster answer within milliseconds.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
@@ -70,7 +67,7 @@ impl Peers {
     }
 
     /// Asks for a vote that the member must refuse, because members of all releases then name their last entry.
-    pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId<NodeId>>, Status> {
+    pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId>, Status> {
         let request = VoteRequest::new(Vote::new(0, self.local.id), None);
         Ok(self.ask_vote(member, &request, PROBE_LIMIT).await?.last_log_id)
     }
@@ -78,9 +75,9 @@ impl Peers {
     async fn ask_vote(
         &self,
         to: &Contact,
-        rpc: &VoteRequest<NodeId>,
+        rpc: &VoteRequest<Types>,
         limit: Duration,
-    ) -> Result<VoteResponse<NodeId>, Status> {
+    ) -> Result<VoteResponse<Types>, Status> {
         match self.call(to, request::Body::Vote(codec::vote_request(rpc)), limit).await? {
             reply::Body::Vote(reply) => codec::read_vote_reply(reply).map_err(incomplete),
             _ => Err(unexpected()),
@@ -181,17 +178,17 @@ impl RaftNetworkFactory<Types> for Peers {
 pub struct Peer {
     target: Contact,
     peers: Peers,
-    /// The last request, if it had only records and succeeded. A check of leadership uses a new `Peer`, so it has none.
-    last_records: Option<Appended>,
+    /// The last request, if it had only records and succeeded. Heartbeats have their own `Peer`, which has none.
+    last_records: Option<Records>,
 }
 
-struct Appended {
+struct Records {
     sent: Moment,
-    last: LogId<NodeId>,
-    committed: Option<LogId<NodeId>>,
+    last: LogId,
+    committed: Option<LogId>,
 }
 
-type Failure = RPCError<NodeId, Member, RaftError<NodeId>>;
+type Failure = RPCError<Types>;
 
 /// openraft repeats a request at once after a `NetworkError`, and after a pause after `Unreachable`. A member that
 /// refuses requests answers at once, so only a timeout needs no pause.
@@ -208,10 +205,7 @@ impl Peer {
     }
 
     /// Sends an append of a leader with a durable state.
-    async fn replicate(
-        &mut self,
-        mut rpc: AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<NodeId>, Status> {
+    async fn replicate(&mut self, mut rpc: AppendEntriesRequest<Types>) -> Result<Appended, Status> {
         let (sent, committed) = (self.peers.liveness.now(), rpc.leader_commit);
         if let Some(before) = &mut self.last_records
             && rpc.entries.is_empty()
@@ -220,33 +214,30 @@ impl Peer {
             && sent < before.sent + COMMIT_WAITS
         {
             before.committed = committed;
-            return Ok(AppendEntriesResponse::Success);
+            return Ok(Appended::All);
         }
         self.last_records = None;
         // openraft counts entries that this node's disk is still writing.
         rpc.leader_commit = committed.min(self.peers.store.committed());
         let reply = self.append_unless_lost(&mut rpc).await?;
         let has_only_records = rpc.entries.iter().all(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
-        if reply == AppendEntriesResponse::Success && has_only_records {
-            self.last_records = rpc.entries.last().map(|last| Appended { sent, last: last.log_id, committed });
+        if reply == Appended::All && has_only_records {
+            self.last_records = rpc.entries.last().map(|last| Records { sent, last: last.log_id, committed });
         }
         Ok(reply)
     }
 
     /// Fails if the member lacks entries that it has acknowledged. openraft must not hear of that.
-    async fn append_unless_lost(
-        &self,
-        rpc: &mut AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<NodeId>, Status> {
+    async fn append_unless_lost(&self, rpc: &mut AppendEntriesRequest<Types>) -> Result<Appended, Status> {
         let (liveness, term, node) = (&self.peers.liveness, rpc.vote.leader_id.term, self.target.node);
         let (matched, sent) = (liveness.matched(term, node), liveness.now());
         let reply = self.exchange(rpc).await?;
         let last = match &reply {
-            AppendEntriesResponse::HigherVote(_) => return Ok(reply),
-            AppendEntriesResponse::Success => rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id),
-            AppendEntriesResponse::PartialSuccess(last) => *last,
-            AppendEntriesResponse::Conflict if rpc.prev_log_id.map(|id| id.index) > matched => None,
-            AppendEntriesResponse::Conflict => {
+            Appended::HigherVote(_) => return Ok(reply),
+            Appended::All => rpc.last_log_id(),
+            Appended::Partly(last) => *last,
+            Appended::Conflict if rpc.prev_log_id.map(|id| id.index) > matched => None,
+            Appended::Conflict => {
                 tracing::warn!(member = self.target.member.name, "member lacks entries that it has acknowledged");
                 // A heartbeat that does not fit its log makes the member stop.
                 rpc.entries.clear();
@@ -261,16 +252,16 @@ impl Peer {
         Ok(reply)
     }
 
-    async fn append(&self, rpc: &AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<NodeId>, Status> {
+    async fn append(&self, rpc: &AppendEntriesRequest<Types>) -> Result<Appended, Status> {
         let sent = self.peers.liveness.now();
         let reply = self.exchange(rpc).await?;
-        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(reply, Appended::HigherVote(_)) {
             self.peers.liveness.accepted(rpc.vote.leader_id.term, self.target.node, sent);
         }
         Ok(reply)
     }
 
-    async fn exchange(&self, rpc: &AppendEntriesRequest<Types>) -> Result<AppendEntriesResponse<NodeId>, Status> {
+    async fn exchange(&self, rpc: &AppendEntriesRequest<Types>) -> Result<Appended, Status> {
         let request = codec::append(rpc);
         let limit = append_limit(prost::Message::encoded_len(&request));
         let reply::Body::Append(reply) = self.call(request::Body::Append(request), limit).await? else {
@@ -280,15 +271,15 @@ impl Peer {
     }
 
     /// Sends all parts of a snapshot, each after the answer to the one before. Returns the member's vote.
-    async fn send(&self, vote: Vote<NodeId>, snapshot: Snapshot<Types>) -> Result<Vote<NodeId>, Status> {
-        match *snapshot.snapshot {
+    async fn send(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
+        match snapshot.snapshot {
             SnapshotData::Whole(data) => self.send_whole(vote, &snapshot.meta, &data).await,
             SnapshotData::Outgoing { format, parts } => self.send_checkpoint(vote, &snapshot.meta, format, parts).await,
             SnapshotData::Arrived(_) => Err(Status::internal("the snapshot is not installed")),
         }
     }
 
-    async fn send_whole(&self, vote: Vote<NodeId>, meta: &Meta, data: &Bytes) -> Result<Vote<NodeId>, Status> {
+    async fn send_whole(&self, vote: Vote, meta: &Meta, data: &Bytes) -> Result<Vote, Status> {
         let mut offset = 0;
         loop {
             let end = data.len().min(offset + PART_BYTES);
@@ -308,13 +299,7 @@ impl Peer {
     }
 
     /// An empty part is the last. Parts are read only once, so a member that has lost some needs another attempt.
-    async fn send_checkpoint(
-        &self,
-        vote: Vote<NodeId>,
-        meta: &Meta,
-        format: u32,
-        mut parts: Parts,
-    ) -> Result<Vote<NodeId>, Status> {
+    async fn send_checkpoint(&self, vote: Vote, meta: &Meta, format: u32, mut parts: Parts) -> Result<Vote, Status> {
         // A release that knows no formats would take the parts for format 1.
         let state = self.peers.probe_node(self.target.node, &self.target.member).await;
         let newest = state.ok_or_else(|| Status::unavailable("no answer from the peer"))?.newest_format.max(1);
@@ -341,7 +326,7 @@ impl Peer {
     }
 
     /// Returns the member's vote, and the offset that it expects next.
-    async fn send_part(&self, part: wire::SnapshotPart) -> Result<(Vote<NodeId>, u64), Status> {
+    async fn send_part(&self, part: wire::SnapshotPart) -> Result<(Vote, u64), Status> {
         let limit = if part.last { install_limit(part.offset + part.data.len() as u64) } else { PART_LIMIT };
         match self.call(request::Body::Snapshot(part), limit).await? {
             reply::Body::Snapshot(reply) => Ok((codec::read_vote(reply.vote.unwrap_or_default()), reply.next)),
@@ -351,7 +336,7 @@ impl Peer {
 
     /// Sends a snapshot. If that fails, returns only when the member answers again: openraft reads the whole snapshot
     /// for each attempt, and applies no entry meanwhile.
-    async fn send_or_wait(&self, vote: Vote<NodeId>, snapshot: Snapshot<Types>) -> Result<Vote<NodeId>, Status> {
+    async fn send_or_wait(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let sent = self.send(vote, snapshot).await;
         while sent.is_err() && !self.peers.reaches(&self.target).await {
             // A member that returns announces nothing.
@@ -359,21 +344,9 @@ impl Peer {
         }
         sent
     }
-
-    /// Sends heartbeats, which openraft does not send to a member while it gets a snapshot. Without them the member
-    /// would stand for election, and the leader could not count on it.
-    async fn send_heartbeats(&self, vote: Vote<NodeId>) -> Infallible {
-        let heartbeat =
-            AppendEntriesRequest::<Types> { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-        loop {
-            tokio::time::sleep(HEARTBEAT).await;
-            // If the member is lost or has a higher vote, the next part of the snapshot shows it.
-            drop(self.append(&heartbeat).await);
-        }
-    }
 }
 
-fn part(vote: Vote<NodeId>, meta: &Meta) -> wire::SnapshotPart {
+fn part(vote: Vote, meta: &Meta) -> wire::SnapshotPart {
     wire::SnapshotPart {
         vote: Some(codec::vote(&vote)),
         meta: Some(codec::meta(meta)),
@@ -381,11 +354,10 @@ fn part(vote: Vote<NodeId>, meta: &Meta) -> wire::SnapshotPart {
     }
 }
 
-/// Time limit of an append. openraft allows one heartbeat interval, which this crate raises to [`MIN_CALL_LIMIT`]. So a
-/// longer limit would have no effect.
+/// Time limit of an append.
 fn append_limit(bytes: usize) -> Duration {
     let steps = u32::try_from(bytes / APPEND_STEP).unwrap_or(u32::MAX);
-    (HEARTBEAT + APPEND_MORE.saturating_mul(steps)).min(MIN_CALL_LIMIT)
+    HEARTBEAT + APPEND_MORE.saturating_mul(steps)
 }
 
 /// Time limit of the last part of a snapshot with this size.
@@ -393,38 +365,47 @@ fn install_limit(bytes: u64) -> Duration {
     PART_LIMIT + Duration::from_secs(bytes / INSTALL_STEP)
 }
 
-impl RaftNetwork<Types> for Peer {
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = SnapshotData;
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, Failure> {
+    ) -> Result<AppendResult<Types>, Failure> {
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
         let reply = if self.peers.store.is_tracked() { self.replicate(rpc).await } else { self.append(&rpc).await };
-        reply.map_err(|status| failure(&status))
+        Ok(match reply.map_err(|status| failure(&status))? {
+            Appended::All => Ok(last),
+            Appended::Partly(last) => Ok(last),
+            Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+            Appended::Conflict => {
+                Err(AppendError::Conflict { log_id: previous.ok_or_else(|| failure(&unexpected()))?, hint: None })
+            }
+        })
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<NodeId>, option: RPCOption) -> Result<VoteResponse<NodeId>, Failure> {
+    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Failure> {
         self.peers.ask_vote(&self.target, &rpc, option.hard_ttl()).await.map_err(|status| failure(&status))
     }
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<NodeId>,
-        snapshot: Snapshot<Types>,
+        vote: Vote,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<NodeId>, StreamingError<Types, Fatal<NodeId>>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            never = self.send_heartbeats(vote) => match never {},
             sent = self.send_or_wait(vote, snapshot) => {
-                sent.map(|vote| SnapshotResponse { vote }).map_err(|status| Unreachable::new(&status).into())
+                sent.map(SnapshotResponse::new).map_err(|status| Unreachable::new(&status).into())
             }
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRY)))
     }
 }
 
@@ -432,7 +413,6 @@ impl RaftNetwork<Types> for Peer {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use openraft::SnapshotMeta;
     use parking_lot::Mutex;
 
     use super::*;
@@ -487,8 +467,7 @@ mod tests {
         let local = Arc::new(LocalNode::new(Identity { node: 1, cluster: None }, &options, 1));
         let peers = Peers::new(local, Liveness::start(), receiver, Store::open(None).expect("memory"));
         let peer = Peer { target: Contact { node: 2, member: me }, peers, last_records: None };
-        let snapshot =
-            Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(SnapshotData::Whole(data.clone())) };
+        let snapshot = Snapshot { meta: Meta::default(), snapshot: SnapshotData::Whole(data.clone()) };
         Ok(peer.send(Vote::new_committed(1, 1), snapshot).await?.leader_id.term)
     }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ClientWriteError, RaftError};
 use runtime::BoxError;
 use tokio::sync::watch;
 use tokio::task::JoinError;
@@ -22,8 +23,8 @@ use crate::local_node::LocalNode;
 use crate::network::Peers;
 use crate::options::Options;
 use crate::service::PeerService;
-use crate::store::Store;
-use crate::types::{ClusterId, Contact, Member, Metrics, NodeId, Raft, Record};
+use crate::store::{Origin, Store};
+use crate::types::{ClusterId, Contact, Member, Metrics, NodeId, Raft, Record, Types};
 
 /// Why a record was not committed.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +40,7 @@ pub enum NotReplicated {
     },
     /// This node does not lead.
     #[error("record was not committed")]
-    Raft(#[source] Box<RaftError<NodeId, ClientWriteError<NodeId, Member>>>),
+    Raft(#[source] Box<RaftError<Types, ClientWriteError<Types>>>),
 }
 
 /// A running node. Clones share it.
@@ -92,7 +93,7 @@ impl Node {
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
-        self.raft().metrics().borrow().clone()
+        self.raft().metrics().borrow_watched().clone()
     }
 
     /// Node id of this node. It changes whenever the node loses its log.
@@ -112,12 +113,12 @@ impl Node {
 
     /// Until when this node is proven to lead; `None` if it is not.
     pub fn leads_until(&self) -> Option<Instant> {
-        self.liveness().leads_until(&self.raft().metrics().borrow())
+        self.liveness().leads_until(&self.raft().metrics().borrow_watched())
     }
 
     /// State of this node for operators.
     pub fn status(&self) -> Status {
-        Status::read(&self.raft().metrics().borrow(), self.liveness(), self.local())
+        Status::read(&self.raft().metrics().borrow_watched(), self.liveness(), self.local(), self.store.is_torn())
     }
 
     /// Whether another member may be stopped, as far as this one is concerned: it votes and has caught up, or no
@@ -129,7 +130,10 @@ impl Node {
         let has_vote =
             status.votes && members.membership().get_joint_config().len() == 1 && *members.log_id() <= applied;
         let follows = status.quorum && has_vote && self.liveness().has_caught_up(applied.map(|id| id.index));
-        follows || self.leads_until().is_some() || self.liveness().is_leaderless()
+        // A member that had a log is no part of a first start.
+        let is_leaderless =
+            self.liveness().is_leaderless() && (self.store.origin() == Origin::Own || status.voters > 0);
+        follows || self.leads_until().is_some() || is_leaderless
     }
 
     /// Address at which a member is reached now.
@@ -144,7 +148,7 @@ impl Node {
 
     pub(crate) fn leading_member(&self) -> Option<Contact> {
         let metrics = self.raft().metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let node = metrics.current_leader.filter(|leader| *leader != metrics.id)?;
         let member = metrics.membership_config.membership().get_node(&node)?.clone();
         Some(Contact { node, member })
@@ -243,6 +247,25 @@ impl Node {
     /// Runs something that takes long: on a blocking thread or, with a simulated disk, at once.
     pub async fn compute<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
         self.store.compute(run).await
+    }
+
+    /// Begins a checkpoint.
+    pub async fn checkpoint(&self) {
+        // Triggers fail only if Raft has stopped.
+        drop(self.raft().trigger().snapshot().await);
+    }
+
+    /// Removes all entries from the log that the last checkpoint has, whoever may need them.
+    pub async fn shorten_log(&self) {
+        let metrics = self.metrics();
+        if let Some(last) = metrics.snapshot.filter(|last| Some(*last) > metrics.purged) {
+            drop(self.raft().trigger().purge_log(last.index).await);
+        }
+    }
+
+    /// Like [`Node::common_format`], but keeps no member out. `None` if a member is silent.
+    pub async fn readable_format(&self) -> Option<u32> {
+        self.service.changes.readable_format().await.map(|(format, _)| format)
     }
 
     /// The newest format that all members read, and all listed ones that answer. It is 1 if a member is silent, or

@@ -1,11 +1,12 @@
 //! Random numbers, which a simulation can replace by those of a seed.
 //!
-//! openraft draws a node's election timeout once, when it starts; this crate draws node ids and cluster ids. The
+//! openraft draws a node's election timeouts; this crate draws node ids and cluster ids. The
 //! simulation seeds its thread, so that a seed gives the same run again.
 
 use std::cell::Cell;
+use std::convert::Infallible;
 
-use rand_08::RngCore;
+use rand_10::{Rng as _, TryRng};
 
 thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
@@ -20,27 +21,25 @@ pub fn seed_thread(seed: u64) {
 #[derive(Debug, Default)]
 pub struct Random;
 
-impl RngCore for Random {
-    fn next_u32(&mut self) -> u32 {
+impl TryRng for Random {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
         // The upper bits are mixed better.
-        u32::try_from(self.next_u64() >> 32).unwrap_or_default()
+        Ok(u32::try_from(self.next_u64() >> 32).unwrap_or_default())
     }
 
-    fn next_u64(&mut self) -> u64 {
-        let Some(seed) = SEED.get() else { return rand_08::thread_rng().next_u64() };
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        let Some(seed) = SEED.get() else { return Ok(rand_10::random()) };
         let next = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         SEED.set(Some(next));
-        mix(next)
+        Ok(mix(next))
     }
 
-    fn fill_bytes(&mut self, dest: &mut [u8]) {
+    fn try_fill_bytes(&mut self, dest: &mut [u8]) -> Result<(), Infallible> {
         for chunk in dest.chunks_mut(8) {
             chunk.copy_from_slice(&self.next_u64().to_le_bytes()[..chunk.len()]);
         }
-    }
-
-    fn try_fill_bytes(&mut self, dest: &mut [u8]) -> Result<(), rand_08::Error> {
-        self.fill_bytes(dest);
         Ok(())
     }
 }

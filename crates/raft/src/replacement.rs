@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use openraft::Membership;
 use proto::raft::v1::ProbeReply;
 use tokio::time::Instant;
 
 use crate::LEASE;
 use crate::core::{Answer, OldCluster, old_cluster};
 use crate::network::Peers;
-use crate::types::{ClusterId, Member, NodeId};
+use crate::types::{ClusterId, Membership, NodeId};
 
 /// Pause after each round of probes.
 const RETRY: Duration = Duration::from_millis(250);
 
 /// Whether the cluster with these members cannot continue. Silent members count as lost once they had time to answer.
-pub async fn is_lost(peers: &Peers, members: &Membership<NodeId, Member>) -> bool {
+pub async fn is_lost(peers: &Peers, members: &Membership) -> bool {
     let began = Instant::now();
     loop {
         let waited = began.elapsed();
@@ -32,7 +31,7 @@ pub async fn is_lost(peers: &Peers, members: &Membership<NodeId, Member>) -> boo
     }
 }
 
-async fn ask(peers: &Peers, members: &Membership<NodeId, Member>) -> OldCluster {
+async fn ask(peers: &Peers, members: &Membership) -> OldCluster {
     let local = &peers.local;
     let known = members.nodes().map(|(_, member)| member.clone()).chain(local.addresses.others());
     let mut others: BTreeMap<_, _> = known.map(|member| (member.name.clone(), member)).collect();

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures::Stream;
-use rand_08::Rng;
 use runtime::{BoxError, CancellationToken, admin};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
@@ -44,7 +43,7 @@ pub async fn bind(address: &str) -> Result<TcpListener, BoxError> {
             }
             Err(error) => tracing::debug!(%error, address, "Raft address cannot be bound"),
         }
-        let wait = rand_08::thread_rng().gen_range(BIND_WAIT_MS);
+        let wait = rand_10::random_range(BIND_WAIT_MS);
         // No event signals that the address is free.
         tokio::time::sleep(Duration::from_millis(wait)).await;
     }

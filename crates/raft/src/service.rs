@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::Vote;
-use openraft::raft::AppendEntriesResponse;
-use openraft::storage::Snapshot;
+use crate::snapshot::Snapshot;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::AppendError;
 use proto::raft::v1::raft_server::{Raft as RaftPort, RaftServer};
 use proto::raft::v1::{self as wire, reply, request};
 use tokio::sync::RwLockReadGuard;
@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use crate::MAX_MESSAGE;
 use crate::abstention::completes_log;
-use crate::codec::{self, Missing};
+use crate::codec::{self, Appended, Missing};
 use crate::gate::WriteGate;
 use crate::incoming_checkpoint::IncomingCheckpoint;
 use crate::incoming_snapshot::{IncomingSnapshot, Progress};
@@ -27,8 +27,8 @@ use crate::local_node::LocalNode;
 use crate::machine::Checkpoints;
 use crate::membership_changes::MembershipChanges;
 use crate::network::{Peers, too_new};
-use crate::store::Store;
-use crate::types::{ClusterId, NodeId, Raft};
+use crate::store::{Origin, Store};
+use crate::types::{ClusterId, NodeId, Raft, Vote};
 
 /// Committed bytes that wait in memory to be applied, above which a member takes no more entries.
 const MAX_BACKLOG: u64 = 16 << 20;
@@ -71,7 +71,7 @@ impl PeerService {
         RaftServer::new(self).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE)
     }
 
-    /// Handles one request. Any member may probe this one; all other requests must come from its cluster.
+    /// Handles one request. Any member may probe this one or retire; all other requests must come from its cluster.
     pub async fn answer(&self, request: wire::Request) -> Result<wire::Reply, Status> {
         let is_probe = matches!(request.body, Some(request::Body::Probe(_)));
         let is_for_any = is_probe && request.to_name.is_empty();
@@ -81,7 +81,8 @@ impl PeerService {
         if let Some(from) = &request.from {
             self.local.addresses.told(&from.name, &request.direct);
         }
-        let _member = if is_probe { None } else { Some(self.admit(&request).await?) };
+        let needs_no_cluster = is_probe || matches!(request.body, Some(request::Body::Retire(_)));
+        let _member = if needs_no_cluster { None } else { Some(self.admit(&request).await?) };
         let body = match request.body.ok_or_else(|| Status::invalid_argument("request without body"))? {
             request::Body::Probe(wire::ProbeRequest {}) => reply::Body::Probe(self.state()),
             request::Body::Append(rpc) => reply::Body::Append(self.append(rpc).await?),
@@ -89,6 +90,10 @@ impl PeerService {
             request::Body::Snapshot(part) => reply::Body::Snapshot(self.snapshot(part).await?),
             request::Body::Join(join) => self.change(self.join(join)).await?,
             request::Body::Leave(leave) => self.change(self.changes.remove_stopping(leave.node)).await?,
+            request::Body::Retire(wire::RetireRequest {}) => {
+                let member = codec::read_member(request.from.unwrap_or_default());
+                self.change(self.changes.remove_damaged(&member)).await?
+            }
             request::Body::TimeoutNow(wire::TimeoutNow {}) => self.take_over(request.from).await?,
         };
         Ok(wire::Reply { body: Some(body) })
@@ -117,7 +122,7 @@ impl PeerService {
     }
 
     fn state(&self) -> wire::ProbeReply {
-        let metrics = self.raft.metrics().borrow().clone();
+        let metrics = self.raft.metrics().borrow_watched().clone();
         let members = metrics.membership_config.membership();
         let has_log = self.local.had_log() || metrics.last_log_index.is_some() || metrics.snapshot.is_some();
         let leader = metrics.current_leader.filter(|_| self.liveness.follows_leader());
@@ -125,13 +130,15 @@ impl PeerService {
         wire::ProbeReply {
             node: self.local.id,
             cluster: self.local.cluster().filter(|_| has_log).map(ClusterId::bytes).unwrap_or_default(),
-            leads: self.liveness.leads_until(&metrics).is_some() && !self.gate.is_shut(),
+            leads: self.liveness.leads_until(&metrics).is_some() && !self.gate.is_closed(),
             leader: leader.and_then(known),
             voters: members.voter_ids().filter_map(|id| Some((id, known(id)?))).collect::<BTreeMap<_, _>>(),
-            stops: self.gate.is_shut(),
+            stops: self.gate.is_shut() || self.store.origin() == Origin::StandIn,
             name: self.local.member.name.clone(),
             direct: self.local.direct.clone(),
             newest_format: self.local.newest_format,
+            damaged: self.store.faults().damage().is_some(),
+            had_log: self.store.origin() != Origin::Own && !has_log,
         }
     }
 
@@ -147,19 +154,21 @@ impl PeerService {
             tokio::time::sleep(BACKLOG_PAUSE).await;
         }
         let mends = self.store.is_torn() && completes_log(&rpc);
-        let reply = match (self.raft.append_entries(rpc).await.map_err(stopped)?, previous) {
-            (AppendEntriesResponse::Success, _) if postpones => AppendEntriesResponse::PartialSuccess(previous),
-            // A heartbeat names the last entry that this member has acknowledged.
-            (AppendEntriesResponse::Conflict, Some(lost)) if is_heartbeat && self.store.is_tracked() => {
-                self.liveness.lost(lost.index);
-                AppendEntriesResponse::Conflict
+        let last = rpc.last_log_id();
+        let reply = match self.raft.append_entries(rpc).await.map_err(stopped)? {
+            Ok(matched) if postpones || matched < last => Appended::Partly(matched),
+            Ok(_) => Appended::All,
+            Err(AppendError::HigherVote(vote)) => return Ok(codec::append_reply(&Appended::HigherVote(vote))),
+            Err(AppendError::Conflict { log_id, .. }) => {
+                // A heartbeat names the last entry that this member has acknowledged.
+                if is_heartbeat && self.store.is_tracked() {
+                    self.liveness.lost(log_id.index);
+                }
+                Appended::Conflict
             }
-            (reply, _) => reply,
         };
-        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-            self.liveness.leader_contacted(committed);
-        }
-        if mends && reply == AppendEntriesResponse::Success && self.store.mended().await {
+        self.liveness.leader_contacted(committed);
+        if mends && reply == Appended::All && self.store.mended().await {
             tracing::info!("the leader has completed the log, and this member votes again");
         }
         Ok(codec::append_reply(&reply))
@@ -167,7 +176,7 @@ impl PeerService {
 
     /// Bytes of the committed entries that a durable state has not applied yet.
     fn backlog(&self) -> u64 {
-        let applied = self.raft.metrics().borrow().last_applied.map(|id| id.index);
+        let applied = self.raft.metrics().borrow_watched().last_applied.map(|id| id.index);
         self.store.committed().map_or(0, |committed| self.store.log_bytes(applied, committed.index))
     }
 
@@ -179,24 +188,28 @@ impl PeerService {
             // Raft refuses a candidate without a log.
             rpc.last_log_id = rpc.last_log_id.filter(|last| self.liveness.is_longest_log(*last));
         }
+        let own = self.raft.metrics().borrow_watched().vote;
+        if self.gate.is_closed() && own.is_committed() && own.leader_id.node_id == self.local.id {
+            // Otherwise a leader votes for nobody while a majority follows it.
+            rpc.leadership_transfer_from = Some(own);
+        }
         let reply = self.raft.vote(rpc).await.map_err(stopped)?;
         Ok(codec::vote_reply(&reply))
     }
 
     /// Raft would take its own vote in a request as proof that it leads, and panic.
-    fn refuse_own_vote(&self, vote: &Vote<NodeId>) -> Result<(), Status> {
+    fn refuse_own_vote(&self, vote: &Vote) -> Result<(), Status> {
         if vote.leader_id.node_id == self.local.id {
             return Err(Status::invalid_argument("the request has the vote of its own receiver"));
         }
         Ok(())
     }
 
-    /// openraft's leader votes for any member once `VOTER_LEASE` has passed since its own election. So a member that
-    /// reaches the leader, but is not reached, would replace it again and again. A leader that hands leadership over
+    /// A member that reaches the leader, but is not reached, must not replace it. A leader that hands leadership over
     /// votes for its successor.
     fn refuse_while_leading(&self) -> Result<(), Status> {
-        let leads = self.liveness.leads_until(&self.raft.metrics().borrow()).is_some();
-        if leads && !self.gate.is_shut() {
+        let leads = self.liveness.leads_until(&self.raft.metrics().borrow_watched()).is_some();
+        if leads && !self.gate.is_closed() {
             return Err(Status::failed_precondition("this member leads"));
         }
         Ok(())
@@ -206,19 +219,22 @@ impl PeerService {
     async fn snapshot(&self, part: wire::SnapshotPart) -> Result<wire::SnapshotReply, Status> {
         let vote = codec::read_vote(part.vote.ok_or_else(|| Status::invalid_argument("snapshot without vote"))?);
         self.refuse_own_vote(&vote)?;
-        let meta = codec::read_meta(part.meta.clone().unwrap_or_default()).map_err(incomplete)?;
+        let meta = part.meta.clone().unwrap_or_default();
+        let (id, meta) = (meta.id.clone(), codec::read_meta(meta).map_err(incomplete)?);
         let (format, newest) = (part.format, self.local.newest_format);
         let Progress { next, whole } = match &self.checkpoint {
-            _ if format <= 1 => self.incoming.add(vote, &meta.snapshot_id, &part)?,
-            Some(checkpoint) if format <= newest => checkpoint.add(vote, meta.snapshot_id.clone(), part).await?,
+            _ if format <= 1 => self.incoming.add(vote, &id, &part)?,
+            Some(checkpoint) if format <= newest => checkpoint.add(vote, id, part).await?,
             _ => return Err(too_new(format, &self.local.member.name, newest)),
         };
-        let mut current = self.raft.metrics().borrow().vote;
+        let mut current = self.raft.metrics().borrow_watched().vote;
         if let Some(data) = whole {
-            self.store.snapshot_received(meta.last_log_id);
-            let snapshot = Snapshot { meta, snapshot: Box::new(data) };
+            let snapshot = Snapshot { meta, snapshot: data };
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             current = installed.map_err(|e| Status::unavailable(e.to_string()))?.vote;
+        }
+        if current == vote {
+            self.liveness.leader_contacted(None);
         }
         Ok(wire::SnapshotReply { vote: Some(codec::vote(&current)), next })
     }
@@ -244,7 +260,7 @@ impl PeerService {
         {
             return Err(Status::failed_precondition(format!("{} leads", leader.name)));
         }
-        self.raft.trigger().elect().await.map_err(|e| Status::unavailable(e.to_string()))?;
+        self.raft.trigger().elect(false).await.map_err(|e| Status::unavailable(e.to_string()))?;
         Ok(reply::Body::Done(wire::Done {}))
     }
 

@@ -6,10 +6,12 @@ use bytes::Bytes;
 use runtime::BoxError;
 
 use crate::durable::Parts;
-use crate::types::{Member, NodeId, StorageError};
+use crate::types::{StorageError, Types};
 
 /// Which entries a snapshot includes.
-pub type Meta = openraft::SnapshotMeta<NodeId, Member>;
+pub type Meta = openraft::type_config::alias::SnapshotMetaOf<Types>;
+/// A snapshot, as openraft takes it.
+pub type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
 /// The content of a snapshot.
 pub enum SnapshotData {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use openraft::error::Fatal;
-use openraft::{Config, SnapshotPolicy};
+use openraft::errors::{Fatal, RaftError};
+use openraft::{Config, ConfigError, SnapshotPolicy};
 use runtime::BoxError;
 
 use crate::candidacy::CandidacyTask;
@@ -13,6 +13,7 @@ use crate::compaction::Compaction;
 use crate::core::LogLimits;
 use crate::departed::DepartedTask;
 use crate::durable::Durable;
+use crate::faults::Faults;
 use crate::gate::WriteGate;
 use crate::leadership::LeadershipTask;
 use crate::liveness::Liveness;
@@ -25,7 +26,7 @@ use crate::options::Options;
 use crate::service::PeerService;
 use crate::store::{Identity, OpenError, Store};
 use crate::transport::Transport;
-use crate::types::{NodeId, Raft, StorageError};
+use crate::types::{NodeId, Raft, StorageError, Types};
 use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE, replacement};
 
 /// Entries after which a snapshot is made.
@@ -47,13 +48,27 @@ pub enum StartError {
     State(#[source] BoxError),
     /// The settings are invalid.
     #[error("invalid Raft settings")]
-    Config(#[from] openraft::ConfigError),
+    Config(#[from] ConfigError),
+    /// openraft cannot use the log, or the settings.
+    #[error("cannot start raft")]
+    Refused(#[from] RaftError<Types, ConfigError>),
     /// With `--force-new-cluster`, the node got no certificate.
     #[error("cannot ask the other members whether their cluster lives")]
     Transport(#[from] tonic::Status),
     /// Raft stopped during the start.
     #[error("raft stopped")]
-    Fatal(#[from] Fatal<NodeId>),
+    Fatal(#[from] Fatal<Types>),
+}
+
+impl StartError {
+    /// Notes this error, if it means damage or a full volume.
+    pub fn note_in(&self, faults: &Faults) {
+        match self {
+            Self::Storage(error) => faults.note(error),
+            Self::Open(error) => error.note_in(faults),
+            Self::State(_) | Self::Config(_) | Self::Refused(_) | Self::Transport(_) | Self::Fatal(_) => {}
+        }
+    }
 }
 
 /// The tasks of a node, which the caller must run.
@@ -134,15 +149,14 @@ impl Start {
             config.max_in_snapshot_log_to_keep = u64::MAX;
         }
         let raft = start_raft(identity.node, Arc::new(config), peers.clone(), store.clone(), machine).await?;
-        let durable = durable.map(|(state, _)| state);
-        if durable.is_some() {
-            elect_if_alone(&raft, identity.node).await?;
-        }
+        elect_if_alone(&raft, identity.node).await?;
         let (leadership_task, leadership) =
             LeadershipTask::new(raft.clone(), peers.liveness.clone(), peers.local.clone());
-        let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), durable.clone());
+        let checkpoints = durable.as_ref().map(|(state, _)| state.clone());
+        let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), checkpoints);
         let node = Node::new(options, store, peers, service.clone(), leadership);
-        let compaction = durable.map(|state| Compaction { node: node.clone(), service: service.clone(), state });
+        let compaction =
+            durable.map(|(state, limits)| Compaction { node: node.clone(), service: service.clone(), state, limits });
         let tasks = Tasks {
             leadership: leadership_task.with(compaction),
             membership: MembershipTask::new(node.clone()),
@@ -177,10 +191,10 @@ impl Start {
     }
 }
 
-/// A member with a durable state never starts as the leader. The only voter need not wait for openraft's timer.
-async fn elect_if_alone(raft: &Raft, node: NodeId) -> Result<(), Fatal<NodeId>> {
+/// A member never starts as the leader. The only voter need not wait for openraft's timer.
+async fn elect_if_alone(raft: &Raft, node: NodeId) -> Result<(), Fatal<Types>> {
     let is_alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([node]));
-    if is_alone.await? { raft.trigger().elect().await } else { Ok(()) }
+    if is_alone.await? { raft.trigger().elect(false).await } else { Ok(()) }
 }
 
 /// Boxed, so that openraft is compiled with this crate.
@@ -190,13 +204,13 @@ fn start_raft(
     peers: Peers,
     store: Store,
     machine: StateMachine,
-) -> BoxFuture<'static, Result<Raft, Fatal<NodeId>>> {
+) -> BoxFuture<'static, Result<Raft, RaftError<Types, ConfigError>>> {
     Box::pin(Raft::new(node, config, peers, store, machine))
 }
 
 /// openraft's settings. They do not depend on the size of the cluster, which may grow while it runs. A single voter
 /// elects itself at once anyway.
-fn config(snapshot_after: u64) -> Result<Config, openraft::ConfigError> {
+fn config(snapshot_after: u64) -> Result<Config, ConfigError> {
     let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     Config {
         heartbeat_interval: millis(HEARTBEAT),
@@ -205,6 +219,10 @@ fn config(snapshot_after: u64) -> Result<Config, openraft::ConfigError> {
         max_payload_entries: 64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_after),
         max_in_snapshot_log_to_keep: KEEP_LOGS.min(snapshot_after / 4),
+        // A leader that starts again may lack entries that it has sent. In the same term it would write others with
+        // their ids.
+        enable_leader_restore: Some(false),
+        broadcast_submitted_on_append: Some(true),
         ..Config::default()
     }
     .validate()

@@ -9,8 +9,10 @@ mod entries;
 mod format;
 mod log;
 mod overlay;
+mod salvage;
 mod tail;
 mod torn_tail;
+mod verify;
 mod wal;
 mod wal_files;
 
@@ -22,7 +24,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use openraft::{LogId, StorageIOError};
 use parking_lot::Mutex;
 use prost::Message;
 use proto::raft::v1 as wire;
@@ -32,12 +33,14 @@ use redb::{
 use tokio::task::JoinError;
 
 use self::overlay::Overlay;
+pub use self::salvage::{Remains, Salvaged};
 use self::tail::Tail;
 use self::wal::Wal;
 use self::wal_files::StoppedWal;
 use crate::codec;
+use crate::faults::Faults;
 use crate::random::random_id;
-use crate::types::{ClusterId, NodeId, StorageError, Work};
+use crate::types::{ClusterId, LogId, NodeId, StorageError, Work};
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -80,10 +83,7 @@ pub enum OpenError {
         source: Box<redb::Error>,
     },
     /// The log has a fault that no crash explains.
-    #[error(
-        "raft log {path} is damaged: {what}. If the other members have a leader, replace this member's volume; \
-         without others, restore a backup"
-    )]
+    #[error("raft log {path} is damaged: {what}")]
     Damaged {
         /// Path of the folder.
         path: String,
@@ -111,6 +111,23 @@ pub enum OpenError {
     },
 }
 
+impl OpenError {
+    /// Notes this error, if it means damage or a full volume.
+    pub fn note_in(&self, faults: &Faults) {
+        match self {
+            Self::Damaged { path, what } => faults.damaged(format!("{path}: {what}")),
+            Self::LogMissing { path, .. } => faults.damaged(format!("{path} is missing")),
+            Self::Database { path, source } => match &**source {
+                redb::Error::Io(error) => faults.note_at(Path::new(path), error),
+                redb::Error::Corrupted(what) => faults.damaged(format!("{path}: {what}")),
+                _ => {}
+            },
+            Self::Folder { source, .. } if source.kind() != io::ErrorKind::NotFound => faults.note(source),
+            Self::Folder { .. } | Self::Format { .. } => {}
+        }
+    }
+}
+
 /// The member that a log belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -118,6 +135,17 @@ pub struct Identity {
     pub node: NodeId,
     /// `None` if the member has no log yet.
     pub cluster: Option<ClusterId>,
+}
+
+/// What came before a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Nothing that matters.
+    Own,
+    /// A damaged store that was set aside. The member joins a cluster, but founds none.
+    Replacement,
+    /// A store that cannot be used now. The member only answers probes, and may retire.
+    StandIn,
 }
 
 /// Waits until a simulated disk has finished its work.
@@ -138,15 +166,15 @@ pub struct Store {
     db: Arc<Database>,
     medium: Medium,
     shared: Arc<Shared>,
+    faults: Faults,
+    origin: Origin,
     done: Option<Arc<dyn Fn(Work, Duration) + Send + Sync>>,
 }
 
 #[derive(Default)]
 struct Shared {
     /// Commit index, which is written with the next append.
-    committed: Mutex<Option<LogId<NodeId>>>,
-    /// Last entry of the snapshot that came last from a leader. The snapshot may not be stored yet.
-    received: Mutex<Option<LogId<NodeId>>>,
+    committed: Mutex<Option<LogId>>,
     format: AtomicU32,
     /// Folder of the write-ahead log. Without one, the log stays in redb in all formats.
     folder: Option<PathBuf>,
@@ -217,7 +245,8 @@ impl Store {
         };
         tables().map_err(fail)?;
         let shared = Arc::new(Shared { folder, ..Shared::default() });
-        let store = Self { db: Arc::new(db), medium, shared, done: None };
+        let store =
+            Self { db: Arc::new(db), medium, shared, faults: Faults::default(), origin: Origin::Own, done: None };
         store.read_format().map_err(fail)?;
         store.shared.is_torn.store(store.raw(TORN).map_err(fail)?.is_some(), Ordering::Release);
         store.open_known_wal()?;
@@ -228,6 +257,32 @@ impl Store {
     #[must_use]
     pub fn when_done(self, tell: impl Fn(Work, Duration) + Send + Sync + 'static) -> Self {
         Self { done: Some(Arc::new(tell)), ..self }
+    }
+
+    /// Notes errors in `faults`.
+    #[must_use]
+    pub fn watched_by(self, faults: Faults) -> Self {
+        Self { faults, ..self }
+    }
+
+    /// Says what came before this store.
+    #[must_use]
+    pub fn with_origin(self, origin: Origin) -> Self {
+        Self { origin, ..self }
+    }
+
+    pub(crate) fn faults(&self) -> &Faults {
+        &self.faults
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    fn failed(&self, error: redb::Error) -> StorageError {
+        let error = io_error(error);
+        self.faults.note(&error);
+        error
     }
 
     pub(crate) fn done(&self, work: Work, since: Instant) {
@@ -261,7 +316,7 @@ impl Store {
     }
 
     /// The last entry that is known to be committed and is on this disk.
-    pub(crate) fn committed(&self) -> Option<LogId<NodeId>> {
+    pub(crate) fn committed(&self) -> Option<LogId> {
         *self.shared.committed.lock()
     }
 
@@ -283,23 +338,23 @@ impl Store {
             })?;
             Ok(Identity { node, cluster: None })
         };
-        identify().map_err(|e| StorageIOError::read(&e).into())
+        identify().map_err(|e| self.failed(e))
     }
 
     /// The log belongs to `cluster` from now on.
     pub async fn join(&self, cluster: ClusterId) -> Result<(), StorageError> {
         let put = move |store: &Self| store.put(CLUSTER, &cluster.bytes(), Durability::Immediate);
-        self.run(put).await.map_err(|e| StorageIOError::write(&e).into())
+        self.run(put).await.map_err(|e| self.failed(e))
     }
 
     /// Like [`Store::join`], during the start.
     pub(crate) fn set_cluster(&self, cluster: ClusterId) -> Result<(), StorageError> {
-        self.put(CLUSTER, &cluster.bytes(), Durability::Immediate).map_err(|e| StorageIOError::write(&e).into())
+        self.put(CLUSTER, &cluster.bytes(), Durability::Immediate).map_err(|e| self.failed(e))
     }
 
     /// Whether this member has no vote, log entry or snapshot: it is new, or lost its disk.
     pub(crate) async fn is_blank(&self) -> Result<bool, StorageError> {
-        self.run(Self::holds_nothing).await.map_err(|e| StorageIOError::read(&e).into())
+        self.run(Self::holds_nothing).await.map_err(|e| self.failed(e))
     }
 
     fn holds_nothing(&self) -> Io<bool> {
@@ -330,17 +385,12 @@ impl Store {
     }
 
     pub(crate) async fn snapshot(&self) -> Result<Option<wire::Snapshot>, StorageError> {
-        self.run(|store| store.get(SNAPSHOT)).await.map_err(|e| StorageIOError::read_snapshot(None, &e).into())
+        self.run(|store| store.get(SNAPSHOT)).await.map_err(|e| self.failed(e))
     }
 
     /// Reads the stored snapshot during the start, when blocking is allowed.
     pub(crate) fn first_snapshot(&self) -> Result<Option<wire::Snapshot>, StorageError> {
-        self.get(SNAPSHOT).map_err(|e| StorageIOError::read_snapshot(None, &e).into())
-    }
-
-    /// Must be called before openraft gets a snapshot from a leader, whose last entry is `last`.
-    pub(crate) fn snapshot_received(&self, last: Option<LogId<NodeId>>) {
-        *self.shared.received.lock() = last;
+        self.get(SNAPSHOT).map_err(|e| self.failed(e))
     }
 
     /// Replaces the snapshot. `received`: the snapshot came from a leader and must be durable, because this member
@@ -349,12 +399,12 @@ impl Store {
     /// Does nothing if the log begins later: the member received a newer snapshot while it made this one.
     pub(crate) async fn save_snapshot(&self, snapshot: wire::Snapshot, received: bool) -> Result<(), StorageError> {
         let save = move |store: &Self| store.put_snapshot(&snapshot, received);
-        self.run(save).await.map_err(|e| StorageIOError::write_snapshot(None, &e).into())
+        self.run(save).await.map_err(|e| self.failed(e))
     }
 
     /// Like [`Store::save_snapshot`], on a thread that may block.
     pub(crate) fn write_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Result<(), StorageError> {
-        self.put_snapshot(snapshot, received).map_err(|e| StorageIOError::write_snapshot(None, &e).into())
+        self.put_snapshot(snapshot, received).map_err(|e| self.failed(e))
     }
 
     fn put_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Io<()> {
@@ -379,11 +429,12 @@ impl Store {
 
     /// Whether the last start was with `--force-new-cluster`.
     pub(crate) fn was_forced(&self) -> Result<bool, StorageError> {
-        self.raw(FORCED).map(|mark| mark.is_some()).map_err(|e| StorageIOError::read(&e).into())
+        self.raw(FORCED).map(|mark| mark.is_some()).map_err(|e| self.failed(e))
     }
 
-    pub(crate) fn set_forced(&self, is_forced: bool) -> Result<(), StorageError> {
-        self.mark(FORCED, is_forced).map_err(|e| StorageIOError::write(&e).into())
+    /// Notes whether this start is with `--force-new-cluster`.
+    pub fn set_forced(&self, is_forced: bool) -> Result<(), StorageError> {
+        self.mark(FORCED, is_forced).map_err(|e| self.failed(e))
     }
 
     /// Durably adds or removes a key that has no value.
@@ -404,7 +455,7 @@ impl Store {
     pub(crate) fn replace_cluster(
         &self,
         cluster: ClusterId,
-        last: Option<LogId<NodeId>>,
+        last: Option<LogId>,
         snapshot: Option<&wire::Snapshot>,
     ) -> Result<(), StorageError> {
         let last = last.map(|last| codec::log_id(&last).encode_to_vec());
@@ -424,7 +475,7 @@ impl Store {
             meta.insert(FORCED, [].as_slice())?;
             Ok(())
         });
-        replaced.and_then(|()| self.finish_purge()).map_err(|e| StorageIOError::write(&e).into())
+        replaced.and_then(|()| self.finish_purge()).map_err(|e| self.failed(e))
     }
 
     /// Computes something that takes long, on a blocking thread. A simulation must not have a second thread, because
@@ -461,6 +512,14 @@ fn builder() -> Builder {
     let mut builder = Builder::new();
     builder.set_cache_size(CACHE_BYTES);
     builder
+}
+
+fn io_error(error: redb::Error) -> io::Error {
+    match error {
+        redb::Error::Io(error) => error,
+        redb::Error::Corrupted(_) => io::Error::new(io::ErrorKind::InvalidData, error),
+        other => io::Error::other(other),
+    }
 }
 
 fn corrupted(what: &str) -> redb::Error {

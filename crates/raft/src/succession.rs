@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use openraft::Instant as _;
 use runtime::{BoxError, CancellationToken};
 
 use crate::VOTER_LEASE;
@@ -53,7 +54,7 @@ impl SuccessionTask {
             {
                 stood = Some(metrics.vote);
                 tracing::info!(term = metrics.current_term, "the leader is lost; this node stands for election");
-                self.node.raft().trigger().elect().await?;
+                self.node.raft().trigger().elect(false).await?;
             }
             // A lost leader announces nothing: its messages only stop.
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -85,16 +86,16 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::sync::Arc;
 
-    use openraft::{Membership, StoredMembership, Vote};
+    use crate::types::{Membership, StoredMembership, Vote};
 
     use super::*;
     use crate::types::{Member, NodeId};
 
     /// The delay of each member. Member 50 has no vote.
-    fn delays(vote: Vote<NodeId>) -> [Option<Duration>; 5] {
+    fn delays(vote: Vote) -> [Option<Duration>; 5] {
         [10, 20, 30, 40, 50].map(|me| {
             let nodes: BTreeMap<NodeId, Member> = [10, 20, 30, 40, 50].map(|id| (id, Member::default())).into();
-            let members = Membership::new(vec![BTreeSet::from([10, 20, 30, 40])], nodes);
+            let members = Membership::new(vec![BTreeSet::from([10, 20, 30, 40])], nodes).expect("all have addresses");
             let membership_config = Arc::new(StoredMembership::new(None, members));
             delay(&Metrics { vote, membership_config, ..Metrics::new_initial(me) })
         })

@@ -3,20 +3,31 @@
 use std::fmt;
 
 use bytes::Bytes;
+use openraft::type_config::alias;
 
+use crate::machine::StateMachine;
 use crate::openraft_runtime::Runtime;
 use crate::random::random_id;
-use crate::snapshot::SnapshotData;
 
 /// Node id, drawn at random when a member's log is created and stored with the log. A member that lost its log gets
 /// another id, and is a new member to Raft.
 pub type NodeId = u64;
 /// An error of the log store, which stops the node.
-pub type StorageError = openraft::StorageError<NodeId>;
+pub type StorageError = std::io::Error;
 /// openraft's handle of a running node.
-pub type Raft = openraft::Raft<Types>;
+pub type Raft = openraft::Raft<Types, StateMachine>;
 /// State that openraft publishes.
-pub type Metrics = openraft::RaftMetrics<NodeId, Member>;
+pub type Metrics = openraft::RaftMetrics<Types>;
+/// Leader and index of an entry.
+pub type LogId = alias::LogIdOf<Types>;
+/// Term and node of a leader or candidate.
+pub type Vote = alias::VoteOf<Types>;
+/// An entry of the log.
+pub type Entry = alias::EntryOf<Types>;
+/// Voters and other members.
+pub type Membership = alias::MembershipOf<Types>;
+/// Members, and the entry that set them.
+pub type StoredMembership = alias::StoredMembershipOf<Types>;
 
 /// Work on the log that can be slow. Its duration includes fsync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +65,12 @@ impl fmt::Debug for Record {
     }
 }
 
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
 openraft::declare_raft_types!(
     /// Types of openraft in this crate.
     pub Types:
@@ -61,7 +78,6 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = NodeId,
         Node = Member,
-        SnapshotData = SnapshotData,
         AsyncRuntime = Runtime,
 );
 

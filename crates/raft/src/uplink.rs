@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use identity::client;
-use rand_08::Rng;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Channel;
@@ -81,7 +80,7 @@ impl<F: Follower> UplinkTask<F> {
         let mut number = 0;
         loop {
             number += 1;
-            let wait = Duration::from_millis(rand_08::thread_rng().gen_range(RETRY_MS));
+            let wait = Duration::from_millis(rand_10::random_range(RETRY_MS));
             let attempt = async {
                 if let Some(leader) = self.node.leader()
                     && let Err(status) = self.connect(number, &leader).await

@@ -24,6 +24,8 @@ pub mod flags;
 pub mod http;
 #[cfg(feature = "log")]
 pub mod log;
+#[cfg(feature = "mutation")]
+pub mod mutation;
 mod ports;
 pub mod process;
 #[cfg(feature = "ring")]

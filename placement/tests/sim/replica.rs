@@ -190,9 +190,9 @@ impl Process {
         });
     }
 
-    /// Writes a few records without effect.
+    /// Writes more records without effect than the disks can take, although many share one write.
     pub fn flood(&mut self) {
-        for _ in 0..10 {
+        for _ in 0..60 {
             let (replica, record) = (self.replica.clone(), Record::Settled { version: 0 });
             let record = NamespaceRecord { namespace: "other".into(), record };
             self.tasks.spawn(async move { drop(replica.member().propose(record).await) });

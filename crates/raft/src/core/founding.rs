@@ -51,6 +51,8 @@ pub enum Wait {
     Leaderless(Vec<String>),
     /// This member is the first by name and founds the cluster.
     First(String),
+    /// This member has set a log aside, so an empty cluster would hide a loss.
+    HadLog,
 }
 
 /// Returns the next action of a member without a log.

@@ -7,6 +7,9 @@ const STEPS: u64 = 16;
 const MAX_STEP: u64 = 64 << 10;
 /// Bytes that are purged at once. Appends wait meanwhile.
 const MAX_PURGE: u64 = 64 << 20;
+/// Like [`LogLimits`], in entries. Each needs memory, however small it is.
+const KEEP_ENTRIES: u64 = 20_000;
+const MOST_ENTRIES: u64 = 500_000;
 
 /// How many bytes of log a member keeps beside its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,8 +76,10 @@ impl LogSizes {
     /// lacks which answers.
     pub fn last_to_purge(&self, snapshot: u64, needed: Option<u64>) -> Option<u64> {
         let unneeded = needed.map_or(Some(snapshot), |first| first.checked_sub(1));
-        let wanted = self.last_within(self.total_at(snapshot).saturating_sub(self.limits.keep)).min(unneeded);
+        let wanted = self.last_within(self.total_at(snapshot).saturating_sub(self.limits.keep));
+        let wanted = wanted.max(snapshot.checked_sub(KEEP_ENTRIES)).min(unneeded);
         let forced = self.last_within(self.total().saturating_sub(self.limits.most));
+        let forced = forced.max(self.marks.back().and_then(|last| last.index.checked_sub(MOST_ENTRIES)));
         let at_once = self.last_within(self.purged + MAX_PURGE).or(self.marks.front().map(|mark| mark.index));
         wanted.max(forced).min(Some(snapshot)).min(at_once)
     }
@@ -124,6 +129,14 @@ mod tests {
         let sizes = log(10, 100, 500);
         assert_eq!(sizes.last_to_purge(80, Some(0)), Some(50));
         assert_eq!(sizes.last_to_purge(40, Some(0)), Some(40));
+    }
+
+    #[test]
+    fn many_small_entries_are_purged_before_their_bytes_count() {
+        let mut sizes = LogSizes::new(LogLimits { keep: 1 << 30, most: 1 << 30 });
+        (1..=600_000).for_each(|index| sizes.add(index, 10));
+        assert_eq!(sizes.last_to_purge(590_000, None), Some(570_000));
+        assert_eq!(sizes.last_to_purge(590_000, Some(1)), Some(100_000));
     }
 
     #[test]

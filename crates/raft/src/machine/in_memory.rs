@@ -3,16 +3,14 @@
 use std::time::Instant;
 
 use futures::future::BoxFuture;
-use openraft::storage::Snapshot;
-use openraft::{AnyError, Entry, StorageIOError};
 use proto::raft::v1 as wire;
 use runtime::BoxError;
 
 use super::{Applied, Machine, Replicated, State, StateMachine, unreadable, whole};
 use crate::codec;
-use crate::snapshot::{Meta, SnapshotData};
+use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::store::Store;
-use crate::types::{ClusterId, Member, NodeId, StorageError, Types, Work};
+use crate::types::{ClusterId, Entry, Member, NodeId, StorageError, Work};
 
 /// The state of a service. It is equal on all members, because they apply the same records in the same order.
 ///
@@ -59,13 +57,13 @@ impl<A: Application> Replicated for Machine<A> {
         self.state.lock().applied()
     }
 
-    fn apply(&self, entries: Vec<Entry<Types>>) -> BoxFuture<'_, Result<(), StorageError>> {
+    fn apply(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), StorageError>> {
         let applied = self.state.lock().apply(entries, A::apply);
         self.applied.notify_one();
         Box::pin(std::future::ready(applied))
     }
 
-    fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot<Types>, StorageError>> {
+    fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot, StorageError>> {
         Box::pin(async move {
             let began = Instant::now();
             let copy = self.state.lock().clone();
@@ -80,7 +78,7 @@ impl<A: Application> Replicated for Machine<A> {
         Box::pin(async move {
             let began = Instant::now();
             let SnapshotData::Whole(state) = data else {
-                return Err(StorageIOError::write_snapshot(None, AnyError::error("it is not in format 1")).into());
+                return Err(StorageError::other("the snapshot is not in format 1"));
             };
             let received = wire::Snapshot { meta: Some(codec::meta(&meta)), state };
             let snapshot = received.clone();
@@ -92,7 +90,7 @@ impl<A: Application> Replicated for Machine<A> {
         })
     }
 
-    fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot<Types>>, StorageError>> {
+    fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot>, StorageError>> {
         Box::pin(async move { self.store.snapshot().await?.map(whole).transpose() })
     }
 

@@ -6,8 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use openraft::storage::Snapshot;
-use openraft::{AnyError, Entry, EntryPayload, StorageIOError};
+use openraft::EntryPayload;
 use prost::Message as _;
 use proto::raft::v1 as wire;
 use runtime::BoxError;
@@ -16,10 +15,10 @@ use tokio::sync::{Mutex, Notify};
 use super::{Applied, Machine, Replicated, State, unreadable, whole};
 use crate::codec;
 use crate::durable::{Durable, Incoming};
-use crate::snapshot::{Arriving, Meta, SnapshotData};
+use crate::snapshot::{Arriving, Meta, Snapshot, SnapshotData};
 use crate::start::StartError;
 use crate::store::Store;
-use crate::types::{ClusterId, Member, NodeId, StorageError, Types, Work};
+use crate::types::{ClusterId, Entry, Member, NodeId, StorageError, Work};
 
 /// Unsaved bytes above which a checkpoint begins, and above which the next entries wait for it.
 const UNSAVED_DUE: usize = 8 << 20;
@@ -34,8 +33,8 @@ pub trait Checkpoints: Send + Sync {
     fn grown(&self) -> BoxFuture<'_, ()>;
     /// Whether so much is unsaved that a checkpoint should begin.
     fn is_due(&self) -> bool;
-    /// Bytes of log after which a snapshot should be made.
-    fn log_limit(&self) -> u64;
+    /// Bytes of log after which a snapshot should be made, if it may have `most`.
+    fn log_limit(&self, most: u64) -> u64;
     /// Writes a checkpoint, if one is still due after the one that is under way.
     fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>>;
     /// Begins to receive a checkpoint. May block.
@@ -82,6 +81,13 @@ impl<D: Durable> Machine<D> {
         })?;
         Ok(state.application)
     }
+
+    /// Makes an empty store that of a new cluster with this state, whose only member is `me`. Blocks.
+    pub fn found_stopped(store: Store, volume: D::Volume, state: D, me: &Member) -> Result<(), StorageError> {
+        let node = store.identify()?.node;
+        let meta = Meta { last_log_id: Some(codec::id_of(0, 0, 0)), ..Meta::default() };
+        OnDisk::new(Self::new(State::at(&meta, state), store), volume, 0).replace_cluster(ClusterId::mint(), node, me)
+    }
 }
 
 /// Returns the state, and the size of its snapshot in format 1.
@@ -111,7 +117,7 @@ fn encode(meta: &Meta) -> Bytes {
 
 #[allow(clippy::needless_pass_by_value, reason = "for map_err")]
 fn unwritten(error: BoxError) -> StorageError {
-    StorageIOError::write_snapshot(None, AnyError::error(runtime::error_chain(&*error))).into()
+    StorageError::other(format!("cannot write the snapshot: {}", runtime::error_chain(&*error)))
 }
 
 impl<D: Durable> OnDisk<D> {
@@ -121,8 +127,12 @@ impl<D: Durable> OnDisk<D> {
         if let Some(applied) = state.last_applied {
             store.catch_up_with(applied)?;
         }
-        let (machine, snapshot_bytes) = (Machine::new(state, store), Arc::new(snapshot_bytes.into()));
-        Ok(Self { machine, volume, writing: Arc::default(), grown: Arc::default(), snapshot_bytes })
+        Ok(Self::new(Machine::new(state, store), volume, snapshot_bytes))
+    }
+
+    fn new(machine: Machine<D>, volume: D::Volume, snapshot_bytes: u64) -> Self {
+        let snapshot_bytes = Arc::new(snapshot_bytes.into());
+        Self { machine, volume, writing: Arc::default(), grown: Arc::default(), snapshot_bytes }
     }
 
     /// Runs `write` on a blocking thread, after the one before. It runs to its end even if the caller is dropped.
@@ -184,9 +194,9 @@ impl<D: Durable> OnDisk<D> {
         self.machine.store.write_snapshot(snapshot, received)
     }
 
-    fn checkpoint_as_snapshot(&self) -> Result<Snapshot<Types>, StorageError> {
+    fn checkpoint_as_snapshot(&self) -> Result<Snapshot, StorageError> {
         let (meta, data) = self.machine.with(|state| last_checkpoint(state))?;
-        Ok(Snapshot { meta, snapshot: Box::new(data) })
+        Ok(Snapshot { meta, snapshot: data })
     }
 
     fn install(&self, meta: &Meta, data: SnapshotData) -> Result<(), StorageError> {
@@ -210,8 +220,8 @@ impl<D: Durable> Replicated for OnDisk<D> {
         self.machine.state.lock().applied()
     }
 
-    fn apply(&self, entries: Vec<Entry<Types>>) -> BoxFuture<'_, Result<(), StorageError>> {
-        let record = |entry: &Entry<Types>| match &entry.payload {
+    fn apply(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), StorageError>> {
+        let record = |entry: &Entry| match &entry.payload {
             EntryPayload::Normal(record) => Some(record.0.clone()),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         };
@@ -231,7 +241,7 @@ impl<D: Durable> Replicated for OnDisk<D> {
         })
     }
 
-    fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot<Types>, StorageError>> {
+    fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot, StorageError>> {
         Box::pin(self.in_turn(|this| {
             let began = Instant::now();
             let Some(snapshot) = this.save()? else { return this.checkpoint_as_snapshot() };
@@ -250,7 +260,7 @@ impl<D: Durable> Replicated for OnDisk<D> {
         }))
     }
 
-    fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot<Types>>, StorageError>> {
+    fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot>, StorageError>> {
         Box::pin(async move {
             // The format may be raised meanwhile, so the stored snapshot itself says whether it is one.
             let stored = self.machine.store.snapshot().await?;
@@ -285,9 +295,9 @@ impl<D: Durable> Checkpoints for OnDisk<D> {
         self.machine.with(|state| state.unsaved()) > UNSAVED_DUE && self.writing.try_lock().is_ok()
     }
 
-    fn log_limit(&self) -> u64 {
+    fn log_limit(&self, most: u64) -> u64 {
         let in_format_1 = LOG_DUE_IN_FORMAT_1.max(self.snapshot_bytes.load(Ordering::Relaxed));
-        if self.machine.store.format() == 1 { in_format_1 } else { LOG_DUE }
+        if self.machine.store.format() == 1 { in_format_1 } else { LOG_DUE.min(most) }
     }
 
     fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>> {

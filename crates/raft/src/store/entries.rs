@@ -3,7 +3,6 @@
 use std::io;
 use std::ops::Range;
 
-use openraft::{Entry, LogId, StorageIOError};
 use prost::Message;
 use proto::raft::v1 as wire;
 use redb::{Durability, ReadableDatabase, ReadableTable};
@@ -13,7 +12,7 @@ use super::wal::{Row, Wal};
 use super::{COMMITTED, Io, LOG, META, PURGED, Store, corrupted, decode};
 use crate::codec;
 use crate::core::{LogLimits, LogSizes};
-use crate::types::{NodeId, StorageError, Types};
+use crate::types::{Entry, LogId, NodeId, StorageError};
 
 /// Size limit of the entries that are read at once, unless a single record is larger.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
@@ -33,6 +32,11 @@ pub(super) fn committed_in(row: &[u8]) -> Option<u64> {
     Some(Logged::decode(row).ok()?.committed?.index)
 }
 
+/// The entry in a row.
+pub(super) fn entry_in(row: &[u8]) -> Io<Entry> {
+    read_entry(decode::<Logged>(row)?.entry.unwrap_or_default())
+}
+
 /// Bytes of the entry with which a row begins, if they agree with the `length` of the row. The row may be incomplete.
 pub(super) fn entry_bytes(row: &[u8], length: usize) -> Option<usize> {
     const ENTRY_TAG: u8 = 0x0a;
@@ -47,7 +51,7 @@ impl Store {
         self.shared.wal.get()
     }
 
-    pub(super) fn last(&self) -> Io<Option<Entry<Types>>> {
+    pub(super) fn last(&self) -> Io<Option<Entry>> {
         if let Some(last) = self.last_logged()? {
             return read_entry(last.entry.unwrap_or_default()).map(Some);
         }
@@ -67,13 +71,13 @@ impl Store {
         self.wal().map(Wal::last).transpose()?.flatten().map(|(_, row)| decode(&row)).transpose()
     }
 
-    pub(super) fn stored_commit(&self) -> Io<Option<LogId<NodeId>>> {
+    pub(super) fn stored_commit(&self) -> Io<Option<LogId>> {
         let logged = self.last_logged()?.and_then(|last| last.committed);
         Ok(self.get(COMMITTED)?.map(codec::read_log_id).max(logged.map(codec::read_log_id)))
     }
 
     /// Reads the entries of a range, until they have at least `most` bytes.
-    pub(super) fn entries(&self, mut range: Range<u64>, most: usize) -> Io<Vec<Entry<Types>>> {
+    pub(super) fn entries(&self, mut range: Range<u64>, most: usize) -> Io<Vec<Entry>> {
         let table = self.db.begin_read()?.open_table(LOG)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
         for row in table.range(range.clone())? {
@@ -89,7 +93,7 @@ impl Store {
         {
             bytes += row.len();
             range.start = index + 1;
-            entries.push(read_entry(decode::<Logged>(&row)?.entry.unwrap_or_default())?);
+            entries.push(entry_in(&row)?);
         }
         Ok(entries)
     }
@@ -97,12 +101,12 @@ impl Store {
     /// Calls `take` with all entries after `after`, a few at a time.
     pub(crate) fn replay(
         &self,
-        after: Option<LogId<NodeId>>,
-        mut take: impl FnMut(Vec<Entry<Types>>) -> Result<(), StorageError>,
+        after: Option<LogId>,
+        mut take: impl FnMut(Vec<Entry>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let mut next = after.map_or(0, |id| id.index + 1);
         loop {
-            let entries = self.entries(next..u64::MAX, BATCH_BYTES).map_err(|e| StorageIOError::read_logs(&e))?;
+            let entries = self.entries(next..u64::MAX, BATCH_BYTES).map_err(|e| self.failed(e))?;
             let Some(last) = entries.last() else { return Ok(()) };
             next = last.log_id.index + 1;
             take(entries)?;
@@ -122,19 +126,19 @@ impl Store {
             }
             Ok(sizes)
         };
-        let sizes = measure().map_err(|e| StorageIOError::read_logs(&e))?;
+        let sizes = measure().map_err(|e| self.failed(e))?;
         *self.shared.tail.lock() = Some(Tail::new(node, sizes));
         Ok(())
     }
 
-    pub(super) fn rows(&self, entries: &[Entry<Types>]) -> Vec<Row> {
+    pub(super) fn rows(&self, entries: &[Entry]) -> Vec<Row> {
         let committed = self.committed().as_ref().map(codec::log_id);
         let row = |entry| Logged { entry: Some(codec::entry(entry)), committed }.encode_to_vec();
         entries.iter().map(|entry| (entry.log_id.index, row(entry))).collect()
     }
 
     /// Appends to the log in redb.
-    pub(super) fn append_all(&self, entries: &[Entry<Types>]) -> Io<()> {
+    pub(super) fn append_all(&self, entries: &[Entry]) -> Io<()> {
         let committed = self.committed();
         self.write(Durability::Immediate, |write| {
             let mut table = write.open_table(LOG)?;
@@ -157,7 +161,7 @@ impl Store {
         self.write(Durability::Immediate, |write| Ok(write.open_table(LOG)?.retain_in(since.., |_, _| false)?))
     }
 
-    pub(super) fn drop_until(&self, last: LogId<NodeId>) -> Io<()> {
+    pub(super) fn drop_until(&self, last: LogId) -> Io<()> {
         self.write(Durability::Immediate, |write| {
             write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;
             write.open_table(META)?.insert(PURGED, codec::log_id(&last).encode_to_vec().as_slice())?;
@@ -177,17 +181,17 @@ impl Store {
     }
 
     /// Removes the entries that a checkpoint from a leader replaces.
-    pub(crate) fn replace_until(&self, last: LogId<NodeId>) -> Result<(), StorageError> {
-        self.drop_until(last).map_err(|e| StorageIOError::write_logs(&e).into())
+    pub(crate) fn replace_until(&self, last: LogId) -> Result<(), StorageError> {
+        self.drop_until(last).map_err(|e| self.failed(e))
     }
 
     /// Removes all entries if the state is ahead of them: the process ended while it installed a checkpoint.
-    pub(crate) fn catch_up_with(&self, applied: LogId<NodeId>) -> Result<(), StorageError> {
-        let last = self.last().map_err(|e| StorageIOError::read_logs(&e))?;
+    pub(crate) fn catch_up_with(&self, applied: LogId) -> Result<(), StorageError> {
+        let last = self.last().map_err(|e| self.failed(e))?;
         if last.is_some_and(|last| last.log_id.index < applied.index) { self.replace_until(applied) } else { Ok(()) }
     }
 }
 
-fn read_entry(entry: wire::Entry) -> Io<Entry<Types>> {
+fn read_entry(entry: wire::Entry) -> Io<Entry> {
     codec::read_entry(entry).map_err(|e| corrupted(&e.to_string()))
 }

@@ -4,7 +4,6 @@ use std::io::ErrorKind::{InvalidData, UnexpectedEof};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use openraft::StorageIOError;
 use prost::Message as _;
 use proto::raft::v1 as wire;
 use redb::Durability;
@@ -105,6 +104,6 @@ impl Store {
             self.shared.format.store(format, Ordering::Release);
             Ok(())
         };
-        raise().map_err(|e| StorageIOError::write(&e).into())
+        raise().map_err(|e| self.failed(e))
     }
 }

@@ -8,10 +8,9 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::time::Instant;
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use prost::Message;
-use proto::raft::v1 as wire;
 use redb::Durability;
 use tokio::sync::oneshot;
 
@@ -20,32 +19,32 @@ use super::tail::Flush;
 use super::wal::{Flushed, Wal};
 use super::{Io, Medium, PURGED, Store, VOTE};
 use crate::codec;
-use crate::types::{NodeId, StorageError, Types, Work};
+use crate::types::{Entry, LogId, StorageError, Types, Vote, Work};
 
 impl Store {
     /// Reads the entries of a range, until they have at least `most` bytes.
-    async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry<Types>>, StorageError> {
+    async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry>, StorageError> {
         let recent = self.with_tail(|tail| tail.read(&range, most)).unwrap_or_default();
         let older = range.start..recent.first().map_or(range.end, |entry| entry.log_id.index);
         if older.is_empty() && !recent.is_empty() {
             return Ok(recent);
         }
         let read = self.run(move |store| store.entries(older, most)).await;
-        let mut entries = read.map_err(|e| StorageIOError::read_logs(&e))?;
+        let mut entries = read.map_err(|e| self.failed(e))?;
         if most == usize::MAX || entries.is_empty() {
             entries.extend(recent);
         }
         Ok(entries)
     }
 
-    async fn append_to_redb(&self, entries: Vec<Entry<Types>>) -> Io<()> {
+    async fn append_to_redb(&self, entries: Vec<Entry>) -> Io<()> {
         let began = Instant::now();
         self.run(move |store| store.append_all(&entries)).await?;
         self.done(Work::Append, began);
         Ok(())
     }
 
-    async fn append_to_wal(&self, wal: &Wal, entries: &[Entry<Types>]) -> Io<Flush> {
+    async fn append_to_wal(&self, wal: &Wal, entries: &[Entry]) -> Io<Flush> {
         let (began, done, (tell, result)) = (Instant::now(), self.done.clone(), oneshot::channel());
         let flushed = Flushed(Box::new(move |synced| {
             drop(tell.send(synced));
@@ -62,7 +61,7 @@ impl Store {
         Ok(Flush::Running(result))
     }
 
-    async fn write_entries(&self, entries: Vec<Entry<Types>>) -> Io<()> {
+    async fn write_entries(&self, entries: Vec<Entry>) -> Io<()> {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return Ok(()) };
         let copy = || entries.iter().map(|entry| Entry { log_id: entry.log_id, payload: entry.payload.clone() });
         let leads = self.with_tail(|tail| tail.leads) == Some(true);
@@ -93,19 +92,12 @@ impl Store {
     async fn flush_until(&self, last: u64) -> Result<(), StorageError> {
         let unflushed = self.with_tail(|tail| tail.unflushed.take_if(|(first, _)| *first <= last));
         let Some((_, flush)) = unflushed.flatten() else { return Ok(()) };
-        self.finish(flush).await.map_err(|e| StorageIOError::write_logs(&e).into())
+        self.finish(flush).await.map_err(|e| self.failed(e))
     }
 
     /// Returns when all entries are on the disk.
     pub(crate) async fn flush(&self) -> Result<(), StorageError> {
         self.flush_until(u64::MAX).await
-    }
-
-    /// A leader that starts again may lack entries that it has sent. In the same term it would write others with their
-    /// ids. So its own vote is never stored as committed, and it needs a new election.
-    fn without_leadership(&self, vote: Vote<NodeId>) -> Vote<NodeId> {
-        let is_own = self.with_tail(|tail| tail.node) == Some(vote.leader_id.node_id);
-        Vote { committed: vote.committed && !is_own, ..vote }
     }
 }
 
@@ -127,13 +119,17 @@ impl RaftLogReader<Types> for Store {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry<Types>>, StorageError> {
+    ) -> Result<Vec<Entry>, StorageError> {
         let range = half_open(&range);
         self.read(range, usize::MAX).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<Types>>, StorageError> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
         self.read(start..end, BATCH_BYTES).await
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
+        Ok(self.run(|store| store.get(VOTE)).await.map_err(|e| self.failed(e))?.map(codec::read_vote))
     }
 }
 
@@ -142,7 +138,7 @@ impl RaftLogStorage<Types> for Store {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
         let read = |store: &Self| Ok((store.get(PURGED)?, store.last()?));
-        let (purged, last) = self.run(read).await.map_err(|e| StorageIOError::read_logs(&e))?;
+        let (purged, last) = self.run(read).await.map_err(|e| self.failed(e))?;
         let purged = purged.map(codec::read_log_id);
         Ok(LogState { last_purged_log_id: purged, last_log_id: last.map(|entry| entry.log_id).or(purged) })
     }
@@ -151,90 +147,59 @@ impl RaftLogStorage<Types> for Store {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         self.flush().await?;
-        let stored = self.without_leadership(*vote);
-        self.with_tail(|tail| tail.leads = stored != *vote);
-        let vote = codec::vote(&stored).encode_to_vec();
+        self.with_tail(|tail| tail.leads = vote.committed && vote.leader_id.node_id == tail.node);
+        let vote = codec::vote(vote).encode_to_vec();
         let save = move |store: &Self| store.put(VOTE, &vote, Durability::Immediate);
-        self.run(save).await.map_err(|e| StorageIOError::write_vote(&e).into())
+        self.run(save).await.map_err(|e| self.failed(e))
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<NodeId>>, StorageError> {
-        let vote: Option<wire::Vote> =
-            self.run(|store| store.get(VOTE)).await.map_err(|e| StorageIOError::read_vote(&e))?;
-        Ok(vote.map(|vote| self.without_leadership(codec::read_vote(vote))))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         self.flush_until(committed.map_or(0, |id| id.index)).await?;
         *self.shared.committed.lock() = committed;
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<NodeId>>, StorageError> {
+    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
         Ok(self.committed())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), StorageError>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<_> = entries.into_iter().collect();
         self.flush().await?;
-        self.write_entries(entries).await.map_err(|e| StorageIOError::write_logs(&e))?;
-        callback.log_io_completed(Ok(()));
+        self.write_entries(entries).await.map_err(|e| self.failed(e))?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), StorageError> {
         self.flush().await?;
-        self.run(move |store| store.drop_since(log_id.index)).await.map_err(|e| StorageIOError::write_logs(&e).into())
+        self.run(move |store| store.drop_since(last.map_or(0, |id| id.index + 1))).await.map_err(|e| self.failed(e))
     }
 
-    async fn purge(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError> {
-        // openraft does not wait until a received snapshot is stored. If the process ended before, this member would
-        // have neither the entries nor the snapshot. So they are removed when it is installed.
-        if *self.shared.received.lock() == Some(log_id) {
-            return Ok(());
-        }
-        self.run(move |store| store.drop_until(log_id)).await.map_err(|e| StorageIOError::write_logs(&e).into())
+    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        self.run(move |store| store.drop_until(log_id)).await.map_err(|e| self.failed(e))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use proto::raft::v1 as wire;
 
     use super::*;
 
-    fn id(index: u64) -> LogId<NodeId> {
-        LogId::new(CommittedLeaderId::new(1, 1), index)
+    fn id(index: u64) -> LogId {
+        codec::id_of(1, 1, index)
     }
 
     fn snapshot(last: u64) -> wire::Snapshot {
         let meta = wire::SnapshotMeta { last: Some(codec::log_id(&id(last))), ..wire::SnapshotMeta::default() };
         wire::Snapshot { meta: Some(meta), ..wire::Snapshot::default() }
-    }
-
-    /// The last purged entry and the last one.
-    async fn ends(store: &mut Store) -> (Option<LogId<NodeId>>, Option<LogId<NodeId>>) {
-        let LogState { last_purged_log_id, last_log_id } = store.get_log_state().await.expect("readable");
-        (last_purged_log_id, last_log_id)
-    }
-
-    /// openraft purges them before, and the process may end in between.
-    #[tokio::test]
-    async fn entries_stay_until_the_received_snapshot_that_replaces_them_is_stored() {
-        let mut store = Store::open(None).expect("memory");
-        let entries: Vec<_> = (0..3).map(|index| Entry { log_id: id(index), payload: EntryPayload::Blank }).collect();
-        store.append_all(&entries).expect("written");
-        store.snapshot_received(Some(id(9)));
-        store.purge(id(9)).await.expect("no error");
-        assert_eq!(ends(&mut store).await, (None, Some(id(2))));
-        store.save_snapshot(snapshot(9), true).await.expect("written");
-        assert_eq!(ends(&mut store).await, (Some(id(9)), Some(id(9))));
     }
 
     #[tokio::test]

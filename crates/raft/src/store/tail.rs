@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-use openraft::{Entry, EntryPayload};
+use openraft::EntryPayload;
 use tokio::sync::oneshot;
 
 use crate::core::LogSizes;
-use crate::types::{NodeId, Types};
+use crate::types::{Entry, NodeId};
 
 /// Limits of the entries in memory. Those of the last append are there in any case.
 const RECENT_BYTES: usize = 4 << 20;
@@ -21,7 +21,7 @@ pub enum Flush {
     /// The thread of the write-ahead log reports the end.
     Running(oneshot::Receiver<io::Result<()>>),
     /// A simulated disk writes as late as a real one may: when somebody waits for it.
-    Due(Vec<Entry<Types>>),
+    Due(Vec<Entry>),
 }
 
 pub struct Tail {
@@ -31,11 +31,11 @@ pub struct Tail {
     /// With the index of its first entry.
     pub unflushed: Option<(u64, Flush)>,
     pub sizes: LogSizes,
-    recent: VecDeque<Entry<Types>>,
+    recent: VecDeque<Entry>,
     recent_bytes: usize,
 }
 
-pub fn size(entry: &Entry<Types>) -> usize {
+pub fn size(entry: &Entry) -> usize {
     ENTRY_OVERHEAD + if let EntryPayload::Normal(record) = &entry.payload { record.0.len() } else { 0 }
 }
 
@@ -44,7 +44,7 @@ impl Tail {
         Self { node, leads: false, unflushed: None, sizes, recent: VecDeque::new(), recent_bytes: 0 }
     }
 
-    pub fn append(&mut self, entries: Vec<Entry<Types>>) {
+    pub fn append(&mut self, entries: Vec<Entry>) {
         let appended = entries.len();
         for entry in entries {
             self.sizes.add(entry.log_id.index, size(&entry) as u64);
@@ -75,7 +75,7 @@ impl Tail {
     }
 
     /// The entries of the range that are in memory, until they have at least `most` bytes. They are its last ones.
-    pub fn read(&self, range: &Range<u64>, most: usize) -> Vec<Entry<Types>> {
+    pub fn read(&self, range: &Range<u64>, most: usize) -> Vec<Entry> {
         let start = self.recent.partition_point(|entry| entry.log_id.index < range.start);
         let mut bytes = 0;
         let wanted = self.recent.range(start..).take_while(|entry| {

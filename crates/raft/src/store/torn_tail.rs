@@ -29,7 +29,7 @@ pub struct TornTail {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum End {
+pub enum End {
     Whole,
     TornAt(usize),
     DamagedAt(usize),
@@ -55,20 +55,25 @@ impl TornTail {
     }
 }
 
-fn end_of(file: &[u8]) -> End {
+pub fn end_of(file: &[u8]) -> End {
     let mut offset = 0;
     while offset < file.len() {
         match record_at(file, offset) {
             Ok((_, end)) => offset = end,
             Err(error) => {
                 let is_short = error.kind() == io::ErrorKind::UnexpectedEof;
-                let later = rows_from(file, offset + least_size(&file[offset..]));
+                let later = rows_after(file, offset);
                 let is_torn = BrokenRecord { file, offset, is_short, later: &later }.is_torn();
                 return if is_torn { End::TornAt(offset) } else { End::DamagedAt(offset) };
             }
         }
     }
     End::Whole
+}
+
+/// The intact rows after the broken record at `offset`.
+pub fn rows_after(file: &[u8], offset: usize) -> Vec<IntactRow> {
+    rows_from(file, offset + least_size(&file[offset..]))
 }
 
 /// Tries each byte from `offset` on as the beginning of a row.
@@ -148,12 +153,14 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId};
+    use crate::types::Entry;
+    use openraft::EntryPayload;
     use raft_log::codeq::Encode as _;
     use raft_log::{RaftLogAction, WALRecord};
 
     use super::super::wal_files::Record;
     use super::*;
+    use crate::codec;
 
     /// A file, and where each of its rows begins. `appends`: the contents of the rows that are written together. All
     /// earlier ones are committed by then.
@@ -161,7 +168,7 @@ mod tests {
         let (store, mut file, mut offsets) = (Store::open(None).expect("memory"), Vec::new(), Vec::new());
         for contents in appends {
             let entry = |(index, content): (u64, &&[u8])| Entry {
-                log_id: LogId::new(CommittedLeaderId::new(1, 1), index),
+                log_id: codec::id_of(1, 1, index),
                 payload: EntryPayload::Normal(crate::Record(content.to_vec().into())),
             };
             let entries: Vec<_> = (offsets.len() as u64..).zip(*contents).map(entry).collect();

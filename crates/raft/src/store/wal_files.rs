@@ -12,19 +12,29 @@ use raft_log::chunked_wal::Config;
 use raft_log::codeq::Decode as _;
 use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
 
+use super::torn_tail::rows_after;
 use super::wal::{Row, Rows};
 
 pub type Record = RaftLogRecord<Rows>;
 
 pub struct WalFile {
     /// Bytes of all earlier files, also of removed ones.
-    start: u64,
+    pub start: u64,
     is_empty: bool,
     pub path: PathBuf,
 }
 
 /// The files in their order, and whether empty ones follow. A file is created before the one before it is synced.
 pub fn list(folder: &Path) -> io::Result<(Vec<WalFile>, bool)> {
+    let mut files = list_all(folder)?;
+    let empty = files.split_off(files.iter().rposition(|file| !file.is_empty).map_or(0, |last| last + 1));
+    match files.iter().find(|file| file.is_empty) {
+        Some(file) => Err(damaged(format!("{} is empty", file.name()))),
+        None => Ok((files, !empty.is_empty())),
+    }
+}
+
+fn list_all(folder: &Path) -> io::Result<Vec<WalFile>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
@@ -33,11 +43,7 @@ pub fn list(folder: &Path) -> io::Result<(Vec<WalFile>, bool)> {
         }
     }
     files.sort_by_key(|file| file.start);
-    let empty = files.split_off(files.iter().rposition(|file| !file.is_empty).map_or(0, |last| last + 1));
-    match files.iter().find(|file| file.is_empty) {
-        Some(file) => Err(damaged(format!("{} is empty", file.name()))),
-        None => Ok((files, !empty.is_empty())),
-    }
+    Ok(files)
 }
 
 /// Returns the record that begins at `offset`, and its end.
@@ -63,6 +69,15 @@ impl WalFile {
         damaged(format!("the record at byte {offset} of {} cannot be read", self.name()))
     }
 
+    /// Fails unless the file before this one ends at `expected`.
+    pub fn check_start(&self, expected: u64) -> io::Result<()> {
+        if self.start == expected {
+            Ok(())
+        } else {
+            Err(damaged(format!("records before {} are missing", self.name())))
+        }
+    }
+
     fn name(&self) -> impl Display {
         self.path.file_name().unwrap_or_default().display()
     }
@@ -81,9 +96,7 @@ impl StoppedWal {
     pub fn read(folder: &Path, torn: usize) -> io::Result<Self> {
         let (files, mut wal, mut expected) = (list(folder)?.0, Self::default(), None);
         for (number, file) in files.iter().enumerate() {
-            if expected.is_some_and(|start| start != file.start) {
-                return Err(damaged(format!("records before {} are missing", file.name())));
-            }
+            file.check_start(expected.unwrap_or(file.start))?;
             let bytes = fs::read(&file.path)?;
             expected = Some(file.start + bytes.len() as u64);
             let (mut offset, length) = (0, bytes.len() - if number + 1 == files.len() { torn } else { 0 });
@@ -95,6 +108,31 @@ impl StoppedWal {
             wal.files.get_mut().push(File::open(&file.path)?);
         }
         Ok(wal)
+    }
+
+    /// Takes all records that can be read. Also returns where the others are.
+    pub fn read_remains(folder: &Path) -> io::Result<(Self, Vec<io::Error>)> {
+        let (mut wal, mut faults) = (Self::default(), Vec::new());
+        for file in list_all(folder)? {
+            let (number, bytes) = (wal.files.get_mut().len(), fs::read(&file.path));
+            let Ok(bytes) = bytes.map_err(|error| faults.push(damaged(format!("{}: {error}", file.name())))) else {
+                continue;
+            };
+            let mut offset = 0;
+            while offset < bytes.len() {
+                if let Ok((record, end)) = record_at(&bytes, offset) {
+                    wal.apply(&record, (number, offset..end));
+                    offset = end;
+                } else {
+                    let next = rows_after(&bytes, offset).first().map(|row| row.offset);
+                    // Other gaps show in the indexes of the rows.
+                    faults.extend(next.is_none().then(|| damaged(format!("{} from byte {offset} on", file.name()))));
+                    offset = next.unwrap_or(bytes.len());
+                }
+            }
+            wal.files.get_mut().push(File::open(&file.path)?);
+        }
+        Ok((wal, faults))
     }
 
     fn apply(&mut self, record: &Record, place: (usize, Range<usize>)) {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use openraft::Vote;
 use openraft::storage::RaftLogStorage as _;
 use raft::ClusterId;
+use raft::Vote;
 use testkit::disk::Disk;
 
 use crate::support::{

@@ -3,6 +3,7 @@
 mod durable;
 mod formats;
 mod founding;
+mod hostile_log;
 mod journal;
 mod leases;
 mod members;

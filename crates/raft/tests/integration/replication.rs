@@ -35,7 +35,6 @@ async fn the_largest_record_reaches_all_members_and_a_larger_one_is_refused() {
     until("all have it", || members.iter().all(|member| sizes(member) == [MAX_RECORD])).await;
 }
 
-/// openraft would repeat each append after one heartbeat interval.
 #[tokio::test(start_paused = true)]
 async fn a_large_record_is_replicated_although_it_travels_for_longer_than_a_heartbeat_interval() {
     let net = Net::default();

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine, Snapshot};
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, RaftLogReader, RaftSnapshotBuilder, Vote};
-use raft::{ClusterId, Machine, Record, StateMachine, StorageError, Store, Types};
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder, Snapshot, StorageError};
+use raft::{ClusterId, Entry, Machine, Record, StateMachine, Store, Types, Vote};
 use testkit::disk::{Disk, Harm};
 
-use crate::support::{Records, blank, stored};
+use crate::support::{Records, blank, log_id, stored};
 
 /// Where a store is. This is one type for all, because the whole suite is compiled for each type.
 enum Medium {
@@ -19,36 +19,36 @@ enum Medium {
 }
 
 impl StoreBuilder<Types, Store, StateMachine, Option<tempfile::TempDir>> for Medium {
-    async fn build(&self) -> Result<(Option<tempfile::TempDir>, Store, StateMachine), StorageError> {
+    async fn build(&self) -> Result<(Option<tempfile::TempDir>, Store, StateMachine), StorageError<Types>> {
         let folder = match self {
             Self::Disk | Self::WriteAheadLog => Some(tempfile::tempdir().expect("a folder")),
             Self::Memory => None,
         };
         let file = folder.as_ref().map(|folder| folder.path().join("raft.redb"));
         let store = Store::open(file.as_deref()).expect("it opens");
-        let machine = Machine::<Records>::open(store.clone())?.for_raft();
+        let machine = Machine::<Records>::open(store.clone()).expect("it opens").for_raft();
         if matches!(self, Self::WriteAheadLog) {
-            store.raise_format(2)?;
+            store.raise_format(2).expect("raised");
             // The suite's state is in memory, and needs a store in format 1 for its snapshots.
-            return Ok((folder, store, Machine::<Records>::open(blank())?.for_raft()));
+            return Ok((folder, store, Machine::<Records>::open(blank()).expect("it opens").for_raft()));
         }
         Ok((folder, store, machine))
     }
 }
 
-#[test]
-fn the_store_on_disk_passes_openrafts_suite() {
-    Suite::test_all(Medium::Disk).expect("the suite passes");
+#[tokio::test]
+async fn the_store_on_disk_passes_openrafts_suite() {
+    Box::pin(Suite::test_all(Medium::Disk)).await.expect("the suite passes");
 }
 
-#[test]
-fn the_write_ahead_log_passes_openrafts_suite() {
-    Suite::test_all(Medium::WriteAheadLog).expect("the suite passes");
+#[tokio::test]
+async fn the_write_ahead_log_passes_openrafts_suite() {
+    Box::pin(Suite::test_all(Medium::WriteAheadLog)).await.expect("the suite passes");
 }
 
-#[test]
-fn the_store_in_memory_passes_openrafts_suite() {
-    Suite::test_all(Medium::Memory).expect("the suite passes");
+#[tokio::test]
+async fn the_store_in_memory_passes_openrafts_suite() {
+    Box::pin(Suite::test_all(Medium::Memory)).await.expect("the suite passes");
 }
 
 #[tokio::test]
@@ -77,8 +77,7 @@ async fn acknowledged_votes_and_entries_survive_a_power_loss() {
         let identity = store.identify().expect("readable");
         let vote = Vote::new(7, 3);
         store.save_vote(&vote).await.expect("written");
-        let entry =
-            |index| Entry { log_id: LogId::new(CommittedLeaderId::new(7, 3), index), payload: EntryPayload::Blank };
+        let entry = |index| Entry { log_id: log_id(7, 3, index), payload: EntryPayload::Blank };
         for index in 0..written {
             store.blocking_append([entry(index)]).await.expect("written");
         }
@@ -93,8 +92,8 @@ async fn acknowledged_votes_and_entries_survive_a_power_loss() {
 }
 
 /// An entry whose record is its index.
-fn entry(index: u64) -> Entry<Types> {
-    let log_id = LogId::new(CommittedLeaderId::new(7, 3), index);
+fn entry(index: u64) -> Entry {
+    let log_id = log_id(7, 3, index);
     Entry { log_id, payload: EntryPayload::Normal(Record(index.to_string().into())) }
 }
 
@@ -119,7 +118,7 @@ async fn entries_before_and_after_a_raise_are_one_log() {
     let (mut store, indexes) = reopen(store, &file).await;
     assert_eq!(indexes, [2, 3, 4, 5, 6, 7]);
 
-    store.truncate(entry(4).log_id).await.expect("removed");
+    store.truncate_after(Some(entry(3).log_id)).await.expect("removed");
     store.save_committed(Some(entry(3).log_id)).await.expect("noted");
     store.blocking_append((4..7).map(entry)).await.expect("written");
     let (mut store, indexes) = reopen(store, &file).await;
@@ -148,7 +147,7 @@ async fn files_of_the_write_ahead_log_are_truncated_purged_and_cut_after_a_torn_
     }
     assert_eq!(files().len(), 2);
     // The new entries have ids that the first file has too.
-    store.truncate(entry(1).log_id).await.expect("removed");
+    store.truncate_after(Some(entry(0).log_id)).await.expect("removed");
     store.blocking_append((1..6).map(entry)).await.expect("written");
     assert_eq!(store.try_get_log_entries(1..).await.expect("readable"), (1..6).map(entry).collect::<Vec<_>>());
     store.purge(entry(2).log_id).await.expect("removed");
@@ -207,7 +206,7 @@ async fn a_power_loss_costs_no_entry_that_a_snapshot_replaces() {
         let mut store = stored(&disk);
         let mut machine = Machine::<Records>::open(store.clone()).expect("it opens").for_raft();
         store.blocking_append((0..3).map(entry)).await.expect("written");
-        machine.apply((0..3).map(entry)).await.expect("applied");
+        machine.apply(futures::stream::iter((0..3).map(|index| Ok((entry(index), None))))).await.expect("applied");
         machine.get_snapshot_builder().await.build_snapshot().await.expect("written");
         if is_purged {
             store.purge(entry(2).log_id).await.expect("removed");
@@ -224,7 +223,7 @@ async fn a_power_loss_costs_no_entry_that_a_snapshot_replaces() {
 #[tokio::test]
 async fn a_snapshot_from_the_leader_is_on_the_disk_when_it_is_installed() {
     let mut leader = Machine::<Records>::open(Store::open(None).expect("memory")).expect("it opens").for_raft();
-    leader.apply((0..3).map(entry)).await.expect("applied");
+    leader.apply(futures::stream::iter((0..3).map(|index| Ok((entry(index), None))))).await.expect("applied");
     let Snapshot { meta, snapshot } = leader.build_snapshot().await.expect("a snapshot");
     let disk = Disk::default();
     let mut machine = Machine::<Records>::open(stored(&disk)).expect("it opens").for_raft();
@@ -265,7 +264,7 @@ async fn an_empty_log_belongs_to_a_new_member_at_each_start() {
 #[tokio::test]
 async fn the_commit_index_is_known_at_once() {
     let mut store = Store::open(None).expect("it opens");
-    let committed = Some(LogId::new(CommittedLeaderId::new(1, 2), 3));
+    let committed = Some(log_id(1, 2, 3));
     store.save_committed(committed).await.expect("noted");
     assert_eq!(store.read_committed().await.expect("readable"), committed);
 }

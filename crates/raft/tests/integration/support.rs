@@ -330,3 +330,7 @@ pub async fn leader<A>(members: &[Running<A>]) -> &Running<A> {
     until("a leader", || members.iter().filter(|member| member.leads()).count() == 1).await;
     members.iter().find(|member| member.leads()).expect("there is one")
 }
+
+pub fn log_id(term: u64, node_id: u64, index: u64) -> raft::LogId {
+    raft::LogId::new(openraft::impls::leader_id_adv::LeaderId { term, node_id }, index)
+}

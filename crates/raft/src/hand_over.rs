@@ -1,0 +1,149 @@
+//! Hands leadership to another member: before this one stops, or because another one is fitter.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver as _;
+use proto::raft::v1::{self as wire, request};
+use tokio::time::Instant;
+use tonic::Code;
+
+use crate::node::Node;
+use crate::types::{Contact, LogId, Metrics, NodeId};
+use crate::{LEASE, MIN_ELECTION_TIMEOUT};
+
+const HANDOVER_LIMIT: Duration = Duration::from_secs(5);
+/// Pause after a failed request to take over.
+const RETRY: Duration = Duration::from_millis(250);
+const CALL_LIMIT: Duration = Duration::from_secs(2);
+
+impl Node {
+    /// Hands leadership to the most up-to-date member. Returns when another member leads, or after a time limit. If
+    /// this node does not lead, it only refuses writes and stands for no election from now on.
+    pub async fn hand_over(&self) {
+        self.raft().runtime_config().elect(false);
+        if !self.gate().shut(CALL_LIMIT).await {
+            tracing::debug!("a write is still running");
+        }
+        self.transfer(|_| true).await;
+    }
+
+    /// Hands leadership to a voter with a sound store whose name is `wanted`, and continues as its follower. Returns
+    /// whether another member leads now. Without such a voter nothing changes.
+    pub async fn step_aside(&self, wanted: impl Fn(&str) -> bool) -> bool {
+        let (peers, liveness) = (self.peers(), self.liveness());
+        let followers = liveness.followers(liveness.now().saturating_sub(LEASE));
+        let mut candidates = self.voters();
+        candidates.retain(|id, member| followers.contains(id) && wanted(&member.name));
+        let states = join_all(candidates.iter().map(|(id, member)| peers.probe_node(*id, member))).await;
+        let sound: Vec<_> = states.iter().flatten().filter(|state| !state.damaged && !state.stops).collect();
+        let Some(until) = self.leads_until().filter(|_| !sound.is_empty() && !self.gate().is_closed()) else {
+            return false;
+        };
+        let _resigned = Resigned::begin(self);
+        self.gate().drain(CALL_LIMIT).await;
+        // The service has made promises that hold until then.
+        tokio::time::sleep_until(until).await;
+        self.transfer(|node| sound.iter().any(|state| state.node == node)).await
+    }
+
+    /// Returns whether one of the `wanted` voters took over. The gate must be closed.
+    async fn transfer(&self, wanted: impl Fn(NodeId) -> bool) -> bool {
+        // The read log id is exact, but metrics may be outdated.
+        let read = tokio::time::timeout(CALL_LIMIT, self.raft().get_read_log_id(ReadPolicy::ReadIndex)).await;
+        let Ok(Ok((last, _applied))) = read else { return false };
+        let last = Some(*last.log_id());
+        let successors = |metrics: &Metrics| {
+            successors(metrics).into_iter().filter(|successor| wanted(successor.contact.node)).collect::<Vec<_>>()
+        };
+        let mut metrics = self.raft().metrics();
+        let has_all = async {
+            while successors(&metrics.borrow_and_update()).first().is_some_and(|successor| successor.last_log < last)
+                && metrics.changed().await.is_ok()
+            {}
+        };
+        if tokio::time::timeout(CALL_LIMIT, has_all).await.is_err() {
+            tracing::debug!("no other member is up to date");
+        }
+        let successors = successors(&self.metrics());
+        if successors.is_empty() {
+            return false;
+        }
+        self.raft().runtime_config().heartbeat(false);
+        tracing::info!("handing leadership over");
+        self.ask_successors(&successors).await
+    }
+
+    async fn ask_successors(&self, successors: &[Successor]) -> bool {
+        let mut metrics = self.raft().metrics();
+        let limit = Instant::now() + HANDOVER_LIMIT;
+        // Each member is asked twice, unless it is about to stop as well.
+        let mut to_ask: VecDeque<_> = successors.iter().chain(successors).map(|successor| &successor.contact).collect();
+        while let Some(successor) = to_ask.front().copied()
+            && Instant::now() < limit
+        {
+            let timeout_now = request::Body::TimeoutNow(wire::TimeoutNow {});
+            let asked = self.peers().ask(successor, timeout_now, CALL_LIMIT).await;
+            if let Err(error) = &asked {
+                tracing::debug!(%error, successor = successor.member.name, "member does not take leadership over");
+                to_ask.pop_front();
+                if error.code() == Code::FailedPrecondition {
+                    to_ask.retain(|other| other.node != successor.node);
+                    continue;
+                }
+            }
+            // Each request starts another election, and votes that slow disks are still storing are lost.
+            let patience = if asked.is_ok() { MIN_ELECTION_TIMEOUT } else { RETRY };
+            let taken = metrics.wait_until(|m| m.current_leader.is_some_and(|leader| leader != m.id));
+            if tokio::time::timeout(patience, taken).await.is_ok_and(|seen| seen.is_ok()) {
+                tracing::info!(successor = successor.member.name, "leadership handed over");
+                return true;
+            }
+        }
+        tracing::warn!("no other member took leadership over");
+        false
+    }
+}
+
+/// While this exists, the node writes nothing and acts on no proof that it leads.
+struct Resigned<'a>(&'a Node);
+
+impl<'a> Resigned<'a> {
+    fn begin(node: &'a Node) -> Self {
+        node.gate().pause(true);
+        node.liveness().resign(true);
+        Self(node)
+    }
+}
+
+impl Drop for Resigned<'_> {
+    fn drop(&mut self) {
+        self.0.raft().runtime_config().heartbeat(true);
+        self.0.liveness().resign(false);
+        self.0.gate().pause(false);
+    }
+}
+
+/// A voter that may lead next.
+struct Successor {
+    contact: Contact,
+    last_log: Option<LogId>,
+}
+
+/// Other voters, the most up-to-date first. Empty if this node does not lead or is the only voter.
+fn successors(metrics: &Metrics) -> Vec<Successor> {
+    let Some(replication) = &metrics.replication else { return Vec::new() };
+    let members = metrics.membership_config.membership();
+    let others = members.voter_ids().filter(|id| *id != metrics.id);
+    let mut successors: Vec<_> = others
+        .filter_map(|node| {
+            let last_log = replication.get(&node).copied().flatten();
+            Some(Successor { contact: Contact { node, member: members.get_node(&node)?.clone() }, last_log })
+        })
+        .collect();
+    successors.sort_by_key(|successor| Reverse(successor.last_log));
+    successors
+}

@@ -1,0 +1,68 @@
+//! Lets a member give a damaged store up: only after a leader has committed its removal, so that no majority ever
+//! counted on what it forgets.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto::raft::v1::{self as wire, request};
+
+use crate::node::Node;
+use crate::types::{ClusterId, Contact};
+
+/// The removal needs two commits.
+const RETIRE_LIMIT: Duration = Duration::from_secs(10);
+
+/// Why a member must keep its store for now.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotRetired {
+    /// No other member leads.
+    #[error("no other replica leads")]
+    NoLeader,
+    /// The leader did not remove the member.
+    #[error("the leader {leader} has not removed this replica: {reason}")]
+    Refused {
+        /// Name of the leader.
+        leader: String,
+        /// Its answer.
+        reason: String,
+    },
+}
+
+/// Whose leader another member is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OtherLeader {
+    /// This member can follow it.
+    OfThisCluster,
+    /// This member's log is of a cluster that was replaced.
+    OfAnotherCluster,
+}
+
+impl Node {
+    /// Returns once the store may be given up. From the first request on, this process asks for no vote any more.
+    pub async fn retire(&self) -> Result<(), NotRetired> {
+        let (leader, _) = self.find_leader().await.ok_or(NotRetired::NoLeader)?;
+        self.liveness().retire();
+        let retired = self.peers().ask(&leader, request::Body::Retire(wire::RetireRequest {}), RETIRE_LIMIT).await;
+        retired.map_err(|error| NotRetired::Refused { leader: leader.member.name, reason: error.message().to_owned() })
+    }
+
+    /// Whether another member says that it leads.
+    pub async fn other_leader(&self) -> Option<OtherLeader> {
+        let (_, cluster) = self.find_leader().await?;
+        let is_foreign = !self.members().is_empty() && cluster != self.local().cluster();
+        Some(if is_foreign { OtherLeader::OfAnotherCluster } else { OtherLeader::OfThisCluster })
+    }
+
+    /// Whether the list of members names only this one, and so does its log.
+    pub fn is_alone(&self) -> bool {
+        self.local().addresses.others().is_empty() && self.members().len() <= 1
+    }
+
+    async fn find_leader(&self) -> Option<(Contact, Option<ClusterId>)> {
+        let ask = |member| async move {
+            let state = self.peers().probe(&member).await.filter(|state| state.leads)?;
+            Some((Contact { node: state.node, member }, ClusterId::parse(&state.cluster)))
+        };
+        join_all(self.local().addresses.others().into_iter().map(ask)).await.into_iter().flatten().next()
+    }
+}

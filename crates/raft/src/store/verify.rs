@@ -1,0 +1,71 @@
+//! Looks for damage that nothing has read yet.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::panic::catch_unwind;
+use std::path::Path;
+
+use super::overlay::Overlay;
+use super::torn_tail::{End, end_of};
+use super::wal::Wal;
+use super::wal_files::{StoppedWal, damaged, list};
+use super::{OpenError, Store, builder};
+
+/// So many files at the end of the log may still be written.
+const OPEN_FILES: usize = 2;
+
+impl Store {
+    /// Verifies the checksums of the database `file`, which redb does not do when it reads. The file must not be open.
+    /// A missing one is sound, unless its log is there.
+    pub fn verify_file(file: &Path) -> Result<(), OpenError> {
+        let path = file.display().to_string();
+        let damaged = |what: &str| OpenError::Damaged { path: path.clone(), what: what.to_owned() };
+        if file.metadata().map_or_else(|error| error.kind() == ErrorKind::NotFound, |file| file.len() == 0) {
+            let has_log = Wal::exists(&Self::log_folder(file)).unwrap_or_default();
+            return if has_log { Err(damaged("the file is empty or missing, but its folder is not")) } else { Ok(()) };
+        }
+        let check = || builder().create_with_backend(Overlay::open(file)?)?.check_integrity();
+        // redb trusts what it reads.
+        let checked = catch_unwind(check).map_err(|_| damaged("it is no database"))?;
+        checked.map(drop).map_err(|error| OpenError::Database { path, source: Box::new(error.into()) })
+    }
+
+    /// Whether the folder of the log has never had an entry, as after an interrupted raise of the format.
+    pub fn has_unused_log(file: &Path) -> bool {
+        let folder = Self::log_folder(file);
+        let is_empty = || StoppedWal::read(&folder, 0).and_then(|wal| wal.first_in(0..u64::MAX));
+        list(&folder).is_ok_and(|(files, _)| files.iter().all(|file| file.start == 0)) && matches!(is_empty(), Ok(None))
+    }
+
+    /// Verifies the files of the write-ahead log, and notes damage. Blocks. `read` gets the size of each file, and
+    /// returns whether to go on.
+    pub fn verify_log(&self, read: &mut dyn FnMut(usize) -> bool) {
+        let Some(folder) = self.shared.folder.as_ref().filter(|_| self.wal().is_some()) else { return };
+        match verify(folder, read) {
+            // A file was purged meanwhile.
+            Err(error) if error.kind() == ErrorKind::NotFound && folder.exists() => {}
+            Err(error) => self.faults.note(&error),
+            Ok(()) => {}
+        }
+    }
+}
+
+fn verify(folder: &Path, read: &mut dyn FnMut(usize) -> bool) -> io::Result<()> {
+    let (files, has_empty_file) = list(folder)?;
+    if files.is_empty() && !has_empty_file {
+        return Err(damaged("the files of the log are missing"));
+    }
+    for (number, file) in files.iter().enumerate() {
+        let (bytes, is_closed) = (fs::read(&file.path)?, number + OPEN_FILES < files.len());
+        match end_of(&bytes) {
+            End::DamagedAt(offset) => return Err(file.broken_at(offset)),
+            End::TornAt(offset) if is_closed => return Err(file.broken_at(offset)),
+            End::Whole if is_closed => files[number + 1].check_start(file.start + bytes.len() as u64)?,
+            End::Whole | End::TornAt(_) => {}
+        }
+        if !read(bytes.len()) {
+            break;
+        }
+    }
+    Ok(())
+}
