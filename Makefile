@@ -45,7 +45,6 @@ SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE))
 # Seeds that a simulation plays: a number, or a range like 5000..6000.
 SEEDS ?= 10000
 SIM := cargo test --package placement --test sim
-SIM_SCHEDULER := cargo test --package scheduler --test integration simulation::every_job
 SIM_CLUSTERS := cargo test --package scheduler --test sim clusters_keep
 # A seed of a whole cluster takes longer, so there are fewer unless SEEDS is given.
 CLUSTER_SEEDS := $(if $(filter file,$(origin SEEDS)),1000,$(SEEDS))
@@ -79,7 +78,8 @@ unit: ## Tests that need no cluster
 
 .PHONY: fuzz
 fuzz: ## Property tests with more cases than usual (PROPTEST_CASES)
-	PROPTEST_CASES=$${PROPTEST_CASES:-20000} cargo test --package identity --package sentry --package injector --package scheduler
+	PROPTEST_CASES=$${PROPTEST_CASES:-20000} cargo test --package identity --package sentry --package injector --package raft \
+	  --package scheduler
 
 .PHONY: e2e
 e2e: prerequisites ## Tests against a real cluster, which this brings up
@@ -108,13 +108,10 @@ else
 endif
 
 .PHONY: sim-scheduler
-sim-scheduler: ## The scheduler's simulations of deliveries and of whole clusters, with the same variables
+sim-scheduler: ## The scheduler's simulation of whole clusters, with the same variables
 ifdef SIM_SEED
-	$(SIM_SCHEDULER) -- --nocapture
 	$(SIM_CLUSTERS) -- --nocapture
 else
-	$(SIM_SCHEDULER) --profile sim --no-run
-	time SIM_SEEDS=$(SEEDS) $(SIM_SCHEDULER) --profile sim
 	$(SIM_CLUSTERS) --profile sim --no-run
 	time SIM_SEEDS=$(CLUSTER_SEEDS) $(SIM_CLUSTERS) --profile sim
 endif

@@ -17,6 +17,7 @@ use runtime::duration::GoDuration;
 use crate::address::Broadcast;
 use crate::core::Quotas;
 use crate::quantity;
+use crate::repair::Restart;
 
 /// Range of `--max-job-size`. The lower end is what every release has accepted.
 const JOB_SIZES: RangeInclusive<usize> = 4 << 20..=1 << 30;
@@ -62,6 +63,7 @@ pub struct Args {
 /// Flags of the store. Most are those of upstream's etcd. Only the first ones have an effect.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Store")]
+#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct StoreArgs {
     /// All replicas as id=url, comma separated or repeated.
     #[arg(long, value_name = "ID=URL", default_value = "dapr-scheduler-server-0=http://localhost:2380")]
@@ -75,6 +77,15 @@ pub struct StoreArgs {
     /// Bytes that the jobs of one app, or the reminders of one actor type, may take, as a Kubernetes quantity.
     #[arg(long, value_name = "QUANTITY", default_value = "9.2E")]
     pub app_space_quota: String,
+    /// Bytes that the jobs of one namespace may take, as a Kubernetes quantity.
+    #[arg(long, value_name = "QUANTITY", default_value = "9.2E")]
+    pub namespace_space_quota: String,
+    /// Set a damaged store aside, and get the jobs from the other replicas.
+    #[arg(long, default_value_t = true)]
+    pub auto_repair: bool,
+    /// Raise the format of the store as soon as all replicas can read the newest. Earlier releases then cannot.
+    #[arg(long)]
+    pub raise_format: bool,
     /// Bytes that data and metadata of one job may take, as a Kubernetes quantity from 4Mi to 1Gi.
     #[arg(long, value_name = "QUANTITY", default_value = "128Mi")]
     pub max_job_size: String,
@@ -161,12 +172,14 @@ pub struct PlacementArgs {
 pub struct Environment {
     pub identity: IdentityEnvironment,
     pub host_ip: Option<String>,
+    pub restart: Restart,
 }
 
 impl Environment {
     pub fn read() -> Self {
         let host_ip = std::env::var("DAPR_HOST_IP").ok().filter(|value| !value.is_empty());
-        Self { identity: IdentityEnvironment::read(), host_ip }
+        let restart = Restart::parse(&std::env::var(Restart::VARIABLE).unwrap_or_default());
+        Self { identity: IdentityEnvironment::read(), host_ip, restart }
     }
 }
 
@@ -218,6 +231,8 @@ pub struct Config {
     pub kube: Option<KubeArgs>,
     /// Whether the scheduler may run as root.
     pub root_allowed: bool,
+    /// Why the process has started again, if it has.
+    pub restart: Restart,
 }
 
 /// Settings of actor placement.
@@ -267,6 +282,9 @@ pub struct StoreOptions {
     pub snapshot_after: u64,
     /// Whether `--force-new-cluster` names this replica.
     pub force_new_cluster: bool,
+    pub auto_repair: bool,
+    /// Whether the newest format is asked for, or needed to place actors.
+    pub raise_format: bool,
 }
 
 impl Args {
@@ -286,6 +304,7 @@ impl Args {
             broadcast: Broadcast { given: self.override_broadcast_host_port, host_ip: environment.host_ip.clone() },
             cli_address: self.store.etcd_client_listen_address,
             cli_port: self.store.etcd_client_port,
+            restart: environment.restart.clone(),
             listen: self.listen,
             port: self.port,
         })
@@ -321,6 +340,8 @@ impl Args {
         let quotas = Quotas {
             total: quota("etcd", &self.store.etcd_space_quota)?,
             each: quota("app", &self.store.app_space_quota)?,
+            namespace: quota("namespace", &self.store.namespace_space_quota)?,
+            ..Quotas::NONE
         };
         let folder = match host {
             Host::Kubernetes => self.store.etcd_data_dir.clone(),
@@ -342,6 +363,8 @@ impl Args {
             max_job_size,
             snapshot_after,
             force_new_cluster,
+            auto_repair: self.store.auto_repair,
+            raise_format: self.store.raise_format || self.placement.placement_enabled,
         })
     }
 }

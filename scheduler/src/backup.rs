@@ -14,4 +14,5 @@ mod service;
 
 pub use command::Command;
 pub use frames::FileError;
+pub(crate) use offline::links_to_folder;
 pub use service::BackupService;

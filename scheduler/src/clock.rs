@@ -1,12 +1,13 @@
 //! Reads the clocks for the core.
 
 use std::cell::Cell;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 
-use crate::core::Now;
+use crate::core::{ClockNews, Now, TOLERANCE, Timekeeper};
 
 /// The first reading counts as the start of the process.
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -37,4 +38,87 @@ pub fn now() -> Timestamp {
     }
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i128::try_from(since.as_nanos()).ok().and_then(|nanos| Timestamp::from_nanosecond(nanos).ok()).unwrap_or_default()
+}
+
+/// The time of one replica for its jobs; see [`Timekeeper`]. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Clock(Arc<Mutex<Keeping>>);
+
+#[derive(Debug)]
+struct Keeping {
+    keeper: Timekeeper,
+    /// How far a simulation has set the wall clock of this replica ahead.
+    shift: SignedDuration,
+    /// The latest time that jobs may have been planned from, if the time has gone back since.
+    latest: Timestamp,
+}
+
+impl Keeping {
+    fn wall(&self) -> Now {
+        let now = read();
+        Now { clock: now.clock.saturating_add(self.shift).unwrap_or(now.clock), ..now }
+    }
+}
+
+impl Default for Clock {
+    fn default() -> Self {
+        let (keeper, shift) = (Timekeeper::new(read()), SignedDuration::ZERO);
+        Self(Arc::new(Mutex::new(Keeping { keeper, shift, latest: Timestamp::MIN })))
+    }
+}
+
+impl Clock {
+    pub fn read(&self) -> Now {
+        let mut keeping = self.0.lock();
+        let wall = keeping.wall();
+        let (now, news) = keeping.keeper.read(wall);
+        keeping.latest = keeping.latest.max(now.clock);
+        drop(keeping);
+        news.into_iter().for_each(tell);
+        now
+    }
+
+    /// The wall clock, whatever is thought of it.
+    pub fn wall(&self) -> Timestamp {
+        self.0.lock().wall().clock
+    }
+
+    /// For simulations.
+    pub fn shift(&self, ahead: SignedDuration) {
+        self.0.lock().shift = ahead;
+    }
+
+    pub fn with<T>(&self, look: impl FnOnce(&mut Timekeeper) -> T) -> T {
+        look(&mut self.0.lock().keeper)
+    }
+
+    /// How far the wall clock is ahead of the time in use.
+    pub fn offset(&self) -> SignedDuration {
+        let used = self.read().clock;
+        self.wall().duration_since(used)
+    }
+
+    /// Jobs may have been planned at this time.
+    pub fn has_shown(&self, time: Timestamp) {
+        let mut keeping = self.0.lock();
+        keeping.latest = keeping.latest.max(time);
+    }
+
+    /// If the time has jumped back since the last call, returns from where.
+    pub fn take_setback(&self) -> Option<Timestamp> {
+        let (now, mut keeping) = (self.read().clock, self.0.lock());
+        (keeping.latest.duration_since(now) > TOLERANCE).then(|| std::mem::replace(&mut keeping.latest, now))
+    }
+}
+
+fn tell(news: ClockNews) {
+    let text = |ahead: SignedDuration| format!("{:#}", SignedDuration::from_secs(ahead.as_secs()));
+    match news {
+        ClockNews::Jumped(by) => tracing::warn!(by = text(by), "the clock has jumped: jobs keep the time from before"),
+        ClockNews::Accepted(by) => tracing::warn!(by = text(by), "the clock has been set: jobs follow it from now on"),
+        ClockNews::Outvoted(by) => {
+            tracing::warn!(ahead = text(by), "the clock differs from those of the other replicas: jobs follow theirs");
+        }
+        ClockNews::Returned => tracing::info!("the clock is right again"),
+    }
 }

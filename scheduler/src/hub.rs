@@ -30,6 +30,7 @@ pub mod times;
 mod writer;
 
 use std::convert::Infallible;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +50,6 @@ use self::leading::Leader;
 use self::streams::{ReadChange, Streams};
 use self::times::CHECK_INTERVAL;
 use self::writer::{Proposed, Writer};
-use crate::clock;
 use crate::core::{Change, DeliveryTracker, DiskError, Event, HostList, Job, Listed, Offer, Outcome, StreamId, Watch};
 use crate::limits::Limits;
 use crate::metrics::Metrics;
@@ -92,7 +92,11 @@ pub struct Hub {
     tracker: DeliveryTracker,
     streams: Streams,
     last_stream: u64,
+    /// When a sidecar's stream last ended.
+    stream_ended: Option<Instant>,
     leader_link: LeaderLink,
+    /// When streams may have broken because this replica was away.
+    absence: Option<Range<Instant>>,
     followers: Followers,
     /// `None` unless this replica leads.
     leader: Option<Leader>,
@@ -106,6 +110,8 @@ pub struct Hub {
     withdrawals: Option<Vec<oneshot::Sender<()>>>,
     /// Callers that wait until the leader knows that this replica has ended its streams.
     leaving: Vec<oneshot::Sender<()>>,
+    /// See [`Hub::simulated`].
+    simulated_window: Option<usize>,
 }
 
 impl Hub {
@@ -123,7 +129,9 @@ impl Hub {
             tracker: DeliveryTracker::default(),
             streams: Streams::new(parts.metrics.clone()),
             last_stream: 0,
+            stream_ended: None,
             leader_link: LeaderLink::new(),
+            absence: None,
             followers: Followers::new(),
             leader: None,
             writer: Writer::new(parts.replica.clone(), parts.limits.clone()),
@@ -131,9 +139,16 @@ impl Hub {
             drains: None,
             withdrawals: None,
             leaving: Vec::new(),
+            simulated_window: None,
             parts,
         };
         (hub, handle)
+    }
+
+    /// Gives the dispatcher another window, and checks its invariants after each step.
+    #[must_use]
+    pub fn simulated(self, window: usize) -> Self {
+        Self { simulated_window: Some(window), ..self }
     }
 
     /// Runs until `stop` is cancelled, then closes all streams.
@@ -195,7 +210,7 @@ impl Hub {
 
     /// How long the leader may wait for the next event.
     fn pause(&self) -> Option<Duration> {
-        let due = self.leader.as_ref()?.dispatcher.pause(clock::read());
+        let due = self.leader.as_ref()?.dispatcher.pause(self.parts.replica.clock.read());
         let congestion = self.followers.are_congested().then_some(CONGESTION_INTERVAL);
         [due, congestion, self.writer.pause()].into_iter().flatten().min()
     }
@@ -238,10 +253,12 @@ impl Hub {
     fn check_connections(&mut self) {
         for replica in self.followers.lost() {
             tracing::info!(replica, "follower disconnected");
-            self.lose_follower(replica);
+            self.lose_silent_follower(replica);
         }
         self.leader_link.close_if_silent();
         self.leader_link.ask();
+        self.check_absence();
+        self.survey();
     }
 
     fn update_metrics(&mut self) {
@@ -249,6 +266,7 @@ impl Hub {
         let (size, omitted) = self.parts.replica.machine.with(|state| (state.jobs().size(), state.omitted()));
         let format = self.parts.replica.format();
         metrics.report_store(format, omitted, self.writer.almost_full());
+        metrics.health.report(&self.parts.replica, self.parts.limits.space());
         let status = self.parts.replica.node.status();
         metrics.count_voters(&status);
         metrics.etcd.report(&status, size, self.parts.limits.quotas(format).total);
@@ -320,7 +338,7 @@ impl Hub {
     }
 
     fn deliver(&mut self, stream: StreamId, job: Arc<Job>) {
-        let id = self.parts.replica.machine.with(|state| self.tracker.start(stream, job.clone(), state.jobs()));
+        let id = self.parts.replica.machine.with(|state| self.tracker.start(stream, &job, state.jobs()));
         if let Some(id) = id {
             self.streams.deliver(stream, id, job);
         }
@@ -407,6 +425,7 @@ impl Hub {
     }
 
     fn close_stream(&mut self, stream: StreamId) {
+        self.stream_ended = Some(Instant::now());
         self.streams.close(stream);
         self.tracker.close(stream);
         self.report(Event::Closed { stream });

@@ -4,10 +4,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use raft::Leadership;
 
 use crate::core::{Audience, Job, JobView, Jobs, MAX_INLINE, Record, Selection, Sizes, Spec, UploadId, may_repeat};
+use crate::format;
 use crate::hub::{HubHandle, Input, MAX_WRITE};
 use crate::limits::Limits;
 use crate::replica::Replica;
@@ -49,6 +51,11 @@ impl JobStore {
         &self.limits
     }
 
+    /// The time for jobs.
+    pub fn now(&self) -> Timestamp {
+        self.replica.clock.read().clock
+    }
+
     /// Whether this replica is the leader and has all jobs, including those of upstream's scheduler.
     pub fn leads(&self) -> bool {
         self.replica.leads() && self.replica.machine.with(|state| state.is_complete())
@@ -85,6 +92,7 @@ impl JobStore {
         look: impl FnOnce(&JobView) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         let search = move || {
+            let jobs = jobs.apart();
             let found = look(&jobs);
             jobs.check()?;
             found
@@ -106,7 +114,7 @@ impl JobStore {
 
     /// Size of the content of a large job, as far as this replica knows it.
     pub fn upload_size(&self, key: &str) -> Option<usize> {
-        let jobs = self.replica.machine.with(|state| state.jobs().view());
+        let jobs = self.replica.machine.with(|state| state.jobs().apart());
         Some(jobs.get(key)?.spec.upload?.size)
     }
 
@@ -150,7 +158,7 @@ impl JobStore {
         .await
     }
 
-    /// Deletes selected jobs, and shows each to `deleted`. Large ones lack their content.
+    /// Deletes selected jobs, and shows each to `deleted`. They lack their content.
     pub async fn delete(&self, selection: &Selection, mut deleted: impl FnMut(Arc<Job>)) -> Result<(), Refusal> {
         let mut next = Some(Arc::<str>::from(&*selection.prefix));
         while let Some(from) = next.take() {
@@ -185,6 +193,7 @@ impl JobStore {
         }
         let size = |record: &Record| record.spec().map_or(0, |spec| spec.content.len());
         records.iter().try_for_each(|record| self.limits.check_job(size(record)))?;
+        self.raise_format_for(records.iter().filter_map(Record::spec).map(|spec| spec.size()).sum()).await;
         let are_too_many = records.iter().map(size).sum::<usize>() > MAX_WRITE / 2;
         let inline = if are_too_many { MAX_INLINE.min(MAX_WRITE / 2 / records.len()) } else { MAX_INLINE };
         let mut uploads = Vec::new();
@@ -198,6 +207,17 @@ impl JobStore {
             }
         }
         self.hub.write(&records).await
+    }
+
+    /// Raises the format if these bytes of jobs do not fit into format 1, or soon no more will.
+    async fn raise_format_for(&self, size: usize) {
+        if size == 0 || self.replica.format() >= FORMAT_2 {
+            return;
+        }
+        let all = size + self.replica.machine.with(|state| state.jobs().size());
+        if (size > MAX_WRITE || all > self.limits.capacity(1) / 5 * 4) && self.replica.want_newest_format() {
+            format::raise(&self.replica).await;
+        }
     }
 
     async fn upload(&self, put: &mut Record) -> Result<Uploading<'_>, Refusal> {
@@ -224,7 +244,7 @@ impl JobStore {
         Ok(())
     }
 
-    /// Adds the content to a large job that this replica is to deliver. `None` if it was replaced or deleted since.
+    /// Adds the content to a stub or a large job that this replica is to deliver. `None` if it was replaced or deleted since.
     pub async fn fetch(&self, job: Arc<Job>) -> Result<Option<Arc<Job>>, Refusal> {
         let arrived = async {
             loop {

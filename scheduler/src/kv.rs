@@ -6,6 +6,7 @@
 //! `dapr/leadership/` for each replica that runs.
 
 mod key_range;
+mod listing;
 mod proxy;
 mod refusal;
 mod service;
@@ -14,11 +15,13 @@ pub mod stored;
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
+
 pub use proxy::{KvProxy, leader_server};
 pub use refusal::Refusal;
 pub use service::KvService;
 
-use crate::core::{Job, Record, Selection};
+use crate::core::{Job, JobView, Record, Selection};
 use crate::job_store::JobStore;
 use crate::replicated_state::ApplyResult;
 use crate::status;
@@ -29,6 +32,14 @@ pub trait JobTable: Send + Sync + 'static {
 
     /// Selected jobs, in the order of their keys.
     fn jobs(&self, selection: &Selection) -> impl Future<Output = Result<Vec<Arc<Job>>, status::Refusal>> + Send;
+
+    /// Reads the jobs as they are now. `look` also gets the size limit of a list.
+    fn search<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&JobView, usize) -> Result<T, status::Refusal> + Send + 'static,
+    ) -> impl Future<Output = Result<T, status::Refusal>> + Send;
+
+    fn now(&self) -> Timestamp;
 
     /// Ids of the replicas that run.
     fn replicas(&self) -> Result<Vec<String>, status::Refusal>;
@@ -51,6 +62,18 @@ impl JobTable for JobStore {
 
     async fn jobs(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, status::Refusal> {
         self.list(selection.clone(), |job| job).await
+    }
+
+    async fn search<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&JobView, usize) -> Result<T, status::Refusal> + Send + 'static,
+    ) -> Result<T, status::Refusal> {
+        let most = self.limits().in_memory;
+        self.search(move |jobs| look(jobs, most)).await
+    }
+
+    fn now(&self) -> Timestamp {
+        self.now()
     }
 
     fn replicas(&self) -> Result<Vec<String>, status::Refusal> {

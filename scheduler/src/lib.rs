@@ -13,7 +13,10 @@
 //! | `scheduler.peers` | the port for other replicas | other replicas | Raft, hub | stop |
 //! | `scheduler.uplink` | the link to the leader | the leader | hub | stop |
 //! | `scheduler.takeover` | jobs that upstream's scheduler left | the folders of all replicas | Raft | stop |
-//! | `scheduler.upkeep` | the format, the size of the volume, unused parts of large jobs | other replicas, time | Raft, hub | stop |
+//! | `scheduler.upkeep` | the room on the volume, unused parts of large jobs | time | Raft, hub | stop |
+//! | `scheduler.format` | the raise of the format | other replicas, time | Raft | stop |
+//! | `scheduler.timekeeping` | a leader with a wrong clock; jobs after a clock was ahead | time | Raft, hub | stop |
+//! | `scheduler.verify`, `scheduler.repair` | damage, see [`repair`] | the files, `scheduler repair` | the leader | stop, the process must start again |
 //! | `scheduler.hub` | streams, and all decisions while this replica leads | sidecars, links, Raft, time | streams, links, Raft | stop; ends all streams |
 //! | `scheduler.grpc` | the port for sidecars | sidecars | hub, the leader | stop, then at most 5 s |
 //! | `scheduler.namespaces` | clean-up of deleted namespaces, in Kubernetes | API server | hub | stop |
@@ -28,10 +31,12 @@ pub mod actors;
 pub mod address;
 pub mod args;
 pub mod backup;
+mod ballast;
 mod caller;
 mod clock;
 pub mod codec;
 pub mod core;
+pub mod format;
 pub mod grpc;
 pub mod hub;
 pub mod job_store;
@@ -39,39 +44,41 @@ pub mod kv;
 pub mod limits;
 pub mod metrics;
 pub mod namespaces;
+mod opening;
 pub mod outbox;
 mod quantity;
 mod readiness;
+pub mod repair;
 pub mod replica;
 pub mod replicated_state;
 pub mod scaling;
 pub mod status;
 pub mod stopping;
 pub mod takeover;
+pub mod timekeeping;
 mod undelivered;
 pub mod upkeep;
 pub mod volume;
 mod wire;
 
-use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actor_placement::Placement;
 use grpc_server::Admission;
 use identity::PeerRule;
 use identity::server::Incoming;
-use raft::{Channels, Credentials, Member, Node, Options, PeerService, Shrinking, Store, SuccessionTask};
+use raft::{Credentials, Faults, Node, PeerService, SuccessionTask};
 use runtime::health::{Health, Target};
-use runtime::{BoxError, CancellationToken, TaskSet, admin};
+use runtime::{BoxError, CancellationToken, TaskError, TaskSet, admin};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 use tonic::service::Routes;
 
 use crate::actors::{Actors, Surroundings};
-use crate::args::{Config, StoreOptions};
+use crate::args::Config;
 use crate::backup::BackupService;
 use crate::grpc::{LeaderClient, LeaderService, SidecarServer, SidecarService};
 use crate::hub::{Hub, HubHandle, HubParts, LinksService, UplinkTask};
@@ -79,11 +86,11 @@ use crate::job_store::JobStore;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::namespaces::NamespacesTask;
+use crate::opening::{Opened, Opening};
+use crate::repair::{RepairService, RepairTask, Restart};
 use crate::replica::Replica;
-use crate::replicated_state::{FORMAT_2, ReplicatedState};
 use crate::stopping::AddressFate;
 use crate::takeover::{TakeoverTask, UpstreamFolder};
-use crate::volume::{Folder, Volume};
 
 /// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
 /// expect.
@@ -113,9 +120,6 @@ const CONNECTIONS_PER_ADDRESS: usize = 8192;
 pub const STORE_FILE: &str = "jobs.redb";
 /// The folder in which upstream's scheduler left its jobs, beside that file.
 const UPSTREAM_FOLDER: &str = "dapr-0.1";
-/// How long a replica without a log waits for a leader before it founds a cluster. A leader contacts each member
-/// several times a second, even after failures.
-const FOUNDING_DELAY: Duration = Duration::from_secs(1);
 
 /// A scheduler that runs. Tests use its parts.
 pub struct Scheduler {
@@ -128,6 +132,7 @@ pub struct Scheduler {
     pub hub: HubHandle,
     pub placement: Placement,
     serving: Arc<Target>,
+    faults: Faults,
 }
 
 /// Runs the scheduler until a signal.
@@ -138,9 +143,11 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let limit = if kube.is_some() { SHUTDOWN_LIMIT + scaling::OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
     let has_pod_address = kube.is_some() && config.broadcast.given.is_none();
     let address = if has_pod_address { AddressFate::Vanishes } else { AddressFate::Stays };
-    let Scheduler { tasks, node, hub, placement, serving, .. } = start(config).await.map_err(|error| fatal(&error))?;
-    let leaving = node.clone();
+    let started = start(config).await.map_err(|error| fatal(&error))?;
+    let Scheduler { tasks, node, hub, placement, serving, faults, .. } = started;
+    let (leaving, is_stopped) = (node.clone(), &AtomicBool::new(false));
     let leave = async move {
+        is_stopped.store(true, Ordering::Relaxed);
         if let Some(kube) = &kube {
             tokio::join!(scaling::let_others_leave(kube, &leaving), sleep(runtime::PROXY_DELAY));
         }
@@ -149,11 +156,29 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     };
     let outcome = tasks.until_shutdown_after(Box::pin(leave), limit).await;
     node.shutdown().await;
-    Ok(outcome?)
+    let Err(error) = outcome else { return Ok(()) };
+    let Some(restart) = restart_after(&error, &faults).filter(|_| !is_stopped.load(Ordering::Relaxed)) else {
+        return Err(error.into());
+    };
+    Err(format!("cannot start again, although {restart}: {}", restart.exec()).into())
+}
+
+/// `None` if the store is not the reason why a task has ended.
+fn restart_after(error: &TaskError, faults: &Faults) -> Option<Restart> {
+    match error {
+        TaskError::Failed { source, .. } if source.is::<Restart>() => source.downcast_ref().cloned(),
+        TaskError::SecondSignal | TaskError::Signals(_) => None,
+        _ => Restart::after(faults)
+            .inspect(|_| tracing::error!(error = runtime::error_chain(error), "the store has failed")),
+    }
 }
 
 /// Binds everything and starts every task.
 pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
+    Box::pin(start_tasks(config)).await
+}
+
+async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     let mut tasks = TaskSet::new();
     let health = Health::new();
     let mut registry = runtime::metrics::registry(&health);
@@ -166,8 +191,8 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
         let listener = admin::listen(&config.listen.listen_address, port).await?;
         tasks.spawn("scheduler.metrics", |stop| admin::serve_metrics(listener, Arc::new(registry), stop));
     }
-    let health_listener =
-        admin::listen(&config.listen.health.healthz_listen_address, config.listen.health.healthz_port).await?;
+    let probes = &config.listen.health;
+    let health_listener = admin::listen(&probes.healthz_listen_address, probes.healthz_port).await?;
     let health_address = health_listener.local_addr()?;
 
     let (listener, address) = listen(&config).await?;
@@ -177,17 +202,14 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
 
     let limits = Limits::new(&config.store.folder.join(STORE_FILE), config.store.quotas, config.store.max_job_size);
     let folder = UpstreamFolder::new(&config.store.folder.join(UPSTREAM_FOLDER), limits.takeover());
-    let shrinking = scaling::shrinking(config.kube.as_ref(), &config.store.id);
-    let (replica, raft_tasks) = open_store(&config.store, shrinking, &peers, &limits).await?;
-    spawn_health(&mut tasks, health_listener, &health, replica.clone());
-    let (hub, hub_handle) = Hub::new(HubParts {
-        replica: replica.clone(),
-        address: advertised.clone(),
-        configured_replicas: config.store.members.len(),
-        offer: actors.offer(),
-        limits: limits.clone(),
-        metrics: metrics.clone(),
-    });
+    let opening = Opening { config: &config, peers: &peers, limits: &limits };
+    let Opened { replica, store, origin, tasks: raft_tasks } = opening.open().await?;
+    spawn_health(&mut tasks, health_listener, &health, replica.clone(), limits.clone());
+    let (configured_replicas, offer) = (config.store.members.len(), actors.offer());
+    let (own, at, shared) = (replica.clone(), advertised.clone(), limits.clone());
+    let parts =
+        HubParts { replica: own, address: at, configured_replicas, offer, limits: shared, metrics: metrics.clone() };
+    let (hub, hub_handle) = Hub::new(parts);
     tasks.spawn("scheduler.hub", |stop| hub.run(stop));
     let jobs = JobStore::new(replica.clone(), hub_handle.clone(), limits);
     spawn_upkeep(&mut tasks, &replica, &jobs, &hub_handle, &metrics);
@@ -196,13 +218,9 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     let placement = actors.start(&mut tasks, &config, around).await?;
 
     let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
-    let routes = peer_routes(raft_tasks.service.clone(), &leader, &replica, &hub_handle, &folder);
-    let (routes, own) = (routes.add_service(placement.links.clone().server()), replica.node.member().address.clone());
-    let credentials = peers.clone();
-    tasks.spawn("scheduler.peers", |stop| async move {
-        let Some(incoming) = credentials.listen(&own, &targets, &stop).await? else { return Ok(()) };
-        raft::serve(routes, incoming, stop).await
-    });
+    let routes = peer_routes(raft_tasks.service.clone(), &leader, &hub_handle, &folder);
+    let routes = routes.add_service(placement.links.clone().server());
+    spawn_peers(&mut tasks, routes, &replica.node, peers.clone(), targets);
     spawn_raft(&mut tasks, replica.node.clone(), raft_tasks, peers.clone(), hub_handle.clone());
     let options = config.store.clone();
     let takeover =
@@ -210,12 +228,14 @@ pub async fn start(config: Config) -> Result<Scheduler, BoxError> {
     tasks.spawn("scheduler.takeover", |stop| takeover.run(stop));
 
     spawn_namespaces(&mut tasks, &config, &health, jobs.clone()).await?;
-    spawn_cli(&mut tasks, &config, &leader, &replica).await?;
+    let repairs = RepairParts { replica: replica.clone(), store, origin, hub: hub_handle.clone() };
+    spawn_cli(&mut tasks, &config, &leader, repairs, placement.clone()).await?;
     let service = SidecarService::new(leader, hub_handle.clone(), config.workload.is_some(), metrics);
     let placing = config.placement.is_enabled.then(|| placement.service.clone());
     let server = SidecarServer::new(service.with_sidecars(sidecars), placing, config.store.max_job_size);
     tasks.spawn("scheduler.grpc", |stop| serve_sidecars((listener, admission), server, peers, serving.clone(), stop));
-    Ok(Scheduler { tasks, address, health_address, node: replica.node, jobs, hub: hub_handle, placement, serving })
+    let Replica { node, faults, .. } = replica;
+    Ok(Scheduler { tasks, address, health_address, node, jobs, hub: hub_handle, placement, serving, faults })
 }
 
 /// Upstream's tests wait for this text, and for those of [`listen`].
@@ -250,31 +270,36 @@ async fn serve_sidecars(
 
 fn spawn_upkeep(tasks: &mut TaskSet, replica: &Replica, jobs: &JobStore, hub: &HubHandle, metrics: &Metrics) {
     tasks.spawn("scheduler.upkeep", |stop| upkeep::run(replica.clone(), jobs.clone(), stop));
+    tasks.spawn("scheduler.format", |stop| format::run(replica.clone(), stop));
+    tasks.spawn("scheduler.timekeeping", |stop| timekeeping::run(replica.clone(), jobs.clone(), stop));
+    metrics.health.last_repair.set(repair::last_repair(jobs.limits().store()).map_or(0, jiff::Timestamp::as_second));
     tasks.spawn("scheduler.undelivered", |stop| undelivered::run(replica.clone(), hub.clone(), metrics.clone(), stop));
 }
 
-fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, replica: Replica) {
+fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, replica: Replica, limits: Limits) {
     let member = replica.node.clone();
     health.member(move || member.is_ready());
     let (health, up) = (health.clone(), health.target("healthz-server"));
     up.ready();
     tasks.spawn("scheduler.health", |stop| async move {
         let _up = up;
-        admin::serve_health(listener, health, readiness::routes(replica), stop).await
+        admin::serve_health(listener, health, readiness::routes(replica, limits), stop).await
+    });
+}
+
+fn spawn_peers(tasks: &mut TaskSet, routes: Routes, node: &Node, credentials: Credentials, targets: [Target; 2]) {
+    let own = node.member().address.clone();
+    tasks.spawn("scheduler.peers", |stop| async move {
+        let Some(incoming) = credentials.listen(&own, &targets, &stop).await? else { return Ok(()) };
+        raft::serve(routes, incoming, stop).await
     });
 }
 
 /// The services for other replicas, and for the pods that make backups.
-fn peer_routes(
-    raft: PeerService,
-    leader: &LeaderClient,
-    replica: &Replica,
-    hub: &HubHandle,
-    folder: &UpstreamFolder,
-) -> Routes {
+fn peer_routes(raft: PeerService, leader: &LeaderClient, hub: &HubHandle, folder: &UpstreamFolder) -> Routes {
     let jobs = leader.jobs();
     Routes::new(raft.into_server())
-        .add_service(BackupService::server(leader.clone(), replica.clone()))
+        .add_service(BackupService::server(leader.clone()))
         .add_service(LeaderService::server(jobs.clone()))
         .add_service(LeaderService::stream_server(jobs.clone()))
         .add_service(LinksService::server(hub.clone()))
@@ -297,73 +322,34 @@ async fn spawn_namespaces(
     Ok(())
 }
 
-/// Serves the `dapr` CLI, and the commands for backups.
+struct RepairParts {
+    replica: Replica,
+    store: raft::Store,
+    origin: raft::Origin,
+    hub: HubHandle,
+}
+
+/// Serves the `dapr` CLI and the commands of this program, and repairs the store.
 async fn spawn_cli(
     tasks: &mut TaskSet,
     config: &Config,
     leader: &LeaderClient,
-    replica: &Replica,
+    parts: RepairParts,
+    placement: Placement,
 ) -> Result<(), BoxError> {
+    let (repairs, calls) = RepairService::server();
+    tasks.spawn("scheduler.verify", |stop| repair::verify::run(parts.replica.clone(), parts.store.clone(), stop));
+    let RepairParts { replica, store, origin, hub } = parts;
+    let (restart, is_automatic, limits) =
+        (config.restart.clone(), config.store.auto_repair, leader.jobs().limits().clone());
+    let task =
+        RepairTask { replica, store, origin, restart, is_automatic, hub, placement: Some(placement), limits, calls };
+    tasks.spawn("scheduler.repair", |stop| task.run(stop));
     let listener = admin::listen(&config.cli_address, config.cli_port).await?;
-    let routes = Routes::new(kv::KvProxy::server(leader.clone()));
-    let routes = routes.add_service(BackupService::server(leader.clone(), replica.clone()));
+    let routes = Routes::new(kv::KvProxy::server(leader.clone())).add_service(repairs);
+    let routes = routes.add_service(BackupService::server(leader.clone()));
     tasks.spawn("scheduler.cli", |stop| raft::serve(routes, Incoming::new(listener, None), stop));
     Ok(())
-}
-
-fn unusable(folder: &Path, error: &io::Error) -> String {
-    let advice = match error.kind() {
-        io::ErrorKind::PermissionDenied => "; in Kubernetes, set the value dapr_scheduler.securityContext.fsGroup",
-        _ => "",
-    };
-    format!("cannot write to the data folder {}: {error}{advice}", folder.display())
-}
-
-/// Opens the store and starts this replica's member of the cluster.
-async fn open_store(
-    options: &StoreOptions,
-    shrinking: Shrinking,
-    peers: &Credentials,
-    limits: &Limits,
-) -> Result<(Replica, raft::Tasks), BoxError> {
-    let StoreOptions { id, members, discovery, folder, snapshot_after, force_new_cluster, .. } = options.clone();
-    let (file, upstream) = (folder.join(STORE_FILE), folder.join(UPSTREAM_FOLDER));
-    let in_folder = |error| unusable(&folder, &error);
-    takeover::set_aside_if_outdated(&file, &upstream).map_err(in_folder)?;
-    if !file.try_exists().map_err(in_folder)? {
-        let most = limits.takeover();
-        tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
-    }
-    // Other replicas would send the jobs again.
-    if members.len() <= 1 && volume::has_only_its_folder(&file) {
-        return Err(format!(
-            "{0} is empty, but its folder has jobs: save them with `scheduler backup --store {0}`, delete the empty \
-             file, and restore the backup",
-            file.display()
-        )
-        .into());
-    }
-    let store = Store::open(Some(&file))?;
-    store.admit(<ReplicatedState as raft::Durable>::NEWEST_FORMAT)?;
-    if store.format() < FORMAT_2 {
-        takeover::set_aside_stray_folder(&file).map_err(in_folder)?;
-        Folder::open(&file)?.remove_unfinished().map_err(in_folder)?;
-    }
-    let volume: Arc<dyn Volume> = Arc::new(Folder::open(&file)?);
-    let address = members.get(&id).cloned().unwrap_or_default();
-    let options = Options {
-        // A single replica has no other member that could contact it.
-        founding_delay: if members.len() > 1 { FOUNDING_DELAY } else { Duration::ZERO },
-        me: Member { name: id, address },
-        members,
-        discovery,
-        shrinking,
-        force_new_cluster,
-        snapshot_after: Some(snapshot_after),
-    };
-    let transport = Arc::new(Channels::new(peers.security.clone(), peers.identity.clone()));
-    let (node, machine, tasks) = Node::start_durable(options, store, volume, limits.log(), transport).await?;
-    Ok((Replica { node, machine }, tasks))
 }
 
 fn admission(config: &Config) -> Admission {

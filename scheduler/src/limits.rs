@@ -1,18 +1,22 @@
-//! The size limits of jobs on this replica: those of its flags, of its volume, and of its memory.
+//! The size limits of jobs on this replica: those of its flags, of the volumes, and of its memory.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft::{LogLimits, MAX_SNAPSHOT};
 use runtime::resources;
+use tokio::time::Instant;
 
-use crate::core::Quotas;
+use crate::core::{Quotas, Room, Space};
 use crate::replicated_state::FORMAT_2;
 use crate::status::Refusal;
 use crate::volume::folder_of;
+use crate::{ballast, repair};
 
 /// Bytes of the volume for each byte of jobs. They are there twice while a snapshot arrives or their files are merged.
 /// The rest is for the reserve, for deleted jobs, and for the log.
@@ -28,8 +32,10 @@ const LOG_KEPT: u64 = 64 << 20;
 const LOG_SHARE: u64 = 10;
 /// Each entry of the log also takes some memory.
 const MAX_LOG: u64 = 1 << 30;
+/// For how long the volume of a follower counts after its last report.
+const REPORT_HOLDS: Duration = Duration::from_secs(10);
 
-/// Clones share the size of the volume.
+/// Clones share what is known of the volumes.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Of a single job.
@@ -39,9 +45,16 @@ pub struct Limits {
     flags: Quotas,
     /// File of the store, which may not exist yet.
     store: PathBuf,
-    /// Bytes that the store has and that are free.
-    space: Arc<AtomicU64>,
-    free: Arc<AtomicU64>,
+    space: Arc<Mutex<Space>>,
+    /// On the leader: the last report of each follower.
+    followers: Arc<Mutex<BTreeMap<u64, Reported>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Reported {
+    usable: u64,
+    room: Room,
+    at: Instant,
 }
 
 fn size(bytes: u64) -> usize {
@@ -56,33 +69,62 @@ fn memory() -> usize {
 impl Limits {
     pub fn new(store: &Path, flags: Quotas, job: usize) -> Self {
         let in_memory = MAX_IN_MEMORY.min(memory());
-        let [space, free] = [(); 2].map(|()| Arc::new(u64::MAX.into()));
-        let limits = Self { job, in_memory, flags, store: store.to_owned(), space, free };
-        limits.measure();
+        let space = Arc::new(Mutex::new(Space::UNKNOWN));
+        let limits = Self { job, in_memory, flags, store: store.to_owned(), space, followers: Arc::default() };
+        limits.measure(0);
         limits
     }
 
-    /// Bytes of the volume that were free at the last look.
-    pub fn free(&self) -> u64 {
-        self.free.load(Ordering::Relaxed)
+    pub fn store(&self) -> &Path {
+        &self.store
     }
 
-    /// Looks at the volume again, which may have grown or have other users. Waits for the disk.
-    pub fn measure(&self) {
-        if let Some(free) = self.store.ancestors().skip(1).find_map(|folder| resources::free_space(folder).ok()) {
-            self.free.store(free, Ordering::Relaxed);
-            self.space.store(free + used(&self.store) + used(&folder_of(&self.store)), Ordering::Relaxed);
-        }
+    /// The volume of this replica at the last look.
+    pub fn space(&self) -> Space {
+        *self.space.lock()
     }
 
-    /// Size of the jobs for which the volume has room.
-    fn capacity(&self, format: u32) -> usize {
-        let space = self.space.load(Ordering::Relaxed);
+    /// For a simulated disk, which has no path.
+    pub fn set_space(&self, space: Space) {
+        *self.space.lock() = space;
+    }
+
+    /// Looks at the volume again, which may have grown or have other users. Waits for the disk. `rewrite`: see
+    /// [`Space::rewrite`].
+    pub fn measure(&self, rewrite: u64) {
+        let Some(disk) = self.store.ancestors().skip(1).find_map(|folder| rustix::fs::statvfs(folder).ok()) else {
+            return;
+        };
+        let (volume, reserved) = (disk.f_blocks * disk.f_frsize, used(&ballast::path(&self.store)));
+        let free = disk.f_bavail * disk.f_frsize + reserved;
+        ballast::adjust(&self.store, volume, free - reserved);
+        let stores = [self.store.clone(), repair::damaged_copy(&self.store)];
+        let usable = free + stores.iter().map(|store| used(store) + used(&folder_of(store))).sum::<u64>();
+        self.set_space(Space { volume, free, usable, rewrite });
+    }
+
+    /// A follower has described its volume.
+    pub fn reported(&self, follower: u64, usable: u64, room: Room) {
+        let mut followers = self.followers.lock();
+        followers.retain(|_, report| report.at.elapsed() < REPORT_HOLDS);
+        followers.insert(follower, Reported { usable, room, at: Instant::now() });
+    }
+
+    /// The usable bytes of the smallest volume, and the room on the fullest.
+    fn worst(&self) -> (u64, Room) {
+        let (own, followers) = (self.space(), self.followers.lock());
+        let recent = followers.values().filter(|report| report.at.elapsed() < REPORT_HOLDS);
+        recent.fold((own.usable, own.room()), |(usable, room), other| (usable.min(other.usable), room.max(other.room)))
+    }
+
+    /// Size of the jobs for which all volumes are large enough.
+    pub fn capacity(&self, format: u32) -> usize {
+        let (space, _) = self.worst();
         if format >= FORMAT_2 { size(space / ON_DISK) } else { size(space / ON_DISK_IN_FORMAT_1).min(self.in_memory) }
     }
 
     pub fn quotas(&self, format: u32) -> Quotas {
-        Quotas { total: self.flags.total.min(self.capacity(format)), ..self.flags }
+        Quotas { total: self.flags.total.min(self.capacity(format)), room: self.worst().1, ..self.flags }
     }
 
     /// Size limit of the jobs of upstream's scheduler, all of which are read into memory.
@@ -91,7 +133,7 @@ impl Limits {
     }
 
     pub fn log(&self) -> LogLimits {
-        let most = MAX_LOG.min(self.space.load(Ordering::Relaxed) / LOG_SHARE);
+        let most = MAX_LOG.min(self.space().usable / LOG_SHARE);
         LogLimits { keep: LOG_KEPT.min(most / 2), most }
     }
 
@@ -110,13 +152,13 @@ fn used(path: &Path) -> u64 {
 mod tests {
     use super::*;
 
-    const NONE: Quotas = Quotas { total: usize::MAX, each: usize::MAX };
+    const NONE: Quotas = Quotas::NONE;
 
     #[test]
     fn only_the_volume_and_the_flags_limit_jobs_in_format_2() {
         let totals = |flags, space: u64| {
             let limits = Limits { in_memory: 64 << 20, ..Limits::new(Path::new("/jobs.redb"), flags, 0) };
-            limits.space.store(space, Ordering::Relaxed);
+            limits.set_space(Space { usable: space, ..Space::UNKNOWN });
             [1, 2].map(|format| limits.quotas(format).total >> 20)
         };
         assert_eq!(totals(NONE, 30 << 30), [64, 10 << 10]);
@@ -124,10 +166,21 @@ mod tests {
         assert_eq!(totals(Quotas { total: 40 << 20, ..NONE }, 240 << 20), [30, 40]);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn the_smallest_and_the_fullest_volume_count_while_their_replicas_report() {
+        let limits = Limits::new(Path::new(""), NONE, 0);
+        limits.set_space(Space { usable: 900 << 20, ..Space::UNKNOWN });
+        limits.reported(1, 300 << 20, Room::Enough);
+        limits.reported(2, 600 << 20, Room::Short);
+        assert_eq!(limits.quotas(2), Quotas { total: 100 << 20, room: Room::Short, ..NONE });
+        tokio::time::advance(REPORT_HOLDS).await;
+        assert_eq!(limits.quotas(2), Quotas { total: 300 << 20, ..NONE });
+    }
+
     #[test]
     fn the_volume_of_a_store_that_does_not_exist_yet_is_known() {
         let folder = tempfile::tempdir().expect("a folder");
         let limits = Limits::new(&folder.path().join("a/b/jobs.redb"), NONE, 0);
-        assert!((1..u64::MAX).contains(&limits.space.load(Ordering::Relaxed)));
+        assert!((1..u64::MAX).contains(&limits.space().usable));
     }
 }

@@ -1,11 +1,12 @@
-//! The `scheduler` binary: reads its flags and runs the service, or a command for backups.
+//! The `scheduler` binary: reads its flags and runs the service, or one of its commands.
 
 use std::process::ExitCode;
 
 use scheduler::args::{Args, Environment};
 use scheduler::backup::Command;
 
-const COMMANDS: &str = "`scheduler backup` and `scheduler restore` save and restore all jobs. Each has its own --help.";
+const COMMANDS: &str = "`scheduler backup` and `scheduler restore` save and restore all jobs, and `scheduler repair` \
+    repairs the store of a replica. Each has its own --help.";
 
 #[derive(clap::Parser)]
 #[command(name = "scheduler", after_help = COMMANDS)]

@@ -1,6 +1,7 @@
 //! Names, types and labels of metrics are an API. Most are upstream's.
 
 mod etcd;
+mod health;
 mod limits;
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use prometheus_client::registry::Registry;
 
 use crate::core::{Audience, Outcome, Recipients, Target};
 pub use etcd::Etcd;
+pub use health::Health;
 pub use limits::Limits;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -62,6 +64,7 @@ pub struct Metrics {
     /// Only the leader reports them.
     pub limits: Limits,
     pub etcd: Etcd,
+    pub health: Health,
     /// 1 on the leader.
     leader: Gauge,
     voters: Gauge,
@@ -89,6 +92,7 @@ impl Metrics {
             errors: Family::default(),
             limits: Limits::default(),
             etcd: Etcd::register(registry),
+            health: Health::register(registry),
             leader: Gauge::default(),
             voters: Gauge::default(),
             missing_voters: Gauge::default(),

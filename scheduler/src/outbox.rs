@@ -1,7 +1,7 @@
 //! The queue of a stream: deliveries that its connection has not taken yet, and the final status.
 //!
 //! A connection takes a delivery only when it has room. While a sidecar does not read, its other deliveries stay here
-//! and can be taken back.
+//! and can be taken back. They keep their content only within a credit; otherwise it is read when they are taken.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -9,10 +9,25 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_stream::Stream;
 use tonic::Status;
 
 use crate::core::{Job, QueueState, StreamId};
+
+/// Bytes of content that may wait in one queue, and in all of a replica.
+const CREDIT: usize = 1 << 20;
+const CREDIT_OF_ALL: usize = 32 << 20;
+
+/// What is left of the credit of all queues. A permit stands for one byte.
+#[derive(Debug)]
+pub struct Credit(Arc<Semaphore>);
+
+impl Default for Credit {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(CREDIT_OF_ALL)))
+    }
+}
 
 #[derive(Debug)]
 pub struct Delivery {
@@ -23,7 +38,9 @@ pub struct Delivery {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: VecDeque<Delivery>,
+    waiting: VecDeque<(Delivery, Option<OwnedSemaphorePermit>)>,
+    /// Bytes of the permits in `waiting`.
+    charged: usize,
     /// Number of deliveries that the connection has taken.
     taken: u64,
     end: Option<Status>,
@@ -46,15 +63,23 @@ pub fn outbox() -> (Outbox, Deliveries) {
 }
 
 impl Outbox {
-    pub fn push(&self, delivery: Delivery) {
-        let mut queue = self.0.lock();
-        queue.waiting.push_back(delivery);
+    pub fn push(&self, mut delivery: Delivery, Credit(credit): &Credit) {
+        let (mut queue, size) = (self.0.lock(), delivery.job.spec.content.len());
+        let permits = u32::try_from(size).ok().filter(|_| queue.charged + size <= CREDIT);
+        let charge = permits.and_then(|permits| credit.clone().try_acquire_many_owned(permits).ok());
+        match &charge {
+            Some(_) => queue.charged += size,
+            None => delivery.job = delivery.job.stub(),
+        }
+        queue.waiting.push_back((delivery, charge));
         queue.wake();
     }
 
     /// Removes the deliveries that the connection has not taken, and returns their ids.
     pub fn take_back(&self) -> Vec<u64> {
-        self.0.lock().waiting.drain(..).map(|delivery| delivery.id).collect()
+        let mut queue = self.0.lock();
+        queue.charged = 0;
+        queue.waiting.drain(..).map(|(delivery, _)| delivery.id).collect()
     }
 
     pub fn state(&self) -> QueueState {
@@ -72,6 +97,7 @@ impl Drop for Outbox {
     fn drop(&mut self) {
         let mut queue = self.0.lock();
         queue.end.get_or_insert_with(|| Status::cancelled("context canceled"));
+        queue.waiting.clear();
         queue.wake();
     }
 }
@@ -96,11 +122,12 @@ impl Stream for Deliveries {
             queue.is_over = true;
             return Poll::Ready(Some(Err(status)));
         }
-        let Some(delivery) = queue.waiting.pop_front() else {
+        let Some((delivery, charge)) = queue.waiting.pop_front() else {
             queue.connection = Some(cx.waker().clone());
             return Poll::Pending;
         };
         queue.taken += 1;
+        queue.charged -= charge.map_or(0, |charge| charge.num_permits());
         Poll::Ready(Some(Ok(delivery)))
     }
 }
@@ -118,11 +145,25 @@ mod tests {
         let mut next = || deliveries.next().now_or_never().flatten().map(|next| next.map(|delivery| delivery.id).ok());
         assert_eq!((outbox.state(), next(), outbox.state()), (QueueState::Waiting(0), None, QueueState::Empty));
         let delivery = |id| Delivery { stream: StreamId { replica: 1, number: 1 }, id, job: sample::job(0) };
-        (1..4).for_each(|id| outbox.push(delivery(id)));
+        (1..4).for_each(|id| outbox.push(delivery(id), &Credit::default()));
         assert_eq!((next(), outbox.state()), (Some(Some(1)), QueueState::Waiting(1)));
         assert_eq!((outbox.take_back(), next(), outbox.state()), (vec![2, 3], None, QueueState::Empty));
-        outbox.push(delivery(4));
+        outbox.push(delivery(4), &Credit::default());
         drop(outbox);
         assert_eq!((next(), next()), (Some(None), None), "a stream that ends delivers nothing more");
+    }
+
+    #[test]
+    fn content_waits_only_within_the_credit_of_its_queue_and_that_of_all() {
+        let (credit, job) = (Credit::default(), sample::job(CREDIT / 4));
+        let delivery = |id| Delivery { stream: StreamId { replica: 1, number: 1 }, id, job: job.clone() };
+        let kept = |outbox: &Outbox| {
+            (0..10).for_each(|id| outbox.push(delivery(id), &credit));
+            outbox.0.lock().waiting.iter().filter(|(delivery, _)| delivery.job.omitted == 0).count()
+        };
+        let queues: Vec<_> = (0..33).map(|_| outbox().0).collect();
+        assert_eq!(queues.iter().map(kept).collect::<Vec<_>>(), [[4; 32].as_slice(), &[0]].concat());
+        queues[0].take_back();
+        assert_eq!(kept(&queues[0]), 4);
     }
 }

@@ -10,6 +10,8 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde::Serialize;
 
+use crate::core::Room;
+use crate::limits::Limits;
 use crate::replica::Replica;
 
 #[derive(Serialize)]
@@ -22,15 +24,22 @@ struct Readiness {
     omitted: u64,
     /// Format of the store.
     format: u32,
+    /// What is damaged in the store of this replica.
+    damage: Option<String>,
+    room: Room,
+    /// Whether this replica stays out of elections, because it dropped the end of its log.
+    abstains: bool,
 }
 
-pub fn routes(replica: Replica) -> Router {
-    Router::new().route("/readyz", get(readyz)).with_state(replica)
+pub fn routes(replica: Replica, limits: Limits) -> Router {
+    Router::new().route("/readyz", get(readyz)).with_state((replica, limits))
 }
 
-async fn readyz(State(replica): State<Replica>) -> Response {
+async fn readyz(State((replica, limits)): State<(Replica, Limits)>) -> Response {
     let (complete, omitted) = replica.machine.with(|state| (state.is_complete(), state.omitted()));
-    let readiness = Readiness { status: replica.node.status(), complete, omitted, format: replica.format() };
+    let (status, format, damage) = (replica.node.status(), replica.format(), replica.faults.damage());
+    let (room, abstains) = (limits.space().room(), status.abstains);
+    let readiness = Readiness { status, complete, omitted, format, damage, room, abstains };
     let is_ready = readiness.status.quorum && readiness.complete;
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, Json(readiness)).into_response()

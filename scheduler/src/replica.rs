@@ -1,19 +1,40 @@
 //! This replica's member of the cluster, with its copy of the jobs.
 
-use raft::{Durable as _, Leadership, Machine, Node};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use raft::{Durable as _, Faults, Leadership, Machine, Node};
 use tokio::task::JoinError;
 
-pub use crate::clock::simulate_clock;
+pub use crate::clock::{Clock, simulate_clock};
 use crate::replicated_state::ReplicatedState;
+use crate::volume::Volume;
 
-/// Clones share both.
+/// Clones share all parts.
 #[derive(Clone)]
 pub struct Replica {
     pub node: Node,
     pub machine: Machine<ReplicatedState>,
+    pub volume: Arc<dyn Volume>,
+    pub faults: Faults,
+    pub clock: Clock,
+    wants_newest_format: Arc<AtomicBool>,
 }
 
 impl Replica {
+    pub fn new(node: Node, machine: Machine<ReplicatedState>, volume: Arc<dyn Volume>, faults: Faults) -> Self {
+        Self { node, machine, volume, faults, clock: Clock::default(), wants_newest_format: Arc::default() }
+    }
+
+    /// The format is raised as soon as this replica leads and all can read the newest. Returns false if that was known.
+    pub fn want_newest_format(&self) -> bool {
+        !self.wants_newest_format.swap(true, Ordering::Relaxed)
+    }
+
+    pub fn wants_newest_format(&self) -> bool {
+        self.wants_newest_format.load(Ordering::Relaxed)
+    }
+
     /// Id of this replica in Raft.
     pub fn id(&self) -> u64 {
         self.node.number()

@@ -1,6 +1,7 @@
 //! The state machine that Raft replicates: all jobs, the tables of actor hosts, and the changes that the hub has not read yet.
 
 mod actor_tables;
+mod salvage;
 mod snapshot;
 
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use runtime::BoxError;
 
 pub use self::actor_tables::ActorTables;
 use crate::codec::{self, Entry, ProposalId, Unreadable};
-use crate::core::{AlreadyExists, Change, JobView, Jobs, Portion, Read, Record, Rows, Table, layout};
+use crate::core::{AlreadyExists, Change, DiskError, JobView, Jobs, Portion, Read, Record, Rows, Table, layout};
 use crate::volume::Volume;
 
 /// The format with jobs on the disk, and large ones in parts.
@@ -80,11 +81,7 @@ impl ReplicatedState {
         let mut jobs = Jobs::open(rows, header);
         for job in all {
             jobs.restore(job?);
-            if jobs.rows().unsaved() > snapshot::FILE_SIZE && jobs.rows().table().is_some() {
-                let size = jobs.size();
-                let table = jobs.rows_mut().begin_saving(size)()?;
-                jobs.rows_mut().saved(table);
-            }
+            free_memory(&mut jobs)?;
         }
         jobs.check()?;
         Ok(Self { jobs, is_complete: *is_complete != 0, updates: vec![Update::Reset], ..Self::default() })
@@ -135,6 +132,16 @@ impl ReplicatedState {
         self.unread = 0;
         std::mem::take(&mut self.updates)
     }
+}
+
+/// Writes the rows of jobs that are being collected, once they are many.
+fn free_memory(jobs: &mut Jobs) -> Result<(), DiskError> {
+    if jobs.rows().unsaved() > snapshot::FILE_SIZE && jobs.rows().table().is_some() {
+        let size = jobs.size();
+        let table = jobs.rows_mut().begin_saving(size)()?;
+        jobs.rows_mut().saved(table);
+    }
+    Ok(())
 }
 
 /// Bytes that a change keeps in memory.
@@ -201,7 +208,7 @@ impl Durable for ReplicatedState {
             self.take_over(records, is_complete, omitted);
             Vec::new()
         } else {
-            records.into_iter().map(|record| self.jobs.apply(record)).collect()
+            records.into_iter().map(|record| Ok(self.jobs.apply(record)?.map(Change::without_old_content))).collect()
         };
         self.jobs.check()?;
         if self.unread > MAX_UNREAD {
@@ -294,7 +301,8 @@ mod tests {
         let apply = |state: &mut ReplicatedState, entry: &[u8]| state.apply(entry).expect("a readable entry");
         let deliverable = |state: &ReplicatedState| {
             let audience = sample::spec(0).target.audience;
-            let read = Read { audience, number: 1, from: Trigger::FIRST, until: Timestamp::MAX, most: usize::MAX };
+            let read =
+                Read { audience, number: 1, from: Trigger::FIRST, until: Timestamp::MAX, most: usize::MAX, only: None };
             state.reader()(read).jobs.len()
         };
         // The second attempt is that of another leader.

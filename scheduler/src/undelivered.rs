@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use runtime::{BoxError, CancellationToken};
 
-use crate::clock;
 use crate::core::Undelivered;
 use crate::hub::HubHandle;
 use crate::metrics::{Kind, Metrics};
@@ -22,11 +21,12 @@ pub async fn run(replica: Replica, hub: HubHandle, metrics: Metrics, stop: Cance
             if !replica.leads() {
                 continue;
             }
-            let jobs = replica.machine.with(|state| state.jobs().view());
+            let jobs = replica.machine.with(|state| state.jobs().apart());
             let (audiences, jobs) = replica.compute(move || (jobs.audiences().collect(), jobs)).await?;
             let Some(unserved) = hub.unserved(audiences).await else { continue };
+            let now = replica.clock.read().clock;
             let added;
-            (added, known) = replica.compute(move || (known.count(&jobs, unserved, clock::now()), known)).await?;
+            (added, known) = replica.compute(move || (known.count(&jobs, unserved, now), known)).await?;
             for (audience, count) in added {
                 metrics.undelivered_by(Kind::of_audience(&audience), count);
             }

@@ -1,43 +1,71 @@
-//! What the store needs now and then: a newer format, the size of its volume, and the removal of unused parts.
+//! Watches the volume, frees space when it is short, and removes unused parts of large jobs.
 
 use std::time::Duration;
 
-use raft::Durable as _;
 use runtime::{BoxError, CancellationToken};
 
-use crate::codec;
+use crate::core::Room;
 use crate::job_store::JobStore;
+use crate::repair;
 use crate::replica::Replica;
-use crate::replicated_state::ReplicatedState;
+use crate::replicated_state::FORMAT_2;
 
-const INTERVAL: Duration = Duration::from_secs(5);
-/// The interval until the format is raised. Actors wait for that.
-const SHORT_INTERVAL: Duration = Duration::from_millis(500);
+/// The volume is measured again before a disk with this many bytes a second could use up its room, within limits.
+const FASTEST_DISK: u64 = 400 << 20;
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
+const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
+/// While space is short, a checkpoint is written whenever so many bytes of jobs were deleted, or all.
+const DELETED: usize = 1 << 20;
 
-/// Raises the format of the cluster if this replica leads, and all replicas can read a newer one.
-pub async fn raise_format(replica: &Replica) {
-    let current = replica.format();
-    if current == ReplicatedState::NEWEST_FORMAT || !replica.leads() {
-        return;
-    }
-    let format = replica.node.common_format().await.min(ReplicatedState::NEWEST_FORMAT);
-    if format > current && replica.node.propose(codec::raise(format).into()).await.is_ok() {
-        tracing::info!(format, "format of the store raised: earlier releases cannot read it any more");
+pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {
+    let discard = async {
+        loop {
+            // It fails on followers, and is repeated.
+            drop(jobs.discard_unused_uploads().await);
+            // A request that ends early announces nothing.
+            tokio::time::sleep(5 * LONGEST_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => Ok(()),
+        failed = watch_volume(&replica, &jobs) => failed,
+        never = discard => never,
     }
 }
 
-pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {
-    let work = async {
-        loop {
-            raise_format(&replica).await;
-            // It fails on followers, and is repeated.
-            drop(jobs.discard_unused_uploads().await);
-            // Nothing announces that a replica was upgraded, or that the volume has changed.
-            let is_raised = replica.format() == ReplicatedState::NEWEST_FORMAT;
-            tokio::time::sleep(if is_raised { INTERVAL } else { SHORT_INTERVAL }).await;
-            let limits = jobs.limits().clone();
-            replica.compute(move || limits.measure()).await?;
+async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError> {
+    let (mut known, mut saved_size) = (Room::Enough, None);
+    loop {
+        let (limits, own) = (jobs.limits().clone(), replica.clone());
+        let measure = move || {
+            limits.measure(own.volume.rewrite_size());
+            let space = limits.space();
+            own.volume.adapt_to(space.room());
+            // Until a leader has the jobs, the copy may be needed.
+            if (space.room() != Room::Enough || own.faults.was_full()) && own.node.status().quorum {
+                repair::remove_damaged_copy(limits.store());
+            }
+            space
+        };
+        let space = replica.compute(measure).await?;
+        match (std::mem::replace(&mut known, space.room()), known) {
+            (before, now) if before == now => {}
+            (_, Room::Enough) => tracing::info!(free = space.free, "the volume has room for new jobs again"),
+            (_, room) => tracing::warn!(?room, free = space.free, "the volume is short of space: new jobs are refused"),
         }
-    };
-    stop.run_until_cancelled(work).await.unwrap_or(Ok(()))
+        let size = replica.machine.with(|state| state.jobs().size());
+        if known == Room::Enough || replica.format() < FORMAT_2 {
+            saved_size = None;
+        } else if saved_size.is_none_or(|saved| size + DELETED < saved || (size == 0 && saved > 0)) {
+            saved_size = Some(size);
+            replica.node.checkpoint().await;
+        } else {
+            replica.node.shorten_log().await;
+        }
+        let room = space.free.saturating_sub(space.rewrite + 2 * space.margin());
+        let pause = Duration::from_millis(room / (FASTEST_DISK / 1000));
+        // Nothing announces that the volume has changed.
+        tokio::time::sleep(pause.clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL)).await;
+    }
 }

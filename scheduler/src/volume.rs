@@ -3,19 +3,21 @@
 //! Each subfolder is a tree with a number. The file `current` names the one with the last checkpoint. Another
 //! one is written while a snapshot arrives, and earlier ones stay while they are read.
 
+mod checksums;
+mod merging;
 mod tree;
 
 use std::fmt::{Debug, Display};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use raft::Store;
+use raft::{Faults, Store};
 
-use crate::core::{DiskError, Table};
+use crate::core::{Bytes, DiskError, Room, RowChange, Table, TableRows};
 use tree::Tree;
 
 const CURRENT: &str = "current";
@@ -26,6 +28,50 @@ pub trait Volume: Debug + Send + Sync {
     fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError>;
     /// A table without rows.
     fn empty(&self) -> Result<Arc<dyn Table>, DiskError>;
+
+    /// See [`Space::rewrite`](crate::core::Space::rewrite).
+    fn rewrite_size(&self) -> u64 {
+        0
+    }
+
+    /// Frees space unless there is enough.
+    fn adapt_to(&self, _room: Room) {}
+
+    /// Reads the files of the last checkpoint, and notes damage. `read` gets the size of each piece, and returns whether
+    /// to go on.
+    fn verify(&self, _read: &mut dyn FnMut(usize) -> bool) {}
+}
+
+/// The volume of a replica that cannot use its own. It has no rows, and takes none.
+#[derive(Debug)]
+pub struct Unusable;
+
+impl Volume for Unusable {
+    fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError> {
+        Ok(None)
+    }
+
+    fn empty(&self) -> Result<Arc<dyn Table>, DiskError> {
+        Ok(Arc::new(Self))
+    }
+}
+
+impl Table for Unusable {
+    fn get(&self, _key: &[u8]) -> Result<Option<Bytes>, DiskError> {
+        Ok(None)
+    }
+
+    fn range(&self, _from: &[u8], _until: &[u8]) -> TableRows {
+        Box::new(std::iter::empty())
+    }
+
+    fn with(&self, _changes: &mut dyn Iterator<Item = RowChange>, _live: usize) -> Result<Arc<dyn Table>, DiskError> {
+        Err(DiskError("the store is not open".into()))
+    }
+
+    fn size(&self) -> u64 {
+        0
+    }
 }
 
 /// Clones share the folder.
@@ -38,12 +84,26 @@ struct Shared {
     /// Number of the tree with the last checkpoint, and that tree while it is open.
     current: Mutex<(Option<u64>, Weak<Tree>)>,
     last_number: AtomicU64,
+    faults: Faults,
+    is_full: AtomicBool,
     /// Keeps other processes out.
     _lock: File,
 }
 
-fn failure(path: &Path, error: impl Display) -> DiskError {
-    DiskError(format!("{}: {error}", path.display()))
+/// Notes in `faults` what the error means.
+fn failure(faults: &Faults, path: &Path, error: impl Into<lsm_tree::Error>) -> DiskError {
+    let error = match error.into() {
+        lsm_tree::Error::Io(error) => error,
+        lsm_tree::Error::ChecksumMismatch { .. } => damaged("a block has a wrong checksum"),
+        other => damaged(format!("{other:?}")),
+    };
+    let what = format!("{}: {error}", path.display());
+    faults.note_at(path, &error);
+    DiskError(what)
+}
+
+fn damaged(what: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.to_string())
 }
 
 /// The folder that belongs to the file of a store. The log of format 2 is in it, too.
@@ -65,11 +125,24 @@ fn numbers(path: &Path) -> io::Result<Vec<u64>> {
 impl Folder {
     /// Opens or creates the folder for the file of a store. If it has a checkpoint, removes the other trees.
     pub fn open(store: &Path) -> Result<Self, DiskError> {
-        let path = folder_of(store).join("state");
-        Self::open_at(&path).map_err(|error| failure(&path, error))
+        Self::open_watched(store, &Faults::default())
     }
 
-    fn open_at(path: &Path) -> io::Result<Self> {
+    /// Like [`Folder::open`]. Notes damage and a full volume in `faults`.
+    pub fn open_watched(store: &Path, faults: &Faults) -> Result<Self, DiskError> {
+        let path = folder_of(store).join("state");
+        Self::open_at(&path, faults.clone()).map_err(|error| failure(faults, &path, error))
+    }
+
+    fn failure(&self, path: &Path, error: impl Into<lsm_tree::Error>) -> DiskError {
+        failure(&self.0.faults, path, error)
+    }
+
+    fn current_tree(&self) -> Option<Arc<Tree>> {
+        self.0.current.lock().1.upgrade()
+    }
+
+    fn open_at(path: &Path, faults: Faults) -> io::Result<Self> {
         fs::create_dir_all(path)?;
         let lock = File::open(path)?;
         // Not all file systems have locks.
@@ -77,16 +150,16 @@ impl Folder {
             return Err(io::Error::other("another scheduler uses it"));
         }
         let current = match fs::read_to_string(path.join(CURRENT)) {
-            Ok(text) => Some(text.trim().parse().map_err(|_| io::Error::other("its file `current` is damaged"))?),
+            Ok(text) => Some(text.trim().parse().map_err(|_| damaged("its file `current` is no number"))?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
         let last_number = numbers(path)?.into_iter().chain(current).max().unwrap_or_default().into();
-        let (path, has_checkpoint) = (path.to_owned(), current.is_some());
-        let folder =
-            Self(Arc::new(Shared { path, current: Mutex::new((current, Weak::new())), last_number, _lock: lock }));
+        let (path, has_checkpoint, number) = (path.to_owned(), current.is_some(), current.unwrap_or_default());
+        let (current, is_full) = (Mutex::new((current, Weak::new())), AtomicBool::default());
+        let folder = Self(Arc::new(Shared { path, current, last_number, faults, is_full, _lock: lock }));
         // If that file was lost, a tree may be the only copy of the jobs.
-        if has_checkpoint {
+        if has_checkpoint && folder.path_of(number).is_dir() {
             folder.remove_unfinished()?;
         }
         Ok(folder)
@@ -133,15 +206,13 @@ impl Folder {
 impl Volume for Folder {
     fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError> {
         let mut current = self.0.current.lock();
-        let Some(number) = current.0 else { return Ok(None) };
+        let Some(number) = current.0 else {
+            return Err(self.failure(&self.0.path.join(CURRENT), damaged("it is missing")));
+        };
         if !self.path_of(number).is_dir() {
-            return Err(failure(&self.path_of(number), "it is missing"));
+            return Err(self.failure(&self.path_of(number), damaged("it is missing")));
         }
-        // `lsm-tree` would begin an empty tree, and remove all tables at its next start.
-        let list_of_tables = self.path_of(number).join(lsm_tree::file::CURRENT_VERSION_FILE);
-        if !list_of_tables.is_file() {
-            return Err(failure(&list_of_tables, "it is missing"));
-        }
+        checksums::verify_list(&self.path_of(number)).map_err(|(file, error)| self.failure(&file, error))?;
         let tree = Tree::open(self.clone(), number, true)?;
         current.1 = Arc::downgrade(&tree);
         Ok(Some(tree.first_table()))
@@ -150,5 +221,22 @@ impl Volume for Folder {
     fn empty(&self) -> Result<Arc<dyn Table>, DiskError> {
         let number = self.0.last_number.fetch_add(1, Ordering::Relaxed) + 1;
         Ok(Tree::open(self.clone(), number, false)?.first_table())
+    }
+
+    fn rewrite_size(&self) -> u64 {
+        self.current_tree().map_or(0, |tree| tree.rewrite_size())
+    }
+
+    fn adapt_to(&self, room: Room) {
+        self.0.is_full.store(room == Room::Full, Ordering::Relaxed);
+        if let Some(tree) = self.current_tree().filter(|_| room != Room::Enough) {
+            tree.request_merge(None);
+        }
+    }
+
+    fn verify(&self, read: &mut dyn FnMut(usize) -> bool) {
+        if let Some(Err((file, error))) = self.current_tree().map(|tree| checksums::verify_tables(&tree, read)) {
+            self.failure(&file, error);
+        }
     }
 }

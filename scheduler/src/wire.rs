@@ -82,6 +82,12 @@ pub fn spec(request: ScheduleJobRequest, now: Timestamp) -> Result<Spec, Refusal
     })
 }
 
+/// Whether a job has no schedule, and is due within an hour or invalid.
+pub fn is_due_once_and_soon(job: &WireJob, now: Timestamp) -> bool {
+    let plan = Request { due_time: job.due_time.clone(), ..Request::default() }.plan(now);
+    job.schedule.is_none() && plan.ok().is_none_or(|plan| plan.begin.time().duration_since(now).as_mins() <= 60)
+}
+
 pub fn concurrency_key(metadata: &JobMetadata) -> Result<Option<Arc<str>>, Refusal> {
     match metadata.concurrency_key.as_deref() {
         Some(name) if name.len() > MAX_TEXT_LENGTH => Err(InvalidJob::TooLong { field: "concurrency key" }.into()),
@@ -100,6 +106,13 @@ pub fn write_content(data: Option<Bytes>, metadata: Bytes) -> Result<Arc<[u8]>, 
 pub fn content(spec: &Spec) -> WatchJobsResponse {
     // `write_content` has encoded it.
     WatchJobsResponse::decode(Bytes::from_owner(spec.content.clone())).unwrap_or_default()
+}
+
+/// Where the metadata begins in a content with this beginning: after the payload, if there is one.
+pub fn metadata_offset(content: &[u8]) -> usize {
+    const PAYLOAD_TAG: u8 = 0x1a;
+    let length = content.strip_prefix(&[PAYLOAD_TAG]).and_then(|rest| prost::decode_length_delimiter(rest).ok());
+    length.map_or(0, |length| 1 + prost::length_delimiter_len(length) + length)
 }
 
 pub fn delivery(id: u64, job: &Job) -> WatchJobsResponse {

@@ -2,7 +2,7 @@
 
 use std::io::{self, Cursor, Read, Write};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt as _, stream};
 use proto::jobs::v1::BackupChunk;
@@ -14,12 +14,21 @@ use tonic::Status;
 pub const CHUNK: usize = 512 << 10;
 /// How long a replica waits for the next step of a client. A backup keeps outdated files on the volume meanwhile.
 pub const STALL_LIMIT: Duration = Duration::from_mins(1);
+const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Each write becomes a chunk, and returns when that was taken.
 pub struct ChunkWriter {
     chunks: mpsc::Sender<BackupChunk>,
     taken: std::sync::mpsc::Receiver<()>,
     stall_limit: Duration,
+    guard: Box<dyn Fn() -> io::Result<()> + Send>,
+}
+
+impl ChunkWriter {
+    /// Writes fail once `guard` does, also while they wait.
+    pub fn guarded(self, guard: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
+        Self { guard: Box::new(guard), ..self }
+    }
 }
 
 impl Write for ChunkWriter {
@@ -27,13 +36,16 @@ impl Write for ChunkWriter {
         let length = bytes.len().min(CHUNK);
         // If the stream is gone, the next step fails.
         drop(self.chunks.blocking_send(BackupChunk { data: bytes[..length].to_vec() }));
-        match self.taken.recv_timeout(self.stall_limit) {
-            Ok(()) => Ok(length),
-            Err(RecvTimeoutError::Timeout) => {
-                Err(io::Error::other(format!("the client did not read for {:?}", self.stall_limit)))
+        let began = Instant::now();
+        while began.elapsed() < self.stall_limit {
+            (self.guard)()?;
+            match self.taken.recv_timeout(GUARD_INTERVAL.min(self.stall_limit)) {
+                Ok(()) => return Ok(length),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return Err(io::Error::other("the call has ended")),
             }
-            Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("the call has ended")),
         }
+        Err(io::Error::other(format!("the client did not read for {:?}", self.stall_limit)))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -48,7 +60,8 @@ pub fn send(
     write: impl FnOnce(ChunkWriter) -> io::Result<()> + Send + 'static,
 ) -> impl Stream<Item = io::Result<BackupChunk>> + Send + 'static {
     let ((chunks, queue), (take, taken)) = (mpsc::channel(1), sync_channel(1));
-    let writing = tokio::task::spawn_blocking(move || write(ChunkWriter { chunks, taken, stall_limit }));
+    let writer = ChunkWriter { chunks, taken, stall_limit, guard: Box::new(|| Ok(())) };
+    let writing = tokio::task::spawn_blocking(move || write(writer));
     let chunks = ReceiverStream::new(queue).map(move |chunk| {
         // The writer may have given up.
         let _ = take.try_send(());

@@ -1,4 +1,5 @@
-//! The commands `scheduler backup` and `scheduler restore`. Their messages go to standard error.
+//! The commands `scheduler backup` and `scheduler restore`, and the start of `scheduler repair`.
+//! Their messages go to standard error.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Seek as _, SeekFrom};
@@ -18,6 +19,7 @@ use super::client::Connection;
 use super::destination::{self, Draft};
 use super::{file, offline};
 use crate::clock;
+use crate::repair::Repair;
 
 /// Stands for standard input or output.
 const STANDARD: &str = "-";
@@ -25,6 +27,7 @@ const STANDARD: &str = "-";
 pub enum Command {
     Backup(Backup),
     Restore(Restore),
+    Repair(Repair),
 }
 
 /// Writes all jobs, as they are at one moment, to a file.
@@ -64,6 +67,7 @@ impl Command {
         match std::env::args_os().nth(1)?.to_str()? {
             "backup" => Some(Self::Backup(parse("backup"))),
             "restore" => Some(Self::Restore(parse("restore"))),
+            "repair" => Some(Self::Repair(parse("repair"))),
             _ => None,
         }
     }
@@ -87,6 +91,7 @@ impl Command {
             match self {
                 Self::Backup(backup) => backup.run().await,
                 Self::Restore(restore) => restore.run().await,
+                Self::Repair(repair) => repair.run().await,
             }
         };
         tokio::select! {

@@ -20,6 +20,9 @@ pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
     if !store.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && !has_only_its_folder(store) {
         return Err(format!("{} is not the file of a store, such as {STORE_FILE}", store.display()).into());
     }
+    if !has_only_its_folder(store) {
+        Store::verify_file(store)?;
+    }
     // No replica can start while this is open.
     let opened = Store::open_to_read(store)?;
     opened.admit(ReplicatedState::NEWEST_FORMAT)?;
@@ -49,7 +52,7 @@ fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Res
 }
 
 /// Opening a tree removes the files that it does not need. In the returned folder, that removes only links.
-fn links_to_folder(store: &Path) -> io::Result<TempDir> {
+pub fn links_to_folder(store: &Path) -> io::Result<TempDir> {
     let store = absolute(store)?;
     // A pod can write only to its volume.
     let links = tempfile::tempdir().or_else(|error| store.parent().map_or(Err(error), tempfile::tempdir_in))?;

@@ -51,6 +51,10 @@ fn advice(refusal: &Refusal) -> &'static str {
         Refusal::NoRoom(NoRoom::OfEach(_)) => {
             "Raise dapr_scheduler.appSpaceQuota (--app-space-quota), and restore again"
         }
+        Refusal::NoRoom(NoRoom::OfNamespace(_)) => {
+            "Raise dapr_scheduler.namespaceSpaceQuota (--namespace-space-quota), and restore again"
+        }
+        Refusal::NoRoom(NoRoom::OnVolume) => "Enlarge the volumes, and restore again",
         Refusal::TooLarge { .. } | Refusal::LongEntry { .. } => "Then restore again",
         _ => "Restore again",
     }

@@ -1,8 +1,9 @@
 //! The RPCs for backups. A follower passes them to the leader.
 
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use futures::{StreamExt as _, future};
+use futures::{StreamExt as _, TryStreamExt as _, future};
 use proto::jobs::v1::backups_client::BackupsClient;
 use proto::jobs::v1::backups_server::{Backups, BackupsServer};
 use proto::jobs::v1::{BackupChunk, Restored, SaveBackup};
@@ -14,11 +15,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::chunks::{self, STALL_LIMIT};
 use super::{file, restore};
-use crate::core::Jobs;
+use crate::core::Room;
 use crate::grpc::{LEADER_WAIT_LIMIT, LeaderClient};
-use crate::replica::Replica;
 use crate::status::Refusal;
-use crate::upkeep;
 
 /// How often a call that waits for a leader looks for one.
 const LEADER_CHECK: Duration = Duration::from_millis(100);
@@ -31,12 +30,11 @@ const VOLUME_FILLS: &str = "the leader's volume fills up during this backup: rea
 /// Trusts its callers, who get the jobs of all namespaces.
 pub struct BackupService {
     leader: LeaderClient,
-    replica: Replica,
 }
 
 impl BackupService {
-    pub fn server(leader: LeaderClient, replica: Replica) -> BackupsServer<Self> {
-        BackupsServer::new(Self { leader, replica })
+    pub fn server(leader: LeaderClient) -> BackupsServer<Self> {
+        BackupsServer::new(Self { leader })
     }
 
     /// Waits for a leader. `None` if it is this replica.
@@ -74,18 +72,23 @@ impl Backups for BackupService {
         if let Some(mut leader) = self.other_leader(may_forward(&request)).await? {
             return Ok(Response::new(leader.save(forwarded(SaveBackup {})).await?.into_inner().boxed()));
         }
-        let view = self.leader.jobs().read(Jobs::view)?;
+        let (view, limits) = (self.leader.jobs().read(|jobs| jobs.apart())?, self.leader.jobs().limits().clone());
+        // Files that are merged meanwhile cannot be deleted before the backup ends.
+        let at_first = limits.space().free;
+        let guard = move || {
+            let space = limits.space();
+            let is_to_blame = space.room() != Room::Enough && space.free + space.margin() < at_first;
+            if is_to_blame { Err(io::Error::new(ErrorKind::StorageFull, VOLUME_FILLS)) } else { Ok(()) }
+        };
         let chunks = chunks::send(STALL_LIMIT, move |output| {
-            let jobs = file::write(&view, output).inspect_err(|error| tracing::warn!(%error, "backup has failed"))?;
+            let written = file::write(&view, output.guarded(guard));
+            let jobs = written.inspect_err(|error| tracing::warn!(%error, "backup has failed"))?;
             tracing::info!(jobs, "backup sent");
             Ok(())
         });
-        // Files that are merged meanwhile cannot be deleted before the backup ends.
-        let limits = self.leader.jobs().limits().clone();
-        let least = limits.free() / 4;
-        let chunks = chunks.map(move |chunk| match chunk {
-            Ok(_) if limits.free() < least => Err(Status::resource_exhausted(VOLUME_FILLS)),
-            chunk => chunk.map_err(|error| Status::aborted(error.to_string())),
+        let chunks = chunks.map_err(|error| match error.kind() {
+            ErrorKind::StorageFull => Status::resource_exhausted(error.to_string()),
+            _ => Status::aborted(error.to_string()),
         });
         Ok(Response::new(chunks.boxed()))
     }
@@ -97,8 +100,6 @@ impl Backups for BackupService {
             let chunks = chunks.scan((), |(), chunk| future::ready(chunk.ok()));
             return Ok(Response::new(leader.restore(forwarded(chunks)).await?.into_inner()));
         }
-        // A new cluster has format 1 for some seconds, which holds fewer and smaller jobs.
-        upkeep::raise_format(&self.replica).await;
         let store = |input| restore::restore(self.leader.jobs(), input);
         chunks::receive(chunks, STALL_LIMIT, store).await.map(Response::new)
     }

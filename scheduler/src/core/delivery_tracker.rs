@@ -24,9 +24,10 @@ pub struct UnknownId {
 
 #[derive(Debug)]
 struct Delivery {
+    /// A [stub](Job::stub).
     job: Arc<Job>,
     outcome: Option<Outcome>,
-    /// Whether the job was settled, replaced or deleted since. It is then kept without its content.
+    /// Whether the job was settled, replaced or deleted since.
     is_outdated: bool,
 }
 
@@ -67,15 +68,15 @@ impl DeliveryTracker {
     }
 
     /// Records a delivery. Returns its id on the stream, starting at 1; `None` if the stream has ended.
-    pub fn start(&mut self, stream_id: StreamId, job: Arc<Job>, jobs: &JobView) -> Option<u64> {
+    pub fn start(&mut self, stream_id: StreamId, job: &Arc<Job>, jobs: &JobView) -> Option<u64> {
         let stream = self.streams.get_mut(&stream_id)?;
         stream.last_id += 1;
         let id = stream.last_id;
         // The job may have changed on its way here, or been delivered on another stream before.
-        let is_outdated = jobs.has_outdated(&job);
+        let is_outdated = jobs.has_outdated(job);
         let this = (stream_id, id);
         let outdated = if is_outdated { Some(this) } else { self.unsettled.insert(job.trigger(), this) };
-        stream.deliveries.insert(id, Delivery { job, outcome: None, is_outdated: false });
+        stream.deliveries.insert(id, Delivery { job: job.stub(), outcome: None, is_outdated: false });
         if let Some((stream_id, id)) = outdated {
             self.outdate(stream_id, id);
         }
@@ -202,7 +203,7 @@ mod tests {
 
         let (mut tracker, stream) = (DeliveryTracker::default(), StreamId { replica: 1, number: 1 });
         tracker.open(stream, Arc::default());
-        let id = tracker.start(stream, job.clone(), &jobs).expect("the stream is open");
+        let id = tracker.start(stream, &job, &jobs).expect("the stream is open");
         tracker.answer(stream, id, Outcome::Success).expect("it waits for a result");
         assert!(!tracker.is_settled());
         let settled = Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress: None };

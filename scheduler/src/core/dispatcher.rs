@@ -10,12 +10,13 @@
 //! end of the current one.
 //!
 //! Only the next jobs of audiences with a stream are in memory. The others are [read](windows) when their time comes.
+//! Jobs that are under way or wait at a limit are [stubs](Job::stub) without content.
 
 mod deliveries;
 mod invariants;
 mod windows;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,9 +47,17 @@ pub const SIZE_AT_ONCE: usize = 1 << 20;
 /// Size of the jobs in the queue of an audience, above which the last ones are left on the disk. A quarter of it is
 /// read at a time, when less than a quarter is left.
 pub const WINDOW: usize = 8 << 20;
-/// No jobs of an actor type are read while so many windows of them wait for their concurrency keys. Above twice as
-/// many, further ones are left on the disk.
-const LIMITED_WINDOWS: usize = 4;
+/// While the queues of a namespace have so many windows of jobs, each keeps only this fraction of one, without
+/// content. With one window less, each reads only that much.
+const NAMESPACE_WINDOWS: usize = 4;
+const NARROW: usize = 1024;
+/// No jobs of an actor type are read while one for each so many bytes of its window waits for its concurrency key: a
+/// million. Above twice as many, further ones are left on the disk.
+const LIMITED_SHARE: usize = 8;
+/// Deliveries that may be under way for an audience. A namespace may have twice as many, and [`ALWAYS_UNDER_WAY`] for
+/// each audience in any case.
+pub const MOST_UNDER_WAY: usize = 50_000;
+const ALWAYS_UNDER_WAY: usize = 16;
 /// No jobs are read while so many bytes of them are held back.
 const MAX_HELD: usize = 32 << 20;
 /// An import has ended if it has stored nothing for so long.
@@ -82,6 +91,10 @@ pub struct Dispatcher {
     /// Audiences whose streams are all at congested replicas.
     blocked: BTreeSet<Audience>,
     deliveries: Deliveries,
+    /// See [`MOST_UNDER_WAY`].
+    most_under_way: usize,
+    /// Audiences that wait because too many deliveries are under way, by namespace.
+    crowded: HashMap<Arc<str>, BTreeSet<Audience>>,
     /// Lost streams, with the uptime from which they count as ended.
     losses: BTreeSet<(Duration, StreamId)>,
     /// The wall clock at the last step.
@@ -108,6 +121,8 @@ impl Dispatcher {
             streams: Streams::default(),
             blocked: BTreeSet::new(),
             deliveries: Deliveries::default(),
+            most_under_way: MOST_UNDER_WAY,
+            crowded: HashMap::new(),
             losses: BTreeSet::new(),
             clock: now.clock,
             commands: Vec::new(),
@@ -125,6 +140,12 @@ impl Dispatcher {
     #[must_use]
     pub fn with_window(self, window: usize) -> Self {
         Self { window, ..self }
+    }
+
+    /// Sets another number of deliveries that may be under way for an audience.
+    #[must_use]
+    pub fn with_most_under_way(self, most_under_way: usize) -> Self {
+        Self { most_under_way, ..self }
     }
 
     /// The list tells by which hash the actors of each namespace are placed.
@@ -152,6 +173,11 @@ impl Dispatcher {
 
     fn handle(&mut self, now: Duration, event: Event) {
         match event {
+            Event::Read(portion) if portion.read.only.is_some() => {
+                if let Some(limit) = self.limiter.received(portion) {
+                    self.admit_next(&limit);
+                }
+            }
             Event::Read(portion) => self.load(portion),
             Event::Importing => self.import.get_or_insert_default().0 = now + IMPORT_PAUSE,
             Event::Changed(changes) => changes.into_iter().for_each(|change| self.apply(change)),
@@ -203,13 +229,20 @@ impl Dispatcher {
     /// Adds a stored job to its queue, unless it is under way or has a result.
     fn enqueue(&mut self, job: Arc<Job>) {
         if !self.deliveries.has(&job.trigger()) && !self.resting.contains(&job.trigger()) {
-            self.queues.insert(job);
+            let size = self.queues.size_of_namespace(&job.spec.target.audience.namespace) + job.spec.inline_size();
+            self.queues.insert(if size / NAMESPACE_WINDOWS > self.window { job.stub() } else { job });
         }
+    }
+
+    /// The window of an audience, which is narrow while its namespace has more than so many.
+    fn window_of(&self, audience: &Audience, windows: usize) -> usize {
+        let is_narrow = self.queues.size_of_namespace(&audience.namespace) / windows > self.window;
+        if is_narrow { (self.window / NARROW).max(4) } else { self.window }
     }
 
     /// Leaves the last jobs of a long queue to the disk, or reads more for a short one.
     fn trim(&mut self, audience: &Audience) {
-        while let Some(job) = self.queues.take_excess(audience, self.window) {
+        while let Some(job) = self.queues.take_excess(audience, self.window_of(audience, NAMESPACE_WINDOWS)) {
             self.windows.evict(&job);
             // The limiter may have admitted this job, and then has room for another one.
             self.admit_next(&LimitKey::of_job(&job));
@@ -220,11 +253,11 @@ impl Dispatcher {
     /// Reads the next jobs of an audience, now or in time, if its queue is short or has only later ones.
     fn plan_read(&mut self, audience: &Audience) {
         let Some(unread) = self.windows.unread(audience) else { return };
-        let most = self.window / 4;
+        let most = self.window_of(audience, NAMESPACE_WINDOWS - 1) / 4;
         if self.queues.size(audience) >= most && self.queues.first(audience).is_some_and(|job| job.trigger() < unread) {
             return;
         }
-        if self.limiter.size(audience) / LIMITED_WINDOWS >= self.window {
+        if self.limiter.size(audience) > self.window / LIMITED_SHARE {
             return;
         }
         if self.held_size >= MAX_HELD {
@@ -315,6 +348,11 @@ impl Dispatcher {
         if !self.limiter.has_room(&LimitKey::of_type(audience)) {
             return None;
         }
+        let (own, all) = self.deliveries.count_of(audience);
+        if own >= self.most_under_way || (all >= 2 * self.most_under_way && own >= ALWAYS_UNDER_WAY) {
+            self.crowded.entry(audience.namespace.clone()).or_default().insert(audience.clone());
+            return None;
+        }
         if let Some((_, waiting)) = &mut self.import
             && self.queues.first(audience).is_some_and(|job| awaits_counter(job))
         {
@@ -336,16 +374,16 @@ impl Dispatcher {
             return None;
         }
         if !self.limiter.has_room(&limit) {
-            if self.limiter.size(audience) / (2 * LIMITED_WINDOWS) < self.window {
-                self.limiter.hold_back(job);
+            if self.limiter.size(audience) / 2 <= self.window / LIMITED_SHARE {
+                self.limiter.hold_back(&job);
             } else {
                 self.windows.evict(&job);
             }
             return None;
         }
-        let size = job.spec.inline_size();
+        let size = job.inline_size();
         let stream = self.streams.take_turn(&job.spec.target, stream);
-        self.start(Delivery { job: job.clone(), stream, is_stale: false });
+        self.start(Delivery { job: job.stub(), stream, is_stale: false });
         self.commands.push(Command::Deliver { stream, job });
         if limit.concurrency_key.is_some() {
             self.admit_next(&limit);
@@ -371,7 +409,21 @@ impl Dispatcher {
         if let Some(next) = next {
             self.queues.insert(next);
         }
+        self.wake_crowded(&job.spec.target.audience);
         (!is_stale).then_some(job)
+    }
+
+    /// A delivery of this audience has ended. The others of its namespace wait until there is room for several.
+    fn wake_crowded(&mut self, audience: &Audience) {
+        let Some(crowded) = self.crowded.get_mut(&audience.namespace) else { return };
+        let has_room = self.deliveries.count_of(audience).1 <= self.most_under_way / 5 * 9;
+        let woken = if has_room { mem::take(crowded) } else { crowded.take(audience).into_iter().collect() };
+        if crowded.is_empty() {
+            self.crowded.remove(&audience.namespace);
+        }
+        for audience in &woken {
+            self.queues.wake(audience);
+        }
     }
 
     /// Admits the next job that waits for a limit. If there is still room when that job is delivered, the delivery
@@ -380,6 +432,7 @@ impl Dispatcher {
         if let Some(job) = self.limiter.next(limit) {
             self.queues.insert(job);
         }
+        self.commands.extend(self.limiter.plan_read(limit).map(Command::Read));
         self.queues.wake(&limit.audience);
     }
 
@@ -387,7 +440,9 @@ impl Dispatcher {
     fn take_back<'a>(&mut self, triggers: impl IntoIterator<Item = &'a Trigger>) {
         for trigger in triggers {
             if let Some(job) = self.finish(trigger) {
+                let audience = job.spec.target.audience.clone();
                 self.insert_fresh(job);
+                self.trim(&audience);
             }
         }
     }
@@ -398,7 +453,9 @@ impl Dispatcher {
         let suspended = Progress::parked(job.progress.counter.next(job.progress.tick));
         let progress = job.spec.plan.settle(&job.progress, outcome, self.clock).unwrap_or(Some(suspended));
         self.resting.insert(*trigger);
-        self.commands.push(Command::Propose(Record::Settle { key: job.spec.key.clone(), trigger: *trigger, progress }));
+        let rewritten = if progress.is_some() { job.inline_size() } else { 0 };
+        let record = Record::Settle { key: job.spec.key.clone(), trigger: *trigger, progress };
+        self.commands.push(Command::Propose(record, rewritten));
     }
 
     fn apply(&mut self, Change { before, after }: Change) {
@@ -449,6 +506,7 @@ impl Dispatcher {
         if let Some(held) = self.held.remove(&job.trigger()) {
             self.held_size -= held.spec.inline_size();
         } else if self.limiter.remove(job) {
+            self.commands.extend(self.limiter.plan_read(&LimitKey::of_job(job)).map(Command::Read));
             self.plan_read(&job.spec.target.audience);
         } else if !self.deliveries.remove_next(job) && self.queues.remove(job) {
             // The limiter may have admitted this job, and then has room for another one.

@@ -31,7 +31,7 @@ pub fn write_job(job: &Job) -> encoded::Job {
 
 pub fn read_job(encoded::Job { spec, version, progress }: encoded::Job) -> Result<Job, Unreadable> {
     let progress = read_progress(progress.ok_or(Unreadable::Missing("the progress of a job"))?)?;
-    Ok(Job { spec: read_spec(spec)?.into(), version: Version(version), progress })
+    Ok(Job { spec: read_spec(spec)?.into(), version: Version(version), progress, omitted: 0 })
 }
 
 pub fn write_spec(spec: &Spec) -> encoded::Spec {

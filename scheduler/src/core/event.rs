@@ -68,7 +68,7 @@ impl Event {
         if let Self::Opened { under_way, outdated, .. } = &mut self {
             for job in under_way {
                 match jobs.get(&job.spec.key).filter(|stored| stored.trigger() == job.trigger()) {
-                    Some(stored) => *job = stored,
+                    Some(stored) => *job = stored.stub(),
                     None => outdated.extend([job.trigger()]),
                 }
             }
@@ -83,13 +83,14 @@ pub enum Command {
     /// Send a job to a sidecar.
     Deliver {
         stream: StreamId,
-        /// The result of the sidecar is for its [`Job::trigger`].
+        /// The result of the sidecar is for its [`Job::trigger`]. It may be a [stub](Job::stub).
         job: Arc<Job>,
     },
     /// Read the next jobs of an audience, and answer with [`Event::Read`].
     Read(Read),
-    /// Replicate a record. Repeat it until it is applied or the leadership ends: the job rests until then.
-    Propose(Record),
+    /// Replicate a record. Repeat it until it is applied or the leadership ends: the job rests until then. With the
+    /// bytes of the row that it writes again.
+    Propose(Record, usize),
     /// The job is not delivered any more, because its schedule cannot be parsed.
     Parked { job: Arc<Job>, error: ScheduleError },
 }

@@ -1,11 +1,11 @@
 //! The list of replicas that sidecars get from `WatchHosts`.
 //!
 //! After each change, every sidecar closes all its connections and opens new ones. So the list changes rarely: a
-//! replica that reconnects within [`GRACE`] stays in it. But if it has restarted,
+//! replica that reconnects in time stays in it. But if it has restarted,
 //! [some sidecars](needs_repeats) need the same list again. A replica whose address ends with it
 //! [withdraws](Hosts::withdraw) before it stops.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ use super::authority::{Authority, HostList, Offer, OfferState};
 
 /// How long a replica stays in the list after its connection was lost.
 const GRACE: Duration = Duration::from_secs(2);
+/// The same if it only fell silent, as on a busy node. With the silence until then, that makes 8 s.
+const GRACE_OF_SILENT: Duration = Duration::from_millis(6500);
 /// How long the first list waits for all configured replicas.
 const REPLICAS_WAIT_LIMIT: Duration = Duration::from_secs(3);
 
@@ -94,6 +96,8 @@ pub struct Hosts {
     published: Addresses,
     /// Replicas that were connected recently: how they are listed, and when.
     last_seen: BTreeMap<Arc<str>, (Listed, Duration)>,
+    /// Those of them that were lost by silence.
+    silent: BTreeSet<Arc<str>>,
     /// Whether a replica that has withdrawn is still in `published`.
     is_urgent: bool,
     /// Number of replicas in the configuration.
@@ -105,7 +109,7 @@ impl Hosts {
     /// Starts with the list that sidecars have already. `configured` is the number of replicas in the configuration.
     pub fn new(published: Addresses, configured: usize, now: Duration) -> Self {
         let last_seen = published.iter().map(|(address, listed)| (address.clone(), (listed.clone(), now))).collect();
-        Self { published, last_seen, is_urgent: false, configured, started: now }
+        Self { published, last_seen, silent: BTreeSet::new(), is_urgent: false, configured, started: now }
     }
 
     /// The next update leaves this address out, and waits neither for it nor for another replica to return.
@@ -114,14 +118,24 @@ impl Hosts {
         self.is_urgent |= self.published.contains_key(address);
     }
 
+    /// The replica at this address has not closed its connection, but says nothing.
+    pub fn fell_silent(&mut self, address: Arc<str>) {
+        self.silent.insert(address);
+    }
+
     /// Updates the list with the connected replicas. Returns it if it changed.
     pub fn update(
         &mut self,
         present: impl IntoIterator<Item = (Arc<str>, Listed)>,
         now: Duration,
     ) -> Option<&Addresses> {
-        self.last_seen.extend(present.into_iter().map(|(address, listed)| (address, (listed, now))));
-        self.last_seen.retain(|_, (_, seen)| now.saturating_sub(*seen) < GRACE);
+        for (address, listed) in present {
+            self.silent.remove(&address);
+            self.last_seen.insert(address, (listed, now));
+        }
+        let grace = |address: &Arc<str>| if self.silent.contains(address) { GRACE_OF_SILENT } else { GRACE };
+        self.last_seen.retain(|address, (_, seen)| now.saturating_sub(*seen) < grace(address));
+        self.silent.retain(|address| self.last_seen.contains_key(address));
         let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_LIMIT;
         // If several replicas have ended their streams, one change is enough.
         let is_missing_one = self.last_seen.values().any(|(_, seen)| *seen < now);
@@ -176,6 +190,16 @@ mod tests {
         assert_eq!(hosts.update(list(&["a", "b"]), at(1950)), None);
         assert_eq!(hosts.update(list(&["a"]), at(3900)), None);
         assert_eq!(hosts.update(list(&["a"]), at(3950)), Some(&list(&["a"])));
+    }
+
+    #[test]
+    fn a_silent_replica_stays_longer() {
+        let mut hosts = Hosts::new(list(&["a", "b"]), 2, at(0));
+        hosts.fell_silent("b".into());
+        assert_eq!(hosts.update(list(&["a"]), at(6400)), None);
+        assert_eq!(hosts.clone().update(list(&["a"]), at(6500)), Some(&list(&["a"])));
+        assert_eq!(hosts.update(list(&["a", "b"]), at(6450)), None);
+        assert_eq!(hosts.update(list(&["a"]), at(8450)), Some(&list(&["a"])), "it has closed its connection");
     }
 
     #[test]

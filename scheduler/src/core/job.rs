@@ -11,6 +11,9 @@ use super::request::Request;
 /// Bytes of the times, counts and field tags of an encoded job at most.
 const OVERHEAD: usize = 224;
 
+/// Content up to this size needs less memory than a copy of its job without it.
+const KEPT_CONTENT: usize = 256;
+
 /// Content above this size is stored in parts, so that it delays no other job.
 pub const MAX_INLINE: usize = 256 << 10;
 /// Size of each part but the last. Rows depend on it.
@@ -52,6 +55,8 @@ pub struct Job {
     pub spec: Arc<Spec>,
     pub version: Version,
     pub progress: Progress,
+    /// Bytes of content that a [stub](Job::stub) lacks.
+    pub omitted: usize,
 }
 
 /// Identifies a delivery of a job. Two are equal only if they are the same attempt at the same tick of the same
@@ -98,6 +103,20 @@ impl Spec {
 }
 
 impl Job {
+    /// The job without its content, which [`JobView::restored`](super::JobView::restored) reads again.
+    pub fn stub(self: &Arc<Self>) -> Arc<Self> {
+        if self.spec.content.len() <= KEPT_CONTENT {
+            return self.clone();
+        }
+        let spec = Spec { content: Arc::default(), ..Spec::clone(&self.spec) };
+        Arc::new(Self { spec: spec.into(), omitted: self.spec.content.len(), ..**self })
+    }
+
+    /// Bytes of the job in a delivery or a row, even if this is a stub.
+    pub fn inline_size(&self) -> usize {
+        self.spec.inline_size() + self.omitted
+    }
+
     /// The job without content, schedule and texts, for a delivery that is under way.
     pub fn emptied(&self) -> Arc<Self> {
         let Spec { key, target, concurrency_key, plan, content: _, upload: _ } = &*self.spec;

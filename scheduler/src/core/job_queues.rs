@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use super::fair_queue::FairQueue;
 use super::job::{Job, Trigger, Version};
 use super::key::Audience;
+use super::sizes::subtract;
 
 /// Jobs by their next delivery, the earliest first.
 pub(super) type Queue = BTreeMap<Trigger, Arc<Job>>;
@@ -28,14 +29,19 @@ struct AudienceQueue {
 }
 
 impl AudienceQueue {
-    fn remove(&mut self, trigger: &Trigger) -> Option<Arc<Job>> {
-        self.jobs.remove(trigger).inspect(|job| self.size -= job.spec.inline_size())
+    fn remove(&mut self, trigger: &Trigger, sizes: &mut HashMap<Arc<str>, usize>) -> Option<Arc<Job>> {
+        let job = self.jobs.remove(trigger)?;
+        self.size -= job.spec.inline_size();
+        subtract(sizes, &job.spec.target.audience.namespace, job.spec.inline_size());
+        Some(job)
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct JobQueues {
     queues: HashMap<Audience, AudienceQueue>,
+    /// Of the queues of each namespace, in bytes.
+    sizes: HashMap<Arc<str>, usize>,
     /// When queues become ready.
     timers: BTreeSet<(Timestamp, Audience)>,
     /// Audiences of the ready queues, by namespace.
@@ -46,9 +52,10 @@ impl JobQueues {
     pub fn insert(&mut self, job: Arc<Job>) {
         let (audience, due) = (job.spec.target.audience.clone(), job.progress.due);
         let queue = self.queues.entry(audience.clone()).or_default();
+        queue.remove(&job.trigger(), &mut self.sizes);
         queue.size += job.spec.inline_size();
-        let same = queue.jobs.insert(job.trigger(), job);
-        queue.size -= same.map_or(0, |job| job.spec.inline_size());
+        *self.sizes.entry(audience.namespace.clone()).or_default() += job.spec.inline_size();
+        queue.jobs.insert(job.trigger(), job);
         self.wake_at(&audience, due);
     }
 
@@ -56,7 +63,7 @@ impl JobQueues {
     pub fn remove(&mut self, job: &Job) -> bool {
         let audience = &job.spec.target.audience;
         let queue = self.queues.get_mut(audience);
-        let was_here = queue.is_some_and(|queue| queue.remove(&job.trigger()).is_some());
+        let was_here = queue.is_some_and(|queue| queue.remove(&job.trigger(), &mut self.sizes).is_some());
         self.tidy(audience);
         was_here
     }
@@ -64,6 +71,7 @@ impl JobQueues {
     /// Removes all jobs of an audience.
     pub fn clear(&mut self, audience: &Audience) {
         if let Some(queue) = self.queues.get_mut(audience) {
+            subtract(&mut self.sizes, &audience.namespace, queue.size);
             (queue.jobs, queue.size) = (Queue::new(), 0);
         }
         self.tidy(audience);
@@ -73,7 +81,7 @@ impl JobQueues {
     pub fn take_excess(&mut self, audience: &Audience, most: usize) -> Option<Arc<Job>> {
         let queue = self.queues.get_mut(audience).filter(|queue| queue.size > most)?;
         let last = queue.jobs.last_key_value().filter(|(_, job)| queue.size - job.spec.inline_size() >= most);
-        queue.remove(&last.map(|(last, _)| *last)?)
+        queue.remove(&last.map(|(last, _)| *last)?, &mut self.sizes)
     }
 
     pub fn first(&self, audience: &Audience) -> Option<&Arc<Job>> {
@@ -83,6 +91,11 @@ impl JobQueues {
     /// Size of the jobs of an audience in bytes.
     pub fn size(&self, audience: &Audience) -> usize {
         self.queues.get(audience).map_or(0, |queue| queue.size)
+    }
+
+    /// Size of the jobs of a namespace in bytes.
+    pub fn size_of_namespace(&self, namespace: &str) -> usize {
+        self.sizes.get(namespace).copied().unwrap_or_default()
     }
 
     /// Makes a queue ready at `due`, unless it becomes ready earlier.
@@ -128,7 +141,7 @@ impl JobQueues {
     pub fn take_due(&mut self, audience: &Audience, now: Timestamp) -> Option<Arc<Job>> {
         let queue = self.queues.get_mut(audience)?;
         let first = queue.jobs.first_key_value().map(|(first, _)| *first);
-        let due = first.filter(|first| first.due <= now).and_then(|first| queue.remove(&first));
+        let due = first.filter(|first| first.due <= now).and_then(|first| queue.remove(&first, &mut self.sizes));
         match queue.jobs.first_key_value().map(|(next, _)| next.due) {
             Some(next) if next <= now => self.wake(audience),
             Some(next) => self.wake_at(audience, next),

@@ -26,6 +26,15 @@ pub struct Read {
     pub until: Timestamp,
     /// Size in bytes after which no more jobs are added.
     pub most: usize,
+    /// Instead of all jobs in this time: some that wait for the limit of a concurrency key.
+    pub only: Option<Limited>,
+}
+
+/// Deliveries that wait for one limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limited {
+    pub concurrency_key: Option<Arc<str>>,
+    pub triggers: Vec<Trigger>,
 }
 
 /// The answer to a [`Read`].
@@ -54,6 +63,12 @@ impl JobView {
     /// Fails if any read so far may have missed a job.
     pub fn check(&self) -> Result<(), DiskError> {
         self.rows.check()
+    }
+
+    /// A copy for a reader who may meet damage without stopping the replica.
+    #[must_use]
+    pub fn apart(&self) -> Self {
+        Self { rows: self.rows.apart(), ..*self }
     }
 
     /// The version of the job that was stored last.
@@ -104,8 +119,24 @@ impl JobView {
         (0..size.div_ceil(PART)).map(move |part| self.rows.get(&layout::part(id, part)))
     }
 
-    /// The job with its whole content. `None` if that is in parts, and the job is not stored in this view.
+    /// The job of a [stub](Job::stub). `None` if it is not stored in this view.
+    pub fn restored(&self, job: Arc<Job>) -> Option<Arc<Job>> {
+        if job.omitted == 0 {
+            return Some(job);
+        }
+        let stored = self.get(&job.spec.key).filter(|stored| stored.version == job.version)?;
+        Some(Arc::new(Job { spec: stored.spec.clone(), omitted: 0, ..*job }))
+    }
+
+    /// The content of an upload from the byte `from` on. Reads only the parts that have it.
+    pub fn content_from(&self, Upload { id, size }: Upload, from: usize) -> Option<Vec<u8>> {
+        let parts = (from / PART..size.div_ceil(PART)).map(|part| self.rows.get(&layout::part(id, part)));
+        Some(parts.collect::<Option<Vec<_>>>()?.concat().get(from % PART..)?.to_vec())
+    }
+
+    /// The job with its whole content. `None` if it lacks some, and is not stored in this view.
     pub fn whole(&self, job: Arc<Job>) -> Option<Arc<Job>> {
+        let job = self.restored(job)?;
         let Some(upload) = job.spec.upload else { return Some(job) };
         let mut content = Vec::with_capacity(upload.size);
         for part in self.parts(upload) {
@@ -116,6 +147,10 @@ impl JobView {
     }
 
     pub fn read(&self, read: Read) -> Portion {
+        if let Some(Limited { triggers, .. }) = &read.only {
+            let stub = |trigger| Some(self.get_listed(&self.rows.get(&layout::due(&read.audience, trigger))?)?.stub());
+            return Portion { jobs: triggers.iter().filter_map(stub).collect(), read, next: None, parked: Vec::new() };
+        }
         let (mut jobs, mut size, mut next) = (Vec::new(), 0, None);
         for (trigger, key) in self.by_time(&read.audience, &read.from) {
             if trigger.due > read.until || size >= read.most {

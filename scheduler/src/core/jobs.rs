@@ -96,6 +96,16 @@ pub struct Change {
     pub after: Option<Arc<Job>>,
 }
 
+impl Change {
+    /// The change without the content that was stored before it.
+    #[must_use]
+    pub fn without_old_content(self) -> Self {
+        let is_old = |job: &Job| self.before.as_ref().is_some_and(|before| before.version == job.version);
+        let after = self.after.map(|job| if is_old(&job) { job.stub() } else { job });
+        Self { before: self.before.as_ref().map(Job::stub), after }
+    }
+}
+
 /// The key is taken, and the request does not overwrite.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("job already exists: '{0}'")]
@@ -206,10 +216,11 @@ impl Jobs {
                 audience: if quotas.limits_each() { self.size_of(audience) } else { 0 },
             };
             let used = used + others.usage(audience);
+            let is_largest = || self.sizes.values().all(|size| *size <= used.namespace);
             // The parts of an upload already count for the store.
             let check = |former: usize| {
                 let more = |size: usize| size.saturating_sub(former);
-                quotas.check(spec, used, more(spec.inline_size()), more(spec.size()))
+                quotas.check(spec, (used, is_largest), more(spec.inline_size()), more(spec.size()))
             };
             let room = check(0).or_else(|no_room| check(self.get(&spec.key).ok_or(no_room)?.spec.size()));
             if let Err(no_room) = room {
@@ -278,7 +289,7 @@ impl Jobs {
         }
         self.view.last_version.0 += 1;
         let version = self.view.last_version;
-        Ok(self.change(before, progress.map(|progress| Job { spec, version, progress })))
+        Ok(self.change(before, progress.map(|progress| Job { spec, version, progress, omitted: 0 })))
     }
 
     /// Removes an upload from the unused ones.

@@ -18,13 +18,16 @@ use super::rows::end_of;
 
 pub const HEADER: &[u8] = b"h";
 pub const META: &[u8] = b"m";
+/// Common prefixes of all jobs, and of the rows that order them by time.
+pub const JOBS: &[u8] = b"j";
+pub const DUE: &[u8] = b"d";
 /// Common prefix of the sizes of all audiences.
 pub(super) const SIZES: &[u8] = b"s";
 /// Comes after all keys.
 pub const END: &[u8] = b"\xff";
 
 pub(super) fn job(key: &str) -> Vec<u8> {
-    [b"j", key.as_bytes()].concat()
+    [JOBS, key.as_bytes()].concat()
 }
 
 pub fn ledger(namespace: &str) -> Vec<u8> {
@@ -36,7 +39,7 @@ pub fn all_ledgers() -> (Vec<u8>, Vec<u8>) {
     (ledger(""), end_of(&ledger("")))
 }
 
-pub(super) fn part(upload: UploadId, number: usize) -> Vec<u8> {
+pub fn part(upload: UploadId, number: usize) -> Vec<u8> {
     [b"p".as_slice(), &upload.0.to_be_bytes(), &(number as u64).to_be_bytes()].concat()
 }
 
@@ -54,7 +57,7 @@ pub(super) fn read_size(key: &[u8]) -> Option<Audience> {
 
 /// Common prefix of the rows that order the jobs of an audience by time.
 pub(super) fn all_due(audience: &Audience) -> Vec<u8> {
-    of_audience(b'd', audience)
+    of_audience(DUE[0], audience)
 }
 
 pub(super) fn due(audience: &Audience, trigger: &Trigger) -> Vec<u8> {

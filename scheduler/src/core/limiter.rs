@@ -1,9 +1,10 @@
 //! Concurrency limits. Reminders under way are counted for their actor type and for their concurrency key.
 //!
 //! While the limit of an actor type is reached, its jobs wait in their [queue](super::job_queues). A job whose
-//! concurrency key has reached its limit waits here, so that it does not delay jobs with other keys.
+//! concurrency key has reached its limit waits here, so that it does not delay jobs with other keys. Only the first
+//! ones wait as stubs. Of the others just the triggers are in memory, and they are read again when their turn comes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::{iter, mem};
 
@@ -11,9 +12,13 @@ use jiff::Timestamp;
 
 use super::job::{Job, Spec, Trigger};
 use super::job_queues::Queue;
+use super::job_view::{Limited, Portion, Read};
 use super::key::{Audience, Recipients};
 use super::sizes::subtract;
 use super::streams::{Limit, Watch};
+
+/// Jobs that wait for one limit as stubs. More are read when half of them have started.
+const HEAD: usize = 64;
 
 /// What a limit counts: the reminders of an actor type, or only those with a concurrency key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -53,12 +58,19 @@ struct Usage {
     limits: BTreeMap<u32, usize>,
     under_way: usize,
     waiting: Queue,
+    /// The jobs that come after those in `waiting`.
+    overflow: BTreeSet<Trigger>,
+    is_reading: bool,
     /// When the limit was reached last.
     full_until: Option<Timestamp>,
     throttled: u64,
 }
 
 impl Usage {
+    fn count_waiting(&self) -> usize {
+        self.waiting.len() + self.overflow.len()
+    }
+
     fn is_full(&self) -> bool {
         self.limits.first_key_value().is_some_and(|(most, _)| self.under_way >= *most as usize)
     }
@@ -80,7 +92,7 @@ pub struct LimitState {
 #[derive(Debug, Default)]
 pub(super) struct Limiter {
     usage: BTreeMap<LimitKey, Usage>,
-    /// Of the waiting jobs, in bytes.
+    /// Number of the waiting jobs.
     sizes: HashMap<Audience, usize>,
     /// No limited job may start, because it is not known yet how many are under way.
     is_closed: bool,
@@ -147,12 +159,42 @@ impl Limiter {
     }
 
     /// Keeps a job whose concurrency key has reached its limit.
-    pub fn hold_back(&mut self, job: Arc<Job>) {
-        *self.sizes.entry(job.spec.target.audience.clone()).or_default() += job.spec.inline_size();
-        self.usage.entry(LimitKey::of_job(&job)).or_default().waiting.insert(job.trigger(), job);
+    pub fn hold_back(&mut self, job: &Arc<Job>) {
+        *self.sizes.entry(job.spec.target.audience.clone()).or_default() += 1;
+        let Usage { waiting, overflow, .. } = self.usage.entry(LimitKey::of_job(job)).or_default();
+        if overflow.first().is_some_and(|first| *first < job.trigger()) {
+            overflow.insert(job.trigger());
+            return;
+        }
+        waiting.insert(job.trigger(), job.stub());
+        if waiting.len() > HEAD {
+            overflow.extend(waiting.pop_last().map(|(last, _)| last));
+        }
     }
 
-    /// Size of the waiting jobs of an audience in bytes.
+    /// Asks for the next jobs of a limit, if few of them are in memory.
+    pub fn plan_read(&mut self, key: &LimitKey) -> Option<Read> {
+        let usage = self.usage.get_mut(key).filter(|usage| !usage.is_reading && usage.waiting.len() <= HEAD / 2)?;
+        let from = *usage.overflow.first()?;
+        usage.is_reading = true;
+        let triggers = usage.overflow.iter().take(HEAD - usage.waiting.len()).copied().collect();
+        let only = Some(Limited { concurrency_key: key.concurrency_key.clone(), triggers });
+        Some(Read { audience: key.audience.clone(), number: 0, from, until: Timestamp::MAX, most: usize::MAX, only })
+    }
+
+    /// Takes the answer to [`Self::plan_read`]. Returns its limit.
+    pub fn received(&mut self, Portion { read, jobs, .. }: Portion) -> Option<LimitKey> {
+        let key = LimitKey { audience: read.audience, concurrency_key: read.only?.concurrency_key };
+        let usage = self.usage.get_mut(&key)?;
+        usage.is_reading = false;
+        // Those that have changed meanwhile are in `overflow` no more.
+        for job in jobs.into_iter().filter(|job| usage.overflow.remove(&job.trigger())) {
+            usage.waiting.insert(job.trigger(), job);
+        }
+        Some(key)
+    }
+
+    /// Number of the waiting jobs of an audience.
     pub fn size(&self, audience: &Audience) -> usize {
         self.sizes.get(audience).copied().unwrap_or_default()
     }
@@ -160,10 +202,11 @@ impl Limiter {
     /// Removes a waiting job. Returns whether there was one.
     pub fn remove(&mut self, job: &Job) -> bool {
         let key = LimitKey::of_job(job);
-        let Some(job) = self.usage.get_mut(&key).and_then(|usage| usage.waiting.remove(&job.trigger())) else {
+        let Some(usage) = self.usage.get_mut(&key) else { return false };
+        if usage.waiting.remove(&job.trigger()).is_none() && !usage.overflow.remove(&job.trigger()) {
             return false;
-        };
-        subtract(&mut self.sizes, &key.audience, job.spec.inline_size());
+        }
+        subtract(&mut self.sizes, &key.audience, 1);
         self.tidy(&key);
         true
     }
@@ -174,6 +217,7 @@ impl Limiter {
         let own = self.usage.range_mut(LimitKey::of_type(audience)..).take_while(|(key, _)| key.audience == *audience);
         let clear = |(key, usage): (&LimitKey, &mut Usage)| {
             usage.waiting.clear();
+            usage.overflow.clear();
             key.clone()
         };
         for key in own.map(clear).collect::<Vec<_>>() {
@@ -187,13 +231,13 @@ impl Limiter {
             return None;
         }
         let (_, job) = self.usage.get_mut(key)?.waiting.pop_first()?;
-        subtract(&mut self.sizes, &key.audience, job.spec.inline_size());
+        subtract(&mut self.sizes, &key.audience, 1);
         self.tidy(key);
         Some(job)
     }
 
     fn tidy(&mut self, key: &LimitKey) {
-        let is_unused = |usage: &Usage| usage.under_way == 0 && usage.limits.is_empty() && usage.waiting.is_empty();
+        let is_unused = |usage: &Usage| usage.under_way == 0 && usage.limits.is_empty() && usage.count_waiting() == 0;
         if self.usage.get(key).is_some_and(is_unused) {
             self.usage.remove(key);
         }
@@ -206,7 +250,7 @@ impl Limiter {
             let (Recipients::ActorType(kind) | Recipients::App(kind)) = &audience.recipients;
             let Usage { under_way, throttled, .. } = *usage;
             let (name, waiting) = match concurrency_key {
-                Some(key) => (format!("{kind}:{key}"), usage.waiting.len()),
+                Some(key) => (format!("{kind}:{key}"), usage.count_waiting()),
                 None => (kind.to_string(), if usage.is_full() { due(audience) } else { 0 }),
             };
             LimitState { name, under_way, waiting, throttled }

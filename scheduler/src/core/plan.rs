@@ -124,6 +124,22 @@ impl Plan {
         Ok(tick.map(|tick| Progress { counter, tick, due: tick }))
     }
 
+    /// The progress that a job gets back after a clock was ahead; `None` if it is not delayed by more than `margin`.
+    pub fn rewound(&self, progress: &Progress, now: Timestamp, margin: SignedDuration) -> Option<Progress> {
+        let Progress { counter, .. } = *progress;
+        let rewound = if let Some(pause) = self.request.failure_policy.and_then(|of| of.pause(counter.attempts))
+            && counter.attempts > 0
+        {
+            Progress { due: now.saturating_add(pause).ok()?, ..*progress }
+        } else {
+            let began = if let Begin::After(time) = self.begin { Some(time) } else { None };
+            self.request.schedule.as_ref()?;
+            let is_ahead = counter.last.or(began)? > now;
+            self.progress(if is_ahead { Counter { last: Some(now), ..counter } } else { counter }, now).ok()??
+        };
+        (progress.due.duration_since(rewound.due) > margin && progress.due < Timestamp::MAX).then_some(rewound)
+    }
+
     /// Progress after a delivery that ended at `now`; `None` if the job is finished.
     pub fn settle(
         &self,

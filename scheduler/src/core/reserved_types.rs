@@ -6,6 +6,8 @@ use super::key::{Audience, Recipients};
 
 /// Beginning of these actor types.
 const RESERVED: &str = "dapr.internal.";
+/// Their ends.
+const OF_WORKFLOWS: [&str; 4] = ["workflow", "activity", "executor", "retentioner"];
 /// Beginning of the name of a reminder that carries the result of an activity.
 const ACTIVITY_RESULT: &str = "activity-result-";
 
@@ -31,7 +33,8 @@ impl ForeignType {
 
 /// Whether these are the reminders that drive the workflows and activities of an app.
 pub(super) fn is_of_workflows(audience: &Audience) -> bool {
-    matches!(&audience.recipients, Recipients::ActorType(name) if name.starts_with(RESERVED))
+    let Recipients::ActorType(name) = &audience.recipients else { return false };
+    name.starts_with(RESERVED) && name.rsplit_once('.').is_some_and(|(_, kind)| OF_WORKFLOWS.contains(&kind))
 }
 
 /// Whether every app of the namespace may create this reminder, unless it exists. An activity of one app leaves its

@@ -80,6 +80,12 @@ impl Rows {
         self.table.as_ref()
     }
 
+    /// A copy whose failures do not count for this one.
+    #[must_use]
+    pub fn apart(&self) -> Self {
+        Self { failure: Arc::new(OnceLock::clone(&self.failure)), ..self.clone() }
+    }
+
     pub fn check(&self) -> Result<(), DiskError> {
         self.failure.get().map_or(Ok(()), |error| Err(error.clone()))
     }

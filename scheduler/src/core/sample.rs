@@ -26,5 +26,5 @@ pub fn put(size: usize, existing: Existing) -> Record {
 pub fn job(size: usize) -> Arc<Job> {
     let spec = spec(size);
     let progress = spec.plan.progress(Counter::default(), Timestamp::UNIX_EPOCH).expect("it has no schedule");
-    Arc::new(Job { spec: spec.into(), version: Version(1), progress: progress.expect("it is due") })
+    Arc::new(Job { spec: spec.into(), version: Version(1), progress: progress.expect("it is due"), omitted: 0 })
 }

@@ -1,16 +1,18 @@
 //! Sizes of jobs, and their limits.
 //!
 //! Each limit has a reserve of two shares above it, because a workflow stores its next reminder before the last one
-//! ends. New workflows and small namespaces may use the first share, and running workflows both.
+//! ends. New workflows and small namespaces may use the first share, and running workflows both. In the store, all
+//! namespaces but the largest have two more shares, so that the largest cannot take theirs.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::ops::Add;
 use std::sync::Arc;
 
-use super::job::Spec;
+use super::job::{MAX_INLINE, Spec};
 use super::key::Audience;
 use super::reserved_types::is_of_workflows;
+use super::room::Room;
 
 /// A share of the reserve is this fraction of the limit.
 const SHARES: usize = 20;
@@ -27,6 +29,10 @@ pub struct Quotas {
     pub total: usize,
     /// The jobs of one app, and the reminders of one actor type.
     pub each: usize,
+    /// The jobs of one namespace.
+    pub namespace: usize,
+    /// On the fullest volume.
+    pub room: Room,
 }
 
 /// A size limit is exceeded. Sidecars look for upstream's text.
@@ -36,6 +42,10 @@ pub enum NoRoom {
     InStore,
     #[error("etcdserver: mvcc: database space exceeded: the jobs of an app or actor type may have {0} bytes")]
     OfEach(usize),
+    #[error("etcdserver: mvcc: database space exceeded: the jobs of a namespace may have {0} bytes")]
+    OfNamespace(usize),
+    #[error("etcdserver: mvcc: database space exceeded: the volume of a scheduler has too little free space")]
+    OnVolume,
 }
 
 /// Sizes of all jobs, and of those with the namespace and the audience of a new one.
@@ -55,6 +65,8 @@ impl Add for Usage {
 }
 
 impl Quotas {
+    pub const NONE: Self = Self { total: usize::MAX, each: usize::MAX, namespace: usize::MAX, room: Room::Enough };
+
     pub fn limits_each(&self) -> bool {
         self.each < UNLIMITED
     }
@@ -64,8 +76,15 @@ impl Quotas {
         size > self.each / 5 * 4
     }
 
-    /// Checks the limits for a job that adds `more` bytes to the store, and `own` to its audience.
-    pub(super) fn check(&self, spec: &Spec, used: Usage, more: usize, own: usize) -> Result<(), NoRoom> {
+    /// Checks the limits for a job that adds `more` bytes to the store, and `own` to its audience. `is_largest` tells
+    /// whether no namespace has more jobs than its own.
+    pub(super) fn check(
+        &self,
+        spec: &Spec,
+        (used, is_largest): (Usage, impl Fn() -> bool),
+        more: usize,
+        own: usize,
+    ) -> Result<(), NoRoom> {
         let shares = match is_of_workflows(&spec.target.audience) {
             true if spec.name().starts_with("start") => 1,
             true => 2,
@@ -73,8 +92,18 @@ impl Quotas {
         };
         let with = |limit: usize, shares: usize| limit.saturating_add(shares * (limit / SHARES).max(MIN_SHARE));
         let is_small = used.namespace + more <= self.total / SMALL;
-        if more > 0 && used.total + more > with(self.total, shares.max(is_small.into())) {
+        let in_store = shares.max(is_small.into());
+        let exceeds = |shares| more > 0 && used.total + more > with(self.total, shares);
+        if exceeds(in_store) && (in_store == 0 || exceeds(in_store + 2) || is_largest()) {
             return Err(NoRoom::InStore);
+        }
+        // A job that replaces another one needs space until the files are merged.
+        let is_modest = (shares == 2 || is_small) && spec.size() <= MAX_INLINE;
+        if self.room == Room::Full || (self.room == Room::Short && !is_modest) {
+            return Err(NoRoom::OnVolume);
+        }
+        if more > 0 && used.namespace + more > with(self.namespace, shares) {
+            return Err(NoRoom::OfNamespace(self.namespace));
         }
         if own > 0 && used.audience + own > with(self.each, shares) { Err(NoRoom::OfEach(self.each)) } else { Ok(()) }
     }

@@ -3,6 +3,8 @@
 //! A job may have some megabytes, a list may contain all jobs of an app, and each sidecar may send hundreds of requests
 //! at the same time.
 
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hash};
 use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use bytes::Bytes;
 use grpc_server::{PerTenant, Tenant, announced_length};
 use hyper::body::{Frame, SizeHint};
 use identity::Peer;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tonic::body::Body;
 use tonic::{Request, Status};
@@ -24,6 +27,9 @@ use crate::status::Refusal;
 const BUDGET: usize = 256 << 20;
 /// A request may be so much larger than the content of its job.
 pub const BESIDES_CONTENT: usize = 64 << 10;
+/// Memory for an actor type or a limit, and for each stream that names it.
+const NAME: usize = 2 << 10;
+const NAME_IN_STREAM: usize = 160;
 /// How long a list waits for other lists of its namespace to be sent.
 const LIST_WAIT_LIMIT: Duration = Duration::from_secs(15);
 
@@ -37,6 +43,8 @@ pub struct Budget {
     /// For the content of large jobs that are delivered. It has half the size, so that their messages fit in `requests`.
     deliveries: Arc<Semaphore>,
     size: usize,
+    /// How many streams name each actor type and limit, by its hash. Each is charged once.
+    names: Mutex<HashMap<u64, usize>>,
     /// Size limit of a job.
     job: usize,
 }
@@ -70,7 +78,7 @@ impl Budgets {
         self.in_use.get_or(Tenant::of(peer), || {
             let size = budget_for(self.job);
             let [requests, lists, deliveries] = [size, size, size / 2].map(Semaphore::new);
-            Budget { requests, lists, deliveries: deliveries.into(), size, job: self.job }
+            Budget { requests, lists, deliveries: deliveries.into(), size, names: Mutex::default(), job: self.job }
         })
     }
 }
@@ -81,11 +89,12 @@ pub struct Reservation {
     budget: Arc<Budget>,
     for_requests: AtomicUsize,
     for_lists: AtomicUsize,
+    names: Mutex<Vec<u64>>,
 }
 
 impl Reservation {
     pub fn new(budget: Arc<Budget>) -> Self {
-        Self { budget, for_requests: AtomicUsize::new(0), for_lists: AtomicUsize::new(0) }
+        Self { budget, for_requests: AtomicUsize::new(0), for_lists: AtomicUsize::new(0), names: Mutex::default() }
     }
 
     /// The reservation of a request that came from a sidecar.
@@ -101,6 +110,19 @@ impl Reservation {
     pub fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
         let permit = self.budget.requests.try_acquire_many(permits(bytes)).map_err(|_| Refusal::Busy)?;
         keep(&self.for_requests, permit);
+        Ok(())
+    }
+
+    /// Reserves the memory that the leader needs for an actor type or a limit of a stream.
+    pub fn reserve_name(&self, name: impl Hash) -> Result<(), Refusal> {
+        self.reserve(NAME_IN_STREAM)?;
+        let mut names = self.budget.names.lock();
+        let name = names.hasher().hash_one(name);
+        if !names.contains_key(&name) {
+            self.budget.requests.try_acquire_many(permits(NAME)).map_err(|_| Refusal::Busy)?.forget();
+        }
+        *names.entry(name).or_default() += 1;
+        self.names.lock().push(name);
         Ok(())
     }
 
@@ -125,6 +147,13 @@ fn keep(reserved: &AtomicUsize, permit: SemaphorePermit<'_>) {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
+        for name in self.names.get_mut() {
+            let mut names = self.budget.names.lock();
+            if *names.entry(*name).and_modify(|streams| *streams -= 1).or_default() == 0 {
+                names.remove(name);
+                self.budget.requests.add_permits(NAME);
+            }
+        }
         self.budget.requests.add_permits(*self.for_requests.get_mut());
         self.budget.lists.add_permits(*self.for_lists.get_mut());
     }

@@ -1,5 +1,5 @@
-//! Turns the deliveries of a stream into messages. The content of a large job is read only now, by the replica that has
-//! the stream, and within the memory of its namespace.
+//! Turns the deliveries of a stream into messages. The content of a stub or a large job is read only now, by the replica
+//! that has the stream, and within the memory of its namespace.
 
 use std::sync::Arc;
 
@@ -43,7 +43,8 @@ impl Messages {
                 Ok(delivery) => delivery,
                 Err(end) => return Some(Err(end)),
             };
-            let whole = if job.spec.upload.is_some() { Box::pin(self.fetch(job)).await } else { Ok(Some(job)) };
+            let lacks_content = job.spec.upload.is_some() || job.omitted > 0;
+            let whole = if lacks_content { Box::pin(self.fetch(job)).await } else { Ok(Some(job)) };
             match whole.transpose() {
                 Some(job) => return Some(job.map(|job| wire::delivery(id, &job))),
                 // The job was replaced or deleted, so the result changes nothing.
@@ -54,7 +55,7 @@ impl Messages {
 
     async fn fetch(&mut self, job: Arc<Job>) -> Result<Option<Arc<Job>>, Status> {
         if let Some(budget) = &self.budget {
-            self.memory = budget.for_delivery(job.spec.size()).await;
+            self.memory = budget.for_delivery(job.spec.size() + job.omitted).await;
         }
         Ok(self.jobs.fetch(job).await?)
     }

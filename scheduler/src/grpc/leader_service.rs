@@ -18,7 +18,7 @@ use super::leader_client::request_id;
 use crate::core::{Counter, Existing, InvalidJob, MAX_INLINE, Record, RequestId, Selection};
 use crate::job_store::JobStore;
 use crate::status::Refusal;
-use crate::{clock, wire};
+use crate::wire;
 
 /// `dapr.proto.scheduler.v1.Scheduler`, on the leader.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl LeaderService {
 
     /// Stores the job once, however often a request with the same `id` arrives.
     pub async fn schedule(&self, id: Option<RequestId>, request: ScheduleJobRequest) -> Result<(), Status> {
-        let now = clock::now();
+        let now = self.0.now();
         let existing = if request.overwrite { Existing::Replace } else { Existing::Keep };
         let spec = if request.encoded_len() > MAX_INLINE {
             // Copying it would delay other requests.

@@ -82,9 +82,12 @@ impl SidecarService {
         let JobMetadata { namespace, app_id, .. } = metadata;
         self.authorize(request, namespace, app_id)?;
         let Some(actor_type) = wire::actor_type(metadata) else { return Ok(None) };
+        let ScheduleJobRequest { name, job, .. } = request.get_ref();
+        let is_brief = || job.as_ref().is_none_or(|job| wire::is_due_once_and_soon(job, self.leader.jobs().now()));
         match ForeignType::check(actor_type, namespace, app_id) {
             Ok(()) => Ok(None),
-            Err(foreign) if is_activity_result(actor_type, namespace, &request.get_ref().name) => Ok(Some(foreign)),
+            // One that stays would use up the quota of the other app.
+            Err(foreign) if is_activity_result(actor_type, namespace, name) && is_brief() => Ok(Some(foreign)),
             Err(foreign) => Err(self.refuse(foreign)),
         }
     }
@@ -182,7 +185,11 @@ impl Scheduler for SidecarService {
             ForeignType::check(actor_type, &initial.namespace, &initial.app_id).map_err(|e| self.refuse(e))?;
         }
         let watch = wire::watch(&initial)?;
-        Reservation::of(&request).map_or(Ok(()), |memory| memory.reserve(STREAM_SIZE + initial.encoded_len()))?;
+        if let Some(memory) = Reservation::of(&request) {
+            memory.reserve(STREAM_SIZE + initial.encoded_len())?;
+            watch.audiences.iter().try_for_each(|audience| memory.reserve_name(audience))?;
+            watch.limits.iter().try_for_each(|limit| memory.reserve_name((&limit.audience, &limit.concurrency_key)))?;
+        }
         let (outbox, deliveries) = outbox();
         let budget = Reservation::of(&request).map(Reservation::budget);
         let registration = self.sidecars.as_ref().map(|sidecars| sidecars.register(peer::of(&request), &initial));

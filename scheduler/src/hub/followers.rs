@@ -27,6 +27,8 @@ struct Follower {
     listed: Listed,
     /// It stops, and does not want to be listed.
     is_withdrawn: bool,
+    /// It is of a release that answers surveys.
+    reports: bool,
     /// `None` after a message did not fit in, because no message may be skipped.
     queue: Option<FollowerQueue>,
     is_congested: bool,
@@ -57,12 +59,13 @@ impl Followers {
     }
 
     pub fn insert(&mut self, connection: u64, hello: Hello, queue: FollowerQueue) {
-        let Hello { replica, address, generation, offer, withdrawn, streams: _ } = hello;
+        let Hello { replica, address, generation, offer, withdrawn, reports, streams: _ } = hello;
         let follower = Follower {
             connection,
             address: address.into(),
             listed: Listed { generation, offer: messages::read_offer(offer) },
             is_withdrawn: withdrawn,
+            reports,
             queue: Some(queue),
             is_congested: false,
             last_message: Instant::now(),
@@ -71,9 +74,21 @@ impl Followers {
         self.connected.insert(replica, follower);
     }
 
-    /// Closes the connection of a follower.
-    pub fn remove(&mut self, replica: u64) {
-        self.connected.remove(&replica);
+    /// Closes the connection of a follower. Returns its address.
+    pub fn remove(&mut self, replica: u64) -> Option<Arc<str>> {
+        self.connected.remove(&replica).map(|follower| follower.address)
+    }
+
+    /// Asks the followers that can answer for their clocks and volumes. `uptime`: in milliseconds.
+    pub fn survey(&mut self, uptime: u64) {
+        for follower in self.connected.values_mut().filter(|follower| follower.reports) {
+            follower.queue.take_if(|queue| !queue.send(LeaderMessage::Survey(uptime)));
+        }
+    }
+
+    /// Whether the follower answers surveys.
+    pub fn reports(&self, replica: u64) -> bool {
+        self.connected.get(&replica).is_some_and(|follower| follower.reports)
     }
 
     /// Closes all connections, because the leadership has ended.

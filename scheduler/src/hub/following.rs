@@ -3,22 +3,28 @@
 //! Streams stay open without a leader. Ending one would not cancel its running calls, and the sidecar would open no
 //! other before they are over (`docs/compatibility/scheduler.md#what-sidecars-do`).
 
+use jiff::Timestamp;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{Delivery, Hello};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::Hub;
 use super::input::Uplink;
 use super::messages;
-use crate::codec;
-use crate::core::StreamId;
+use super::times::ABSENCE;
+use crate::core::{Now, StreamId};
+use crate::{clock, codec};
 
 impl Hub {
     /// This replica has connected to the leader: reports all streams.
     pub(super) fn leader_connected(&mut self, uplink: Uplink) {
         if self.leader.is_some() {
             return;
+        }
+        if self.leader_link.last_sign().elapsed() >= ABSENCE {
+            self.absence = Some(self.leader_link.last_sign()..Instant::now() + ABSENCE);
         }
         self.leader_link.open(uplink);
         self.leader_link.send([FollowerMessage::Hello(Hello {
@@ -28,12 +34,24 @@ impl Hub {
             generation: self.listed.generation,
             offer: Some(messages::write_offer(&self.listed.offer)),
             withdrawn: self.withdrawals.is_some(),
+            reports: true,
         })]);
         for event in self.tracker.report_all() {
             self.leader_link.send(messages::reports(&event));
         }
         self.leader_link.send([FollowerMessage::Announced(true)]);
         self.leader_link.ask();
+    }
+
+    /// Some sidecars open a broken stream again only after the next list. If this replica has stayed in the list
+    /// although it was away, it connects again as if it had restarted, so that they get the same one.
+    pub(super) fn check_absence(&mut self) {
+        let Some(absence) = self.absence.take_if(|absence| absence.end <= Instant::now()) else { return };
+        let is_since = |time: Option<Instant>| time.is_some_and(|time| time >= absence.start);
+        if is_since(self.stream_ended) && !is_since(*self.handle.relisted.lock()) {
+            self.listed.generation = self.listed.generation.wrapping_add(1);
+            self.leader_link.close();
+        }
     }
 
     /// Tells the leader if this replica starts or stops placing actors.
@@ -92,6 +110,15 @@ impl Hub {
                 }
             },
             LeaderMessage::Hosts(hosts) => self.set_hosts(messages::read_hosts(hosts)),
+            LeaderMessage::AgreedTime(time) => {
+                if let Ok(clock) = Timestamp::from_millisecond(time) {
+                    self.parts.replica.clock.with(|keeper| keeper.overruled(Now { clock, ..clock::read() }));
+                }
+            }
+            LeaderMessage::Survey(surveyed) => {
+                let report = messages::report(surveyed, self.parts.replica.clock.wall(), self.parts.limits.space());
+                self.leader_link.send([report]);
+            }
         }
     }
 }

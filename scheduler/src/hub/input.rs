@@ -32,6 +32,8 @@ pub type Uplink = raft::Uplink<ToLeader>;
 pub struct Write {
     /// Encoded as a part of an entry.
     pub records: Vec<u8>,
+    /// Bytes of stored jobs that the records write again.
+    pub rewritten: usize,
     /// Number of the encoded records.
     pub count: usize,
     /// Namespace of the first record. Namespaces take turns.
@@ -111,6 +113,7 @@ impl Write {
     pub fn new(records: &[Record]) -> Self {
         Self {
             records: records.iter().map(codec::write_record).collect::<Vec<_>>().concat(),
+            rewritten: 0,
             count: records.len(),
             namespace: records.first().map(Record::namespace).unwrap_or_default().into(),
             jobs: records.iter().filter_map(Record::spec).cloned().collect(),

@@ -26,6 +26,11 @@ impl LeaderLink {
         (self.uplink, self.last_sign) = (Some(uplink), Instant::now());
     }
 
+    /// When the leader was last proven to lead, or the connection was opened.
+    pub fn last_sign(&self) -> Instant {
+        self.last_sign
+    }
+
     pub fn close(&mut self) {
         self.uplink = None;
     }

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
-use proto::jobs::v1::{Answered, Hello, Stalled, UnderWay};
+use proto::jobs::v1::{Answered, Hello, Report, Stalled, UnderWay};
 use raft::Leadership;
 
 use super::Hub;
@@ -14,10 +16,10 @@ use super::follower_queue::FollowerQueue;
 use super::input::Write;
 use super::messages;
 use super::reads::Reads;
-use super::times::{FIRST_HOLD, HOLD};
+use super::times::{FIRST_HOLD, HOLD, SURVEY_INTERVAL, SURVEY_LIMIT};
 use crate::clock;
 use crate::codec::{self, Unreadable};
-use crate::core::{Command, DiskError, Dispatcher, Event, HostList, Hosts, Outcome, Portion, StreamId};
+use crate::core::{Command, DiskError, Dispatcher, Event, HostList, Hosts, Now, Outcome, Portion, StreamId};
 
 /// State that lasts as long as a leadership.
 pub struct Leader {
@@ -26,6 +28,10 @@ pub struct Leader {
     pub reads: Reads,
     /// Replicas that have reported all their streams. If one is lost later, the dispatcher knows what was under way.
     reported: BTreeSet<u64>,
+    /// Those that will count as such with their clock. An outvoted leader must deliver nothing by its own.
+    announced: BTreeSet<u64>,
+    /// The uptime at which the followers are asked for their reports.
+    next_survey: Duration,
     hosts: Hosts,
 }
 
@@ -45,14 +51,18 @@ impl Hub {
     }
 
     fn start_leading(&mut self, term: u64) {
-        let now = clock::read();
+        let now = self.parts.replica.clock.read();
         // The dispatcher gets only later changes as events.
         self.read_updates();
         let mut dispatcher = Dispatcher::new(now, HOLD).released_after(now, FIRST_HOLD);
+        if let Some(window) = self.simulated_window {
+            dispatcher = dispatcher.with_window(window);
+        }
         dispatcher.set_host_list(self.hosts.borrow().clone());
         let hosts = Hosts::new(self.hosts.borrow().replicas.clone(), self.parts.configured_replicas, now.uptime);
         self.leader_link.close();
-        self.leader = Some(Leader { term, dispatcher, reads: Reads::default(), reported: BTreeSet::new(), hosts });
+        let (reads, reported, announced, next_survey) = Default::default();
+        self.leader = Some(Leader { term, dispatcher, reads, reported, announced, next_survey, hosts });
         self.parts.metrics.set_leader(true);
         for event in self.tracker.report_all() {
             self.step(event);
@@ -75,28 +85,44 @@ impl Hub {
             let jobs = self.parts.replica.machine.with(|state| state.jobs().view());
             event = event.compared_with(&jobs);
         }
-        let Some(leader) = &mut self.leader else { return };
-        if self.parts.replica.node.leads_until().is_none() {
-            return self.step_down();
-        }
-        for command in leader.dispatcher.step(clock::read(), event) {
-            self.carry_out(command);
-        }
-        if let Some(event) = self.followers.congestion() {
-            self.step(event);
+        let (mut next, mut later) = (Some(event), Vec::new());
+        while let Some(event) = next {
+            let Some(leader) = &mut self.leader else { return };
+            if self.parts.replica.node.leads_until().is_none() {
+                return self.step_down();
+            }
+            let commands = leader.dispatcher.step(self.parts.replica.clock.read(), event);
+            if self.simulated_window.is_some() {
+                assert_eq!(leader.dispatcher.check(), Ok(()), "an invariant of the dispatcher");
+            }
+            for command in commands {
+                self.carry_out(command, &mut later);
+            }
+            next = self.followers.congestion().or_else(|| later.pop());
         }
     }
 
-    fn carry_out(&mut self, command: Command) {
+    /// `later` gets the events that follow from the command.
+    fn carry_out(&mut self, command: Command, later: &mut Vec<Event>) {
         match command {
+            // This replica reads the content of a stub when the stream takes it.
             Command::Deliver { stream, job } if stream.replica == self.parts.replica.id() => self.deliver(stream, job),
-            Command::Deliver { stream, job } => self.followers.deliver(stream, job),
+            Command::Deliver { stream, job } if job.omitted == 0 => self.followers.deliver(stream, job),
+            Command::Deliver { stream, job } => {
+                let (trigger, jobs) = (job.trigger(), self.parts.replica.machine.with(|state| state.jobs().view()));
+                match jobs.restored(job) {
+                    Some(job) => self.followers.deliver(stream, job),
+                    // The job was replaced or deleted, so the result changes nothing.
+                    None if jobs.check().is_ok() => later.push(Event::Answered { trigger, outcome: Outcome::Failed }),
+                    None => {}
+                }
+            }
             Command::Read(read) => {
                 if let Some(leader) = &mut self.leader {
                     leader.reads.push(read);
                 }
             }
-            Command::Propose(record) => self.writer.push(Write::new(&[record])),
+            Command::Propose(record, rewritten) => self.writer.push(Write { rewritten, ..Write::new(&[record]) }),
             Command::Parked { job, error } => {
                 self.parts.metrics.parked.inc();
                 tracing::warn!(key = %job.spec.key, %error, "job is not delivered any more: its schedule cannot be read");
@@ -149,6 +175,8 @@ impl Hub {
         }
         tracing::info!(replica, address = hello.address, "follower connected");
         self.followers.insert(connection, hello, queue);
+        // Otherwise its sidecars could get a list without it, and the former one again at once.
+        self.check_hosts();
         let hosts = self.hosts.borrow().clone();
         if !hosts.replicas.is_empty() {
             self.followers.send(replica, messages::hosts(&hosts));
@@ -161,9 +189,51 @@ impl Hub {
         }
     }
 
-    pub(super) fn lose_follower(&mut self, replica: u64) {
+    pub(super) fn lose_silent_follower(&mut self, replica: u64) {
+        if let (Some(address), Some(leader)) = (self.followers.remove(replica), &mut self.leader) {
+            leader.hosts.fell_silent(address);
+        }
+        self.step(Event::ReplicaLost { replica });
+    }
+
+    fn lose_follower(&mut self, replica: u64) {
         self.followers.remove(replica);
         self.step(Event::ReplicaLost { replica });
+    }
+
+    /// Asks the followers for their clocks and volumes, if that is due.
+    pub(super) fn survey(&mut self) {
+        let uptime = clock::read().uptime;
+        let Some(leader) = self.leader.as_mut().filter(|leader| leader.next_survey <= uptime) else { return };
+        leader.next_survey = uptime + SURVEY_INTERVAL;
+        self.followers.survey(uptime.as_millis().try_into().unwrap_or(u64::MAX));
+    }
+
+    fn follower_announced(&mut self, replica: u64) {
+        let Some(leader) = self.leader.as_mut().filter(|_| self.followers.reports(replica)) else {
+            return self.streams_reported(replica);
+        };
+        leader.announced.insert(replica);
+        leader.next_survey = Duration::ZERO;
+        self.survey();
+    }
+
+    fn follower_reported(&mut self, replica: u64, report: &Report) {
+        self.parts.limits.reported(replica, report.space, messages::read_room(report));
+        let uptime = Duration::from_millis(report.surveyed);
+        if let Ok(clock) = Timestamp::from_millisecond(report.clock)
+            && clock::read().uptime.saturating_sub(uptime) < SURVEY_LIMIT
+        {
+            let own = &self.parts.replica.clock;
+            own.with(|keeper| keeper.reported(replica, Now { clock, uptime }));
+            let agreed = own.read().clock;
+            if own.with(|keeper| keeper.overrules(replica)) {
+                self.followers.send(replica, LeaderMessage::AgreedTime(agreed.as_millisecond()));
+            }
+        }
+        if self.leader.as_mut().is_some_and(|leader| leader.announced.remove(&replica)) {
+            self.streams_reported(replica);
+        }
     }
 
     pub(super) fn handle_follower_message(&mut self, connection: u64, replica: u64, message: FollowerMessage) {
@@ -172,7 +242,8 @@ impl Hub {
         }
         self.followers.heard_from(replica);
         match message {
-            FollowerMessage::Announced(_) => self.streams_reported(replica),
+            FollowerMessage::Announced(_) => self.follower_announced(replica),
+            FollowerMessage::Report(report) => self.follower_reported(replica, &report),
             FollowerMessage::Asked(asked) if self.parts.replica.node.leads_until().is_some() => {
                 self.followers.send(replica, LeaderMessage::Leads(asked));
             }
@@ -212,6 +283,7 @@ impl Hub {
             FollowerMessage::Reading(number) => Event::Reading { stream: stream(number) },
             FollowerMessage::Closed(number) => Event::Closed { stream: stream(number) },
             FollowerMessage::Hello(_)
+            | FollowerMessage::Report(_)
             | FollowerMessage::Announced(_)
             | FollowerMessage::Asked(_)
             | FollowerMessage::Offer(_)

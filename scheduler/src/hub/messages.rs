@@ -2,13 +2,19 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use proto::jobs::v1::offer::State;
+use proto::jobs::v1::report::Room as WireRoom;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
-use proto::jobs::v1::{Answered, Delivery, Hosts, Limit as WireLimit, Offer as WireOffer, Opened, Stalled, UnderWay};
+use proto::jobs::v1::{
+    Answered, Delivery, Hosts, Limit as WireLimit, Offer as WireOffer, Opened, Report, Stalled, UnderWay,
+};
 
 use crate::codec::{self, Unreadable};
-use crate::core::{Event, HostList, Job, Limit, Listed, Offer, OfferState, Outcome, StreamId, Trigger, Watch};
+use crate::core::{
+    Event, HostList, Job, Limit, Listed, Offer, OfferState, Outcome, Room, Space, StreamId, Trigger, Watch,
+};
 
 /// Deliveries in one message.
 const MAX_AT_ONCE: usize = 1000;
@@ -36,6 +42,24 @@ pub fn read_hosts(Hosts { generations, mut offers, ring_namespaces }: Hosts) -> 
         replicas: replicas.collect(),
         ring_namespaces: Arc::new(ring_namespaces.into_iter().map(Into::into).collect()),
         is_stand_in: false,
+    }
+}
+
+/// Tells the leader the clock and the volume of this replica.
+pub fn report(surveyed: u64, clock: Timestamp, space: Space) -> FollowerMessage {
+    let room = match space.room() {
+        Room::Enough => WireRoom::Enough,
+        Room::Short => WireRoom::Short,
+        Room::Full => WireRoom::Full,
+    };
+    FollowerMessage::Report(Report { surveyed, clock: clock.as_millisecond(), space: space.usable, room: room.into() })
+}
+
+pub fn read_room(report: &Report) -> Room {
+    match report.room() {
+        WireRoom::Enough => Room::Enough,
+        WireRoom::Short => Room::Short,
+        WireRoom::Full => Room::Full,
     }
 }
 
@@ -132,8 +156,6 @@ pub fn read_triggers(triggers: Vec<proto::jobs::v1::Trigger>) -> Result<Vec<Trig
 
 #[cfg(test)]
 mod tests {
-    use jiff::Timestamp;
-
     use super::*;
     use crate::core::{Version, sample};
 

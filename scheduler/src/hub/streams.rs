@@ -13,7 +13,7 @@ use super::input::{HubHandle, Input, Results};
 use crate::clock;
 use crate::core::{Job, Outcome, ReadState, StallDetector, StreamId};
 use crate::metrics::{Kind, Metrics};
-use crate::outbox::{Delivery, Outbox};
+use crate::outbox::{Credit, Delivery, Outbox};
 use crate::status::Refusal;
 
 /// A delivery without a result.
@@ -42,12 +42,19 @@ pub struct Streams {
     readers: JoinSet<()>,
     /// Streams whose connection may not have taken all deliveries.
     behind: BTreeSet<StreamId>,
+    credit: Credit,
     metrics: Metrics,
 }
 
 impl Streams {
     pub fn new(metrics: Metrics) -> Self {
-        Self { open: HashMap::new(), readers: JoinSet::new(), behind: BTreeSet::new(), metrics }
+        Self {
+            open: HashMap::new(),
+            readers: JoinSet::new(),
+            behind: BTreeSet::new(),
+            credit: Credit::default(),
+            metrics,
+        }
     }
 
     pub fn open(&mut self, stream: StreamId, outbox: Outbox, results: Results, hub: HubHandle) {
@@ -108,7 +115,7 @@ impl Streams {
     pub fn deliver(&mut self, stream: StreamId, id: u64, job: Arc<Job>) {
         let Some(open) = self.open.get_mut(&stream) else { return };
         open.under_way.insert(id, Started { at: Instant::now(), kind: Kind::of(&job.spec.target) });
-        open.outbox.push(Delivery { stream, id, job });
+        open.outbox.push(Delivery { stream, id, job }, &self.credit);
         if self.behind.insert(stream) {
             open.stalls = StallDetector::new(open.outbox.state(), clock::read().uptime);
         }

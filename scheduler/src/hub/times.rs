@@ -11,4 +11,9 @@ pub const HOLD: Duration = Duration::from_millis(3100);
 /// How long a new leader waits for replicas to report their streams, before it delivers jobs that may be under way
 /// there. By then each has closed its silent connection to the last leader, and had time to open another one.
 pub const FIRST_HOLD: Duration = Duration::from_millis(2500);
+/// Interval at which the leader asks for the clocks and volumes of its followers. A slower answer tells no time.
+pub const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
+pub const SURVEY_LIMIT: Duration = Duration::from_secs(2);
+/// If a follower was silent for so long, its streams may break until that much after its return.
+pub const ABSENCE: Duration = Duration::from_secs(3);
 const _: () = assert!(SILENCE_LIMIT.as_millis() + CHECK_INTERVAL.as_millis() < FIRST_HOLD.as_millis());

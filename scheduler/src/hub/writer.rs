@@ -104,7 +104,7 @@ impl Writer {
                 match (room, next.reply) {
                     (Err(refusal), Some(reply)) => drop(reply.send(Err(refusal))),
                     (_, reply) => {
-                        size += next.records.len();
+                        size += next.records.len() + next.rewritten;
                         writes.push(Write { reply, ..next });
                     }
                 }

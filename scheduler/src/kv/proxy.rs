@@ -8,7 +8,6 @@ use proto::etcd::{
 use tonic::{Request, Response, Status};
 
 use super::service::KvService;
-use crate::clock;
 use crate::grpc::{LeaderClient, budget_for};
 use crate::job_store::JobStore;
 
@@ -29,7 +28,7 @@ pub fn leader_server(jobs: JobStore) -> KvServer<KvService<JobStore>> {
 }
 
 fn service(jobs: JobStore) -> KvService<JobStore> {
-    KvService::new(jobs, clock::now)
+    KvService::new(jobs)
 }
 
 #[tonic::async_trait]

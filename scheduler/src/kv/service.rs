@@ -6,22 +6,20 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 use prost::Message as _;
 use proto::etcd::kv_server::Kv;
-use proto::etcd::range_request::SortOrder;
 use proto::etcd::request_op::Request as Operation;
 use proto::etcd::response_op::Response as Outcome;
 use proto::etcd::{
-    DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
+    ResponseOp, TxnRequest, TxnResponse,
 };
 use proto::scheduler::v1::StoredCounter;
 use tonic::{Request, Response, Status};
 
-use super::JobTable;
 use super::key_range::{Folder, KeyRange, Keys, selection};
 use super::refusal::Refusal;
-use super::span::Span;
 use super::stored::{self, Unusable, UpstreamJob};
-use crate::core::{Existing, Job, Record};
+use super::{JobTable, listing};
+use crate::core::{Existing, Job, JobView, Record};
 
 /// Operations in a transaction, as in etcd. `dapr scheduler import` sends as many.
 const MAX_OPERATIONS: usize = 128;
@@ -34,28 +32,10 @@ const COUNTER_DELAY: SignedDuration = SignedDuration::from_secs(10);
 /// Folder with a key for each replica that runs. Upstream's tests wait for them.
 const REPLICAS: &str = "dapr/leadership/";
 
-/// A key in the range of a read.
-enum Found {
-    Job(Folder, Arc<Job>),
-    Replica(Vec<u8>),
-}
-
-impl Found {
-    fn record(self) -> KeyValue {
-        match self {
-            Self::Job(folder, job) => folder.record(&job),
-            Self::Replica(key) => {
-                KeyValue { key, create_revision: 1, mod_revision: 1, version: 1, ..KeyValue::default() }
-            }
-        }
-    }
-}
-
 /// etcd's service `etcdserverpb.KV`, for `dapr scheduler`.
 #[derive(Debug)]
 pub struct KvService<T> {
     table: T,
-    clock: fn() -> Timestamp,
 }
 
 /// The records of one job in a transaction.
@@ -75,8 +55,8 @@ struct Deleted {
 }
 
 impl<T: JobTable> KvService<T> {
-    pub fn new(table: T, clock: fn() -> Timestamp) -> Self {
-        Self { table, clock }
+    pub fn new(table: T) -> Self {
+        Self { table }
     }
 
     async fn read(&self, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
@@ -86,37 +66,17 @@ impl<T: JobTable> KvService<T> {
         if request.sort_target != 0 {
             return Err(Refusal::Order);
         }
-        let span = Span { key: &request.key, end: &request.range_end };
-        let mut found = Vec::new();
-        for folder in [Folder::Counters, Folder::Jobs] {
-            let Some(keys) = span.in_folder(folder.prefix()) else { continue };
-            let jobs = self.select(&keys).await?.into_iter();
-            found.extend(
-                jobs.filter(|job| folder.has(job) && span.contains(&folder.key(job)))
-                    .map(|job| Found::Job(folder, job)),
-            );
-        }
         let replicas: BTreeSet<_> =
             self.table.replicas()?.into_iter().map(|id| format!("{REPLICAS}{id}").into_bytes()).collect();
-        found.extend(replicas.into_iter().filter(|key| span.contains(key)).map(Found::Replica));
-        let count = found.len();
-        if request.sort_order() == SortOrder::Descend {
-            found.reverse();
-        }
-        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        found.truncate(if request.count_only { 0 } else { limit });
-        let mut kvs: Vec<_> = found.into_iter().map(Found::record).collect();
-        if request.keys_only {
-            for entry in &mut kvs {
-                entry.value.clear();
-            }
-        }
+        let (limit, request) = (listing::limit(request), request.clone());
+        let list = move |jobs: &JobView, most| listing::list(&request, jobs, replicas.into_iter(), most);
+        let (kvs, count) = self.table.search(list).await?;
         Ok(RangeResponse { header: HEADER, kvs, more: count > limit, count: number(count) })
     }
 
     async fn put_all(&self, requests: Vec<PutRequest>) -> Result<Vec<PutResponse>, Refusal> {
         let responses = vec![PutResponse { header: HEADER }; requests.len()];
-        let now = (self.clock)();
+        let now = self.table.now();
         let mut records = Vec::new();
         for (key, stored) in group_by_job(requests)? {
             let known = if stored.job.is_none() { self.table.job(&key).await? } else { None };

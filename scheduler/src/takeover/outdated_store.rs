@@ -50,7 +50,10 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
 
 /// Renames the folder of a store in format 1 if it has the log of format 2, and so belongs to a store that was removed.
 pub fn set_aside_stray_folder(store: &Path) -> io::Result<()> {
-    if Store::log_folder(store).try_exists()? {
+    if Store::has_unused_log(store) {
+        // A raise of the format was interrupted, and begins again.
+        fs::remove_dir_all(Store::log_folder(store))?;
+    } else if Store::log_folder(store).try_exists()? {
         let former = folder_of(&free_name(store)?);
         fs::rename(folder_of(store), &former)?;
         tracing::warn!(folder = %former.display(), "setting the folder of an earlier store aside");

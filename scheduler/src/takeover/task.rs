@@ -17,11 +17,10 @@ use tonic::Status;
 
 use super::folder::{Parts, UpstreamFolder};
 use crate::args::StoreOptions;
-use crate::codec;
 use crate::metrics::Metrics;
 use crate::replica::Replica;
 use crate::replicated_state::FORMAT_2;
-use crate::upkeep::raise_format;
+use crate::{codec, format};
 
 /// Interval at which a replica checks whether it is the leader.
 const LEADER_CHECK: Duration = Duration::from_millis(50);
@@ -79,7 +78,9 @@ impl TakeoverTask {
     }
 
     async fn take_over(&self) -> Result<(), Status> {
-        raise_format(&self.replica).await;
+        // A new cluster has nothing to roll back to.
+        self.replica.want_newest_format();
+        format::raise(&self.replica).await;
         let StoreOptions { members, force_new_cluster, .. } = &self.options;
         let reading: FuturesUnordered<_> = members.iter().map(|(name, address)| self.read(name, address)).collect();
         // A new cluster without upstream's jobs can be forced to continue without missing replicas.

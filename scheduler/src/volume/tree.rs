@@ -1,48 +1,37 @@
 //! Rows in a log-structured merge tree (`lsm-tree`). Raft's log is its write-ahead log, and each checkpoint one sorted
-//! file. A thread merges the files.
+//! file.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use lsm_tree::compaction::Leveled;
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
 use lsm_tree::{AbstractTree as _, AnyTree, Cache, CompressionType, Config, Guard as _, SeqNo, SequenceNumberCounter};
 use parking_lot::{Mutex, RwLock};
 
-use super::{Folder, failure};
+use super::Folder;
+use super::merging::Merging;
 use crate::core::{Bytes, DiskError, RowChange, Table, TableRows, layout};
 
 /// Memory for blocks of the files. The Bloom filters of ten million jobs take 25 MiB of it.
 const CACHE: u64 = 48 << 20;
-/// Size of a merged file.
-const FILE_SIZE: u64 = 16 << 20;
-/// All files are merged if they take a quarter more than their rows need, and this many bytes.
-const GARBAGE: u64 = 16 << 20;
 /// A checkpoint waits while so many are not merged. `lsm-tree` cannot open more than 255.
 const MAX_UNMERGED: usize = 64;
 
 pub struct Tree {
     pub number: u64,
-    rows: AnyTree,
+    pub rows: AnyTree,
     /// Sequence number from which the last change of the files is visible.
     visible: SequenceNumberCounter,
     /// The tables that are in use, the newest last. Locked while one is added.
     tables: Mutex<Vec<Weak<RwLock<SeqNo>>>>,
-    merging: Mutex<Merging>,
+    pub merging: Mutex<Merging>,
     /// Locked during a merge.
-    turn: Mutex<()>,
+    pub turn: Mutex<()>,
+    /// Locked while a checkpoint is written.
+    pub writing: Mutex<()>,
     place: Place,
-}
-
-#[derive(Debug, Default)]
-struct Merging {
-    is_running: bool,
-    /// Size of the rows at the last checkpoint, until the thread has seen it.
-    request: Option<u64>,
-    /// What the files took beyond the size of their rows when all were last merged.
-    excess: u64,
 }
 
 /// The folder of a tree. It is removed with the tree, unless it has the last checkpoint.
@@ -81,12 +70,12 @@ impl Tree {
             .filter_block_partitioning_policy(PinningPolicy::all(true))
             .index_block_partitioning_policy(PinningPolicy::all(true))
             .open()
-            .map_err(|error| failure(&place.path, error))?;
+            .map_err(|error| place.folder.failure(&place.path, error))?;
         let first = rows.get_highest_persisted_seqno().unwrap_or_default() + 1;
         next.set(first);
         visible.set(first);
-        let (tables, merging, turn) = Default::default();
-        Ok(Arc::new(Self { number, rows, visible, tables, merging, turn, place }))
+        let (tables, merging, turn, writing) = Default::default();
+        Ok(Arc::new(Self { number, rows, visible, tables, merging, turn, writing, place }))
     }
 
     pub fn keep(&self, is_kept: bool) {
@@ -105,73 +94,21 @@ impl Tree {
         Arc::new(Version { tree: self.clone(), seqno })
     }
 
-    fn failure(&self, error: impl fmt::Display) -> DiskError {
-        failure(&self.place.path, error)
+    pub fn path(&self) -> &Path {
+        &self.place.path
+    }
+
+    pub fn failure(&self, error: impl Into<lsm_tree::Error>) -> DiskError {
+        self.place.folder.failure(&self.place.path, error)
     }
 
     /// The sequence number before which no table reads. The newest one moves on to the merged files.
-    fn watermark(&self) -> SeqNo {
+    pub fn watermark(&self) -> SeqNo {
         let tables = self.tables.lock();
         if let Some(newest) = tables.last().and_then(Weak::upgrade) {
             *newest.write() = self.visible.get();
         }
         tables.iter().filter_map(Weak::upgrade).map(|seqno| *seqno.read()).fold(self.visible.get(), SeqNo::min)
-    }
-
-    /// Lets the thread look at the files. `live`: size of the rows.
-    fn request_merge(self: &Arc<Self>, live: u64) -> std::io::Result<()> {
-        let mut merging = self.merging.lock();
-        merging.request = Some(live);
-        if !merging.is_running {
-            let tree = self.clone();
-            std::thread::Builder::new().name("merge".into()).spawn(move || tree.merge_while_requested())?;
-            merging.is_running = true;
-        }
-        Ok(())
-    }
-
-    fn merge_while_requested(&self) {
-        let next = || {
-            let mut merging = self.merging.lock();
-            merging.is_running = merging.request.is_some();
-            merging.request.take()
-        };
-        while let Some(live) = next() {
-            if let Err(error) = self.merge(live) {
-                tracing::warn!(%error, folder = ?self, "files of the jobs cannot be merged, and take more space");
-            }
-        }
-    }
-
-    fn merge(&self, live: u64) -> lsm_tree::Result<()> {
-        let _turn = self.turn.lock();
-        let strategy = Arc::new(Leveled::default().with_table_target_size(FILE_SIZE));
-        loop {
-            // Files are deleted with their last version. So this happens here, and not under a lock that readers need.
-            let before = self.rows.current_version();
-            self.rows.compact(strategy.clone(), self.watermark())?;
-            self.remove_unread_files()?;
-            if self.rows.current_version().id() == before.id() {
-                break;
-            }
-        }
-        // Deleted jobs keep their space until their files are merged with those of the deletions.
-        let (live, excess) = {
-            let merging = self.merging.lock();
-            (merging.request.unwrap_or(live), merging.excess)
-        };
-        if self.rows.disk_space() > (live + excess) / 4 * 5 + GARBAGE {
-            let _before = self.rows.current_version();
-            self.rows.major_compact(FILE_SIZE, self.watermark())?;
-            self.remove_unread_files()?;
-            self.merging.lock().excess = self.rows.disk_space().saturating_sub(live).min(4 * live);
-        }
-        Ok(())
-    }
-
-    fn remove_unread_files(&self) -> lsm_tree::Result<()> {
-        let watermark = self.watermark();
-        self.rows.get_version_history_lock().maintenance(&self.place.path, watermark)
     }
 }
 
@@ -195,8 +132,11 @@ impl Table for Version {
     }
 
     fn range(&self, from: &[u8], until: &[u8]) -> TableRows {
-        let tree = self.tree.clone();
+        let (tree, is_snapshot, began) = (self.tree.clone(), from.is_empty(), self.tree.visible.get());
         Box::new(self.tree.rows.range(shortened(from)..shortened(until), *self.seqno.read(), None).map(move |row| {
+            if is_snapshot && tree.place.folder.0.is_full.load(Ordering::Relaxed) && tree.visible.get() > began {
+                return Err(DiskError("the volume is full, and a snapshot keeps merged files on it".into()));
+            }
             let (key, value) = row.into_inner().map_err(|error| tree.failure(error))?;
             Ok((Bytes::from(&*key), Bytes::from(&*value)))
         }))
@@ -206,8 +146,9 @@ impl Table for Version {
         let (tree, mut is_checkpoint) = (&self.tree, false);
         let write = || -> lsm_tree::Result<_> {
             if tree.rows.l0_run_count() >= MAX_UNMERGED {
-                tree.merge(live as u64)?;
+                tree.merge(true)?;
             }
+            let _writing = tree.writing.lock();
             let mut file = tree.rows.ingestion()?;
             for (key, value) in changes {
                 is_checkpoint |= *key == *layout::META;
@@ -224,7 +165,7 @@ impl Table for Version {
         if is_checkpoint {
             tree.place.folder.make_current(tree).map_err(|error| tree.failure(error))?;
         }
-        tree.request_merge(live as u64).map_err(|error| tree.failure(error))?;
+        tree.request_merge(Some(live as u64));
         Ok(table)
     }
 

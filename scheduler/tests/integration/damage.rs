@@ -1,14 +1,17 @@
-//! What a single replica and `scheduler backup --store` make of files that a power cut or a bad disk has changed.
+//! What replicas, `scheduler repair` and `scheduler backup --store` make of files that a power cut or a bad disk has changed.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use raft::Store;
+use serde_json::Value;
 use testkit::{free_port, wait_until};
 
+use crate::ONE_CLUSTER;
 use crate::backup::run;
-use crate::program::Replica;
+use crate::program::{PROBE, Replica};
 use crate::sidecar::{DEADLINE, once};
 use crate::volume::files;
 
@@ -23,12 +26,16 @@ async fn killed() -> Replica {
     let mut replica = Replica::start(0, &[free_port()], &["--etcd-snapshot-count=20"]);
     let is_raised = || async { replica.status().await.filter(|status| status["format"] == 2) };
     wait_until("the format is raised", DEADLINE, is_raised).await;
+    store_jobs(&replica).await;
+    replica.process.kill();
+    replica
+}
+
+async fn store_jobs(replica: &Replica) {
     let mut sidecar = replica.sidecar().await;
     for name in 0..JOBS {
         sidecar.schedule(&sidecar.jobs(), &name.to_string(), once("1h")).await.expect("it is stored");
     }
-    replica.process.kill();
-    replica
 }
 
 fn change_log(replica: &Replica, change: impl FnOnce(&mut Vec<u8>)) {
@@ -52,11 +59,47 @@ async fn backup(replica: &Replica) -> Result<String, String> {
     outcome.map(|(_, messages)| messages)
 }
 
-/// Starts the replica, which must exit. Returns its log.
+/// Starts the replica, which must not become ready. Returns what it says is damaged.
 async fn refusal(replica: &mut Replica) -> String {
     replica.start_again();
-    assert!(!replica.process.ends(DEADLINE).await.success());
-    replica.process.log()
+    let damage = || async { Some(replica.status().await?["damage"].as_str()?.to_owned()) };
+    let damage = wait_until("it tells of damage", DEADLINE, damage).await;
+    replica.until_metrics(&["dapr_scheduler_store_damaged 1"]).await;
+    replica.until_answer(PROBE, 503).await;
+    damage
+}
+
+async fn names(replica: &Replica) -> Vec<String> {
+    let list = || async {
+        let mut sidecar = replica.sidecar().await;
+        sidecar.try_list(sidecar.jobs()).await.ok()
+    };
+    wait_until("it lists jobs", DEADLINE, list).await
+}
+
+/// Flips a bit in the length of this row of the log, and returns where the row begins.
+fn flip_row(replica: &Replica, row: usize) -> usize {
+    let mut offset = 0;
+    change_log(replica, |log| {
+        offset = (0..log.len()).filter(|at| log[*at..].starts_with(&ROW)).nth(row).expect("each job has a row");
+        log[offset + LENGTH + 1] ^= 0x40;
+    });
+    offset
+}
+
+/// Three replicas with all jobs in their logs, and most in their checkpoints.
+async fn cluster(flags: &[&str]) -> [Replica; 3] {
+    let (replicas, _) = Replica::cluster_with(&[flags, &["--etcd-snapshot-count=20"]].concat()).await;
+    store_jobs(&replicas[0]).await;
+    replicas
+}
+
+async fn until_whole(replicas: &[Replica]) {
+    for replica in replicas {
+        let is_whole = |status: &Value| status["voters"] == 3 && status["votes"] == true && status["damage"].is_null();
+        wait_until("three voters", DEADLINE, || async { replica.status().await.filter(is_whole) }).await;
+        replica.until_answer(PROBE, 200).await;
+    }
 }
 
 #[tokio::test]
@@ -79,27 +122,29 @@ async fn a_write_of_which_only_the_first_page_arrived_is_dropped_kept_and_report
 #[tokio::test]
 async fn a_flipped_bit_in_a_length_is_damage_and_not_the_end_of_the_log() {
     let mut replica = killed().await;
-    let mut offset = 0;
-    change_log(&replica, |log| {
-        offset = (0..log.len()).filter(|at| log[*at..].starts_with(&ROW)).nth(8).expect("each job has a row");
-        log[offset + LENGTH + 1] ^= 0x40;
-    });
-    let (expected, log) =
-        (format!("is damaged: the record at byte {offset} of r-"), Store::log_folder(&replica.store()));
+    let expected = format!(": the record at byte {} of r-", flip_row(&replica, 8));
+    let log = Store::log_folder(&replica.store());
     let before = contents(&log);
     for message in [backup(&replica).await.expect_err("it is damaged"), refusal(&mut replica).await] {
         assert!(message.contains(&expected), "{message}");
     }
     assert!(contents(&log) == before, "the replica has changed its log");
+    let report = replica.repair(&[]).await.expect("the checkpoint has that job");
+    assert!(report.contains(&format!("\njobs saved: {JOBS}, lost: 0\n")), "{report}");
+    assert_eq!(names(&replica).await.len(), JOBS);
+    assert_eq!(contents(&replica.store().with_added_extension("damaged.d").join("log")).len(), before.len());
 }
 
 #[tokio::test]
-async fn the_jobs_of_a_store_whose_file_is_empty_are_saved_from_its_folder() {
+async fn the_jobs_of_a_store_whose_file_is_empty_or_missing_are_saved_from_its_folder() {
     let mut replica = killed().await;
     fs::write(replica.store(), "").expect("a file");
-    let log = refusal(&mut replica).await;
-    assert!(log.contains("jobs.redb is empty, but its folder has jobs"), "{log}");
     assert_eq!(backup(&replica).await, Ok(format!("jobs saved: {JOBS}\n")));
+    fs::remove_file(replica.store()).expect("a file");
+    let damage = refusal(&mut replica).await;
+    assert!(damage.contains("the file is empty or missing, but its folder is not"), "{damage}");
+    replica.repair(&[]).await.expect("the folder has all jobs");
+    assert_eq!(names(&replica).await.len(), JOBS);
 }
 
 #[tokio::test]
@@ -111,9 +156,73 @@ async fn a_tree_without_its_list_of_tables_is_refused_and_keeps_them() {
     fs::remove_file(&list).expect("a file");
     let log = refusal(&mut replica).await;
     assert!(log.contains(&format!("{}: it is missing", list.display())), "{log}");
+    replica.process.kill();
     let message = backup(&replica).await.expect_err("it is damaged");
     assert!(message.contains(&list.display().to_string()), "{message}");
     fs::write(&list, content).expect("a file");
     fs::write(list.with_file_name("tables").join("999"), "left by a merge").expect("a file");
     assert_eq!(backup(&replica).await, Ok(format!("jobs saved: {JOBS}\n")));
+}
+
+/// Flips a bit in the first block of each table, also of those that a running replica has open.
+fn flip_tables(replica: &Replica) {
+    let all = files(&replica.store().with_added_extension("d").join("state"));
+    for table in all.iter().filter(|file| file.parent().is_some_and(|folder| folder.ends_with("tables"))) {
+        let (Ok(file), mut byte) = (fs::File::options().read(true).write(true).open(table), [0]) else { continue };
+        file.read_exact_at(&mut byte, 60).and_then(|()| file.write_all_at(&[byte[0] ^ 1], 60)).expect("a file");
+    }
+}
+
+#[tokio::test]
+async fn a_leader_with_a_damaged_table_hands_over_and_gets_the_jobs_from_the_others() {
+    let _alone = ONE_CLUSTER.lock().await;
+    let mut replicas = cluster(&[]).await;
+    flip_tables(&replicas[0]);
+    replicas[0].until_logged("the damaged store is set aside, and this replica gets the jobs from the others").await;
+    until_whole(&replicas).await;
+    assert!(replicas[0].store().with_added_extension("damaged").exists());
+    assert_eq!(replicas[0].process.log().matches("cluster founded").count(), 1);
+    for replica in &mut replicas {
+        replica.process.kill();
+    }
+    assert_eq!(backup(&replicas[0]).await, Ok(format!("jobs saved: {JOBS}\n")));
+}
+
+#[tokio::test]
+async fn without_the_automatic_repair_a_damaged_replica_waits_for_the_command() {
+    let _alone = ONE_CLUSTER.lock().await;
+    let mut replicas = cluster(&["--auto-repair=false"]).await;
+    assert_eq!(replicas[1].repair(&[]).await, Ok("the store is sound, and this replica votes\n".into()));
+    replicas[1].process.kill();
+    flip_row(&replicas[1], 8);
+    refusal(&mut replicas[1]).await;
+    replicas[1].until_logged("--auto-repair is off").await;
+    let report = replicas[1].repair(&["--new-cluster"]).await.expect("the others have a leader");
+    assert!(report.contains("\nthe store is set aside\n"), "{report}");
+    until_whole(&replicas).await;
+    assert_eq!(names(&replicas[1]).await.len(), JOBS);
+}
+
+#[tokio::test]
+async fn a_damaged_majority_deletes_nothing_and_one_command_brings_all_back() {
+    let _alone = ONE_CLUSTER.lock().await;
+    for damaged in [1..3, 0..3] {
+        let mut replicas = cluster(&[]).await;
+        for replica in &mut replicas {
+            replica.process.kill();
+        }
+        if damaged.start > 0 {
+            replicas[0].start_again();
+        }
+        for replica in &mut replicas[damaged.clone()] {
+            flip_row(replica, 8);
+            refusal(replica).await;
+            replica.until_logged("no other replica leads").await;
+        }
+        assert!(replicas.iter().all(|replica| !replica.store().with_added_extension("damaged").exists()));
+        replicas[0].until_answer("/readyz", 503).await;
+        replicas[0].repair(&["--new-cluster"]).await.expect("a new cluster");
+        until_whole(&replicas).await;
+        assert_eq!(names(&replicas[2]).await.len(), JOBS, "{damaged:?}");
+    }
 }

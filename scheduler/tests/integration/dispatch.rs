@@ -1,5 +1,4 @@
-//! Jobs from their request to their last delivery: behaviours that sidecars rely on, one test for each, and a
-//! simulation of a cluster.
+//! Jobs from their request to their last delivery: behaviours that sidecars rely on, one test for each.
 
 mod delivery;
 mod failures;
@@ -7,7 +6,6 @@ mod hostile;
 mod leaders;
 mod limits;
 mod model;
-mod simulation;
 mod store;
 mod ticks;
 mod tracker;

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use prost::Message as _;
+use proto::scheduler::v1::Job;
 use scheduler::core::Selection;
 use scheduler::kv::stored;
 use tempfile::TempDir;
@@ -11,12 +13,12 @@ use testkit::http::get;
 use testkit::wait_until;
 
 use crate::server::Server;
-use crate::sidecar::{DEADLINE, Sidecar};
+use crate::sidecar::{DEADLINE, Sidecar, once};
 
-const FLAGS: [&str; 2] = ["--id=0", "--etcd-initial-cluster=0=http://127.0.0.1:0"];
+const FLAGS: [&str; 3] = ["--id=0", "--etcd-initial-cluster=0=http://127.0.0.1:0", "--raise-format"];
 
 fn golden(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/stores/f76a02a5").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/stores").join(name)
 }
 
 /// A data folder with a store of format 1.
@@ -24,7 +26,8 @@ fn written_by_f76a02a5(name: &str) -> TempDir {
     let data = tempfile::tempdir().expect("a folder");
     fs::create_dir(data.path().join("default-0")).expect("a folder");
     let store = File::create(data.path().join("default-0/jobs.redb")).expect("a file");
-    let unpacked = Command::new("gzip").arg("-dc").arg(golden(&format!("{name}.redb.gz"))).stdout(store).status();
+    let unpacked =
+        Command::new("gzip").arg("-dc").arg(golden(&format!("f76a02a5/{name}.redb.gz"))).stdout(store).status();
     assert!(unpacked.expect("gzip runs").success());
     data
 }
@@ -47,7 +50,7 @@ async fn jobs(server: &Server) -> String {
 #[tokio::test]
 async fn a_store_of_format_1_is_migrated_with_all_jobs_and_their_progress() {
     for name in ["stopped", "killed"] {
-        let expected = fs::read_to_string(golden(&format!("{name}.txt"))).expect("a list");
+        let expected = fs::read_to_string(golden(&format!("f76a02a5/{name}.txt"))).expect("a list");
         let mut data = written_by_f76a02a5(name);
         for start in ["migrated", "restarted"] {
             let server = Box::pin(Server::member(data, &FLAGS)).await;
@@ -61,18 +64,36 @@ async fn a_store_of_format_1_is_migrated_with_all_jobs_and_their_progress() {
 }
 
 #[tokio::test]
-async fn the_jobs_of_a_store_whose_file_was_removed_are_not_overwritten() {
-    let server = Box::pin(Server::member(written_by_f76a02a5("stopped"), &FLAGS)).await;
-    let before = jobs(&server).await;
-    let data = server.stop().await;
-    let [store, removed] = ["jobs.redb", "removed"].map(|name| data.path().join("default-0").join(name));
-    fs::rename(&store, &removed).expect("it is there");
-    let server = Box::pin(Server::member(data, &FLAGS)).await;
-    assert_eq!(jobs(&server).await, "");
+async fn a_store_of_format_2_and_its_backup_have_all_jobs_and_their_progress() {
+    for name in ["stopped", "killed"] {
+        let data = tempfile::tempdir().expect("a folder");
+        let (folder, archive) = (data.path().join("default-0"), golden(&format!("15f06633/{name}.tar.gz")));
+        fs::create_dir(&folder).expect("a folder");
+        assert!(Command::new("tar").arg("-xzf").arg(archive).current_dir(folder).status().expect("tar runs").success());
+        let expected = fs::read_to_string(golden(&format!("15f06633/{name}.txt"))).expect("a list");
+        assert_eq!(jobs(&Box::pin(Server::member(data, &FLAGS)).await).await, expected, "{name}");
+    }
+    let port = testkit::free_port();
+    let flag = format!("--etcd-client-port={port}");
+    let server = Box::pin(Server::start_in(tempfile::tempdir().expect("a folder"), &[&flag])).await;
+    let backup = fs::read(golden("15f06633/stopped.backup")).expect("a backup");
+    crate::backup::run(&["restore", &format!("--address=localhost:{port}")], &backup).await.expect("it is restored");
+    assert_eq!(jobs(&server).await, fs::read_to_string(golden("15f06633/stopped.txt")).expect("a list"));
+}
 
-    let data = server.stop().await;
-    fs::rename(store.with_added_extension("d"), removed.with_added_extension("d")).expect("it is there");
-    fs::rename(store.with_added_extension("former.d"), store.with_added_extension("d")).expect("it was set aside");
-    fs::rename(removed, store).expect("it is there");
-    assert_eq!(jobs(&Box::pin(Server::member(data, &FLAGS)).await).await, before);
+#[tokio::test]
+async fn an_upgraded_cluster_keeps_its_format_until_a_job_needs_the_newest() {
+    let server = Box::pin(Server::member(written_by_f76a02a5("stopped"), &FLAGS[..2])).await;
+    let mut sidecar = server.sidecar("app").await;
+    let format = async || {
+        let (_, _, body) = get(server.scheduler.health_address.port(), "/readyz", &[]).await.expect("an answer");
+        serde_json::from_str::<serde_json::Value>(&body).expect("JSON")["format"].clone()
+    };
+    // Some seconds pass until this job is delivered.
+    sidecar.schedule(&sidecar.jobs(), "small", once("2s")).await.expect("it is stored");
+    sidecar.watch(&[]).await.next().await;
+    assert_eq!(format().await, 1);
+    let data = Some(prost_types::Any { type_url: String::new(), value: vec![0; 5 << 20] }.encode_to_vec().into());
+    sidecar.schedule(&sidecar.jobs(), "large", Job { data, ..once("1h") }).await.expect("it is stored");
+    assert_eq!(format().await, 2);
 }

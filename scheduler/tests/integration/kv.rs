@@ -14,8 +14,9 @@ use proto::etcd::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp,
     TxnRequest,
 };
+use proto::scheduler::v1::WatchJobsResponse;
 use proto::scheduler::v1::{StoredCounter, StoredJob};
-use scheduler::core::{Job, Jobs, Record, Selection};
+use scheduler::core::{Existing, Job, JobView, Jobs, Record, Selection, Spec, UploadId};
 use scheduler::kv::{JobTable, KvService};
 use scheduler::replicated_state::ApplyResult;
 use scheduler::status::Refusal;
@@ -23,6 +24,7 @@ use tonic::{Code, Request, Status};
 
 const JOBS: &str = "dapr/jobs/";
 const COUNTERS: &str = "dapr/counters/";
+const LONGEST_LIST: usize = 4 << 20;
 const REPORT: &str = "app||default||shop||yearly-01";
 
 #[derive(Clone, Default)]
@@ -35,6 +37,14 @@ impl JobTable for Table {
 
     async fn jobs(&self, selection: &Selection) -> Result<Vec<Arc<Job>>, Refusal> {
         Ok(self.0.lock().list(selection).collect())
+    }
+
+    async fn search<T>(&self, look: impl FnOnce(&JobView, usize) -> Result<T, Refusal>) -> Result<T, Refusal> {
+        look(&self.0.lock(), LONGEST_LIST)
+    }
+
+    fn now(&self) -> Timestamp {
+        now()
     }
 
     fn replicas(&self) -> Result<Vec<String>, Refusal> {
@@ -74,7 +84,7 @@ struct Client {
 impl Client {
     fn new() -> Self {
         let table = Table::default();
-        Self { service: KvService::new(table.clone(), now), table }
+        Self { service: KvService::new(table.clone()), table }
     }
 
     async fn transact(&self, operations: impl IntoIterator<Item = Operation>) -> Result<Vec<Outcome>, Status> {
@@ -183,7 +193,7 @@ async fn a_repeated_import_changes_nothing() {
 /// `etcdctl` sends no transactions, and reads the header of each answer.
 #[tokio::test]
 async fn jobs_can_be_put_and_deleted_without_a_transaction() {
-    let (client, service) = (Client::new(), KvService::new(Table::default(), now));
+    let (client, service) = (Client::new(), KvService::new(Table::default()));
     client.import(&exported()).await;
     for KeyValue { key, value, .. } in exported() {
         let put = service.put(Request::new(PutRequest { key, value, lease: 0 })).await.expect("it is stored");
@@ -391,4 +401,39 @@ proptest! {
             }
         });
     }
+}
+
+#[tokio::test]
+async fn a_list_loads_only_the_payloads_that_it_returns() {
+    let table = Table::default();
+    let service = KvService::new(table.clone());
+    let job = exported().into_iter().find(|record| record.key.ends_with(REPORT.as_bytes())).expect("it is there");
+    let small = scheduler::kv::stored::UpstreamJob::read(REPORT, &job.value).expect("a job").spec;
+    let metadata = WatchJobsResponse::decode(&*small.content).expect("a content").metadata;
+    for (number, size) in (0..).zip([3 << 20, 3 << 20, 1000]) {
+        let data = Some(vec![7; size].into());
+        let content = WatchJobsResponse { data, metadata: metadata.clone(), ..<_>::default() }.encode_to_vec().into();
+        let spec = Spec { key: format!("{REPORT}{number}").into(), content, ..small.clone() };
+        let progress = spec.plan.progress(<_>::default(), now()).expect("a schedule");
+        let mut put = Record::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None };
+        let parts: Vec<_> = if size > 1000 { put.take_parts(UploadId(number)).collect() } else { Vec::new() };
+        table.write([parts, vec![put]].concat()).await.expect("memory");
+    }
+    let all = RangeRequest { key: JOBS.into(), range_end: "dapr/jobs0".into(), ..RangeRequest::default() };
+    let payloads = async |request| {
+        let found = service.range(Request::new(request)).await.map_err(|status| status.code())?.into_inner();
+        assert_eq!(found.count, 3);
+        let size = |record: KeyValue| {
+            let job = StoredJob::decode(&*record.value).expect("a job").job.unwrap_or_default();
+            assert!(record.value.is_empty() || job.metadata.is_some_and(|found| found.value == metadata));
+            job.payload.unwrap_or_default().len()
+        };
+        Ok(found.kvs.into_iter().map(size).collect::<Vec<_>>())
+    };
+    assert_eq!(payloads(all.clone()).await, Err(Code::ResourceExhausted));
+    assert_eq!(payloads(RangeRequest { limit: 1, ..all.clone() }).await, Ok(vec![3 << 20]));
+    assert_eq!(payloads(RangeRequest { limit: 2, sort_order: 2, ..all.clone() }).await, Ok(vec![1000, 3 << 20]));
+    assert_eq!(payloads(RangeRequest { without_payloads: true, ..all.clone() }).await, Ok(vec![0; 3]));
+    assert_eq!(payloads(RangeRequest { keys_only: true, ..all.clone() }).await, Ok(vec![0; 3]));
+    assert_eq!(payloads(RangeRequest { count_only: true, ..all }).await, Ok(vec![]));
 }

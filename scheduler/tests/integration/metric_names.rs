@@ -77,8 +77,18 @@ fn each_new_leader_is_counted_once_and_a_lost_one_is_missing() {
     let metrics = Metrics::register(&mut registry);
     let report = |term, leader: Option<&str>| {
         let (leader, quorum) = (leader.map(Into::into), leader.is_some());
-        let status =
-            Status { cluster: None, term, leader, voters: 3, votes: true, missing: Vec::new(), quorum, lag: 0, log: 0 };
+        let status = Status {
+            cluster: None,
+            term,
+            leader,
+            voters: 3,
+            votes: true,
+            missing: Vec::new(),
+            quorum,
+            lag: 0,
+            log: 0,
+            abstains: false,
+        };
         metrics.etcd.report(&status, 5, 9);
         let text = runtime::metrics::exposition(&registry).expect("writing to a string cannot fail");
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
@@ -97,6 +107,12 @@ fn metrics_for_alerts_exist_from_the_start() {
     for line in [
         "dapr_scheduler_leader 0",
         "dapr_scheduler_takeover_blocked 0",
+        "dapr_scheduler_store_damaged 0",
+        "dapr_scheduler_store_last_repair_timestamp_seconds 0",
+        "dapr_scheduler_volume_size_bytes 0",
+        "dapr_scheduler_volume_used_bytes 0",
+        "dapr_scheduler_volume_short 0",
+        "dapr_scheduler_clock_offset_seconds 0",
         "dapr_scheduler_parked_jobs_total 0",
         r#"dapr_scheduler_jobs_undelivered_total{type="actor"} 0"#,
         "etcd_server_quota_backend_bytes 0",

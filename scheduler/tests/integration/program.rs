@@ -23,6 +23,9 @@ pub struct Replica {
     port: u16,
     pub health: u16,
     metrics: u16,
+    /// The port for `dapr scheduler`.
+    cli: u16,
+    id: usize,
     flags: Vec<String>,
     folder: TempDir,
 }
@@ -38,7 +41,7 @@ impl Replica {
     }
 
     pub fn start_in(folder: TempDir, id: usize, peers: &[u16], more: &[&str]) -> Self {
-        let [port, health, metrics] = [(); 3].map(|()| free_port());
+        let [port, health, metrics, cli] = [(); 4].map(|()| free_port());
         let members: Vec<_> =
             peers.iter().enumerate().map(|(id, port)| format!("{id}=http://127.0.0.1:{port}")).collect();
         let mut flags = vec![
@@ -49,16 +52,20 @@ impl Replica {
             format!("--healthz-port={health}"),
             format!("--metrics-port={metrics}"),
             "--listen-address=127.0.0.1".into(),
-            "--etcd-client-port=0".into(),
+            format!("--etcd-client-port={cli}"),
         ];
         flags.extend(more.iter().map(ToString::to_string));
-        Self { process: run(&flags, folder.path()), port, health, metrics, flags, folder }
+        Self { process: run(&flags, folder.path()), port, health, metrics, cli, id, flags, folder }
     }
 
     /// Three voters, of which the first leads because it founds the cluster, and their Raft ports.
     pub async fn cluster() -> ([Self; 3], [u16; 3]) {
+        Self::cluster_with(&[]).await
+    }
+
+    pub async fn cluster_with(flags: &[&str]) -> ([Self; 3], [u16; 3]) {
         let peers = [(); 3].map(|()| free_port());
-        let replicas = [0, 1, 2].map(|id| Self::start(id, &peers, &[]));
+        let replicas = [0, 1, 2].map(|id| Self::start(id, &peers, flags));
         for replica in &replicas {
             let votes = || async { replica.status().await.filter(|status| status["voters"] == 3) };
             wait_until("three voters", DEADLINE, votes).await;
@@ -72,9 +79,19 @@ impl Replica {
         self.process = run(&self.flags, self.folder.path());
     }
 
-    /// The file of the store, if this is the first replica.
+    /// The file of the store.
     pub fn store(&self) -> PathBuf {
-        self.folder.path().join("default-0/jobs.redb")
+        self.folder.path().join(format!("default-{}/jobs.redb", self.id))
+    }
+
+    /// Runs `scheduler repair`, and returns its messages.
+    pub async fn repair(&self, flags: &[&str]) -> Result<String, String> {
+        let address = format!("--address=localhost:{}", self.cli);
+        crate::backup::run(&[&["repair", &address], flags].concat(), &[]).await.map(|(_, messages)| messages)
+    }
+
+    pub async fn until_logged(&self, text: &str) {
+        wait_until(text, DEADLINE, || async { self.process.log().contains(text).then_some(()) }).await;
     }
 
     pub async fn status(&self) -> Option<Value> {

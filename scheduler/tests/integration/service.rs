@@ -3,7 +3,6 @@
 mod replicas;
 
 use bytes::Bytes;
-use jiff::Timestamp;
 use prost::Message as _;
 use proto::etcd::kv_server::Kv as _;
 use proto::etcd::{PutRequest, RequestOp, TxnRequest, request_op};
@@ -246,7 +245,7 @@ async fn an_import_that_does_not_fit_stores_nothing() {
         RequestOp { request: Some(request_op::Request::RequestPut(put)) }
     };
     let import = TxnRequest { success: (0..20).map(put).collect(), ..TxnRequest::default() };
-    let service = KvService::new(server.scheduler.jobs.clone(), || Timestamp::UNIX_EPOCH);
+    let service = KvService::new(server.scheduler.jobs.clone());
     let refused = service.txn(Request::new(import)).await.expect_err("there is no room for all");
     assert!(refused.message().contains("database space exceeded"), "{refused}");
     assert_eq!(sidecar.list(jobs).await, ["job"]);

@@ -1,5 +1,7 @@
 //! Jobs in the files of a replica: checkpoints, restarts, snapshots, and the space of deleted ones.
 
+mod hostile;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,8 +27,8 @@ async fn volume(folder: &TempDir) -> Arc<dyn Volume> {
     Arc::new(wait_until("the folder is free", DEADLINE, || async { Folder::open(&store).ok() }).await)
 }
 
-/// Stores a job whose content cannot be compressed.
-fn store(state: &mut ReplicatedState, name: u64, size: usize) {
+/// A job whose content cannot be compressed.
+fn put(name: u64, size: usize) -> Record {
     let audience = Audience { namespace: "ns".into(), recipients: Recipients::App("app".into()) };
     let (target, now) = (Target { audience, actor_id: "".into() }, Timestamp::UNIX_EPOCH);
     let plan = Request { due_time: Some("1h".into()), ..Request::default() }.plan(now).expect("a valid job");
@@ -35,7 +37,16 @@ fn store(state: &mut ReplicatedState, name: u64, size: usize) {
     rand::rngs::SmallRng::seed_from_u64(name).fill(&mut content[..]);
     let key = target.key(&name.to_string()).expect("a valid name");
     let spec = Spec { key, target, concurrency_key: None, plan, content: content.into(), upload: None }.into();
-    let mut put = Record::Put { spec, progress, existing: Existing::Replace, request: None };
+    Record::Put { spec, progress, existing: Existing::Replace, request: None }
+}
+
+fn store_inline(state: &mut ReplicatedState, name: u64, size: usize) {
+    apply(state, &put(name, size));
+}
+
+/// Stores a job in parts.
+fn store(state: &mut ReplicatedState, name: u64, size: usize) {
+    let mut put = put(name, size);
     for record in put.take_parts(UploadId(name)).chain([put]) {
         apply(state, &record);
     }

@@ -6,18 +6,19 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, mem};
 
 use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
-use raft::Store;
+use raft::{Faults, Origin, Store};
 use redb::StorageBackend;
 use runtime::BoxError;
 use scheduler::core::{Bytes, DiskError, RowChange, Table, TableRows, layout};
 use scheduler::volume::Volume;
-use testkit::disk::{Disk, Plug};
+use testkit::disk::{Disk, Harm, Plug};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Mistake;
@@ -29,6 +30,11 @@ type Rows = Arc<BTreeMap<Bytes, Bytes>>;
 #[derive(Debug)]
 pub struct Drive {
     pub log: Disk,
+    /// A bit of the checkpoint has flipped: a quarter of its rows cannot be read.
+    pub is_damaged: AtomicBool,
+    pub is_full: AtomicBool,
+    /// It has replaced a damaged one.
+    pub origin: Origin,
     ordinal: usize,
     forgets: bool,
     sync_takes: Duration,
@@ -54,9 +60,12 @@ impl Unsynced {
 
 impl Drive {
     /// An empty disk that writes 20 to 200 MB in a second.
-    pub fn new(world: &World, ordinal: usize) -> Arc<Self> {
+    pub fn new(world: &World, ordinal: usize, origin: Origin) -> Arc<Self> {
         Arc::new(Self {
             log: Disk::default(),
+            is_damaged: AtomicBool::default(),
+            is_full: AtomicBool::default(),
+            origin,
             ordinal,
             forgets: world.mistake == Some(Mistake::Forgets(ordinal)),
             sync_takes: ms(world.draw(("sync", ordinal), 1..15)),
@@ -68,12 +77,17 @@ impl Drive {
     }
 
     /// Opens log and volume for a new process. The last one cannot write any more.
-    pub fn mount(self: &Arc<Self>) -> Result<(Store, Arc<dyn Volume>), BoxError> {
+    pub fn mount(self: &Arc<Self>, faults: &Faults) -> Result<(Store, Arc<dyn Volume>), BoxError> {
         let (drive, plug) = (self.clone(), self.log.plug_in());
-        let mount = Mount { drive, plug, unsynced: Arc::default(), synced_at: Arc::default() };
+        let mount = Mount { drive, plug, faults: faults.clone(), unsynced: Arc::default(), synced_at: Arc::default() };
         let synced_at = mount.synced_at.clone();
         let settling = move || OptionFuture::from(synced_at.lock().take().map(sleep_until)).map(drop).boxed();
         Ok((Store::open_on(mount.clone(), Arc::new(settling))?, Arc::new(mount)))
+    }
+
+    pub fn fill(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::Relaxed);
+        self.log.harm(is_full.then_some(Harm::Full));
     }
 
     /// Returns when the disk will have written these bytes.
@@ -89,6 +103,7 @@ impl Drive {
 struct Mount {
     drive: Arc<Drive>,
     plug: Plug,
+    faults: Faults,
     unsynced: Arc<Mutex<Unsynced>>,
     /// The end of the last sync, until the process waits for it.
     synced_at: Arc<Mutex<Option<Instant>>>,
@@ -122,6 +137,14 @@ impl StorageBackend for Mount {
 }
 
 impl Mount {
+    fn read(&self, key: &[u8]) -> Result<(), DiskError> {
+        if self.drive.is_damaged.load(Ordering::Relaxed) && key.last().is_some_and(|last| last % 4 == 0) {
+            self.faults.damaged("a block has a wrong checksum".into());
+            return Err(DiskError("a block has a wrong checksum".into()));
+        }
+        Ok(())
+    }
+
     fn table(&self, rows: Rows) -> Arc<dyn Table> {
         Arc::new(Stored { mount: self.clone(), rows })
     }
@@ -135,6 +158,10 @@ impl Volume for Mount {
     fn empty(&self) -> Result<Arc<dyn Table>, DiskError> {
         Ok(self.table(Rows::default()))
     }
+
+    fn verify(&self, _read: &mut dyn FnMut(usize) -> bool) {
+        drop(Self::read(self, &[0]));
+    }
 }
 
 #[derive(Debug)]
@@ -145,17 +172,25 @@ struct Stored {
 
 impl Table for Stored {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DiskError> {
-        Ok(self.rows.get(key).cloned())
+        self.rows.get(key).map(|value| self.mount.read(key).map(|()| value.clone())).transpose()
     }
 
     fn range(&self, from: &[u8], until: &[u8]) -> TableRows {
         let rows = self.rows.range(Bytes::from(from)..).take_while(|(key, _)| ***key < *until);
-        Box::new(rows.map(|(key, value)| Ok((key.clone(), value.clone()))).collect::<Vec<_>>().into_iter())
+        Box::new(
+            rows.map(|(key, value)| self.mount.read(key).map(|()| (key.clone(), value.clone())))
+                .collect::<Vec<_>>()
+                .into_iter(),
+        )
     }
 
     fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, _live: usize) -> Result<Arc<dyn Table>, DiskError> {
         let Mount { drive, plug, .. } = &self.mount;
         plug.len().map_err(|gone| DiskError(gone.to_string()))?;
+        if drive.is_full.load(Ordering::Relaxed) {
+            self.mount.faults.note(&io::ErrorKind::StorageFull.into());
+            return Err(DiskError("no space is left".into()));
+        }
         let (mut rows, mut bytes) = (BTreeMap::clone(&self.rows), 0);
         for (key, value) in changes {
             bytes += key.len() + value.as_ref().map_or(0, |value| value.len());

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 /// Begins the name of each job. Five digits follow.
 const MARK: u8 = b'~';
+pub const LIMIT: usize = 2;
 /// No run lasts so long.
 pub const NEXT_DAY: Duration = Duration::from_hours(24);
 
@@ -18,6 +19,19 @@ pub struct Order {
     pub takes: Duration,
     /// Bytes of its payload.
     pub size: usize,
+    pub kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Kind {
+    #[default]
+    Once,
+    /// So many ticks, a second apart.
+    Ticks(u32),
+    /// The app fails so often before it succeeds.
+    Fails(u32),
+    /// A reminder with a concurrency key that has this many calls at a time: [`LIMIT`].
+    Limited,
 }
 
 #[derive(Debug, Default)]
@@ -28,8 +42,10 @@ pub struct Job {
     pub copies: BTreeMap<usize, Instant>,
     /// When each call of the app began.
     pub calls: Vec<Instant>,
-    /// A call was not cancelled.
-    pub is_done: bool,
+    /// Calls that were not cancelled.
+    pub ended: u32,
+    /// When it was first sent.
+    pub ordered: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +69,14 @@ pub fn named(bytes: &[u8]) -> impl Iterator<Item = usize> {
 }
 
 impl Job {
+    pub fn is_done(&self) -> bool {
+        match self.order.kind {
+            Kind::Once | Kind::Limited => self.ended > 0,
+            Kind::Ticks(ticks) => self.ended >= ticks,
+            Kind::Fails(failures) => self.ended > failures,
+        }
+    }
+
     /// The latest time at which an acknowledged job is due.
     pub fn due(&self) -> Option<Instant> {
         Some(self.acknowledged? + self.order.due_in)
@@ -61,7 +85,7 @@ impl Job {
 
 impl Ledger {
     pub fn add(&mut self, order: Order) -> usize {
-        self.jobs.push(Job { order, ..Job::default() });
+        self.jobs.push(Job { order, ordered: Some(Instant::now()), ..Job::default() });
         self.jobs.len() - 1
     }
 

@@ -1,15 +1,16 @@
 //! Simulates whole clusters of schedulers in Kubernetes, on one thread and with paused time.
 //!
-//! Raft, the hub, the job store, its upkeep and the services for streams are the real ones. The rest is modelled:
+//! Raft, the hub, the job store, its upkeep and repair, and the services for streams are the real ones. The rest is
+//! modelled:
 //!
 //! | module | has |
 //! |---|---|
 //! | [`operator`] | the course of a run: rollouts, scaling, faults, and the checks after them |
 //! | [`stateful_set`] | Kubernetes, which goes by readiness |
 //! | [`replica`] | start and stop of a replica, and its link to the leader |
-//! | [`sidecar`] | daprd's rules for streams and host lists, and an app with short, long and large jobs |
+//! | [`sidecar`] | daprd's rules for streams and host lists, and an app with jobs of all kinds |
 //! | [`network`] | delays, cuts, cached DNS and the Service |
-//! | [`drive`] | log and tables on a disk with limited throughput |
+//! | [`drive`] | log and tables on a disk with limited throughput, which tears pages, flips bits and fills up |
 //! | [`ledger`] | what happened to each job |
 //!
 //! `make sim-scheduler SEEDS=5000` plays more seeds, and `SIM_SEED=42 make sim-scheduler` replays one and prints what
@@ -43,9 +44,13 @@ const EPOCH: Timestamp = Timestamp::constant(1_800_000_000, 0);
 
 const DURABLE: &str = "an acknowledged job is on the disks of a majority";
 const NONE_LOST: &str = "an acknowledged job is delivered or stored";
+const NONE_EARLY: &str = "no job runs before its time, whatever one clock says";
+const LIMITED: &str = "no more jobs run at once than their limit allows";
+const NO_ROOM: &str = "no job is stored while a volume is full";
+const CALM: &str = "a follower that pauses for some seconds stays in the list";
 const ONE_CLUSTER: &str = "there is one cluster";
-const IN_TIME: &str = "a pause of the majority delays jobs little longer";
-const ONCE: &str = "a pause of the majority repeats no job";
+const IN_TIME: &str = "a pause of the majority or a wrong clock delays jobs little";
+const ONCE: &str = "a pause of the majority or a handover repeats no job";
 const EQUAL: &str = "all replicas end with equal rows";
 const HEALS: &str = "no replica fails, and the cluster becomes whole again";
 
@@ -64,6 +69,10 @@ enum Mistake {
 
 /// Plays a seed up to its first violation. `steps`: what the operator chooses from.
 fn play(seed: u64, mistake: Option<Mistake>, steps: &[Step]) -> Arc<World> {
+    simulate(seed, mistake, async |world| Operator::new(world).run(steps).await)
+}
+
+fn simulate(seed: u64, mistake: Option<Mistake>, course: impl AsyncFnOnce(&Arc<World>)) -> Arc<World> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(async {
         raft::seed_thread(seed);
@@ -73,7 +82,7 @@ fn play(seed: u64, mistake: Option<Mistake>, steps: &[Step]) -> Arc<World> {
             biased;
             () = world.failed.cancelled() => {}
             () = note_log(&world), if replayed().is_some() => {}
-            () = Operator::new(&world).run(steps) => {}
+            () = course(&world) => {}
         }
         world.switch_off();
         world
@@ -107,7 +116,15 @@ fn clusters_keep_their_jobs_and_deliver_them() {
     });
     assert_eq!(found, Violations::new());
     if seeds.end - seeds.start >= SEEDS {
-        let all = ["checkpoint sent", "job in format 1", "large job", "outdated DNS", "stream waits for its calls"];
+        let all = [
+            "checkpoint sent",
+            "job in format 1",
+            "large job",
+            "outdated DNS",
+            "repair",
+            "stand-in",
+            "stream waits for its calls",
+        ];
         assert_eq!(seen.into_inner(), all.into(), "the seeds must reach all of these");
     }
 }
@@ -126,6 +143,13 @@ fn mistakes_are_noticed() {
         let found = explore(0..ATTEMPTS, play, |found| found.contains_key(invariant));
         assert!(found.contains_key(invariant), "{mistake:?} went unnoticed: {found:?}");
     }
+}
+
+/// Nobody can tell it that its clock is wrong, so it follows a jump that lasts.
+#[test]
+fn a_single_replica_gets_its_recurring_jobs_back_when_its_clock_returns() {
+    let world = simulate(1, None, async |world| Operator::alone(world).outlast_jump().await);
+    assert_eq!(world.violations(), Violations::new());
 }
 
 /// tokio has no seed for the order in which it wakes the waiters of a channel. So events of one instant may come in

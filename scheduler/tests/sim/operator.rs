@@ -3,7 +3,11 @@
 //! Steps overlap. But a second disk is lost only when the cluster has recovered from the first one, and the number of
 //! replicas changes only while nothing else happens.
 
+mod hardware;
+mod pressure;
+
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::Machine;
@@ -13,7 +17,7 @@ use scheduler::core::{PART, Row, layout};
 use scheduler::replicated_state::{FORMAT_2, ReplicatedState};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::ledger::{Job, NEXT_DAY, Order, named};
+use crate::ledger::{Job, Kind, NEXT_DAY, Order, named};
 use crate::replica::{Process, State};
 use crate::sidecar::Sidecar;
 use crate::stateful_set::Template;
@@ -28,7 +32,7 @@ const PATIENCE: Duration = Duration::from_mins(3);
 const LATENESS: Duration = Duration::from_secs(4);
 /// What a replica does about an event, it has begun within this time.
 const AFTERMATH: Duration = Duration::from_secs(5);
-const LONG: Order = Order { due_in: ms(0), takes: ms(20_000), size: 10 };
+const LONG: Order = Order { due_in: ms(0), takes: ms(20_000), size: 10, kind: Kind::Once };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -48,15 +52,35 @@ pub enum Step {
     LeaveForced,
     /// Loses all disks but one, and uses `--force-new-cluster` as documented.
     Recover,
+    FlipBit,
+    FillVolume,
+    /// The clock of one replica is a day wrong for a while.
+    Jump,
+    /// Many reminders wait for their limit, while the leader changes.
+    Burst,
+    /// A follower gets no CPU for some seconds.
+    Starve,
 }
 
-pub const STEPS: [Step; 12] = {
-    use Step::{
-        Blackout, Crash, Drain, LeaveForced, LoseDisk, Partition, Pause, PauseMajority, PowerLoss, Recover, Rollout,
-        Scale,
-    };
-    [Rollout, Scale, Drain, Crash, PowerLoss, Blackout, Pause, PauseMajority, Partition, LoseDisk, LeaveForced, Recover]
-};
+pub const STEPS: [Step; 17] = [
+    Step::Rollout,
+    Step::Scale,
+    Step::Drain,
+    Step::Crash,
+    Step::PowerLoss,
+    Step::Blackout,
+    Step::Pause,
+    Step::PauseMajority,
+    Step::Partition,
+    Step::LoseDisk,
+    Step::LeaveForced,
+    Step::Recover,
+    Step::FlipBit,
+    Step::FillVolume,
+    Step::Jump,
+    Step::Burst,
+    Step::Starve,
+];
 
 pub struct Operator {
     world: Arc<World>,
@@ -72,10 +96,14 @@ pub struct Operator {
 async fn load(world: Arc<World>, sidecars: [Arc<Sidecar>; 2]) {
     for sidecar in sidecars.iter().cycle() {
         sleep(ms(world.draw("load", 1..1000))).await;
-        let short = Order { due_in: ms(world.draw("due", 0..3000)), takes: ms(world.draw("takes", 0..50)), size: 100 };
+        let (due_in, takes) = (ms(world.draw("due", 0..3000)), ms(world.draw("takes", 0..50)));
+        let short = Order { due_in, takes, size: 100 << world.draw("size", 0..4), kind: Kind::Once };
         let order = match world.draw("kind", 0..100) {
             0 => Order { size: PART + 1000, ..short },
             1..6 => LONG,
+            6..12 => Order { kind: Kind::Ticks(4), ..short },
+            12..18 => Order { kind: Kind::Fails(2), ..short },
+            18..24 => Order { kind: Kind::Limited, ..short },
             _ => short,
         };
         sidecar.schedule(if world.draw("stays", 0..4) == 0 { Order { due_in: NEXT_DAY, ..order } } else { order });
@@ -149,6 +177,11 @@ impl Operator {
             }
             Step::Pause => world.processes().get(one).into_iter().for_each(|process| self.pause(process, time)),
             Step::PauseMajority => self.pause_majority(one, ms(world.draw("majority", 3000..10_000))).await,
+            Step::FlipBit => self.flip_bit(one).await,
+            Step::FillVolume => self.fill_volume(one, time).await,
+            Step::Jump => self.jump(one, time).await,
+            Step::Burst => self.burst().await,
+            Step::Starve => self.starve(one).await,
             Step::Partition => {
                 // It may still reach one of the others.
                 let (reached, until) = (world.index("reached", 2 * replicas), Instant::now() + time);
@@ -220,12 +253,7 @@ impl Operator {
 
     /// Suspends a majority while long jobs run on the streams, and short ones become due.
     async fn pause_majority(&mut self, first: usize, time: Duration) {
-        self.until_whole().await;
-        let (world, processes) = (self.world.clone(), self.world.processes());
-        self.until(HEALS, "all streams", || self.sidecars.iter().all(|sidecar| sidecar.is_connected_to(&processes)))
-            .await;
-        // Deliveries on earlier streams are repeated meanwhile.
-        sleep(AFTERMATH).await;
+        let (processes, world) = (self.until_calm().await, self.world.clone());
         let earlier = world.ledger.lock().jobs.len();
         // In some runs each stream has one.
         (0..world.draw("long jobs", 8..30)).for_each(|_| self.sidecars[0].schedule(LONG));
@@ -247,10 +275,21 @@ impl Operator {
             if late > LATENESS {
                 world.violate(IN_TIME, &format!("job {number} waited {late:?} longer than a pause of {time:?}"));
             }
-            if job.calls.len() > 1 {
+            if job.calls.len() > 1 && matches!(job.order.kind, Kind::Once | Kind::Limited) {
                 world.violate(ONCE, &format!("job {number} ran again after a pause of {time:?}"));
             }
         }
+    }
+
+    /// Waits until the cluster is whole, and sidecars have all their streams. Returns the replicas.
+    async fn until_calm(&mut self) -> Vec<Arc<Process>> {
+        self.until_whole().await;
+        let processes = self.world.processes();
+        self.until(HEALS, "all streams", || self.sidecars.iter().all(|sidecar| sidecar.is_connected_to(&processes)))
+            .await;
+        // Deliveries on earlier streams are repeated meanwhile.
+        sleep(AFTERMATH).await;
+        processes
     }
 
     /// Waits for a condition, which the invariant demands.
@@ -274,7 +313,11 @@ impl Operator {
             let status = process.parts().map(|parts| parts.replica.node.status());
             status.is_some_and(|status| status.quorum && status.votes && status.voters == replicas)
         };
-        let is_rolled_out = || world.set.lock().is_rolled_out(world);
+        let is_sound = |ordinal| !world.set.lock().drives[&ordinal].is_damaged.load(Ordering::Relaxed);
+        let is_rolled_out = || {
+            let is_rolled_out = world.set.lock().is_rolled_out(world);
+            is_rolled_out && (0..replicas).all(is_sound)
+        };
         self.until(HEALS, "a whole cluster", || is_rolled_out() && world.processes().iter().all(votes)).await;
         world.note(format_args!("the cluster is whole"));
         (world.ledger.lock().replicas, self.is_fragile) = (replicas, false);
@@ -291,11 +334,14 @@ impl Operator {
         };
         let stays = |number: &usize| world.ledger.lock().stays(*number);
         let all_rows = || replicas.iter().map(|replica| replica.machine.with(|state| rows(state))).collect::<Vec<_>>();
+        for replica in &replicas {
+            replica.want_newest_format();
+        }
         self.until(HEALS, "format 2", || replicas.iter().all(|replica| replica.format() == FORMAT_2)).await;
         self.until(NONE_LOST, "the delivery of all due jobs", || stored().iter().all(stays)).await;
         let kept = stored();
         for (number, job) in world.ledger.lock().jobs.iter().enumerate() {
-            if job.acknowledged.is_some() && !job.is_done && !kept.contains(&number) {
+            if job.acknowledged.is_some() && !job.is_done() && !kept.contains(&number) {
                 world.violate(NONE_LOST, &format!("job {number} is gone: {job:?}"));
             }
         }
@@ -303,7 +349,7 @@ impl Operator {
         let (expected, mut set) = (all_rows(), world.set.lock());
         for (ordinal, expected) in expected.into_iter().enumerate() {
             set.kill(world, ordinal, State::Lost);
-            let (store, volume) = set.drives[&ordinal].mount().expect("the log opens");
+            let (store, volume) = set.drives[&ordinal].mount(&raft::Faults::default()).expect("the log opens");
             if rows(&Machine::read_stopped(store, volume).expect("the jobs are readable")) != expected {
                 world.violate(EQUAL, &format!("the disk of scheduler-{ordinal} has other rows than its memory had"));
             }

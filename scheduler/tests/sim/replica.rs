@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -12,8 +13,8 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use proto::jobs::v1::links_client::LinksClient;
 use raft::{
-    Credentials, Discovery, Follower as _, LogLimits, Member, Node, Options, PeerService, Roster, Shrinking,
-    SuccessionTask, Suspension, Uplink,
+    Credentials, Discovery, Faults, Follower as _, LogLimits, Member, Node, Options, Origin, PeerService, Roster,
+    Shrinking, Store, SuccessionTask, Suspension, Uplink,
 };
 use runtime::{BoxError, CancellationToken};
 use scheduler::core::Quotas;
@@ -22,10 +23,12 @@ use scheduler::hub::{Hub, HubHandle, HubParts, LinksService};
 use scheduler::job_store::JobStore;
 use scheduler::limits::Limits;
 use scheduler::metrics::Metrics;
+use scheduler::repair::{RepairService, RepairTask, Restart, verify};
 use scheduler::replica::Replica;
 use scheduler::scaling::{OTHERS_LEAVE_LIMIT, wait_for_turn};
 use scheduler::stopping::{self, AddressFate};
-use scheduler::{codec, upkeep};
+use scheduler::volume::{Unusable, Volume};
+use scheduler::{codec, format, timekeeping, upkeep};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -34,6 +37,8 @@ use crate::network::{SERVICE, Wire};
 use crate::stateful_set::Template;
 use crate::world::{World, ms};
 use crate::{HEALS, Mistake};
+
+type Opened = (Replica, Store, Origin, raft::Tasks);
 
 /// So short that a replica needs a snapshot after some seconds away.
 const LOG: LogLimits = LogLimits { keep: 2 << 10, most: 64 << 10 };
@@ -163,13 +168,34 @@ fn options(Wire { world, from, .. }: &Wire, template: Template) -> Options {
     }
 }
 
-/// Runs a replica until it has stopped after SIGTERM. Fails if one of its tasks ends before.
-async fn run(wire: &Wire, template: Template, drive: &Arc<Drive>) -> Result<(), BoxError> {
-    let (store, volume) = drive.mount()?;
-    let started = Node::start_durable(options(wire, template), store, volume, LOG, Arc::new(wire.clone()));
-    let (node, machine, tasks) = started.await?;
-    let (replica, metrics) = (Replica { node: node.clone(), machine }, Metrics::register(&mut Registry::default()));
-    let limits = Limits::new(Path::new(""), Quotas { total: 1 << 30, each: usize::MAX }, 64 << 20);
+/// Opens the store or its stand-in, as `scheduler::start` does.
+async fn open(wire: &Wire, template: Template, drive: &Arc<Drive>, restart: &Restart) -> Result<Opened, BoxError> {
+    let faults = Faults::default();
+    let start = async |(store, volume): (Store, Arc<dyn Volume>), origin| -> Result<Opened, BoxError> {
+        let store = store.watched_by(faults.clone()).with_origin(origin);
+        let transport = Arc::new(wire.clone());
+        let started = Node::start_durable(options(wire, template), store.clone(), volume.clone(), LOG, transport);
+        let (node, machine, tasks) = Box::pin(started).await?;
+        Ok((Replica::new(node, machine, volume, faults.clone()), store, origin, tasks))
+    };
+    match restart {
+        Restart::Damaged(what) => faults.damaged(what.clone()),
+        Restart::Full => {}
+        _ => match async { start(drive.mount(&faults)?, drive.origin).await }.await {
+            Err(_) if Restart::after(&faults).is_some() || drive.is_full.load(Ordering::Relaxed) => {}
+            opened => return opened,
+        },
+    }
+    wire.world.saw("stand-in");
+    let memory = Store::open_on(redb::backends::InMemoryBackend::new(), Arc::new(|| async {}.boxed()))?;
+    start((memory, Arc::new(Unusable)), Origin::StandIn).await
+}
+
+/// Runs a replica until it has stopped after SIGTERM, or must start again. Fails if a task ends for another reason.
+async fn run(wire: &Wire, template: Template, opened: Opened, restart: Restart) -> Result<Option<Restart>, BoxError> {
+    let ((replica, store, origin, tasks), metrics) = (opened, Metrics::register(&mut Registry::default()));
+    let node = replica.node.clone();
+    let limits = Limits::new(Path::new(""), Quotas { total: 1 << 30, ..Quotas::NONE }, 64 << 20);
     let (hub_task, hub) = Hub::new(HubParts {
         replica: replica.clone(),
         address: wire.from.address.as_str().into(),
@@ -178,19 +204,21 @@ async fn run(wire: &Wire, template: Template, drive: &Arc<Drive>) -> Result<(), 
         limits: limits.clone(),
         metrics: metrics.clone(),
     });
-    let jobs = JobStore::new(replica.clone(), hub.clone(), limits);
-    let identity =
-        SpiffeId::control_plane(TrustDomain::parse("td")?, Namespace::parse("ns")?, ControlPlaneService::Scheduler);
-    let leader = LeaderClient::new(jobs.clone(), node.clone(), Credentials { security: Security::Plaintext, identity });
-    let sidecars = SidecarService::new(leader, hub.clone(), false, metrics);
+    let jobs = JobStore::new(replica.clone(), hub.clone(), limits.clone());
+    let sidecars = sidecar_service(&node, &jobs, &hub, metrics)?;
     let parts =
         Parts { replica: replica.clone(), hub: hub.clone(), jobs: jobs.clone(), peers: tasks.service, sidecars };
     *wire.from.parts.lock() = Some(parts);
 
+    let repair = repair_task(replica.clone(), (store.clone(), origin, restart), hub.clone(), limits);
     let (stop, (failure, mut failures)) = (CancellationToken::new(), mpsc::channel(1));
     for task in [
-        hub_task.run(stop.clone()).boxed(),
-        upkeep::run(replica.clone(), jobs, stop.clone()).boxed(),
+        hub_task.simulated(1 << wire.world.fixed("window", 11..24)).run(stop.clone()).boxed(),
+        upkeep::run(replica.clone(), jobs.clone(), stop.clone()).boxed(),
+        format::run(replica.clone(), stop.clone()).boxed(),
+        timekeeping::run(replica.clone(), jobs, stop.clone()).boxed(),
+        verify::run(replica.clone(), store, stop.clone()).boxed(),
+        repair.run(stop.clone()).boxed(),
         tasks.leadership.run(stop.clone()).boxed(),
         tasks.candidacy.run(stop.clone()).boxed(),
         tasks.departed.run(stop.clone()).boxed(),
@@ -201,33 +229,73 @@ async fn run(wire: &Wire, template: Template, drive: &Arc<Drive>) -> Result<(), 
         wire.from.spawn(&wire.world, async move { drop(failure.send(task.await).await) });
     }
     drop(failure);
-    wire.from.spawn(&wire.world, follow(wire.clone(), node.clone(), hub.clone()));
-    wire.from.spawn(&wire.world, take_over(replica));
-    if wire.world.mistake == Some(Mistake::EndsStreams) {
-        wire.from.spawn(&wire.world, end_streams_without_leader(node.clone(), hub.clone()));
-    }
-    tokio::select! {
+    spawn_models(wire, &replica, &hub, &stop);
+    let failed = tokio::select! {
         biased;
-        Some(ended) = failures.recv() => return ended.and(Err("a task has ended".into())),
-        () = leave(wire, &node, &hub) => stop.cancel(),
-    }
+        Some(ended) = failures.recv() => Some(ended.err().unwrap_or_else(|| "a task has ended".into())),
+        () = leave(wire, &node, &hub) => None,
+    };
+    stop.cancel();
+    let mut later = None;
     while let Some(ended) = failures.recv().await {
-        ended?;
+        later = later.or(ended.err());
     }
     node.shutdown().await;
-    Ok(())
+    *wire.from.parts.lock() = None;
+    let Some(error) = failed.or(later) else { return Ok(None) };
+    error.downcast_ref().cloned().or_else(|| Restart::after(&replica.faults)).map(Some).ok_or(error)
 }
 
-/// Starts a replica after a delay.
-pub fn start(wire: Wire, template: Template, drive: Arc<Drive>, delay: Duration) {
+fn sidecar_service(
+    node: &Node,
+    jobs: &JobStore,
+    hub: &HubHandle,
+    metrics: Metrics,
+) -> Result<SidecarService, BoxError> {
+    let identity =
+        SpiffeId::control_plane(TrustDomain::parse("td")?, Namespace::parse("ns")?, ControlPlaneService::Scheduler);
+    let leader = LeaderClient::new(jobs.clone(), node.clone(), Credentials { security: Security::Plaintext, identity });
+    Ok(SidecarService::new(leader, hub.clone(), false, metrics))
+}
+
+fn repair_task(replica: Replica, start: (Store, Origin, Restart), hub: HubHandle, limits: Limits) -> RepairTask {
+    let ((store, origin, restart), (_, calls)) = (start, RepairService::server());
+    RepairTask { replica, store, origin, restart, is_automatic: true, hub, placement: None, limits, calls }
+}
+
+/// Starts the tasks that stand for real ones with sockets or files.
+fn spawn_models(wire: &Wire, replica: &Replica, hub: &HubHandle, stop: &CancellationToken) {
+    let mut tasks = vec![follow(wire.clone(), replica.node.clone(), hub.clone()).boxed()];
+    tasks.push(take_over(replica.clone(), wire.world.fixed("stays in format 1", 0..4) == 0).boxed());
+    if wire.world.mistake == Some(Mistake::EndsStreams) {
+        tasks.push(end_streams_without_leader(replica.node.clone(), hub.clone()).boxed());
+    }
+    for task in tasks {
+        wire.from.spawn(&wire.world, stop.clone().run_until_cancelled_owned(task).map(drop));
+    }
+}
+
+/// Starts a replica after a delay, and again in place whenever it asks for that.
+pub fn start(wire: Wire, template: Template, mut drive: Arc<Drive>, delay: Duration) {
     wire.from.clone().spawn(&wire.world.clone(), async move {
         sleep(delay).await;
-        if !wire.from.sigterm.is_cancelled()
-            && let Err(error) = run(&wire, template, &drive).await
-        {
-            wire.world.violate(HEALS, &format!("{} fails: {}", wire.from.name(), runtime::error_chain(&*error)));
+        let (world, mut next) = (&wire.world, Some(Restart::Plain));
+        while let Some(restart) = next.filter(|_| !wire.from.sigterm.is_cancelled()) {
+            if restart == Restart::Replace {
+                world.saw("repair");
+                drive = Drive::new(world, wire.from.ordinal, Origin::Replacement);
+                world.set.lock().drives.insert(wire.from.ordinal, drive.clone());
+            }
+            let ended = async { run(&wire, template, open(&wire, template, &drive, &restart).await?, restart).await };
+            next = Box::pin(ended).await.unwrap_or_else(|error| {
+                world.violate(HEALS, &format!("{} fails: {}", wire.from.name(), runtime::error_chain(&*error)));
+                None
+            });
+            if let Some(restart) = &next {
+                world.note(format_args!("{} starts again: {restart}", wire.from.name()));
+            }
         }
-        wire.from.set_state(&wire.world, State::Ended);
+        wire.from.set_state(world, State::Ended);
     });
 }
 
@@ -238,11 +306,14 @@ async fn leave(wire: &Wire, node: &Node, hub: &HubHandle) {
     stopping::leave(node, hub, None, AddressFate::Vanishes).await;
 }
 
-/// The takeover, where upstream's scheduler has left no jobs.
-async fn take_over(replica: Replica) {
+/// The takeover, where upstream's scheduler has left no jobs. `is_old`: as a release did that knew only format 1.
+async fn take_over(replica: Replica, is_old: bool) {
     while !replica.machine.with(|state| state.is_complete()) {
         if replica.leads() {
-            upkeep::raise_format(&replica).await;
+            if !is_old {
+                replica.want_newest_format();
+                format::raise(&replica).await;
+            }
             drop(replica.node.propose(codec::takeover_end(0).into()).await);
         }
         sleep(ms(50)).await;

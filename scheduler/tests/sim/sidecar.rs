@@ -4,6 +4,7 @@
 //! stream that has ended is opened again only when its running calls are over.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -15,9 +16,9 @@ use proto::scheduler::v1::scheduler_client::SchedulerClient;
 use proto::scheduler::v1::scheduler_server::SchedulerServer;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use proto::scheduler::v1::{
-    Job, JobMetadata, JobTargetMetadata, ScheduleJobRequest, TargetJob, WatchHostsRequest, WatchHostsResponse,
-    WatchJobsRequest, WatchJobsRequestInitial, WatchJobsRequestResult, WatchJobsRequestResultStatus, WatchJobsResponse,
-    job_target_metadata,
+    ConcurrencyLimit, ConcurrencyLimitActor, Job, JobMetadata, JobTargetMetadata, ScheduleJobRequest,
+    TargetActorReminder, TargetJob, WatchHostsRequest, WatchHostsResponse, WatchJobsRequest, WatchJobsRequestInitial,
+    WatchJobsRequestResult, WatchJobsRequestResultStatus, WatchJobsResponse, concurrency_limit, job_target_metadata,
 };
 use scheduler::core::{MAX_INLINE, RequestId};
 use scheduler::grpc::LeaderService;
@@ -25,12 +26,14 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use crate::ledger::{Order, name, named};
+use crate::ledger::{Kind, LIMIT, Order, name, named};
 use crate::network::{SERVICE, Wire};
 use crate::replica::{Parts, Process};
 use crate::world::{World, ms};
-use crate::{DURABLE, NONE_LOST};
+use crate::{DURABLE, NONE_EARLY, NONE_LOST};
 
+const ACTOR_TYPE: &str = "activity";
+const LIMITED: &str = "slow";
 const STREAMS_PER_HOST: usize = 3;
 /// How long a request waits for a leader.
 const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);
@@ -40,6 +43,7 @@ pub struct Sidecar {
     hosts: Mutex<Vec<String>>,
     /// Each open stream has a clone.
     streams: Arc<()>,
+    reloads: AtomicUsize,
 }
 
 /// The payload of a job, as a `google.protobuf.Any`.
@@ -48,20 +52,48 @@ fn payload(number: usize, size: usize) -> Vec<u8> {
 }
 
 fn request(number: usize, order: Order) -> ScheduleJobRequest {
-    let target = Some(JobTargetMetadata { r#type: Some(job_target_metadata::Type::Job(TargetJob {})) });
-    let metadata = JobMetadata { app_id: "app".into(), namespace: "ns".into(), target, concurrency_key: None };
+    let (target, concurrency_key) = match order.kind {
+        Kind::Limited => {
+            let actor = TargetActorReminder { r#type: ACTOR_TYPE.into(), id: "1".into() };
+            (job_target_metadata::Type::Actor(actor), Some(LIMITED.into()))
+        }
+        _ => (job_target_metadata::Type::Job(TargetJob {}), None),
+    };
+    let target = Some(JobTargetMetadata { r#type: Some(target) });
+    let metadata = JobMetadata { app_id: "app".into(), namespace: "ns".into(), target, concurrency_key };
     let due_time = Some(format!("{}ms", order.due_in.as_millis()));
-    let job = Some(Job { due_time, data: Some(payload(number, order.size).into()), ..Job::default() });
+    let repeats = if let Kind::Ticks(ticks) = order.kind { Some(ticks) } else { None };
+    let (schedule, data) = (repeats.map(|_| "@every 1s".into()), Some(payload(number, order.size).into()));
+    let job = Some(Job { due_time, schedule, repeats, data, ..Job::default() });
     ScheduleJobRequest { name: name(number), job, metadata: metadata.encode_to_vec().into(), overwrite: false }
+}
+
+fn initial() -> WatchJobsRequestInitial {
+    let target = Some(concurrency_limit::Target::Actor(ConcurrencyLimitActor { r#type: ACTOR_TYPE.into() }));
+    let limit =
+        ConcurrencyLimit { target, name: Some(LIMITED.into()), max_concurrent: LIMIT.try_into().expect("small") };
+    let (actor_types, concurrency_limits) = (vec![ACTOR_TYPE.into()], vec![limit]);
+    WatchJobsRequestInitial {
+        app_id: "app".into(),
+        namespace: "ns".into(),
+        actor_types,
+        concurrency_limits,
+        ..<_>::default()
+    }
 }
 
 impl Sidecar {
     pub fn start(world: &Arc<World>, number: usize) -> Arc<Self> {
         let wire =
             Wire { world: world.clone(), from: Process::new(100 + number, String::new()), keepalive: ms(15_000) };
-        let sidecar = Arc::new(Self { wire, hosts: Mutex::default(), streams: Arc::default() });
+        let sidecar = Arc::new(Self { wire, hosts: Mutex::default(), streams: Arc::default(), reloads: 0.into() });
         world.spawn(sidecar.clone().run());
         sidecar
+    }
+
+    /// How many lists of replicas it has got.
+    pub fn reloads(&self) -> usize {
+        self.reloads.load(Ordering::Relaxed)
     }
 
     /// Whether it has all its streams to exactly these replicas.
@@ -84,6 +116,7 @@ impl Sidecar {
             (watching, streams) =
                 (Some(rest), Some(join_all(each.map(|host| self.keep_stream(host)).collect::<Vec<_>>())));
             *self.hosts.lock() = hosts;
+            self.reloads.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -118,8 +151,7 @@ impl Sidecar {
     async fn stream(&self, host: &str) -> Result<(), Status> {
         let (requests, queue) = mpsc::channel(1000);
         let send = |request| drop(requests.try_send(WatchJobsRequest { watch_job_request_type: Some(request) }));
-        let initial = WatchJobsRequestInitial { app_id: "app".into(), namespace: "ns".into(), ..<_>::default() };
-        send(WatchJobRequestType::Initial(initial));
+        send(WatchJobRequestType::Initial(initial()));
         let watch = |parts: Parts, queue| async {
             SchedulerClient::new(SchedulerServer::new(parts.sidecars)).watch_jobs(queue).await
         };
@@ -146,15 +178,25 @@ impl Sidecar {
         let (world, number) = (&self.wire.world, named(name.as_bytes()).next().expect("a job of this app"));
         world.note(format_args!("job {number} runs"));
         world.ledger.lock().jobs[number].calls.push(Instant::now());
-        let Order { takes, size, .. } = world.ledger.lock().jobs[number].order;
+        let (Order { takes, size, due_in, kind }, ordered) = {
+            let job = &world.ledger.lock().jobs[number];
+            (job.order, job.ordered)
+        };
+        // Followers tell their clocks a moment late.
+        if ordered.is_some_and(|at| at.elapsed() + ms(2000) < due_in) {
+            world.violate(NONE_EARLY, &format!("job {number} runs before it is due"));
+        }
         if data.unwrap_or_default() != payload(number, size) {
             world.violate(NONE_LOST, &format!("job {number} has another payload"));
         } else if size > MAX_INLINE {
             world.saw("large job");
         }
         sleep(takes).await;
-        world.ledger.lock().jobs[number].is_done = true;
-        WatchJobsRequestResult { id, status: WatchJobsRequestResultStatus::Success.into() }
+        let job = &mut world.ledger.lock().jobs[number];
+        job.ended += 1;
+        let fails = matches!(kind, Kind::Fails(_)) && !job.is_done();
+        let status = if fails { WatchJobsRequestResultStatus::Failed } else { WatchJobsRequestResultStatus::Success };
+        WatchJobsRequestResult { id, status: status.into() }
     }
 
     /// Sends a job, and repeats the request as replicas do while they have no leader.

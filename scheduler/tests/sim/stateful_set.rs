@@ -65,7 +65,7 @@ impl StatefulSet {
         let delay = ms(world.draw(("start", ordinal), 200..if world.draw(ordinal, 0..4) == 0 { 9000 } else { 2000 }));
         world.note(format_args!("scheduler-{ordinal} starts at {address} in {delay:?} with {template:?}"));
         let process = Process::new(ordinal, address);
-        let drive = self.drives.entry(ordinal).or_insert_with(|| Drive::new(world, ordinal)).clone();
+        let drive = self.drives.entry(ordinal).or_insert_with(|| Drive::new(world, ordinal, raft::Origin::Own)).clone();
         replica::start(
             Wire { world: world.clone(), from: process.clone(), keepalive: ms(3000) },
             template,

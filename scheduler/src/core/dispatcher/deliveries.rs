@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crate::core::job::{Job, Trigger, Version};
+use crate::core::key::Audience;
+use crate::core::sizes::subtract;
 use crate::core::streams::StreamId;
 
 #[derive(Debug)]
 pub struct Delivery {
+    /// A [stub](Job::stub).
     pub job: Arc<Job>,
     pub stream: StreamId,
     /// The job was replaced, deleted or settled meanwhile. The result only makes room for other jobs.
@@ -28,18 +31,26 @@ struct Running {
 pub struct Deliveries {
     under_way: BTreeMap<Trigger, Delivery>,
     running: HashMap<Version, Running>,
+    by_audience: HashMap<Audience, usize>,
+    by_namespace: HashMap<Arc<str>, usize>,
 }
 
 impl Deliveries {
     pub fn start(&mut self, delivery: Delivery) {
         let trigger = delivery.job.trigger();
         self.running.entry(trigger.version).or_default().deliveries += 1;
+        let audience = &delivery.job.spec.target.audience;
+        *self.by_audience.entry(audience.clone()).or_default() += 1;
+        *self.by_namespace.entry(audience.namespace.clone()).or_default() += 1;
         self.under_way.insert(trigger, delivery);
     }
 
     /// Ends a delivery. Also returns the current state of its job, if that waited for this end.
     pub fn finish(&mut self, trigger: &Trigger) -> Option<(Delivery, Option<Arc<Job>>)> {
         let delivery = self.under_way.remove(trigger)?;
+        let audience = &delivery.job.spec.target.audience;
+        subtract(&mut self.by_audience, audience, 1);
+        subtract(&mut self.by_namespace, &audience.namespace, 1);
         let Entry::Occupied(mut running) = self.running.entry(trigger.version) else { return Some((delivery, None)) };
         running.get_mut().deliveries -= 1;
         let next = if running.get().deliveries == 0 { running.remove().next } else { None };
@@ -48,6 +59,12 @@ impl Deliveries {
 
     pub fn count(&self) -> usize {
         self.under_way.len()
+    }
+
+    /// Number of the deliveries of an audience, and of its namespace.
+    pub fn count_of(&self, audience: &Audience) -> (usize, usize) {
+        let own = self.by_audience.get(audience).copied().unwrap_or_default();
+        (own, self.by_namespace.get(&audience.namespace).copied().unwrap_or_default())
     }
 
     pub fn has(&self, trigger: &Trigger) -> bool {

@@ -30,6 +30,11 @@ impl Dispatcher {
         self.held.values().chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
     }
 
+    /// All jobs that are under way.
+    pub fn delivered(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.deliveries.all().map(|delivery| &delivery.job)
+    }
+
     pub fn check(&self) -> Result<(), Violation> {
         let mut seen = BTreeSet::new();
         let under_way = self.deliveries.all().filter(|delivery| !delivery.is_stale).map(|delivery| &delivery.job);
@@ -52,7 +57,8 @@ impl Dispatcher {
         let has_stream = |audience: &Audience| self.streams.next(audience).is_some();
         let is_served = |audience: &Audience| {
             let awaits_import = self.import.as_ref().is_some_and(|(_, waiting)| waiting.contains(audience));
-            has_stream(audience) && self.limiter.has_room(&LimitKey::of_type(audience)) && !awaits_import
+            let is_crowded = self.crowded.get(&audience.namespace).is_some_and(|all| all.contains(audience));
+            has_stream(audience) && self.limiter.has_room(&LimitKey::of_type(audience)) && !awaits_import && !is_crowded
         };
         self.queues.forgotten(is_served).map_or(Ok(()), |version| Err(Violation::Forgotten(version)))
     }

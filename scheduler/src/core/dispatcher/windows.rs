@@ -126,7 +126,14 @@ impl Windows {
         }
         self.last_read += 1;
         window.reading = Some(Reading { number: self.last_read, gone: HashSet::new(), came: Queue::new() });
-        Some(Read { audience: audience.clone(), number: self.last_read, from, until: after(now, HORIZON), most })
+        Some(Read {
+            audience: audience.clone(),
+            number: self.last_read,
+            from,
+            until: after(now, HORIZON),
+            most,
+            only: None,
+        })
     }
 
     /// Takes the answer to a read. Returns its jobs as they are now, for [`Self::includes`].

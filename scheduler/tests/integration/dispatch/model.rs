@@ -134,6 +134,27 @@ impl Model {
         self.dispatcher.waiting().count()
     }
 
+    #[must_use]
+    pub fn with_most_under_way(self, most: usize) -> Self {
+        Self { dispatcher: self.dispatcher.with_most_under_way(most), ..self }
+    }
+
+    /// Bytes of content that the leader and the replica with the streams keep.
+    pub fn content_in_memory(&self) -> usize {
+        let reported = self.tracker.report_all().into_iter();
+        let tracked =
+            reported.flat_map(|event| if let Event::Opened { under_way, .. } = event { under_way } else { vec![] });
+        let of_leader = self.dispatcher.waiting().chain(self.dispatcher.delivered()).cloned();
+        tracked.chain(of_leader).map(|job| job.spec.content.len()).sum()
+    }
+
+    /// Stores many jobs in one entry.
+    pub fn store_all(&mut self, specs: impl Iterator<Item = Spec>) {
+        let changes = specs.flat_map(|spec| self.jobs.apply(put(spec, Existing::Keep, self.now))).flatten().collect();
+        self.feed(Event::Changed(changes));
+        self.pass(SignedDuration::ZERO);
+    }
+
     /// Makes sidecars send no results by themselves.
     pub fn silent() -> Self {
         Self::new().replying(|_| None)
@@ -236,7 +257,8 @@ impl Model {
             for command in self.dispatcher.step(self.read_clocks(), event.compared_with(&self.jobs)) {
                 match command {
                     Command::Deliver { stream, job } => {
-                        let id = self.tracker.start(stream, job.clone(), &self.jobs).expect("the stream is open");
+                        let job = self.jobs.restored(job).expect("records are applied at once");
+                        let id = self.tracker.start(stream, &job, &self.jobs).expect("the stream is open");
                         let name = job.name().to_owned();
                         let delivery = Delivery { after: self.now.duration_since(start()), stream, id, name };
                         if let Some(outcome) = (self.reply)(&delivery) {
@@ -249,7 +271,7 @@ impl Model {
                         self.read += portion.jobs.len();
                         events.push_back(Event::Read(portion));
                     }
-                    Command::Propose(record) => events.push_back(self.change(record).expect("nothing is put")),
+                    Command::Propose(record, _) => events.push_back(self.change(record).expect("nothing is put")),
                     Command::Parked { job, .. } => self.parked.push(job.name().to_owned()),
                 }
             }

@@ -2,8 +2,8 @@
 
 use jiff::SignedDuration;
 use scheduler::core::{
-    Audience, Existing, FailurePolicy, Jobs, MAX_KEY_LENGTH, PART, Quotas, Recipients, Record, Request, Selection,
-    Sizes, Spec, Target, UploadId,
+    Audience, Existing, FailurePolicy, Jobs, MAX_KEY_LENGTH, PART, Quotas, Recipients, Record, Request, Room,
+    Selection, Sizes, Spec, Target, UploadId,
 };
 
 use super::model::{Model, actor, app, every, once, put, seconds, spec, start};
@@ -202,14 +202,14 @@ fn fill(model: &mut Model, target: &Target, name: &str, quotas: &Quotas) -> usiz
 
 #[test]
 fn one_namespace_may_fill_the_store_and_small_ones_still_have_room() {
-    let (mut model, quotas) = (Model::new(), Quotas { total: 10_000_000, each: usize::MAX });
+    let (mut model, quotas) = (Model::new(), Quotas { total: 10_000_000, ..Quotas::NONE });
     let fill = |namespace| fill(&mut model, &in_namespace(namespace, app("a")), "", &quotas);
     assert_eq!(["n1", "n2", "n3"].map(fill), [1000, 10, 10]);
 }
 
 #[test]
 fn running_workflows_have_more_room_than_new_ones_and_those_more_than_other_jobs() {
-    for quotas in [Quotas { total: 1_000_000, each: usize::MAX }, Quotas { total: usize::MAX, each: 1_000_000 }] {
+    for quotas in [Quotas { total: 1_000_000, ..Quotas::NONE }, Quotas { each: 1_000_000, ..Quotas::NONE }] {
         let (mut model, workflow) = (Model::new(), actor("dapr.internal.ns.a.workflow", "1"));
         let [new, running] = ["start-", "timer-"].map(|name| fill(&mut model, &workflow, name, &quotas));
         // Each share of the reserve has a mebibyte.
@@ -219,11 +219,46 @@ fn running_workflows_have_more_room_than_new_ones_and_those_more_than_other_jobs
 }
 
 #[test]
+fn the_largest_namespace_cannot_take_the_reserve_of_the_others() {
+    let (mut model, quotas) = (Model::new(), Quotas { total: 10_000_000, ..Quotas::NONE });
+    let of = |namespace, kind| in_namespace(namespace, actor(&format!("dapr.internal.{namespace}.a.{kind}"), "1"));
+    assert_eq!(fill(&mut model, &of("hog", "made-up"), "", &quotas), 1000);
+    assert_eq!(fill(&mut model, &of("hog", "workflow"), "timer-", &quotas), 209);
+    assert_eq!(fill(&mut model, &of("other", "workflow"), "timer-", &quotas), 210);
+}
+
+#[test]
+fn made_up_actor_types_share_the_quota_of_their_namespace() {
+    let (mut model, quotas) = (Model::new(), Quotas { each: 200_000, namespace: 500_000, ..Quotas::NONE });
+    let targets = [actor("1", "1"), actor("2", "1"), actor("3", "1"), actor("4", "1"), in_namespace("n2", app("a"))];
+    assert_eq!(targets.map(|target| fill(&mut model, &target, "", &quotas)), [20, 20, 10, 0, 20]);
+}
+
+#[test]
+fn a_short_volume_takes_only_running_workflows_and_small_namespaces_and_a_full_one_nothing() {
+    let (mut model, workflow) = (Model::new(), actor("dapr.internal.ns.a.workflow", "1"));
+    fill(&mut model, &app("a"), "", &Quotas { total: 200_000, ..Quotas::NONE });
+    let jobs =
+        [(app("a"), "00001"), (workflow.clone(), "start"), (workflow, "timer"), (in_namespace("n2", app("a")), "1")];
+    let accepted = |room| {
+        jobs.clone().map(|(target, name)| {
+            let (job, quotas) =
+                (spec(&target, name, once("1h"), start()), Quotas { total: 1 << 20, room, ..Quotas::NONE });
+            model.jobs.make_room([&job.unwrap()], &mut Sizes::default(), &quotas).is_ok()
+        })
+    };
+    assert_eq!(
+        [Room::Enough, Room::Short, Room::Full].map(accepted),
+        [[true; 4], [false, false, true, true], [false; 4]]
+    );
+}
+
+#[test]
 fn an_app_at_its_quota_can_replace_and_delete_jobs_and_others_can_store_more() {
     let mut model = Model::new();
     let job = |app_id, name| spec(&app(app_id), name, every("@hourly"), start()).unwrap();
     let one = job("a", "1").size();
-    let quotas = Quotas { total: 100 * one, each: 2 * one };
+    let quotas = Quotas { total: 100 * one, each: 2 * one, ..Quotas::NONE };
     let store = |model: &Model, jobs: &[Spec]| model.jobs.make_room(jobs, &mut Sizes::default(), &quotas);
     assert_eq!(store(&model, &[job("a", "1"), job("a", "2"), job("b", "1")]), Ok(()));
     let refusal = store(&model, &[job("a", "1"), job("a", "2"), job("a", "3")]).unwrap_err();
@@ -241,7 +276,7 @@ fn an_app_at_its_quota_can_replace_and_delete_jobs_and_others_can_store_more() {
 fn jobs_that_are_stored_together_cannot_exceed_the_size_limit_together() {
     let model = Model::new();
     let job = |name: &str| spec(&app("a"), name, every("@hourly"), start()).unwrap();
-    let quotas = Quotas { total: 9 * job("1").size(), each: usize::MAX };
+    let quotas = Quotas { total: 9 * job("1").size(), ..Quotas::NONE };
     let mut together = Sizes::default();
     let has_room = |name: &i32| model.jobs.make_room([&job(&name.to_string())], &mut together, &quotas).is_ok();
     assert_eq!((0..10).take_while(has_room).count(), 9);
@@ -251,7 +286,7 @@ fn jobs_that_are_stored_together_cannot_exceed_the_size_limit_together() {
 fn jobs_that_are_refused_together_take_no_room_from_others() {
     let model = Model::new();
     let job = |name| spec(&app("a"), name, every("@hourly"), start()).unwrap();
-    let quotas = Quotas { total: 100 * job("1").size(), each: 2 * job("1").size() };
+    let quotas = Quotas { total: 100 * job("1").size(), each: 2 * job("1").size(), ..Quotas::NONE };
     let mut together = Sizes::default();
     assert!(model.jobs.make_room(&["1", "2", "3"].map(job), &mut together, &quotas).is_err());
     assert_eq!(model.jobs.make_room(&["4", "5"].map(job), &mut together, &quotas), Ok(()));

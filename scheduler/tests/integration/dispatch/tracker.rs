@@ -30,7 +30,7 @@ fn the_answer_for_a_job_that_was_deleted_on_its_way_to_the_stream_is_not_kept() 
     let (mut tracker, [stream, _], mut jobs, job) = tracker();
     let change = jobs.apply(Record::Delete(job.spec.key.clone())).expect("nothing is put");
     tracker.apply(&change.expect("it was there"));
-    let id = tracker.start(stream, job, &jobs).expect("the stream is open");
+    let id = tracker.start(stream, &job, &jobs).expect("the stream is open");
     assert_eq!(kept(&tracker), 1);
     tracker.answer(stream, id, Outcome::Success).expect("it was given");
     assert_eq!(kept(&tracker), 0);
@@ -40,7 +40,7 @@ fn the_answer_for_a_job_that_was_deleted_on_its_way_to_the_stream_is_not_kept() 
 fn of_a_job_that_was_delivered_twice_the_last_answer_is_kept_until_the_log_has_it() {
     let (mut tracker, streams, mut jobs, job) = tracker();
     for stream in streams {
-        let id = tracker.start(stream, job.clone(), &jobs).expect("the stream is open");
+        let id = tracker.start(stream, &job, &jobs).expect("the stream is open");
         tracker.answer(stream, id, Outcome::Success).expect("it was given");
         assert_eq!(kept(&tracker), 1);
     }
@@ -55,7 +55,7 @@ fn deliveries_of_replaced_jobs_that_never_get_results_are_forgotten_and_their_st
     let (mut tracker, [stream, _], mut jobs, mut job) = tracker();
     for _ in 0..=10_000 {
         assert!(tracker.overloaded().is_empty());
-        tracker.start(stream, job.clone(), &jobs).expect("the stream is open");
+        tracker.start(stream, &job, &jobs).expect("the stream is open");
         let change = jobs.apply(put(Spec::clone(&job.spec), Existing::Replace, start())).expect("it is replaced");
         let change = change.expect("it is stored");
         tracker.apply(&change);
@@ -66,7 +66,7 @@ fn deliveries_of_replaced_jobs_that_never_get_results_are_forgotten_and_their_st
         assert!(under_way.iter().all(|job| job.spec.content.is_empty()), "they take little memory");
     }
     assert_eq!(tracker.overloaded(), [stream]);
-    let current = tracker.start(stream, job, &jobs).expect("the stream is open");
+    let current = tracker.start(stream, &job, &jobs).expect("the stream is open");
     let (ids, events) = tracker.give_up(stream);
     assert!(
         matches!(&events[..], [Event::Stalled { unwritten, .. }, Event::Reading { .. }] if unwritten.len() == ids.len())

@@ -1,7 +1,7 @@
 //! The leader has only those jobs in memory that it can deliver soon.
 
 use jiff::SignedDuration;
-use scheduler::core::{Command, Event, Existing, IMPORT_PAUSE, Jobs, Outcome, Record, Spec, StreamId, Watch};
+use scheduler::core::{Command, Event, Existing, IMPORT_PAUSE, Jobs, Outcome, Record, Spec, StreamId, Target, Watch};
 
 use super::model::{HOLD, Model, actor, app, at, every, lead, once, put, seconds, spec, start};
 
@@ -69,6 +69,72 @@ fn a_backlog_behind_the_limit_of_a_name_stays_on_the_disk() {
         model.answer_nth(delivery, Outcome::Success);
     }
     assert_eq!(model.names(), names);
+}
+
+/// Jobs that are due at once, with so many bytes of content.
+fn backlog(target: &Target, count: usize, size: usize, key: Option<&str>) -> impl Iterator<Item = Spec> {
+    let content: std::sync::Arc<[u8]> = vec![0; size].into();
+    (0..count).map(move |name| Spec {
+        content: content.clone(),
+        concurrency_key: key.map(Into::into),
+        ..spec(target, &format!("{}{name}", key.unwrap_or_default()), once("0s"), start()).expect("a valid job")
+    })
+}
+
+#[test]
+fn jobs_under_way_keep_no_content_and_those_that_are_taken_back_return_to_the_disk() {
+    let mut model = Model::silent().with_window(40_000);
+    model.store_all(backlog(&app("a"), 1000, 2000, None));
+    let stream = model.open(&[&app("a")]);
+    model.pass(seconds(1));
+    assert_eq!((model.delivered.len(), model.content_in_memory()), (1000, 0));
+    model.stall(stream, &(1..=1000).collect::<Vec<_>>());
+    assert!(model.in_memory() < 200, "{} jobs wait in memory", model.in_memory());
+    model.resume(stream);
+    model.pass(seconds(1));
+    assert_eq!(model.names()[..1000], model.names()[1000..]);
+}
+
+#[test]
+fn too_many_deliveries_stop_their_audience_and_then_their_namespace_but_for_a_few_of_each() {
+    let (mut model, targets) = (Model::silent().with_most_under_way(50), ["a", "b", "c"].map(app));
+    for target in &targets {
+        model.open(&[target]);
+        model.store_all(backlog(target, 60, 0, None));
+    }
+    assert_eq!(model.delivered.len(), 50 + 50 + 16);
+    for delivery in 0..180 {
+        model.answer_nth(delivery, Outcome::Success);
+    }
+    assert_eq!(model.jobs.size(), 0);
+}
+
+#[test]
+fn many_actor_types_of_a_namespace_share_a_few_windows() {
+    let (mut model, window) = (Model::new().with_window(40_000), 40_000);
+    let targets: Vec<_> = (0..50).map(|kind| actor(&kind.to_string(), "1")).collect();
+    let stream = model.open(&targets.iter().collect::<Vec<_>>());
+    model.stall(stream, &[]);
+    for target in &targets {
+        model.store_all(backlog(target, 20, 2000, None));
+    }
+    assert!(model.content_in_memory() < 5 * window, "{} bytes", model.content_in_memory());
+    model.resume(stream);
+    model.pass(seconds(1));
+    assert_eq!((model.delivered.len(), model.jobs.size()), (1000, 0));
+}
+
+#[test]
+fn jobs_that_wait_for_a_limit_delay_no_others() {
+    for (count, size) in [(400, 200_000), (100_000, 500)] {
+        let (mut model, target) = (Model::silent(), actor("t", "1"));
+        model.open_limited(&[&target], &[(&target, Some("slow"), 1)]);
+        model.store_all(backlog(&target, count, size, Some("slow")));
+        model.store_all(backlog(&target, 1, 0, Some("fast")));
+        assert_eq!(model.names(), ["slow0", "fast0"]);
+        assert_eq!((model.limits()[0].2, model.content_in_memory()), (count - 1, 0));
+        assert!(model.in_memory() < 100, "{} jobs wait in memory", model.in_memory());
+    }
 }
 
 #[test]

@@ -1,0 +1,72 @@
+//! Whether a volume has room for new jobs. Quotas count the jobs; this counts what is really free, because deleted
+//! jobs, a slow backup or foreign files take space too.
+
+/// The margin is this fraction of the space of the store, within limits.
+const MARGIN_SHARE: u64 = 24;
+const MOST_MARGIN: u64 = 256 << 20;
+/// A file of the log has this size. Only a tiny volume has a smaller margin.
+const LEAST_MARGIN: u64 = 8 << 20;
+
+/// Ordered from the best to the worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Room {
+    #[default]
+    Enough,
+    /// The files of the jobs could soon not be merged. Only running workflows and small namespaces get new jobs.
+    Short,
+    /// What is left is for deletions and results.
+    Full,
+}
+
+/// A volume at one time, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Space {
+    pub volume: u64,
+    /// Including what the store frees when it needs to.
+    pub free: u64,
+    /// What the store has or may get.
+    pub usable: u64,
+    /// What the next merge of all files writes.
+    pub rewrite: u64,
+}
+
+impl Space {
+    /// A volume that was not measured.
+    pub const UNKNOWN: Self = Self { volume: u64::MAX, free: u64::MAX, usable: u64::MAX, rewrite: 0 };
+
+    /// What stays free for the log and for checkpoints.
+    pub fn margin(&self) -> u64 {
+        (self.usable / MARGIN_SHARE).clamp(LEAST_MARGIN.min(self.volume / MARGIN_SHARE), MOST_MARGIN)
+    }
+
+    pub fn room(&self) -> Room {
+        match self.free.checked_sub(self.margin()) {
+            None => Room::Full,
+            Some(rest) if rest < self.margin() + self.rewrite => Room::Short,
+            Some(_) => Room::Enough,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_is_short_before_its_files_cannot_be_merged_and_full_before_the_log_cannot_grow() {
+        for (volume, free, usable, rewrite, expected) in [
+            (1024, 500, 1024, 340, Room::Enough),
+            (1024, 400, 1024, 340, Room::Short),
+            (1024, 90, 1024, 0, Room::Enough),
+            (1024, 40, 1024, 0, Room::Full),
+            (100_000, 200, 210, 5, Room::Enough),
+            (100_000, 7, 17, 5, Room::Full),
+        ] {
+            let [volume, free, usable, rewrite] = [volume, free, usable, rewrite].map(|mib: u64| mib << 20);
+            let space = Space { volume, free, usable, rewrite };
+            assert_eq!(space.room(), expected, "{space:?}");
+        }
+        assert_eq!(Space::UNKNOWN.room(), Room::Enough);
+    }
+}

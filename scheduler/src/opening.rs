@@ -1,0 +1,124 @@
+//! Opens the store and starts this replica's member of the cluster. If the store is damaged or its volume is full, a
+//! stand-in without jobs starts instead: it answers probes and `scheduler repair`, and is never ready.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::{Channels, Credentials, Durable as _, Faults, Member, Node, Options, Origin, Store};
+use runtime::BoxError;
+
+use crate::args::{Config, StoreOptions};
+use crate::limits::Limits;
+use crate::repair::{self, Restart};
+use crate::replica::Replica;
+use crate::replicated_state::{FORMAT_2, ReplicatedState};
+use crate::volume::{Folder, Unusable, Volume};
+use crate::{UPSTREAM_FOLDER, ballast, scaling, takeover, timekeeping};
+
+/// How long a replica without a log waits for a leader before it founds a cluster. A leader contacts each member
+/// several times a second, even after failures.
+const FOUNDING_DELAY: Duration = Duration::from_secs(1);
+
+pub struct Opening<'a> {
+    pub config: &'a Config,
+    pub peers: &'a Credentials,
+    pub limits: &'a Limits,
+}
+
+pub struct Opened {
+    pub replica: Replica,
+    pub store: Store,
+    pub origin: Origin,
+    pub tasks: raft::Tasks,
+}
+
+fn unusable(folder: &Path, error: &io::Error) -> String {
+    let advice = match error.kind() {
+        io::ErrorKind::PermissionDenied => "; in Kubernetes, set the value dapr_scheduler.securityContext.fsGroup",
+        _ => "",
+    };
+    format!("cannot write to the data folder {}: {error}{advice}", folder.display())
+}
+
+impl Opening<'_> {
+    pub async fn open(&self) -> Result<Opened, BoxError> {
+        let faults = Faults::default();
+        match &self.config.restart {
+            Restart::Damaged(what) => faults.damaged(what.clone()),
+            Restart::Full => {}
+            Restart::Plain | Restart::Replace | Restart::Force => match self.open_store(&faults).await {
+                Err(error) if Restart::after(&faults).is_some() => {
+                    tracing::error!(error = runtime::error_chain(&*error), "the store cannot be opened");
+                }
+                opened => return opened,
+            },
+        }
+        if faults.damage().is_none() {
+            ballast::release(self.limits.store());
+            tracing::error!("the volume is full: this replica waits for space");
+        }
+        self.start(Store::open(None)?, Origin::StandIn, Arc::new(Unusable), &faults).await
+    }
+
+    async fn open_store(&self, faults: &Faults) -> Result<Opened, BoxError> {
+        let (file, upstream) = (self.limits.store(), self.config.store.folder.join(UPSTREAM_FOLDER));
+        let in_folder = |error: io::Error| {
+            if error.kind() == io::ErrorKind::StorageFull {
+                faults.note(&error);
+            }
+            unusable(&self.config.store.folder, &error)
+        };
+        let origin = repair::prepare(file, &self.config.restart).map_err(in_folder)?;
+        takeover::set_aside_if_outdated(file, &upstream).map_err(in_folder)?;
+        if origin == Origin::Own && !file.try_exists().map_err(in_folder)? {
+            let most = self.limits.takeover();
+            tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
+        }
+        let last_write = timekeeping::last_write(file);
+        let opened = Store::verify_file(file).and_then(|()| Store::open(Some(file)));
+        let store = opened.inspect_err(|error| error.note_in(faults))?;
+        store.admit(ReplicatedState::NEWEST_FORMAT)?;
+        if store.format() < FORMAT_2 {
+            takeover::set_aside_stray_folder(file).map_err(in_folder)?;
+            Folder::open_watched(file, faults)?.remove_unfinished().map_err(in_folder)?;
+        }
+        if self.config.restart == Restart::Force {
+            store.set_forced(false)?;
+        }
+        let opened = self.start(store, origin, Arc::new(Folder::open_watched(file, faults)?), faults).await?;
+        opened.replica.clock.has_shown(last_write.unwrap_or_default());
+        Ok(opened)
+    }
+
+    async fn start(
+        &self,
+        store: Store,
+        origin: Origin,
+        volume: Arc<dyn Volume>,
+        faults: &Faults,
+    ) -> Result<Opened, BoxError> {
+        let StoreOptions { id, members, discovery, snapshot_after, force_new_cluster, .. } = self.config.store.clone();
+        let address = members.get(&id).cloned().unwrap_or_default();
+        let options = Options {
+            // A single replica has no other member that could contact it.
+            founding_delay: if members.len() > 1 { FOUNDING_DELAY } else { Duration::ZERO },
+            me: Member { name: id, address },
+            members,
+            discovery,
+            shrinking: scaling::shrinking(self.config.kube.as_ref(), &self.config.store.id),
+            force_new_cluster: force_new_cluster || self.config.restart == Restart::Force,
+            snapshot_after: Some(snapshot_after),
+        };
+        let store = store.watched_by(faults.clone()).with_origin(origin);
+        let transport = Arc::new(Channels::new(self.peers.security.clone(), self.peers.identity.clone()));
+        let started = Node::start_durable(options, store.clone(), volume.clone(), self.limits.log(), transport);
+        let (node, machine, tasks) = started.await.inspect_err(|error| error.note_in(faults))?;
+        let replica = Replica::new(node, machine, volume, faults.clone());
+        if self.config.store.raise_format {
+            replica.want_newest_format();
+        }
+        Ok(Opened { replica, store, origin, tasks })
+    }
+}

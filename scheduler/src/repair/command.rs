@@ -1,0 +1,61 @@
+//! The command `scheduler repair`. It asks its replica for one step after another, also across restarts.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use clap::Parser;
+use identity::client;
+use proto::jobs::v1::RepairRequest;
+use proto::jobs::v1::repairs_client::RepairsClient;
+use runtime::BoxError;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+const PAUSE: Duration = Duration::from_millis(500);
+/// For how long the replica may not answer: at first, and while it starts again.
+const FIRST_LIMIT: Duration = Duration::from_secs(10);
+const RESTART_LIMIT: Duration = Duration::from_mins(5);
+
+/// Verifies the store of a running replica, and repairs it: from the other replicas, or from what is readable.
+#[derive(Debug, Parser)]
+#[command(name = "scheduler repair")]
+pub struct Repair {
+    /// If no replica leads, start a new cluster with the jobs of this one. Jobs that only others have are lost.
+    #[arg(long)]
+    new_cluster: bool,
+    /// The replica's port for `dapr scheduler`.
+    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2379")]
+    address: String,
+}
+
+impl Repair {
+    pub async fn run(&self) -> Result<(), BoxError> {
+        let mut client = RepairsClient::new(client::channel(&self.address, None)?);
+        let (mut new_cluster, mut limit, mut shown) = (self.new_cluster, Instant::now() + FIRST_LIMIT, HashSet::new());
+        loop {
+            match client.repair(RepairRequest { new_cluster }).await.map(tonic::Response::into_inner) {
+                Ok(step) => {
+                    for line in step.lines.into_iter().filter(|line| shown.insert(line.clone())) {
+                        eprintln!("{line}");
+                    }
+                    if step.is_last {
+                        return Ok(());
+                    }
+                    (new_cluster, limit) = (new_cluster && !step.founds, Instant::now() + RESTART_LIMIT);
+                }
+                Err(status) if status.code() == Code::FailedPrecondition => return Err(status.message().into()),
+                Err(status) if status.code() == Code::Unimplemented => {
+                    return Err(
+                        format!("{} has no repair: it is another port, or an earlier release", self.address).into()
+                    );
+                }
+                Err(status) if Instant::now() > limit => {
+                    return Err(format!("no scheduler answers at {}: {}", self.address, status.message()).into());
+                }
+                Err(_) => {}
+            }
+            // The replica answers each call at once, and announces nothing.
+            sleep(PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The files of repairs, beside the store. After a crash, each step is repeated or has not begun.
+//!
+//! | ending | is |
+//! |---|---|
+//! | `.damaged` | the last store that was set aside, with its folder |
+//! | `.repairs` | when the last ones were, in seconds since 1970 |
+//! | `.rejoin` | exists until the replica votes again: it must not found a cluster |
+//! | `.new` | a store of salvaged jobs, with its folder |
+//! | `.salvaged` | exists from when that is complete until it has become the store |
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use jiff::{SignedDuration, Timestamp};
+use raft::Origin;
+
+use super::Restart;
+use crate::volume::folder_of;
+use crate::{ballast, clock};
+
+/// So many repairs within an hour are made unasked. A disk that needs more needs a person.
+const MOST_REPAIRS: usize = 3;
+
+pub fn damaged_copy(store: &Path) -> PathBuf {
+    store.with_added_extension("damaged")
+}
+
+pub fn salvaged(store: &Path) -> PathBuf {
+    store.with_added_extension("new")
+}
+
+fn if_it_exists(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+fn sync_folder(store: &Path) -> io::Result<()> {
+    File::open(Path::new(".").join(store.parent().unwrap_or(store)))?.sync_all()
+}
+
+fn mark(store: &Path, ending: &str) -> io::Result<()> {
+    File::create(store.with_added_extension(ending))?;
+    sync_folder(store)
+}
+
+/// Removes a store that is not in use, and its folder.
+pub fn remove(store: &Path) -> io::Result<()> {
+    if_it_exists(fs::remove_file(store))?;
+    if_it_exists(fs::remove_dir_all(folder_of(store)))
+}
+
+pub fn remove_damaged_copy(store: &Path) {
+    let copy = damaged_copy(store);
+    if (copy.exists() || folder_of(&copy).exists()) && remove(&copy).is_ok() {
+        tracing::warn!(file = %copy.display(), "the damaged store that was set aside is removed: space is short");
+    }
+}
+
+fn repairs(store: &Path) -> Vec<Timestamp> {
+    let text = fs::read_to_string(store.with_added_extension("repairs")).unwrap_or_default();
+    text.lines().filter_map(|line| Timestamp::from_second(line.parse().ok()?).ok()).collect()
+}
+
+pub fn last_repair(store: &Path) -> Option<Timestamp> {
+    repairs(store).pop()
+}
+
+pub fn may_repair_unasked(store: &Path) -> bool {
+    let is_recent = |at: &&Timestamp| clock::now().duration_since(**at).abs() < SignedDuration::from_hours(1);
+    repairs(store).iter().filter(is_recent).count() < MOST_REPAIRS
+}
+
+/// The replica votes again.
+pub fn rejoined(store: &Path) -> io::Result<()> {
+    if_it_exists(fs::remove_file(store.with_added_extension("rejoin")))
+}
+
+/// The salvaged store is complete, and becomes the store at the next start.
+pub fn commit_salvaged(store: &Path) -> io::Result<()> {
+    mark(store, "salvaged")
+}
+
+fn set_aside(store: &Path) -> io::Result<()> {
+    ballast::release(store);
+    mark(store, "rejoin")?;
+    // The file goes first: a folder without one counts as damage, and is set aside later.
+    if_it_exists(fs::rename(store, damaged_copy(store)))?;
+    if folder_of(store).try_exists()? {
+        if_it_exists(fs::remove_dir_all(folder_of(&damaged_copy(store))))?;
+        fs::rename(folder_of(store), folder_of(&damaged_copy(store)))?;
+    }
+    sync_folder(store)?;
+    let times = repairs(store).into_iter().chain([clock::now()]).map(|at| at.as_second().to_string());
+    let times: Vec<_> = times.collect();
+    let text = times[times.len().saturating_sub(MOST_REPAIRS)..].join("\n");
+    if let Err(error) = fs::write(store.with_added_extension("repairs"), text) {
+        tracing::warn!(%error, "the time of this repair cannot be noted");
+    }
+    Ok(())
+}
+
+/// Finishes what the last process has decided, before the store is opened. Returns what came before the store.
+pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
+    let (new, is_complete) = (salvaged(store), store.with_added_extension("salvaged"));
+    if is_complete.try_exists()? {
+        if folder_of(&new).try_exists()? {
+            set_aside(store)?;
+            fs::rename(folder_of(&new), folder_of(store))?;
+        }
+        if_it_exists(fs::rename(&new, store))?;
+        sync_folder(store)?;
+        fs::remove_file(is_complete)?;
+        tracing::warn!("the damaged store is set aside, and a new cluster has the jobs that were readable");
+    } else if *restart == Restart::Replace {
+        set_aside(store)?;
+        tracing::warn!("the damaged store is set aside, and this replica gets the jobs from the others");
+    }
+    if new.try_exists()? || folder_of(&new).try_exists()? {
+        remove(&new)?;
+    }
+    Ok(if store.with_added_extension("rejoin").try_exists()? { Origin::Replacement } else { Origin::Own })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(store: &Path, content: &str) {
+        fs::create_dir_all(folder_of(store)).expect("a folder");
+        for file in [store.to_owned(), folder_of(store).join("file")] {
+            fs::write(file, content).expect("a file");
+        }
+    }
+
+    fn read(store: &Path) -> [String; 2] {
+        [store.to_owned(), folder_of(store).join("file")].map(|file| fs::read_to_string(file).unwrap_or_default())
+    }
+
+    #[test]
+    fn one_copy_is_kept_and_the_fourth_repair_in_an_hour_needs_a_person() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let store = folder.path().join("jobs.redb");
+        for content in ["first", "second", "third"] {
+            assert!(may_repair_unasked(&store));
+            write(&store, content);
+            assert_eq!(prepare(&store, &Restart::Replace).expect("files"), Origin::Replacement);
+            assert_eq!([read(&store), read(&damaged_copy(&store))], [[""; 2], [content; 2]]);
+        }
+        assert!(!may_repair_unasked(&store));
+        assert_eq!(prepare(&store, &Restart::Plain).expect("files"), Origin::Replacement);
+        rejoined(&store).expect("a file");
+        assert_eq!(prepare(&store, &Restart::Plain).expect("files"), Origin::Own);
+    }
+
+    #[test]
+    fn a_salvaged_store_counts_only_when_it_is_complete_and_then_also_after_a_crash() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let store = folder.path().join("jobs.redb");
+        write(&store, "old");
+        write(&salvaged(&store), "half");
+        prepare(&store, &Restart::Plain).expect("files");
+        assert_eq!([read(&store), read(&salvaged(&store))], [["old"; 2], [""; 2]]);
+        write(&salvaged(&store), "new");
+        commit_salvaged(&store).expect("a file");
+        set_aside(&store).expect("files");
+        fs::rename(folder_of(&salvaged(&store)), folder_of(&store)).expect("a folder");
+        prepare(&store, &Restart::Plain).expect("files");
+        assert_eq!([read(&store), read(&damaged_copy(&store))], [["new"; 2], ["old"; 2]]);
+    }
+}

@@ -1,0 +1,34 @@
+//! The RPC of `scheduler repair`, which passes each call to the [`RepairTask`](super::RepairTask).
+
+use proto::jobs::v1::repairs_server::{Repairs, RepairsServer};
+use proto::jobs::v1::{RepairRequest, RepairStep};
+use tokio::sync::{mpsc, oneshot};
+use tonic::{Request, Response, Status};
+
+pub struct Call {
+    pub new_cluster: bool,
+    /// An error ends the command.
+    pub reply: oneshot::Sender<Result<RepairStep, String>>,
+}
+
+/// Trusts its callers.
+pub struct RepairService(mpsc::Sender<Call>);
+
+impl RepairService {
+    /// Returns the service, and its calls.
+    pub fn server() -> (RepairsServer<Self>, mpsc::Receiver<Call>) {
+        let (calls, received) = mpsc::channel(1);
+        (RepairsServer::new(Self(calls)), received)
+    }
+}
+
+#[tonic::async_trait]
+impl Repairs for RepairService {
+    async fn repair(&self, request: Request<RepairRequest>) -> Result<Response<RepairStep>, Status> {
+        let (reply, answer) = oneshot::channel();
+        // If the task has ended, so has the reply.
+        drop(self.0.send(Call { new_cluster: request.get_ref().new_cluster, reply }).await);
+        let step = answer.await.map_err(|_| Status::unavailable("the replica starts again"))?;
+        step.map(Response::new).map_err(Status::failed_precondition)
+    }
+}

@@ -1,0 +1,122 @@
+//! Merges the files of a tree on a thread, as far as the result fits on the volume.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::Arc;
+
+use lsm_tree::AbstractTree as _;
+use lsm_tree::compaction::Leveled;
+use lsm_tree::file::TABLES_FOLDER;
+use runtime::resources;
+
+use super::tree::Tree;
+
+/// Size of a merged file.
+const FILE_SIZE: u64 = 16 << 20;
+/// All files are merged if they take a quarter more than their rows need, and this many bytes.
+const GARBAGE: u64 = 16 << 20;
+/// The same while space is short, with a sixteenth.
+const GARBAGE_WHEN_SHORT: u64 = 1 << 20;
+/// No merge of one level writes more.
+const LEVEL_STEP: u64 = 768 << 20;
+/// While no level can be merged, all files are after so many checkpoints.
+const MANY_UNMERGED: usize = 16;
+
+#[derive(Debug, Default)]
+pub struct Merging {
+    pub is_running: bool,
+    is_requested: bool,
+    /// All files are being merged.
+    is_rewriting: bool,
+    /// Size of the rows at the last checkpoint; unknown before the first one of this process.
+    live: Option<u64>,
+    /// What the files took beyond the size of their rows when all were last merged.
+    excess: u64,
+}
+
+impl Tree {
+    /// Lets the thread look at the files. `live`: size of the rows, if it has changed.
+    pub fn request_merge(self: &Arc<Self>, live: Option<u64>) {
+        let mut merging = self.merging.lock();
+        (merging.live, merging.is_requested) = (live.or(merging.live), true);
+        if !merging.is_running {
+            let tree = self.clone();
+            let thread = std::thread::Builder::new().name("merge".into()).spawn(move || tree.merge_while_requested());
+            // Without a thread, a later checkpoint merges.
+            merging.is_running = thread.is_ok();
+        }
+    }
+
+    /// About what a merge of all files would write; 0 during one, because its output is on the volume already.
+    pub fn rewrite_size(&self) -> u64 {
+        let (size, merging) = (self.rows.disk_space(), self.merging.lock());
+        if merging.is_rewriting { 0 } else { merging.live.map_or(size, |live| size.min(live + merging.excess)) }
+    }
+
+    fn merge_while_requested(&self) {
+        let next = || {
+            let mut merging = self.merging.lock();
+            merging.is_running = std::mem::take(&mut merging.is_requested);
+            merging.is_running
+        };
+        while next() {
+            if let Err(error) = self.merge(false).map_err(|error| self.failure(error)) {
+                tracing::warn!(%error, "files of the jobs cannot be merged, and take more space");
+            }
+        }
+    }
+
+    /// `is_urgent`: levels are merged even if that may not fit.
+    pub fn merge(&self, is_urgent: bool) -> lsm_tree::Result<()> {
+        let _turn = self.turn.lock();
+        self.remove_unread_files()?;
+        let strategy = Arc::new(Leveled::default().with_table_target_size(FILE_SIZE));
+        let levels_fit = || self.fits(self.rows.disk_space().min(LEVEL_STEP));
+        while (is_urgent || levels_fit()) && self.step(|| self.rows.compact(strategy.clone(), self.watermark()))? {}
+        // Deleted jobs keep their space until their files are merged with those of the deletions.
+        let Merging { live: Some(live), excess, .. } = *self.merging.lock() else { return Ok(()) };
+        let is_short = !self.fits(2 * self.rewrite_size()) || !levels_fit();
+        let (share, garbage) = if is_short { (16, GARBAGE_WHEN_SHORT) } else { (4, GARBAGE) };
+        let is_due = self.rows.disk_space() > (live + excess) / share * (share + 1) + garbage
+            || self.rows.l0_run_count() >= MANY_UNMERGED;
+        if is_due && self.fits(self.rewrite_size()) {
+            self.merging.lock().is_rewriting = true;
+            let merged = self.step(|| self.rows.major_compact(FILE_SIZE, self.watermark()));
+            self.merging.lock().is_rewriting = false;
+            merged?;
+            self.merging.lock().excess = self.rows.disk_space().saturating_sub(live).min(4 * live);
+        }
+        Ok(())
+    }
+
+    /// Whether so many bytes can be written, while the log goes on.
+    fn fits(&self, bytes: u64) -> bool {
+        resources::free_space(self.path()).map_or(true, |free| free > bytes + bytes / 16)
+    }
+
+    /// Runs one merge, and returns whether it changed anything. After a failure, removes what it has written.
+    fn step(&self, merge: impl FnOnce() -> lsm_tree::Result<()>) -> lsm_tree::Result<bool> {
+        // Files are deleted with their last version. So this happens here, and not under a lock that readers need.
+        let (before, files) = (self.rows.current_version(), self.table_files());
+        if let Err(error) = merge() {
+            let (_no_checkpoint, version) = (self.writing.lock(), self.rows.current_version());
+            let used: BTreeSet<_> = version.iter_tables().map(|table| table.path.file_name()).collect();
+            for unfinished in self.table_files().difference(&files).filter(|file| !used.contains(&file.file_name())) {
+                // What remains is removed at the next start.
+                drop(fs::remove_file(unfinished));
+            }
+            return Err(error);
+        }
+        self.remove_unread_files()?;
+        Ok(self.rows.current_version().id() != before.id())
+    }
+
+    fn table_files(&self) -> BTreeSet<std::path::PathBuf> {
+        fs::read_dir(self.path().join(TABLES_FOLDER)).into_iter().flatten().flatten().map(|file| file.path()).collect()
+    }
+
+    fn remove_unread_files(&self) -> lsm_tree::Result<()> {
+        let watermark = self.watermark();
+        self.rows.get_version_history_lock().maintenance(self.path(), watermark)
+    }
+}
