@@ -7,13 +7,12 @@ use raft::Durable as _;
 use runtime::{BoxError, CancellationToken};
 use tokio::time::{Instant, sleep};
 
-use crate::codec;
+use crate::core::WayBack;
 use crate::replica::Replica;
 use crate::replicated_state::ReplicatedState;
+use crate::{clock, codec};
 
-/// For so long after an upgrade, a rollback stays possible.
-pub const WAY_BACK: Duration = Duration::from_hours(24);
-/// Interval at which the other replicas are asked for their formats meanwhile.
+/// Interval at which the other replicas are asked for their formats.
 const SURVEY_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval of attempts once the newest format is wanted. Actors wait for it.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -33,18 +32,15 @@ pub async fn raise(replica: &Replica) {
 
 pub async fn run(replica: Replica, stop: CancellationToken) -> Result<(), BoxError> {
     let work = async {
-        let (mut readable_since, mut next_survey) = (None, Instant::now());
+        let (mut way_back, mut next_survey) = (WayBack::default(), Instant::now());
         while replica.format() < NEWEST {
             if replica.wants_newest_format() {
                 raise(&replica).await;
             } else if Instant::now() >= next_survey && replica.node.status().quorum {
                 next_survey = Instant::now() + SURVEY_INTERVAL;
-                match replica.node.readable_format().await {
-                    Some(..NEWEST) => readable_since = None,
-                    Some(_) if readable_since.get_or_insert_with(Instant::now).elapsed() >= WAY_BACK => {
-                        replica.want_newest_format();
-                    }
-                    Some(_) | None => {}
+                let are_all_upgraded = replica.node.readable_format().await.map(|format| format >= NEWEST);
+                if way_back.has_closed(are_all_upgraded, clock::read().uptime) {
+                    replica.want_newest_format();
                 }
             }
             // Nothing announces that a replica was upgraded.

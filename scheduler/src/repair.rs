@@ -18,7 +18,7 @@ mod task;
 pub mod verify;
 
 pub use command::Repair;
-pub use files::{damaged_copy, last_repair, prepare, remove_damaged_copy};
+pub use files::{damaged_copy, has_damaged_copy, last_repair, prepare, remove_damaged_copy};
 pub use restart::Restart;
 pub use service::RepairService;
 pub use task::RepairTask;

@@ -1,5 +1,6 @@
 //! Watches the volume, frees space when it is short, and removes unused parts of large jobs.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use runtime::{BoxError, CancellationToken};
@@ -42,13 +43,12 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
             limits.measure(own.volume.rewrite_size());
             let space = limits.space();
             own.volume.adapt_to(space.room());
-            // Until a leader has the jobs, the copy may be needed.
-            if (space.room() != Room::Enough || own.faults.was_full()) && own.node.status().quorum {
-                repair::remove_damaged_copy(limits.store());
-            }
             space
         };
         let space = replica.compute(measure).await?;
+        if space.room() != Room::Enough || replica.faults.was_full() {
+            remove_damaged_copy(replica, jobs.limits().store().to_owned()).await?;
+        }
         match (std::mem::replace(&mut known, space.room()), known) {
             (before, now) if before == now => {}
             (_, Room::Enough) => tracing::info!(free = space.free, "the volume has room for new jobs again"),
@@ -68,4 +68,13 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
         // Nothing announces that the volume has changed.
         tokio::time::sleep(pause.clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL)).await;
     }
+}
+
+/// Until a leader has the jobs, the copy may be needed.
+async fn remove_damaged_copy(replica: &Replica, store: PathBuf) -> Result<(), BoxError> {
+    let node = &replica.node;
+    if repair::has_damaged_copy(&store) && (node.status().quorum || node.other_leader().await.is_some()) {
+        replica.compute(move || repair::remove_damaged_copy(&store)).await?;
+    }
+    Ok(())
 }

@@ -93,7 +93,10 @@ struct Shared {
 /// Notes in `faults` what the error means.
 fn failure(faults: &Faults, path: &Path, error: impl Into<lsm_tree::Error>) -> DiskError {
     let error = match error.into() {
+        // That comes from seeking the end of a table that is too short to have one.
+        lsm_tree::Error::Io(error) if error.kind() == io::ErrorKind::InvalidInput => damaged("a table is too short"),
         lsm_tree::Error::Io(error) => error,
+        lsm_tree::Error::Unrecoverable => damaged("a table is missing, or its end cannot be read"),
         lsm_tree::Error::ChecksumMismatch { .. } => damaged("a block has a wrong checksum"),
         other => damaged(format!("{other:?}")),
     };
@@ -132,6 +135,24 @@ impl Folder {
     pub fn open_watched(store: &Path, faults: &Faults) -> Result<Self, DiskError> {
         let path = folder_of(store).join("state");
         Self::open_at(&path, faults.clone()).map_err(|error| failure(faults, &path, error))
+    }
+
+    /// The last checkpoint in a folder of links to a damaged one. If the small files that lead to it are wrong, takes
+    /// the oldest tree and its newest list.
+    pub fn guess_checkpoint(store: &Path) -> Result<Option<Arc<dyn Table>>, DiskError> {
+        let path = folder_of(store).join("state");
+        let trees = numbers(&path).unwrap_or_default();
+        let named = fs::read_to_string(path.join(CURRENT)).ok().and_then(|text| text.trim().parse().ok());
+        // A later one is a snapshot that has not arrived whole.
+        if let Some(tree) = named.filter(|named| trees.contains(named)).or(trees.into_iter().min()) {
+            let folder = path.join(tree.to_string());
+            // If that fails, opening tells why.
+            drop(checksums::replace(&path.join(CURRENT), tree.to_string().as_bytes()));
+            if checksums::verify_list(&folder).is_err() {
+                drop(checksums::trust_newest_list(&folder));
+            }
+        }
+        Self::open(store)?.last()
     }
 
     fn failure(&self, path: &Path, error: impl Into<lsm_tree::Error>) -> DiskError {

@@ -99,10 +99,7 @@ pub enum OpenError {
         supported: u32,
     },
     /// The file was copied or restored without its folder.
-    #[error(
-        "the store has format {format}, but its log {path} is missing: put the folder back. If the other members \
-         have a leader, you can instead delete the store's file too, and the member gets the state from them"
-    )]
+    #[error("the store has format {format}, but its log {path} is missing")]
     LogMissing {
         /// Path of the folder.
         path: String,

@@ -205,5 +205,7 @@ fn objects_files_and_targets_in_commands_exist() {
 fn names_an_object(word: &str, objects: &Objects) -> bool {
     let name = word.rsplit(['/', '=']).next().unwrap();
     let is_ours = name.starts_with("dapr-") && !["dapr-system"].contains(&name);
+    // The first pod of a StatefulSet.
+    let name = name.strip_suffix("-0").unwrap_or(name);
     !is_ours || objects.keys().any(|(_, _, other)| other == name)
 }

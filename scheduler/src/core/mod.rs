@@ -38,6 +38,7 @@ mod stall_detector;
 mod streams;
 mod timekeeper;
 mod undelivered;
+mod way_back;
 
 pub use authority::{Authority, GONE_AFTER, HostList, Offer, OfferState, Presence, Sighting};
 pub use delivery_tracker::{DeliveryTracker, UnknownId};
@@ -66,3 +67,4 @@ pub use stall_detector::{QueueState, ReadState, StallDetector};
 pub use streams::{Limit, StreamId, Watch};
 pub use timekeeper::{ClockNews, TOLERANCE, Timekeeper};
 pub use undelivered::Undelivered;
+pub use way_back::WayBack;

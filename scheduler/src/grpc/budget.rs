@@ -267,6 +267,19 @@ mod tests {
         next.reserve(BUDGET).expect("it was given back");
     }
 
+    #[test]
+    fn each_actor_type_of_a_namespace_is_charged_once_and_a_little_for_each_stream() {
+        let budgets = Budgets::default();
+        let stream = |first: usize| {
+            let stream = reservation(&budgets, "10.0.0.1:1");
+            (first..first + 1000).try_for_each(|kind| stream.reserve_name(kind)).map(|()| stream).ok()
+        };
+        let kept = stream(0).expect("it is free");
+        let count = |step: usize| (0_usize..).map_while(|number| stream(number * step)).collect::<Vec<_>>().len();
+        assert_eq!([count(1000), count(1000), count(0)], [122, 122, 1663]);
+        drop(kept);
+    }
+
     #[tokio::test]
     async fn a_stream_uses_memory_for_unsent_messages_only() {
         let budgets = Budgets::default();

@@ -49,9 +49,13 @@ pub fn remove(store: &Path) -> io::Result<()> {
     if_it_exists(fs::remove_dir_all(folder_of(store)))
 }
 
+pub fn has_damaged_copy(store: &Path) -> bool {
+    damaged_copy(store).exists() || folder_of(&damaged_copy(store)).exists()
+}
+
 pub fn remove_damaged_copy(store: &Path) {
     let copy = damaged_copy(store);
-    if (copy.exists() || folder_of(&copy).exists()) && remove(&copy).is_ok() {
+    if remove(&copy).is_ok() {
         tracing::warn!(file = %copy.display(), "the damaged store that was set aside is removed: space is short");
     }
 }

@@ -28,7 +28,7 @@ pub fn salvage(store: &Path, me: &Member) -> Result<Vec<String>, BoxError> {
 fn write(store: &Path, new: &Path, me: &Member) -> Result<Vec<String>, BoxError> {
     let links = links_to_folder(store)?;
     let linked = links.path().join(STORE_FILE);
-    let checkpoint = Folder::open(&linked).and_then(|folder| folder.last());
+    let checkpoint = Folder::guess_checkpoint(&linked);
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(new)?);
     let (state, report) = ReplicatedState::salvage(&volume, checkpoint, &Remains::read(store))?;
     Machine::found_stopped(Store::open(Some(new))?, volume, state, me)?;

@@ -26,6 +26,8 @@ const HAND_OVER_PAUSE: Duration = Duration::from_secs(20);
 /// When a store that failed is opened again. The others may need this replica for their majority.
 const REOPEN_DAMAGED: Duration = Duration::from_secs(20);
 const REOPEN_FULL: Duration = Duration::from_secs(3);
+/// Time for a last checkpoint. Without one, the log has its changes.
+const CHECKPOINT: Duration = Duration::from_secs(2);
 /// An election takes less. Only afterwards may a new cluster be started.
 const ELECTION: Duration = Duration::from_secs(6);
 /// For how long the command waits for an obstacle to go. After a pause this long, a call is of another command.
@@ -211,6 +213,9 @@ impl RepairTask {
 
     async fn salvage(&self, damage: String) -> Result<Step, BoxError> {
         if self.origin != Origin::StandIn {
+            // What only memory still knows is written anew: the last changes, and the list of the tables.
+            self.replica.node.checkpoint().await;
+            sleep(CHECKPOINT).await;
             return Ok(Step::Restart(Restart::Damaged(damage), vec!["the store is closed".into()]));
         }
         let (store, me) = (self.limits.store().to_owned(), self.replica.node.member().clone());

@@ -54,6 +54,9 @@ impl ReplicatedState {
         };
         salvage.take_log(remains, saved)?;
         salvage.gaps.extend(remains.faults.iter().cloned());
+        if remains.faults.is_empty() && saved.is_some_and(|last| remains.ends_before(last)) {
+            salvage.gaps.push("the end of the log, with all that came after the last checkpoint".into());
+        }
         let report = salvage.report();
         salvage.jobs.check()?;
         Ok((Self { jobs: salvage.jobs, is_complete: true, format: FORMAT_2, ..Self::default() }, report))

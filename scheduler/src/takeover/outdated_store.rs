@@ -122,6 +122,15 @@ mod tests {
     }
 
     #[test]
+    fn an_interrupted_raise_of_the_format_leaves_no_folder_behind() {
+        let data = tempfile::tempdir().expect("a folder");
+        let store = data.path().join("jobs.redb");
+        Store::open(Some(&store)).expect("it opens").raise_format(2).expect("the disk works");
+        set_aside_stray_folder(&store).expect("the disk works");
+        assert!(!Store::log_folder(&store).exists() && !store.with_added_extension("former.d").exists());
+    }
+
+    #[test]
     fn no_store_that_was_set_aside_is_overwritten() {
         let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/folders");
         let data = tempfile::tempdir().expect("a folder");

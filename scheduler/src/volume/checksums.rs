@@ -1,7 +1,7 @@
 //! Verifies whole files of a tree. `lsm-tree` stores their checksums, but verifies only the blocks that it reads.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use lsm_tree::AbstractTree as _;
@@ -27,16 +27,36 @@ pub fn verify_list(tree: &Path) -> Result<(), Fault> {
     let current = tree.join(CURRENT_VERSION_FILE);
     let content = read(&current)?;
     let fields = content.split_first_chunk().and_then(|(version, rest)| Some((*version, *rest.first_chunk()?)));
-    let (version, checksum) = fields.ok_or_else(|| (current, damaged("it is too short")))?;
-    let list = tree.join(format!("v{}", u64::from_le_bytes(version)));
-    if xxh3_128(&read(&list)?) != u128::from_le_bytes(checksum) {
-        return Err((list, damaged("it has a wrong checksum")));
+    let Some((version, checksum)) = fields else { return Err((current, damaged("it is too short"))) };
+    let list = format!("v{}", u64::from_le_bytes(version));
+    let found = if tree.join(&list).exists() { Some(xxh3_128(&read(&tree.join(&list))?)) } else { None };
+    if found != Some(u128::from_le_bytes(checksum)) {
+        return Err((current, damaged(format!("it names {list}, which is missing or has another checksum"))));
     }
     Ok(())
 }
 
+/// Makes the file `current` of a tree name its newest list of tables, whatever it had. It may be a link.
+pub fn trust_newest_list(tree: &Path) -> io::Result<()> {
+    let version = |file: fs::DirEntry| file.file_name().to_str()?.strip_prefix('v')?.parse::<u64>().ok();
+    let newest = fs::read_dir(tree)?.flatten().filter_map(version).max().ok_or_else(|| damaged("it has no list"))?;
+    let checksum = xxh3_128(&fs::read(tree.join(format!("v{newest}")))?);
+    replace(&tree.join(CURRENT_VERSION_FILE), &[&newest.to_le_bytes()[..], &checksum.to_le_bytes(), &[0]].concat())
+}
+
+/// Writes a file, and not the one that it may be a link to.
+pub fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
+    // It may be missing.
+    drop(fs::remove_file(file));
+    File::create_new(file)?.write_all(content)
+}
+
 /// Verifies the tables of an open tree, without keeping them from being merged.
 pub fn verify_tables(tree: &Tree, read: &mut dyn FnMut(usize) -> bool) -> Result<(), Fault> {
+    // A merge or a checkpoint would replace the list meanwhile.
+    if let (Some(_merge), Some(_checkpoint)) = (tree.turn.try_lock(), tree.writing.try_lock()) {
+        verify_list(tree.path())?;
+    }
     let tables = || -> Vec<_> {
         let version = tree.rows.current_version();
         version.iter_tables().map(|table| (table.path.to_path_buf(), table.checksum().into_u128())).collect()

@@ -6,7 +6,7 @@ use proto::scheduler::v1::scheduler_client::SchedulerClient;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use proto::scheduler::v1::{
     ConcurrencyLimit, ConcurrencyLimitActor, DeleteByMetadataRequest, DeleteByNamePrefixRequest, DeleteJobRequest,
-    GetJobRequest, JobMetadata, ListJobsRequest, ScheduleJobRequest, WatchHostsRequest, WatchJobsRequestInitial,
+    GetJobRequest, Job, JobMetadata, ListJobsRequest, ScheduleJobRequest, WatchHostsRequest, WatchJobsRequestInitial,
     concurrency_limit, job_target_metadata,
 };
 use testkit::sentry::Sentry;
@@ -206,6 +206,10 @@ async fn an_activity_may_leave_its_result_for_a_workflow_of_another_app_but_repl
     shop.schedule(&workflow, "activity-result-b", once("1h")).await.expect("it is new");
     let again = shop.schedule(&workflow, "activity-result-b", once("1h")).await;
     assert_eq!(again.expect_err("it exists").code(), Code::AlreadyExists);
+    for lasting in [once("87600h"), Job { schedule: Some("@every 1s".into()), ..once("0s") }] {
+        let refused = shop.schedule(&workflow, "activity-result-c", lasting).await.expect_err("it would stay");
+        assert_eq!(refused.code(), Code::PermissionDenied);
+    }
     for (kind, name) in [
         (BILLING, "activity-result-a"),
         (BILLING, "new-event-a"),

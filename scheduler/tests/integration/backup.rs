@@ -5,11 +5,15 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures::future::try_join_all;
 use prost::Message as _;
+use proto::jobs::v1::SaveBackup;
+use proto::jobs::v1::backups_client::BackupsClient;
 use proto::scheduler::v1::{GetJobRequest, Job};
 use scheduler::backup::file::Reader;
+use scheduler::core::Space;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
@@ -327,4 +331,27 @@ async fn a_folder_keeps_its_newest_backups_and_all_other_files() {
     assert!(messages.contains(&format!("kept: {path}/{}, 3 bytes\n", dated(2002))), "{messages}");
     let (_, messages) = run(&["restore", "--check", path], &[]).await.expect("it is intact");
     assert_eq!(messages, format!("the newest backup is {path}/{new}\nthe backup is intact; jobs: 22\n"));
+}
+
+#[tokio::test]
+async fn a_backup_that_is_not_read_ends_when_the_volume_becomes_short() {
+    let replica = Replica::start(&[]).await;
+    schedule_large(&replica.server.sidecar("app").await, &job_of(32 << 20)).await;
+    let address = replica.address.replace("--address=", "http://");
+    let mut client = BackupsClient::connect(address).await.expect("it listens");
+    let mut chunks = client.save(SaveBackup {}).await.expect("it begins").into_inner();
+    let limits = replica.server.scheduler.jobs.limits();
+    let real = limits.space();
+    // The replica measures its volume now and then, and the backup looks ten times a second.
+    for _ in 0..100 {
+        limits.set_space(Space { free: 0, ..real });
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    limits.set_space(real);
+    let failure = loop {
+        if let Err(status) = chunks.message().await.map(|chunk| chunk.expect("it does not get to its end")) {
+            break status;
+        }
+    };
+    assert!(failure.message().contains("volume fills up during this backup"), "{failure}");
 }

@@ -164,6 +164,45 @@ async fn a_tree_without_its_list_of_tables_is_refused_and_keeps_them() {
     assert_eq!(backup(&replica).await, Ok(format!("jobs saved: {JOBS}\n")));
 }
 
+#[tokio::test]
+async fn a_repair_tells_that_the_log_is_missing_or_a_table_is_empty_unless_the_other_has_all_jobs() {
+    for (folder, expected) in [("log", "unreadable: the end of the log"), ("tables", "jobs saved: 200, lost: 0\n")] {
+        let mut replica = killed().await;
+        for file in files(&replica.store().with_added_extension("d")) {
+            if file.parent().is_some_and(|parent| parent.ends_with(folder)) {
+                fs::write(file, "").expect("a file");
+            }
+        }
+        refusal(&mut replica).await;
+        let report = replica.repair(&[]).await.expect("the rest is readable");
+        assert!(report.contains(expected), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn a_log_that_ends_before_the_checkpoint_is_not_just_torn() {
+    let mut replica = killed().await;
+    change_log(&replica, |log| {
+        log.truncate((1000..log.len()).find(|at| log[*at..].starts_with(&ROW)).expect("a row") + 30);
+    });
+    let damage = refusal(&mut replica).await;
+    assert!(damage.contains("the log ends with entry"), "{damage}");
+    let report = replica.repair(&[]).await.expect("the checkpoint is readable");
+    assert!(report.contains("unreadable: the end of the log"), "{report}");
+}
+
+#[tokio::test]
+async fn a_repair_finds_the_checkpoint_without_the_files_that_name_it() {
+    let mut replica = killed().await;
+    let all = files(&replica.store().with_added_extension("d"));
+    for file in all.iter().filter(|file| file.ends_with("current") || file.extension().is_some_and(|of| of == "wal")) {
+        fs::write(file, "?").expect("a file");
+    }
+    refusal(&mut replica).await;
+    replica.repair(&[]).await.expect("the tables are readable");
+    assert!(names(&replica).await.len() > JOBS / 2);
+}
+
 /// Flips a bit in the first block of each table, also of those that a running replica has open.
 fn flip_tables(replica: &Replica) {
     let all = files(&replica.store().with_added_extension("d").join("state"));

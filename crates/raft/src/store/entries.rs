@@ -185,10 +185,18 @@ impl Store {
         self.drop_until(last).map_err(|e| self.failed(e))
     }
 
-    /// Removes all entries if the state is ahead of them: the process ended while it installed a checkpoint.
+    /// Removes all entries if the state is ahead of them: the process ended while it installed a checkpoint. Fails if
+    /// the log seemed torn, because then it has lost entries that were applied.
     pub(crate) fn catch_up_with(&self, applied: LogId) -> Result<(), StorageError> {
-        let last = self.last().map_err(|e| self.failed(e))?;
-        if last.is_some_and(|last| last.log_id.index < applied.index) { self.replace_until(applied) } else { Ok(()) }
+        let last = self.last().map_err(|e| self.failed(e))?.map(|last| last.log_id.index);
+        match last.filter(|last| *last < applied.index) {
+            Some(last) if self.is_torn() => {
+                let what = format!("the log ends with entry {last}, but it had entry {} before", applied.index);
+                Err(self.failed(io::Error::new(io::ErrorKind::InvalidData, what).into()))
+            }
+            Some(_) => self.replace_until(applied),
+            None => Ok(()),
+        }
     }
 }
 

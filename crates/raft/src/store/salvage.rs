@@ -69,6 +69,11 @@ impl Remains {
         Some(wire::SnapshotMeta::decode(meta).ok()?.last?.index)
     }
 
+    /// Whether the log ends before this entry.
+    pub fn ends_before(&self, index: u64) -> bool {
+        self.first_from(0).is_some() && self.first_from(index).is_none()
+    }
+
     /// The log in its order. Purged entries are missing, too.
     pub fn log(&self) -> impl Iterator<Item = Salvaged> {
         let mut next = 0;

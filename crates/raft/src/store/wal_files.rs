@@ -13,7 +13,7 @@ use raft_log::codeq::Decode as _;
 use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
 
 use super::torn_tail::rows_after;
-use super::wal::{Row, Rows};
+use super::wal::{FILE_BYTES, Row, Rows};
 
 pub type Record = RaftLogRecord<Rows>;
 
@@ -113,7 +113,13 @@ impl StoppedWal {
     /// Takes all records that can be read. Also returns where the others are.
     pub fn read_remains(folder: &Path) -> io::Result<(Self, Vec<io::Error>)> {
         let (mut wal, mut faults) = (Self::default(), Vec::new());
-        for file in list_all(folder)? {
+        let files = list_all(folder)?;
+        // A full file has a successor.
+        let is_last = |file: &WalFile| file.path.metadata().is_ok_and(|it| (1..FILE_BYTES as u64).contains(&it.len()));
+        if !files.last().is_some_and(is_last) {
+            faults.push(damaged("the end of the log, because its newest file is empty or missing"));
+        }
+        for file in files {
             let (number, bytes) = (wal.files.get_mut().len(), fs::read(&file.path));
             let Ok(bytes) = bytes.map_err(|error| faults.push(damaged(format!("{}: {error}", file.name())))) else {
                 continue;

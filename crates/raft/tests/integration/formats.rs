@@ -110,7 +110,7 @@ async fn a_store_in_a_later_format_or_without_its_log_is_refused() {
 
     std::fs::remove_dir_all(folder.path().join("jobs.redb.d/log")).expect("it exists");
     let error = Store::open(Some(&file)).expect_err("entries are missing").to_string();
-    assert!(error.contains("jobs.redb.d/log is missing: put the folder back"), "{error}");
+    assert!(error.contains("jobs.redb.d/log is missing"), "{error}");
 }
 
 async fn member<const NEWEST: u32>(net: &Net, name: &str, members: &[&str]) -> Running<Journal<NEWEST>> {

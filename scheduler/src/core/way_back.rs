@@ -1,0 +1,35 @@
+//! Decides when a cluster has run a new release for so long that nobody will roll it back.
+
+use std::time::Duration;
+
+/// For so long after an upgrade, a rollback stays possible.
+const OPEN_FOR: Duration = Duration::from_hours(24);
+
+/// Times are uptimes.
+#[derive(Debug, Default)]
+pub struct WayBack {
+    upgraded_since: Option<Duration>,
+}
+
+impl WayBack {
+    /// `are_all_upgraded`: `None` if a replica is silent. Returns whether the format may be raised.
+    pub fn has_closed(&mut self, are_all_upgraded: Option<bool>, now: Duration) -> bool {
+        if are_all_upgraded == Some(false) {
+            self.upgraded_since = None;
+        }
+        are_all_upgraded == Some(true) && now.saturating_sub(*self.upgraded_since.get_or_insert(now)) >= OPEN_FOR
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_day_begins_anew_after_a_rollback_but_not_after_a_restart() {
+        let mut way_back = WayBack::default();
+        let seen = [(Some(true), 0), (Some(false), 5), (Some(true), 6), (Some(true), 29), (None, 30), (Some(true), 31)];
+        let closed = seen.map(|(upgraded, hours)| way_back.has_closed(upgraded, Duration::from_hours(hours)));
+        assert_eq!(closed, [false, false, false, false, false, true]);
+    }
+}
