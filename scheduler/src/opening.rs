@@ -15,7 +15,7 @@ use crate::repair::{self, Restart};
 use crate::replica::Replica;
 use crate::replicated_state::{FORMAT_2, ReplicatedState};
 use crate::volume::{Folder, Unusable, Volume};
-use crate::{UPSTREAM_FOLDER, ballast, scaling, takeover, timekeeping};
+use crate::{UPSTREAM_FOLDER, ballast, scaling, takeover, timekeeping, volume};
 
 /// How long a replica without a log waits for a leader before it founds a cluster. A leader contacts each member
 /// several times a second, even after failures.
@@ -75,6 +75,11 @@ impl Opening<'_> {
         if origin == Origin::Own && !file.try_exists().map_err(in_folder)? {
             let most = self.limits.takeover();
             tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
+        }
+        if volume::has_only_a_checkpoint(file) {
+            let what = format!("{}: the file is empty or missing, but its folder is not", file.display());
+            faults.damaged(what.clone());
+            return Err(what.into());
         }
         let last_write = timekeeping::last_write(file);
         let opened = Store::verify_file(file).and_then(|()| Store::open(Some(file)));

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use raft::Durable as _;
 use runtime::{BoxError, CancellationToken};
 
 use crate::core::Room;
@@ -39,8 +40,9 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
     let (mut known, mut saved_size) = (Room::Enough, None);
     loop {
         let (limits, own) = (jobs.limits().clone(), replica.clone());
+        let (size, unsaved) = replica.machine.with(|state| (state.jobs().size(), state.unsaved() as u64));
         let measure = move || {
-            limits.measure(own.volume.rewrite_size());
+            limits.measure(own.volume.rewrite_size() + unsaved);
             let space = limits.space();
             own.volume.adapt_to(space.room());
             space
@@ -54,10 +56,12 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
             (_, Room::Enough) => tracing::info!(free = space.free, "the volume has room for new jobs again"),
             (_, room) => tracing::warn!(?room, free = space.free, "the volume is short of space: new jobs are refused"),
         }
-        let size = replica.machine.with(|state| state.jobs().size());
+        // The log needs space too, and a checkpoint that fails would close the store.
+        let is_postponed = known != Room::Enough && space.free < 2 * unsaved + space.margin() / 4;
+        replica.node.postpone_checkpoints(is_postponed);
         if known == Room::Enough || replica.format() < FORMAT_2 {
             saved_size = None;
-        } else if saved_size.is_none_or(|saved| size + DELETED < saved || (size == 0 && saved > 0)) {
+        } else if !is_postponed && saved_size.is_none_or(|saved| size + DELETED < saved || (size == 0 && saved > 0)) {
             saved_size = Some(size);
             replica.node.checkpoint().await;
         } else {

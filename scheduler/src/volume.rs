@@ -119,6 +119,11 @@ pub fn has_only_its_folder(store: &Path) -> bool {
     store.metadata().is_ok_and(|file| file.len() == 0) && Store::log_folder(store).is_dir()
 }
 
+/// Whether the file of a store is empty or missing, while its folder has a checkpoint.
+pub fn has_only_a_checkpoint(store: &Path) -> bool {
+    store.metadata().map_or(true, |file| file.len() == 0) && folder_of(store).join("state").join(CURRENT).exists()
+}
+
 /// The numbers of the trees in a folder.
 fn numbers(path: &Path) -> io::Result<Vec<u64>> {
     let entries = fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;

@@ -255,6 +255,11 @@ impl Node {
         drop(self.raft().trigger().snapshot().await);
     }
 
+    /// While checkpoints are postponed, only those begin without which no entry could be applied.
+    pub fn postpone_checkpoints(&self, are_postponed: bool) {
+        self.liveness().set_lacks_space(are_postponed);
+    }
+
     /// Removes all entries from the log that the last checkpoint has, whoever may need them.
     pub async fn shorten_log(&self) {
         let metrics = self.metrics();

@@ -54,7 +54,7 @@ const NARROW: usize = 1024;
 /// No jobs of an actor type are read while one for each so many bytes of its window waits for its concurrency key: a
 /// million. Above twice as many, further ones are left on the disk.
 const LIMITED_SHARE: usize = 8;
-/// Deliveries that may be under way for an audience. A namespace may have twice as many, and [`ALWAYS_UNDER_WAY`] for
+/// Deliveries that may be under way for an audience. A namespace may have twice as many, and `ALWAYS_UNDER_WAY` for
 /// each audience in any case.
 pub const MOST_UNDER_WAY: usize = 50_000;
 const ALWAYS_UNDER_WAY: usize = 16;

@@ -27,7 +27,7 @@ pub struct Space {
     pub free: u64,
     /// What the store has or may get.
     pub usable: u64,
-    /// What the next merge of all files writes.
+    /// What the next checkpoint and a merge of all files will still write.
     pub rewrite: u64,
 }
 

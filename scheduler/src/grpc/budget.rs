@@ -276,7 +276,7 @@ mod tests {
         };
         let kept = stream(0).expect("it is free");
         let count = |step: usize| (0_usize..).map_while(|number| stream(number * step)).collect::<Vec<_>>().len();
-        assert_eq!([count(1000), count(1000), count(0)], [122, 122, 1663]);
+        assert_eq!([count(1000), count(1000), count(0)], [121, 121, 1663]);
         drop(kept);
     }
 

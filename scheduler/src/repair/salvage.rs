@@ -9,7 +9,7 @@ use runtime::BoxError;
 use super::files;
 use crate::backup::links_to_folder;
 use crate::replicated_state::ReplicatedState;
-use crate::volume::{Folder, Volume};
+use crate::volume::{Folder, Volume, has_only_a_checkpoint};
 use crate::{STORE_FILE, ballast};
 
 /// Returns the report for the user. The new store is used from the next start on. Waits for the disk.
@@ -30,7 +30,11 @@ fn write(store: &Path, new: &Path, me: &Member) -> Result<Vec<String>, BoxError>
     let linked = links.path().join(STORE_FILE);
     let checkpoint = Folder::guess_checkpoint(&linked);
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(new)?);
-    let (state, report) = ReplicatedState::salvage(&volume, checkpoint, &Remains::read(store))?;
+    let mut remains = Remains::read(store);
+    if !remains.has_folder && has_only_a_checkpoint(store) {
+        remains.faults.push("the log, which is missing".into());
+    }
+    let (state, report) = ReplicatedState::salvage(&volume, checkpoint, &remains)?;
     Machine::found_stopped(Store::open(Some(new))?, volume, state, me)?;
     let real = |line: String| line.replace(&*linked.to_string_lossy(), &store.to_string_lossy());
     Ok(report.into_iter().map(real).collect())

@@ -22,7 +22,7 @@ const LEVEL_STEP: u64 = 768 << 20;
 /// While no level can be merged, all files are after so many checkpoints.
 const MANY_UNMERGED: usize = 16;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Merging {
     pub is_running: bool,
     is_requested: bool,
@@ -47,10 +47,12 @@ impl Tree {
         }
     }
 
-    /// About what a merge of all files would write; 0 during one, because its output is on the volume already.
+    /// About what a merge of all files would write, or has still to write.
     pub fn rewrite_size(&self) -> u64 {
-        let (size, merging) = (self.rows.disk_space(), self.merging.lock());
-        if merging.is_rewriting { 0 } else { merging.live.map_or(size, |live| size.min(live + merging.excess)) }
+        let (size, Merging { live, excess, is_rewriting, .. }) = (self.rows.disk_space(), *self.merging.lock());
+        let on_disk = || self.table_files().iter().flat_map(fs::metadata).map(|file| file.len()).sum::<u64>();
+        let written = if is_rewriting { on_disk().saturating_sub(size) } else { 0 };
+        live.map_or(size, |live| size.min(live + excess)).saturating_sub(written)
     }
 
     fn merge_while_requested(&self) {

@@ -203,6 +203,28 @@ async fn a_repair_finds_the_checkpoint_without_the_files_that_name_it() {
     assert!(names(&replica).await.len() > JOBS / 2);
 }
 
+#[tokio::test]
+async fn a_checkpoint_without_its_file_and_its_log_is_kept() {
+    let mut replica = killed().await;
+    fs::remove_file(replica.store())
+        .and_then(|()| fs::remove_dir_all(Store::log_folder(&replica.store())))
+        .expect("files");
+    refusal(&mut replica).await;
+    let report = replica.repair(&[]).await.expect("the checkpoint is readable");
+    assert!(report.contains("unreadable: the log, which is missing"), "{report}");
+    assert!(names(&replica).await.len() > JOBS / 2);
+}
+
+#[tokio::test]
+async fn a_log_that_has_lost_its_beginning_is_damaged() {
+    let mut replica = killed().await;
+    change_log(&replica, |log| {
+        *log = log.split_off((1000..log.len()).find(|at| log[*at..].starts_with(&ROW)).expect("a row"));
+    });
+    let damage = refusal(&mut replica).await;
+    assert!(damage.contains("the beginning of r-"), "{damage}");
+}
+
 /// Flips a bit in the first block of each table, also of those that a running replica has open.
 fn flip_tables(replica: &Replica) {
     let all = files(&replica.store().with_added_extension("d").join("state"));

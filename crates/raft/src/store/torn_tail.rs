@@ -41,6 +41,7 @@ impl TornTail {
         let (mut files, has_empty_file) = list(folder)?;
         let last = files.pop().ok_or_else(|| damaged("its files are empty"))?;
         let mut bytes = fs::read(&last.path)?;
+        last.check_beginning(&bytes)?;
         match end_of(&bytes) {
             // A full file has a successor, whose first record is written at once.
             End::Whole if has_empty_file || bytes.len() >= FILE_BYTES => {

@@ -51,12 +51,13 @@ impl Store {
 }
 
 fn verify(folder: &Path, read: &mut dyn FnMut(usize) -> bool) -> io::Result<()> {
-    let (files, has_empty_file) = list(folder)?;
-    if files.is_empty() && !has_empty_file {
-        return Err(damaged("the files of the log are missing"));
+    let (files, _) = list(folder)?;
+    if files.is_empty() {
+        return Err(damaged("the files of the log are empty or missing"));
     }
     for (number, file) in files.iter().enumerate() {
         let (bytes, is_closed) = (fs::read(&file.path)?, number + OPEN_FILES < files.len());
+        file.check_beginning(&bytes)?;
         match end_of(&bytes) {
             End::DamagedAt(offset) => return Err(file.broken_at(offset)),
             End::TornAt(offset) if is_closed => return Err(file.broken_at(offset)),

@@ -78,6 +78,14 @@ impl WalFile {
         }
     }
 
+    /// Fails if the file, which has this content, has lost its beginning. That repeats the state of the log.
+    pub fn check_beginning(&self, content: &[u8]) -> io::Result<()> {
+        match record_at(content, 0) {
+            Ok((WALRecord::Action(_), _)) => Err(damaged(format!("the beginning of {} is missing", self.name()))),
+            _ => Ok(()),
+        }
+    }
+
     fn name(&self) -> impl Display {
         self.path.file_name().unwrap_or_default().display()
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 /// Their tests of authorization call `testkit::rpcs::assert_complete`.
 const FOR_SIDECARS: [&str; 4] = ["CA", "Operator", "Placement", "Scheduler"];
 /// `no_sidecar_reaches_an_rpc_of_the_replicas` of placement and of the scheduler call all their methods.
-const FOR_REPLICAS: [&str; 6] = ["Backups", "Forwarding", "KV", "Links", "Raft", "Upstream"];
+const FOR_REPLICAS: [&str; 7] = ["Backups", "Forwarding", "KV", "Links", "Raft", "Repairs", "Upstream"];
 
 #[test]
 fn every_service_is_known_to_the_tests_of_authorization() {
