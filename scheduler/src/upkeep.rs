@@ -56,14 +56,13 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
             (_, Room::Enough) => tracing::info!(free = space.free, "the volume has room for new jobs again"),
             (_, room) => tracing::warn!(?room, free = space.free, "the volume is short of space: new jobs are refused"),
         }
-        // The log needs space too, and a checkpoint that fails would close the store.
-        let is_postponed = known != Room::Enough && space.free < 2 * unsaved + space.margin() / 4;
+        let is_postponed = !space.fits_checkpoint(unsaved);
         replica.node.postpone_checkpoints(is_postponed);
         if known == Room::Enough || replica.format() < FORMAT_2 {
             saved_size = None;
         } else if !is_postponed && saved_size.is_none_or(|saved| size + DELETED < saved || (size == 0 && saved > 0)) {
             saved_size = Some(size);
-            replica.node.checkpoint().await;
+            replica.node.begin_checkpoint().await;
         } else {
             replica.node.shorten_log().await;
         }

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use raft::{Faults, Store};
+use raft::Faults;
 
 use crate::core::{Bytes, DiskError, Room, RowChange, Table, TableRows};
 use tree::Tree;
@@ -112,11 +112,6 @@ fn damaged(what: impl Display) -> io::Error {
 /// The folder that belongs to the file of a store. The log of format 2 is in it, too.
 pub fn folder_of(store: &Path) -> PathBuf {
     store.with_added_extension("d")
-}
-
-/// Whether the file of a store has lost its content, while its folder has the jobs.
-pub fn has_only_its_folder(store: &Path) -> bool {
-    store.metadata().is_ok_and(|file| file.len() == 0) && Store::log_folder(store).is_dir()
 }
 
 /// Whether the file of a store is empty or missing, while its folder has a checkpoint.

@@ -32,7 +32,7 @@ impl Compaction {
             let (store, metrics) = (self.node.store(), self.node.metrics());
             let snapshot = metrics.snapshot.map(|id| id.index);
             let applied = metrics.last_applied.map_or(0, |id| id.index);
-            let may_begin = !self.node.liveness().lacks_space();
+            let may_begin = !self.node.postpones_checkpoints();
             let is_due = may_begin && self.state.is_due();
             let is_long = may_begin && store.log_bytes(snapshot, applied) > self.state.log_limit(self.limits.most);
             // Triggers fail only if Raft has stopped, and the task that runs this one reports why.

@@ -47,8 +47,6 @@ struct Signs {
     resigns: bool,
     /// This node has asked to be removed, because its store is damaged.
     retires: bool,
-    /// The next checkpoint would not fit on the volume.
-    lacks_space: bool,
 }
 
 /// Clones share the signs.
@@ -170,16 +168,6 @@ impl Liveness {
     /// See [`Liveness::retire`].
     pub fn retires(&self) -> bool {
         self.signs.lock().retires
-    }
-
-    /// Notes whether the next checkpoint would not fit on the volume.
-    pub fn set_lacks_space(&self, lacks_space: bool) {
-        self.signs.lock().lacks_space = lacks_space;
-    }
-
-    /// See [`Liveness::set_lacks_space`].
-    pub fn lacks_space(&self) -> bool {
-        self.signs.lock().lacks_space
     }
 
     /// Until when this node is proven to lead; `None` if it is not.

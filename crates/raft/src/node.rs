@@ -1,7 +1,9 @@
 //! A running member of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -20,6 +22,7 @@ use crate::gate::WriteGate;
 use crate::leadership::{Leadership, Status};
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
+use crate::machine::Checkpoints;
 use crate::network::Peers;
 use crate::options::Options;
 use crate::service::PeerService;
@@ -47,21 +50,22 @@ pub enum NotReplicated {
 #[derive(Clone)]
 pub struct Node {
     options: Arc<Options>,
-    store: Store,
     peers: Peers,
     service: PeerService,
     leadership: watch::Receiver<Leadership>,
+    durable: Option<Arc<dyn Checkpoints>>,
+    postpones_checkpoints: Arc<AtomicBool>,
 }
 
 impl Node {
     pub(crate) fn new(
         options: Options,
-        store: Store,
         peers: Peers,
         service: PeerService,
         leadership: watch::Receiver<Leadership>,
+        durable: Option<Arc<dyn Checkpoints>>,
     ) -> Self {
-        Self { options: Arc::new(options), store, peers, service, leadership }
+        Self { options: Arc::new(options), peers, service, leadership, durable, postpones_checkpoints: Arc::default() }
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -81,7 +85,7 @@ impl Node {
     }
 
     pub(crate) fn store(&self) -> &Store {
-        &self.store
+        &self.peers.store
     }
 
     pub(crate) fn raft(&self) -> &Raft {
@@ -118,7 +122,7 @@ impl Node {
 
     /// State of this node for operators.
     pub fn status(&self) -> Status {
-        Status::read(&self.raft().metrics().borrow_watched(), self.liveness(), self.local(), self.store.is_torn())
+        Status::read(&self.raft().metrics().borrow_watched(), self.liveness(), self.local(), self.store().is_torn())
     }
 
     /// Whether another member may be stopped, as far as this one is concerned: it votes and has caught up, or no
@@ -132,7 +136,7 @@ impl Node {
         let follows = status.quorum && has_vote && self.liveness().has_caught_up(applied.map(|id| id.index));
         // A member that had a log is no part of a first start.
         let is_leaderless =
-            self.liveness().is_leaderless() && (self.store.origin() == Origin::Own || status.voters > 0);
+            self.liveness().is_leaderless() && (self.store().origin() == Origin::Own || status.voters > 0);
         follows || self.leads_until().is_some() || is_leaderless
     }
 
@@ -202,13 +206,13 @@ impl Node {
 
     /// Whether this node may become the leader.
     pub(crate) fn is_eligible(&self) -> bool {
-        !self.is_stopping() && !self.store.is_torn()
+        !self.is_stopping() && !self.store().is_torn()
     }
 
     /// Founds a cluster with only this node, which others can join.
     pub(crate) async fn found(&self) -> Result<(), BoxError> {
         let cluster = ClusterId::mint();
-        if self.local().join(cluster, &self.store).await? {
+        if self.local().join(cluster, self.store()).await? {
             self.raft().initialize(BTreeMap::from([(self.number(), self.member().clone())])).await?;
             tracing::info!(%cluster, "cluster founded");
         }
@@ -246,18 +250,30 @@ impl Node {
 
     /// Runs something that takes long: on a blocking thread or, with a simulated disk, at once.
     pub async fn compute<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
-        self.store.compute(run).await
+        self.store().compute(run).await
     }
 
-    /// Begins a checkpoint.
-    pub async fn checkpoint(&self) {
+    /// Begins to write the applied state to the volume, so that the log no longer needs to hold its entries.
+    pub async fn begin_checkpoint(&self) {
         // Triggers fail only if Raft has stopped.
         drop(self.raft().trigger().snapshot().await);
     }
 
+    /// Writes a checkpoint of a durable state, also if the last one has all entries.
+    pub async fn checkpoint(&self) -> io::Result<()> {
+        match &self.durable {
+            Some(state) => state.write().await,
+            None => Ok(()),
+        }
+    }
+
     /// While checkpoints are postponed, only those begin without which no entry could be applied.
     pub fn postpone_checkpoints(&self, are_postponed: bool) {
-        self.liveness().set_lacks_space(are_postponed);
+        self.postpones_checkpoints.store(are_postponed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn postpones_checkpoints(&self) -> bool {
+        self.postpones_checkpoints.load(Ordering::Relaxed)
     }
 
     /// Removes all entries from the log that the last checkpoint has, whoever may need them.

@@ -153,8 +153,8 @@ impl Start {
         let (leadership_task, leadership) =
             LeadershipTask::new(raft.clone(), peers.liveness.clone(), peers.local.clone());
         let checkpoints = durable.as_ref().map(|(state, _)| state.clone());
-        let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), checkpoints);
-        let node = Node::new(options, store, peers, service.clone(), leadership);
+        let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), checkpoints.clone());
+        let node = Node::new(options, peers, service.clone(), leadership, checkpoints);
         let compaction =
             durable.map(|(state, limits)| Compaction { node: node.clone(), service: service.clone(), state, limits });
         let tasks = Tasks {

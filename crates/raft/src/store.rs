@@ -137,7 +137,7 @@ pub struct Identity {
 /// What came before a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nothing that matters.
+    /// No other store, or one that was replaced completely. The member may found a cluster.
     Own,
     /// A damaged store that was set aside. The member joins a cluster, but founds none.
     Replacement,

@@ -8,7 +8,7 @@ const SECTOR: usize = 512;
 /// A change at some place of a file.
 #[derive(Clone, Debug)]
 pub enum Mutation {
-    /// One bit flips.
+    /// A bit flips: in the byte at this position, the bit with this number.
     Flip(Index, u8),
     /// The file ends early.
     Cut(Index),

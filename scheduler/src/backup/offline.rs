@@ -12,16 +12,16 @@ use tempfile::TempDir;
 use super::file;
 use crate::STORE_FILE;
 use crate::replicated_state::ReplicatedState;
-use crate::volume::{Folder, Volume, folder_of, has_only_its_folder};
+use crate::volume::{Folder, Volume, folder_of};
 
 /// Returns the number of jobs. Waits for the disk.
 pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
-    // An empty file would be read as a new store.
-    if !store.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && !has_only_its_folder(store) {
-        return Err(format!("{} is not the file of a store, such as {STORE_FILE}", store.display()).into());
-    }
-    if !has_only_its_folder(store) {
-        Store::verify_file(store)?;
+    match store.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len()) {
+        Some(1..) => Store::verify_file(store)?,
+        // The file has lost its content, but the folder has the jobs.
+        Some(0) if Store::log_folder(store).is_dir() => {}
+        // An empty file would be read as a new store.
+        _ => return Err(format!("{} is not the file of a store, such as {STORE_FILE}", store.display()).into()),
     }
     // No replica can start while this is open.
     let opened = Store::open_to_read(store)?;

@@ -6,7 +6,7 @@ use super::key::{Audience, Recipients};
 
 /// Beginning of these actor types.
 const RESERVED: &str = "dapr.internal.";
-/// Their ends.
+/// The last parts of the actor types that the workflow engine of daprd registers for an app.
 const OF_WORKFLOWS: [&str; 4] = ["workflow", "activity", "executor", "retentioner"];
 /// Beginning of the name of a reminder that carries the result of an activity.
 const ACTIVITY_RESULT: &str = "activity-result-";

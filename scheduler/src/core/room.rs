@@ -47,6 +47,11 @@ impl Space {
             Some(_) => Room::Enough,
         }
     }
+
+    /// Whether a checkpoint of `unsaved` bytes may begin. One that fails closes the store, and the log needs space too.
+    pub fn fits_checkpoint(&self, unsaved: u64) -> bool {
+        self.room() == Room::Enough || self.free >= 2 * unsaved + self.margin() / 4
+    }
 }
 
 #[cfg(test)]
@@ -68,5 +73,15 @@ mod tests {
             assert_eq!(space.room(), expected, "{space:?}");
         }
         assert_eq!(Space::UNKNOWN.room(), Room::Enough);
+    }
+
+    #[test]
+    fn a_checkpoint_waits_if_it_would_take_the_last_space_from_the_log() {
+        let fits = |free: u64, unsaved: u64| {
+            let [volume, free, unsaved] = [240, free, unsaved].map(|mib| mib << 20);
+            Space { volume, free, usable: volume, rewrite: unsaved }.fits_checkpoint(unsaved)
+        };
+        assert_eq!([fits(40, 20), fits(19, 8), fits(3, 0)], [true; 3]);
+        assert_eq!([fits(39, 20), fits(18, 8), fits(2, 0)], [false; 3]);
     }
 }

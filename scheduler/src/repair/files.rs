@@ -21,6 +21,9 @@ use crate::{ballast, clock};
 
 /// So many repairs within an hour are made unasked. A disk that needs more needs a person.
 const MOST_REPAIRS: usize = 3;
+const REPAIRS: &str = "repairs";
+const REJOIN: &str = "rejoin";
+const SALVAGED: &str = "salvaged";
 
 pub fn damaged_copy(store: &Path) -> PathBuf {
     store.with_added_extension("damaged")
@@ -61,7 +64,7 @@ pub fn remove_damaged_copy(store: &Path) {
 }
 
 fn repairs(store: &Path) -> Vec<Timestamp> {
-    let text = fs::read_to_string(store.with_added_extension("repairs")).unwrap_or_default();
+    let text = fs::read_to_string(store.with_added_extension(REPAIRS)).unwrap_or_default();
     text.lines().filter_map(|line| Timestamp::from_second(line.parse().ok()?).ok()).collect()
 }
 
@@ -76,17 +79,17 @@ pub fn may_repair_unasked(store: &Path) -> bool {
 
 /// The replica votes again.
 pub fn rejoined(store: &Path) -> io::Result<()> {
-    if_it_exists(fs::remove_file(store.with_added_extension("rejoin")))
+    if_it_exists(fs::remove_file(store.with_added_extension(REJOIN)))
 }
 
 /// The salvaged store is complete, and becomes the store at the next start.
 pub fn commit_salvaged(store: &Path) -> io::Result<()> {
-    mark(store, "salvaged")
+    mark(store, SALVAGED)
 }
 
 fn set_aside(store: &Path) -> io::Result<()> {
     ballast::release(store);
-    mark(store, "rejoin")?;
+    mark(store, REJOIN)?;
     // The file goes first: a folder without one counts as damage, and is set aside later.
     if_it_exists(fs::rename(store, damaged_copy(store)))?;
     if folder_of(store).try_exists()? {
@@ -97,7 +100,7 @@ fn set_aside(store: &Path) -> io::Result<()> {
     let times = repairs(store).into_iter().chain([clock::now()]).map(|at| at.as_second().to_string());
     let times: Vec<_> = times.collect();
     let text = times[times.len().saturating_sub(MOST_REPAIRS)..].join("\n");
-    if let Err(error) = fs::write(store.with_added_extension("repairs"), text) {
+    if let Err(error) = fs::write(store.with_added_extension(REPAIRS), text) {
         tracing::warn!(%error, "the time of this repair cannot be noted");
     }
     Ok(())
@@ -105,7 +108,7 @@ fn set_aside(store: &Path) -> io::Result<()> {
 
 /// Finishes what the last process has decided, before the store is opened. Returns what came before the store.
 pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
-    let (new, is_complete) = (salvaged(store), store.with_added_extension("salvaged"));
+    let (new, is_complete) = (salvaged(store), store.with_added_extension(SALVAGED));
     if is_complete.try_exists()? {
         if folder_of(&new).try_exists()? {
             set_aside(store)?;
@@ -122,7 +125,7 @@ pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
     if new.try_exists()? || folder_of(&new).try_exists()? {
         remove(&new)?;
     }
-    Ok(if store.with_added_extension("rejoin").try_exists()? { Origin::Replacement } else { Origin::Own })
+    Ok(if store.with_added_extension(REJOIN).try_exists()? { Origin::Replacement } else { Origin::Own })
 }
 
 #[cfg(test)]

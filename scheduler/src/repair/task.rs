@@ -10,7 +10,7 @@ use proto::jobs::v1::RepairStep;
 use raft::{NotRetired, Origin, OtherLeader, Store};
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::service::Call;
 use super::{Restart, files, salvage, verify};
@@ -26,7 +26,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_secs(20);
 /// When a store that failed is opened again. The others may need this replica for their majority.
 const REOPEN_DAMAGED: Duration = Duration::from_secs(20);
 const REOPEN_FULL: Duration = Duration::from_secs(3);
-/// Time for a last checkpoint. Without one, the log has its changes.
+/// The limit for a last checkpoint. Without one, the log has its changes.
 const CHECKPOINT: Duration = Duration::from_secs(2);
 /// An election takes less. Only afterwards may a new cluster be started.
 const ELECTION: Duration = Duration::from_secs(6);
@@ -65,7 +65,9 @@ enum Step {
     Hindered(String),
     Waiting(&'static str),
     Failed(String),
+    /// The command goes on with the next process, which gets the jobs from the others or reads the closed store.
     Restart(Restart, Vec<String>),
+    /// The next process is the only voter of a new cluster.
     Founded(Restart, Vec<String>),
 }
 
@@ -214,8 +216,7 @@ impl RepairTask {
     async fn salvage(&self, damage: String) -> Result<Step, BoxError> {
         if self.origin != Origin::StandIn {
             // What only memory still knows is written anew: the last changes, and the list of the tables.
-            self.replica.node.checkpoint().await;
-            sleep(CHECKPOINT).await;
+            drop(timeout(CHECKPOINT, self.replica.node.checkpoint()).await);
             return Ok(Step::Restart(Restart::Damaged(damage), vec!["the store is closed".into()]));
         }
         let (store, me) = (self.limits.store().to_owned(), self.replica.node.member().clone());

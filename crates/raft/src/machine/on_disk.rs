@@ -37,6 +37,8 @@ pub trait Checkpoints: Send + Sync {
     fn log_limit(&self, most: u64) -> u64;
     /// Writes a checkpoint, if one is still due after the one that is under way.
     fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>>;
+    /// Writes a checkpoint, or the snapshot of format 1, after the one that is under way.
+    fn write(&self) -> BoxFuture<'_, Result<(), StorageError>>;
     /// Begins to receive a checkpoint. May block.
     fn receive(&self) -> Result<Box<dyn Arriving>, BoxError>;
 }
@@ -304,6 +306,10 @@ impl<D: Durable> Checkpoints for OnDisk<D> {
         Box::pin(self.in_turn(|this| {
             if this.machine.with(|state| state.unsaved()) > UNSAVED_DUE { this.checkpoint() } else { Ok(()) }
         }))
+    }
+
+    fn write(&self) -> BoxFuture<'_, Result<(), StorageError>> {
+        Box::pin(async { self.build_snapshot().await.map(drop) })
     }
 
     fn receive(&self) -> Result<Box<dyn Arriving>, BoxError> {
