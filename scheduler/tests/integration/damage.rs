@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use raft::Store;
 use serde_json::Value;
@@ -247,6 +248,19 @@ async fn a_leader_with_a_damaged_table_hands_over_and_gets_the_jobs_from_the_oth
         replica.process.kill();
     }
     assert_eq!(backup(&replicas[0]).await, Ok(format!("jobs saved: {JOBS}\n")));
+}
+
+/// A running replica never reads the rows that it has applied, and pauses for 30 s between two verifications.
+#[tokio::test]
+async fn a_flipped_bit_that_nothing_reads_is_found_in_the_background() {
+    let replica = Replica::start(0, &[free_port()], &[]);
+    let is_raised = || async { replica.status().await.filter(|status| status["format"] == 2) };
+    wait_until("the format is raised", DEADLINE, is_raised).await;
+    store_jobs(&replica).await;
+    flip_row(&replica, 8);
+    let damage = || async { Some(replica.status().await?["damage"].as_str()?.to_owned()) };
+    let damage = wait_until("it tells of damage", Duration::from_secs(30) + DEADLINE, damage).await;
+    assert!(damage.contains(".wal"), "{damage}");
 }
 
 #[tokio::test]

@@ -119,6 +119,7 @@ fn many_actor_types_of_a_namespace_share_a_few_windows() {
         model.store_all(backlog(target, 20, 2000, None));
     }
     assert!(model.content_in_memory() < 5 * window, "{} bytes", model.content_in_memory());
+    assert!(model.in_memory() < 200, "{} of 1000 jobs wait in memory", model.in_memory());
     model.resume(stream);
     model.pass(seconds(1));
     assert_eq!((model.delivered.len(), model.jobs.size()), (1000, 0));
