@@ -115,7 +115,7 @@ impl Dist {
         let written = side_by_side(CONTROL_PLANE, |service| {
             let name = format!("{}/{service}", self.registry);
             let image = |built: &Programs| {
-                let image = Image::of_program(&format!("{name}:{VERSION}"), service, &built.folder.join(service))?;
+                let image = Image::of_service(&format!("{name}:{VERSION}"), service, &built.folder.join(service))?;
                 Ok(image.architecture(built.architecture))
             };
             let images = programs.iter().map(image).collect::<Result<Vec<_>>>()?;

@@ -26,6 +26,14 @@ const ACCOUNTS: [(&str, &[u8]); 2] =
 /// Path of the CA certificates on Debian and most other systems. Programs look for them there.
 const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
+/// The environment variables that the image of a service sets.
+///
+/// glibc gives each thread its own arena, and keeps what was freed in it. The scheduler writes its checkpoints on
+/// changing threads, so without a limit its memory grows for hours under a steady load.
+pub fn variables_of(service: &str) -> &'static [(&'static str, &'static str)] {
+    if service == "scheduler" { &[("MALLOC_ARENA_MAX", "2")] } else { &[] }
+}
+
 #[derive(Debug, Clone)]
 pub struct Image {
     /// Includes registry and tag.
@@ -56,6 +64,12 @@ impl Image {
             image.files.insert(CA_CERTIFICATES.into(), CA_CERTIFICATES.into());
         }
         Ok(image)
+    }
+
+    /// The same for a service of the control plane, with [its variables](variables_of).
+    pub fn of_service(reference: &str, service: &str, program: &Path) -> Result<Self> {
+        let image = Self::of_program(reference, service, program)?;
+        Ok(variables_of(service).iter().fold(image, |image, (name, value)| image.env(name, value)))
     }
 
     /// Creates an image of a root file system in a `.tar` file.
@@ -248,6 +262,15 @@ mod tests {
             fs::read(archive).unwrap()
         };
         assert!(archive(Path::new("/bin/sh"), "one.tar") == archive(&copy, "two.tar"), "the archives differ");
+    }
+
+    #[test]
+    fn only_the_image_of_the_scheduler_limits_the_arenas_of_glibc() {
+        let limits = |service| {
+            let config = Image::of_service("localhost/x:1", service, Path::new("/bin/sh")).unwrap().config(&[]);
+            config["config"]["Env"].as_array().unwrap().contains(&json!("MALLOC_ARENA_MAX=2"))
+        };
+        assert_eq!(["scheduler", "sentry"].map(limits), [true, false]);
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub fn write_images(options: &Images) -> Result<BTreeMap<String, String>> {
     for name in CONTROL_PLANE {
         let reference = format!("{}/{name}:{VERSION}", options.registry);
         let archive = options.folder.join(format!("{name}.tar"));
-        let digest = Image::of_program(&reference, name, &programs.join(name))?.write(&archive)?;
+        let digest = Image::of_service(&reference, name, &programs.join(name))?.write(&archive)?;
         let size = std::fs::metadata(&archive).with_context(|| format!("look at {}", archive.display()))?.len();
         writeln!(list, "{name}.tar\t{reference}@{digest}\t{} MB", size / 1_000_000)?;
         materials::write(name, name, &options.folder)?;

@@ -103,7 +103,7 @@ impl Binaries {
                 let is_current = release_of(reference)?.version == V1_19.version;
                 of_upstream(if is_current { &V1_19 } else { &V1_18 }, Part::Scheduler, &self.cache)
             }
-            _ => Image::of_program(reference, name, &self.path(name)),
+            _ => Image::of_service(reference, name, &self.path(name)),
         };
         image.map(Loadable::Assembled)
     }

@@ -10,6 +10,7 @@ use cluster::http;
 use identity::client::channel;
 use proto::scheduler::v1::WatchHostsRequest;
 use proto::scheduler::v1::scheduler_client::SchedulerClient;
+use release::image::variables_of;
 use testkit::free_port;
 use tokio::time::{sleep, timeout};
 use tonic::Response;
@@ -51,7 +52,8 @@ impl Replicas {
         let cli_ports = [(); COUNT].map(|()| free_port());
         let spawn = |(id, command): (usize, ServerCommand)| {
             let address = format!("127.0.0.1:{}", command.ports.grpc);
-            change(command)
+            let variables = variables_of("scheduler").iter().filter(|_| side == Side::Ours);
+            change(variables.fold(command, |command, (name, value)| command.variable(name, value)))
                 .flag(format!("--override-broadcast-host-port={address}"))
                 .flag(format!("--id={id}"))
                 .flag(format!("--etcd-initial-cluster={members}"))

@@ -80,9 +80,10 @@ pub fn backlog(report: &mut Report, size: usize, results: &Backlog) {
 pub fn soak(report: &mut Report, minutes: u32, runs: &Runs<Soak>) {
     report.add(format!("workflows in {minutes} minutes"), Unit::Count, runs.medians(|run| run.workflows));
     for replica in 0..COUNT {
-        let title = format!("memory of replica {replica} in the first third");
-        report.add(title, Unit::Bytes, runs.medians(|run| run.first[replica]));
-        report.add("the same in the last third", Unit::Bytes, runs.medians(|run| run.last[replica]));
+        for (third, name) in ["first", "second", "last"].into_iter().enumerate() {
+            let title = format!("memory of replica {replica} in the {name} third");
+            report.add(title, Unit::Bytes, runs.medians(|run| run.thirds[third][replica]));
+        }
     }
 }
 

@@ -71,9 +71,8 @@ pub struct Workflows {
 #[derive(Debug, Clone, Copy)]
 pub struct Soak {
     pub workflows: f64,
-    /// Median `VmRSS` of each replica in bytes: in the first third of the time, and in the last.
-    pub first: [f64; COUNT],
-    pub last: [f64; COUNT],
+    /// Median `VmRSS` of each replica in bytes, in each third of the time. The first has the warm-up.
+    pub thirds: [[f64; COUNT]; 3],
 }
 
 /// The programs that both sides share.
@@ -133,7 +132,8 @@ async fn sample_memory(worker: &Server, replicas: &Replicas, time: Duration) -> 
     let medians = |from: usize| -> [f64; COUNT] {
         std::array::from_fn(|replica| median(samples[from..from + third].iter().map(|usages| usages[replica].rss)))
     };
-    Ok(Soak { workflows: count_of(workflows as u64), first: medians(0), last: medians(samples.len() - third) })
+    let last = samples.len() - third;
+    Ok(Soak { workflows: count_of(workflows as u64), thirds: [0, last / 2, last].map(medians) })
 }
 
 async fn compare(setup: &Setup<'_>, worker: &Server, replicas: &Replicas) -> Result<Workflows> {
