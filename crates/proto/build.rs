@@ -1,7 +1,7 @@
 //! Compiles the `.proto` files without a system `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 13] = [
+    const FILES: [&str; 14] = [
         "proto/dapr/proto/operator/v1/operator.proto",
         "proto/dapr/proto/placement/v1/placement.proto",
         "proto/dapr/proto/scheduler/v1/scheduler.proto",
@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/daprcp/jobs/v1/links.proto",
         "proto/daprcp/jobs/v1/upstream.proto",
         "proto/daprcp/placement/raft/v1/links.proto",
+        "proto/daprcp/placement/v1/absences.proto",
         "proto/daprcp/raft/v1/raft.proto",
         "proto/etcdserverpb/kv.proto",
         "proto/etcdserverpb/log.proto",

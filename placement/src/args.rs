@@ -62,6 +62,9 @@ pub struct Args {
     /// Time that a host stays in the table after the replica with its stream was lost.
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub disseminate_hold: GoDuration,
+    /// Make sidecars from 1.18 on stop their actors when they hear nothing from their replica for 30 s. Needs mTLS.
+    #[arg(long)]
+    pub actor_lease: bool,
     /// Deprecated, no effect.
     #[arg(long, hide = true)]
     pub max_api_level: Option<i32>,
@@ -176,7 +179,7 @@ impl Args {
         // A replica without a connection to the leader keeps its streams for this long.
         let hold = positive("disseminate-hold", self.disseminate_hold)? + STREAMS_GONE_AFTER;
         Ok(HubOptions {
-            settings: Settings { limits, coalesce_window, hold, ..Settings::default() },
+            settings: Settings { limits, coalesce_window, hold, leases: self.actor_lease, ..Settings::default() },
             replication_factor: self.replication_factor,
             replicas: members(&self.initial_cluster).len(),
         })

@@ -105,7 +105,7 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
     health.member(move || member.is_ready());
     let (member, gate) = (replica.member().clone(), Gate::always_open());
     let parts = HubParts { gate, member, clock: Clock::start(), metrics: metrics.clone() };
-    let actors = actor_placement::Placement::start(&mut tasks, config.hub, parts, config.workload.is_some());
+    let actors = actor_placement::Placement::start(&mut tasks, config.hub, parts, config.workload.as_ref());
     actors.follow(&mut tasks, peers.clone());
     let routes = state::routes(actors.hub.clone(), replica.clone(), config.metadata_enabled);
     spawn_health(&mut tasks, health_listener, &health, routes);

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use actor_placement::grpc::PlacementService;
+use actor_placement::grpc::{PlacementService, RING_PATH};
 use futures::future::join_all;
-use grpc_server::{Connection, End, RequestBody, Service};
+use grpc_server::{Connection, End, LastRead, RequestBody, Service};
 use http::{Request, Response};
 use identity::Peer;
 use parking_lot::Mutex;
@@ -114,13 +114,20 @@ pub struct SidecarConnection {
     peer: Peer,
     stale_dns: Arc<StaleDns>,
     is_counted: AtomicBool,
+    last_read: LastRead,
 }
 
 impl Service for Observed {
     type Connection = SidecarConnection;
 
     fn connect(&self, peer: Peer, _stop: CancellationToken) -> SidecarConnection {
-        SidecarConnection { service: self.0.clone(), peer, stale_dns: self.1.clone(), is_counted: false.into() }
+        SidecarConnection {
+            service: self.0.clone(),
+            peer,
+            stale_dns: self.1.clone(),
+            is_counted: false.into(),
+            last_read: LastRead::default(),
+        }
     }
 }
 
@@ -128,11 +135,17 @@ impl Connection for SidecarConnection {
     type Body = Body;
 
     async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
-        let counts = request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
+        // The operator dials addresses too, but waits for none.
+        let is_sidecar = request.uri().path() == RING_PATH;
+        let counts = is_sidecar && request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
         if counts && !self.is_counted.swap(true, Ordering::Relaxed) {
             self.stale_dns.sidecars.fetch_add(1, Ordering::Relaxed);
         }
-        self.service.answer(&self.peer, request).await
+        self.service.answer(&self.peer, request, self.last_read.clone()).await
+    }
+
+    fn last_read(&self) -> Option<LastRead> {
+        Some(self.last_read.clone())
     }
 
     fn ended(&self, _end: End) {

@@ -117,6 +117,7 @@ mod tests {
             id: "app".into(),
             port: 0,
             api_level: 20,
+            leased: false,
             entities: vec!["a".into(), "b".into()],
         };
         let hosts = vec![(host, Some(SidecarVersion::V118))];

@@ -91,7 +91,7 @@ impl Actors {
         let options = HubOptions { settings, replication_factor: REPLICATION_FACTOR, replicas };
         let gate = watch::Sender::<Gate>::default();
         let parts = HubParts { gate: gate.subscribe(), member, clock: Clock::start(), metrics };
-        let placement = Placement::start(tasks, options, parts, config.workload.is_some());
+        let placement = Placement::start(tasks, options, parts, config.workload.as_ref());
         let Some(sidecars) = sidecars else { return Ok(placement) };
 
         placement.follow(tasks, peers.clone());

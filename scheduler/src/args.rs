@@ -142,7 +142,7 @@ pub struct StoreArgs {
     pub etcd_metrics: String,
 }
 
-/// Flags of actor placement. The last three are not upstream's.
+/// Flags of actor placement. The last four are not upstream's.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Placement")]
 pub struct PlacementArgs {
@@ -158,6 +158,9 @@ pub struct PlacementArgs {
     /// Time that a host stays in the table after the replica with its stream was lost.
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub placement_disseminate_hold: GoDuration,
+    /// On --placement-port, make sidecars from 1.18 on stop their actors when they hear nothing for 30 s. Needs mTLS.
+    #[arg(long)]
+    pub placement_actor_lease: bool,
     /// TCP port on which the protocol of the placement service is served too, for sidecars before 1.19.
     #[arg(long, value_name = "PORT")]
     pub placement_port: Option<u16>,
@@ -257,6 +260,7 @@ impl PlacementArgs {
             limits: Limits::with_disseminate(at_least("timeout", self.placement_disseminate_timeout, positive)?),
             coalesce_window: at_least("coalesce-window", self.placement_disseminate_coalesce_window, any)?,
             hold: at_least("hold", self.placement_disseminate_hold, any)? + STREAMS_GONE_AFTER,
+            leases: self.placement_actor_lease,
             ..Settings::default()
         };
         let address = self.placement_leader_address.as_deref().map(Into::into);

@@ -1,5 +1,6 @@
 //! The gRPC service for sidecars.
 
+mod absences;
 mod admission;
 mod limits;
 mod reader;

@@ -279,8 +279,9 @@ impl Hub {
                 self.open(&namespace, state, outbox);
             }
             Input::Received { stream, message } => self.receive(stream, message),
-            Input::Closed { stream, ending } => self.close(stream, &ending),
-            Input::Cut { stream, cut, ending } => self.cut(stream, cut, &ending),
+            Input::Cut { stream, cut, ending } if self.local.notices_silence(stream) => self.cut(stream, cut, &ending),
+            // For other sidecars that are cut off, no hold would be long enough.
+            Input::Closed { stream, ending } | Input::Cut { stream, ending, .. } => self.close(stream, &ending),
             Input::FollowerConnected { link, announce, to_follower } => {
                 if let Some((coordinator, local)) = self.leading() {
                     coordinator.connected(local, link, announce, to_follower);
@@ -307,16 +308,21 @@ impl Hub {
             Input::LeaderMessage { link, message } => self.forwarder.receive(&mut self.local, link, message),
             Input::LeaderDisconnected { link } => self.forwarder.disconnected(link),
             Input::Summarize(reply) => drop(reply.send(self.summaries())),
+            Input::ListAbsences(request, reply) => {
+                if let Some((coordinator, _)) = self.leading() {
+                    drop(reply.send(coordinator.absences(request)));
+                }
+            }
             Input::Leave => self.leaving = true,
         }
     }
 
-    fn open(&mut self, namespace: &Arc<str>, state: StreamState, outbox: Outbox) {
+    fn open(&mut self, namespace: &Arc<str>, mut state: StreamState, outbox: Outbox) {
         if self.leaving {
             return outbox.end(&Ending::ShuttingDown);
         }
         let gate = *self.gate.borrow();
-        if !self.local.open(namespace.clone(), state.clone(), outbox, gate) {
+        if !self.local.open(namespace.clone(), &mut state, outbox, gate) {
             return;
         }
         if let Some((coordinator, local)) = self.leading() {
@@ -393,6 +399,7 @@ impl Hub {
         metrics.commit_seconds.set(totals.commit.as_secs_f64());
         metrics.linked_replicas.set(gauge(totals.followers));
         metrics.streams.set(gauge(self.local.count()));
+        metrics.leased.set(gauge(self.local.count_leased()));
         metrics.lease_age.set(self.local.lease_age(now).as_secs_f64());
         let status = self.context.member.node().status();
         metrics.replication_lag.set(status.lag);

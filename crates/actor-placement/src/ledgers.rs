@@ -78,7 +78,8 @@ mod tests {
         let (app_id, namespace, operation) = ("app", "ns", Operation::Report);
         let claim = Claim { name: &name, app_id, namespace, operation, versioned: false, entities: &entities };
         let entities = entities.iter().map(|entity| entity.as_str().into()).collect();
-        let host = Host { name: name.as_str().into(), id: app_id.into(), port: 0, api_level: 20, entities };
+        let host =
+            Host { name: name.as_str().into(), id: app_id.into(), port: 0, api_level: 20, leased: false, entities };
         let record =
             Record::Table { version: 1, changes: vec![(host.name.clone(), host.entry())], protocol: Protocol::Ring };
         let record = NamespaceRecord { namespace: namespace.into(), record };

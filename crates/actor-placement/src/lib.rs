@@ -23,7 +23,7 @@
 //! let mut namespace = Dissemination::new(Settings::default());
 //! let stream = StreamId { replica: 1, seq: 1 };
 //! let entities = vec!["Cart".into()];
-//! let host = Host { name: "10.0.0.5:50002".into(), id: "shop".into(), port: 0, api_level: 20, entities };
+//! let host = Host { name: "10.0.0.5:50002".into(), id: "shop".into(), port: 0, api_level: 20, leased: false, entities };
 //! let opened = Event::Opened { stream, host, sidecar_version: SidecarVersion::V117 };
 //! let commands = namespace.step(Moment::at(Duration::from_secs(1)), opened);
 //! assert_eq!(commands, [Command::Send { streams: vec![stream], order: Order::Lock(1) }]);
@@ -44,6 +44,8 @@ mod readers;
 pub mod status;
 pub mod wire;
 
+use identity::workload::WorkloadOptions;
+use identity::{ControlPlaneService, SpiffeId};
 use raft::Credentials;
 use runtime::TaskSet;
 
@@ -64,14 +66,26 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Starts what a leader needs. `mtls`: whether sidecars have certificates.
-    pub fn start(tasks: &mut TaskSet, options: HubOptions, parts: HubParts, mtls: bool) -> Self {
+    /// Starts what a leader needs. `workload`: the identity of this replica; `None` without mTLS.
+    pub fn start(
+        tasks: &mut TaskSet,
+        options: HubOptions,
+        parts: HubParts,
+        workload: Option<&WorkloadOptions>,
+    ) -> Self {
         let (member, refused) = (parts.member.clone(), parts.metrics.refused.clone());
         let (task, hub) = Hub::new(options, parts);
         tasks.spawn("placement.hub", |stop| task.run(stop));
         let (task, links) = LinksTask::new(hub.clone(), member.leadership());
         tasks.spawn("placement.links", |stop| task.run(stop));
-        let options = ServiceOptions { node: member.name().to_owned(), replica: node_id(member.name()), mtls };
+        let operator = workload.map(|own| {
+            SpiffeId::control_plane(
+                own.control_plane_trust_domain.clone(),
+                own.control_plane_namespace.clone(),
+                ControlPlaneService::Operator,
+            )
+        });
+        let options = ServiceOptions { node: member.name().to_owned(), replica: node_id(member.name()), operator };
         let (service, readers) = PlacementService::new(options, hub.clone(), refused);
         tasks.spawn("placement.readers", |stop| readers.run(stop));
         Self { hub, service, links, member }

@@ -102,6 +102,8 @@ pub struct Metrics {
     pub linked_replicas: Gauge,
     pub link_age: Family<OfReplica, Gauge<f64, AtomicU64>>,
     pub lease_age: Gauge<f64, AtomicU64>,
+    pub leased: Gauge,
+    pub withdrawn_leases: Counter,
     pub pauses: Counter,
     pub leader_changes: Counter,
     pub replication_lag: Gauge<u64, AtomicU64>,
@@ -156,6 +158,8 @@ impl Metrics {
             linked_replicas: Gauge::default(),
             link_age: Family::default(),
             lease_age: Gauge::default(),
+            leased: Gauge::default(),
+            withdrawn_leases: Counter::default(),
             pauses: Counter::default(),
             leader_changes: Counter::default(),
             replication_lag: Gauge::default(),
@@ -197,6 +201,9 @@ impl Metrics {
         r.register("link_age_seconds", "Time since a follower connected", self.link_age.clone());
         let lease = "Age of the lease that lets this replica keep streams";
         r.register("lease_age_seconds", lease, self.lease_age.clone());
+        r.register("leased_sidecars", "Sidecars whose lease this replica renews", self.leased.clone());
+        let withdrawn = "Streams without a lease, because the sidecar's last one expired while it was renewed";
+        r.register("withdrawn_leases", withdrawn, self.withdrawn_leases.clone());
         r.register("pauses", "Times this process was suspended for over a second", self.pauses.clone());
         r.register("leader_changes", "Changes of leadership seen by this replica", self.leader_changes.clone());
         let failed = "Times that a panic in placement ended all streams of a namespace";

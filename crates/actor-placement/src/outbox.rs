@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 use crate::core::Protocol;
 use crate::status::{Ending, status_in};
 
-/// Ten rounds. A sidecar that reads cannot be so far behind, because rounds wait for it.
+/// Ten rounds, or five with a lease. A sidecar that reads cannot be so far behind, because rounds wait for it.
 const ORDERS: usize = 32;
 
 /// Orders are given to the connection in pieces of this size. It takes a piece only when it has room, so the last piece
@@ -62,11 +62,16 @@ impl Outbox {
     }
 
     pub fn send(&self, frame: Bytes) -> Result<(), NotQueued> {
+        self.send_all([frame])
+    }
+
+    /// Queues all of the frames or none.
+    pub fn send_all(&self, frames: impl IntoIterator<Item = Bytes>) -> Result<(), NotQueued> {
         let mut queue = self.queue.lock();
         if queue.is_over || queue.orders.len() >= ORDERS {
             return Err(NotQueued);
         }
-        queue.orders.push_back(frame);
+        queue.orders.extend(frames);
         queue.wake();
         Ok(())
     }

@@ -38,7 +38,7 @@ pub fn claim(host: &WireHost) -> Claim<'_> {
 pub fn host(wire: &WireHost) -> Host {
     let entities = wire.entities.iter().map(|e| e.as_str().into()).collect();
     let (name, id) = (wire.name.as_str().into(), wire.id.as_str().into());
-    Host { name, id, port: wire.port, api_level: wire.api_level, entities }.normalised()
+    Host { name, id, port: wire.port, api_level: wire.api_level, leased: false, entities }.normalised()
 }
 
 /// Omits the actor types of acknowledgements.
@@ -57,6 +57,11 @@ pub fn frame(order: &Order, replication_factor: i64) -> Bytes {
         Order::Update(table) => ("update", Some(tables(table, replication_factor))),
     };
     framed(&PlacementOrder { tables, operation: operation.to_owned(), version: order.version() })
+}
+
+/// The LOCK that renews the lease of a sidecar.
+pub fn renewal(version: u64) -> Bytes {
+    frame(&Order::Lock(version), 0)
 }
 
 fn framed(wire: &impl prost::Message) -> Bytes {
@@ -100,7 +105,7 @@ mod tests {
 
     fn entry(id: &str, entities: &[&str]) -> Arc<Entry> {
         let entities = entities.iter().map(|e| Arc::from(*e)).collect();
-        Arc::new(Entry { id: id.into(), port: 0, api_level: 20, entities })
+        Arc::new(Entry { id: id.into(), port: 0, api_level: 20, leased: false, entities })
     }
 
     #[test]

@@ -22,6 +22,11 @@ pub mod placement {
         tonic::include_proto!("dapr.proto.placement.v1");
     }
 
+    /// What the operator asks placement: `daprcp.placement.v1`.
+    pub mod absences {
+        tonic::include_proto!("daprcp.placement.v1");
+    }
+
     /// Messages between the replicas that place actors: `daprcp.placement.raft.v1`.
     pub mod links {
         tonic::include_proto!("daprcp.placement.raft.v1");

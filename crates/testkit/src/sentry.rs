@@ -85,7 +85,10 @@ impl Sentry {
             }
             if rpc.service != service {
                 let answer = call(connect(for_sidecars, app), &rpc.path).await;
-                assert_eq!(answer.expect("an answer"), Some(Code::Unimplemented), "{}", rpc.path);
+                // Placement has this one for the operator.
+                let is_guarded = (service, rpc.service.as_str()) == ("Placement", "Absences");
+                let refusal = if is_guarded { Code::PermissionDenied } else { Code::Unimplemented };
+                assert_eq!(answer.expect("an answer"), Some(refusal), "{}", rpc.path);
             }
         }
     }

@@ -6,6 +6,7 @@ mod dissemination;
 mod drain_116;
 mod failover;
 mod hostile_neighbours;
+mod leased_hosts;
 mod metric_names;
 mod metrics_and_health;
 mod mtls;

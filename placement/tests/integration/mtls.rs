@@ -3,6 +3,8 @@
 
 use identity::{PeerRule, client, tls};
 use placement::args::Environment;
+use proto::placement::absences::ListAbsences;
+use proto::placement::absences::absences_client::AbsencesClient;
 use proto::placement::v1::{Host, PlacementOrder};
 use rustls::pki_types::ServerName;
 use testkit::sentry::Sentry;
@@ -84,6 +86,21 @@ async fn no_sidecar_reaches_an_rpc_of_the_replicas() {
     let [tls, anchors, address] = flags.each_ref().map(String::as_str);
     let server = Server::start(&["--id=p", &cluster, tls, anchors, address]).await;
     sentry.assert_ports_are_apart("dapr-placement", "Placement", raft, server.placement.address.port()).await;
+}
+
+#[tokio::test]
+async fn only_the_operator_learns_which_sidecars_are_absent() {
+    let (sentry, server) = secured().await;
+    let list = async |id: &str| {
+        let channel = sentry.channel(server.placement.address.port(), id, placement());
+        AbsencesClient::new(channel).list(ListAbsences::default()).await.map(|list| list.into_inner().absences)
+    };
+    drop(opened(&sentry, &server, app()).await.expect("it is accepted"));
+    let absent = || async { list("spiffe://localhost/ns/default/dapr-operator").await.ok()?.pop()?.sidecar };
+    assert_eq!(wait_until("the sidecar is absent", DEADLINE, absent).await.name, app().name);
+    for id in [APP, "spiffe://localhost/ns/other/dapr-operator", "spiffe://public/ns/default/dapr-operator"] {
+        assert_eq!(list(id).await.expect_err("a refusal").code(), Code::PermissionDenied, "{id}");
+    }
 }
 
 #[tokio::test]

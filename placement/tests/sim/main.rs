@@ -28,6 +28,7 @@ mod chance;
 mod departed_hosts;
 mod fleet;
 mod heal;
+mod lease;
 mod link;
 mod no_early_table;
 mod one_actor_owner;
@@ -106,6 +107,12 @@ enum Fault {
     StandingClock,
     /// One namespace writes a record for each change, without waiting for its rounds.
     Flood,
+    /// The lease is off where it is needed.
+    NoLease,
+    /// Leased hosts are held for less time than their timer needs.
+    ShortLeasedHold,
+    /// A sidecar gets no LOCK twice.
+    LostRenewals,
     /// A task of each replica panics.
     Panic,
 }
@@ -124,6 +131,8 @@ enum Chaos {
     Isolation,
     /// One replica after the other is suspended for longer than its streams may stay open.
     Suspensions,
+    /// One replica is suspended for longer than any hold. All sidecars are leased.
+    Silence,
     /// The sidecars of one namespace change all the time, on slow disks. There are no faults.
     Greed,
     /// An older sidecar joins a namespace of 1.19 sidecars. There are no faults.
@@ -137,11 +146,12 @@ trait Invariant {
 
 type Make = fn() -> Box<dyn Invariant>;
 
-const ALL: [(&str, Make); 13] = [
+const ALL: [(&str, Make); 14] = [
     ("bounded lock", || Box::new(bounded_lock::BoundedLock)),
     ("departed hosts", || Box::new(departed_hosts::NeverNamed)),
     ("heal", || Box::new(heal::Heal)),
     ("leaders in order", || Box::<one_leader::InOrder>::default()),
+    ("lease", || Box::new(lease::Renewed)),
     ("no early table", || Box::new(no_early_table::AfterLock)),
     ("one acting leader", || Box::new(one_leader::OneActing)),
     ("one ledger", || Box::<one_ledger::OneLedger>::default()),

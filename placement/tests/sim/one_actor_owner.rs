@@ -23,7 +23,7 @@ pub struct OneOwner {
 impl Invariant for OneOwner {
     fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
         match seen {
-            Seen::Moved => {}
+            Seen::Moved | Seen::Expired { .. } => {}
             Seen::Led => {
                 self.led = cluster.now();
                 return Ok(());

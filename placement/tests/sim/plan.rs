@@ -34,6 +34,7 @@ impl Plan {
             Chaos::Isolation => plan.isolation(),
             Chaos::Forgetful => plan.forgetful(),
             Chaos::Suspensions => plan.suspend(sidecars),
+            Chaos::Silence => plan.silence(),
             Chaos::Greed => plan.greed(sidecars),
         }
         plan
@@ -120,6 +121,13 @@ impl Plan {
             self.steps.push((at + length, Happening::Resume(who)));
         }
         self.harm_sidecar(sidecars);
+    }
+
+    /// It lasts beyond [`CHAOS`], which is too short for a hold to end.
+    fn silence(&mut self) {
+        let (who, at) = (self.rng.random_range(0..REPLICAS), ms(self.rng.random_range(7000..10_000)));
+        self.steps.push((at, Happening::Suspend(who)));
+        self.steps.push((at + ms(30_000), Happening::Resume(who)));
     }
 
     fn greed(&mut self, sidecars: usize) {

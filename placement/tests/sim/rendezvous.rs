@@ -72,7 +72,7 @@ impl Session {
             }
         }
         let host = |(name, entities): (Arc<str>, _)| {
-            (name.clone(), Arc::new(Entry { id: name, port: 0, api_level: 0, entities }))
+            (name.clone(), Arc::new(Entry { id: name, port: 0, api_level: 0, leased: false, entities }))
         };
         self.table = Some(Arc::new(Table { version: order.seq, hosts: hosts.into_iter().map(host).collect() }));
         Ok(())

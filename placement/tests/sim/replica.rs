@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 
 use super::chance::roll;
 use super::fleet::{Fleet, id};
+use super::lease::{LEASED_HOLD, TIMER};
 use super::link::Uplinks;
 use super::wire::{Listener, Network};
 use super::world::Report;
@@ -40,6 +41,7 @@ pub struct Start<'a> {
     pub fleet: Fleet,
     /// Whether it is started with `--force-new-cluster`.
     pub forced: bool,
+    pub leases: bool,
     pub fault: Fault,
     pub disk: &'a Disk,
     pub network: &'a Arc<Network>,
@@ -94,10 +96,12 @@ fn bounds(seed: u64) -> Bounds {
 }
 
 /// Namespaces are never forgotten here, because the invariants identify tables by version.
-fn settings(seed: u64, fault: Fault) -> Settings {
-    let mut settings = Settings { hold: HOLD, bounds: bounds(seed), ..Settings::default() };
+fn settings(seed: u64, fault: Fault, leases: bool) -> Settings {
+    let mut settings =
+        Settings { hold: HOLD, leases, leased_hold: LEASED_HOLD, bounds: bounds(seed), ..Settings::default() };
     match fault {
         Fault::SkippedHold => settings.hold = Duration::ZERO,
+        Fault::ShortLeasedHold => (settings.hold, settings.leased_hold) = (TIMER / 2, TIMER / 2),
         Fault::SkippedDrain => settings.limits.v116_drain = Duration::ZERO,
         Fault::HastyLimit => settings.limits.disseminate = Duration::from_millis(3900),
         _ => {}
@@ -108,7 +112,7 @@ fn settings(seed: u64, fault: Fault) -> Settings {
 impl Process {
     /// Fails if the disk fails.
     pub async fn start(start: Start<'_>) -> Result<Self, BoxError> {
-        let Start { index, life, fleet, forced, fault, disk, network, reports } = start;
+        let Start { index, life, fleet, forced, leases, fault, disk, network, reports } = start;
         let plug = disk.plug_in();
         let store = Store::open_on(plug.clone(), plug.settling())?;
         let options = options(index, &fleet, forced, network.seed());
@@ -118,10 +122,14 @@ impl Process {
         let clock = Clock::start();
         let refused = metrics.refused.clone();
         let (hub, handle) = Hub::new(
-            HubOptions { settings: settings(network.seed(), fault), replication_factor: 100, replicas: fleet.size },
+            HubOptions {
+                settings: settings(network.seed(), fault, leases),
+                replication_factor: 100,
+                replicas: fleet.size,
+            },
             HubParts { gate: Gate::always_open(), member: replica.member().clone(), clock: clock.clone(), metrics },
         );
-        let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), mtls: false };
+        let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), operator: None };
         let (service, readers) = PlacementService::new(service, handle.clone(), refused);
         let (links_task, links) = LinksTask::new(handle.clone(), replica.member().leadership());
         let address = replica.node().member().address.clone();

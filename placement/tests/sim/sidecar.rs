@@ -15,6 +15,7 @@ use actor_placement::core::{Host, Operation, Order, Protocol, SidecarVersion, St
 use testkit::ring::Ring;
 use xxhash_rust::xxh64::xxh64;
 
+use crate::lease::{Meaning, Timer};
 use crate::ms;
 
 /// Number of actors of each type whose owners are checked.
@@ -59,6 +60,9 @@ pub struct Sidecar {
     /// Counted for the life of the process (1.16).
     pub locks: u64,
     pub unlocks: u64,
+    pub timer: Timer,
+    /// It got a LOCK twice on this stream.
+    pub is_renewed: bool,
     pub violation: Option<String>,
 }
 
@@ -117,14 +121,23 @@ impl Sidecar {
             has_run: false,
             locks: 0,
             unlocks: 0,
+            timer: Timer::default(),
+            is_renewed: false,
             violation: None,
         }
     }
 
     pub fn host(&self) -> Host {
         let api_level = 20;
-        Host { name: self.name.clone(), id: self.name.clone(), port: 0, api_level, entities: self.types.clone() }
-            .normalised()
+        Host {
+            name: self.name.clone(),
+            id: self.name.clone(),
+            port: 0,
+            api_level,
+            leased: false,
+            entities: self.types.clone(),
+        }
+        .normalised()
     }
 
     pub fn retype(&mut self, types: Vec<Arc<str>>) {
@@ -158,6 +171,27 @@ impl Sidecar {
             }
         };
         acks.then(|| Reply { after, operation, version: order.version() })
+    }
+
+    /// The same for 1.18 on a stream that may have renewals.
+    pub fn obey_leased(&mut self, now: Duration, order: &Order) -> Option<Reply> {
+        match self.timer.hear(now, order) {
+            Meaning::Repeats(operation) => {
+                self.is_renewed = true;
+                Some(Reply { after: ms(1), operation, version: order.version() })
+            }
+            Meaning::Ignored => {
+                self.violation = Some(format!("{} got UNLOCK {} after no UPDATE", self.name, order.version()));
+                None
+            }
+            Meaning::New => {
+                // The LOCK for a table that it already had looks like a renewal.
+                if matches!(order, Order::Types(_) | Order::Update(_)) && order.version() == self.lock_version {
+                    self.locked_since.get_or_insert(now);
+                }
+                self.obey(now, order)
+            }
+        }
     }
 
     /// A 1.19 sidecar is about to open a stream, perhaps of the other protocol. It keeps nothing of earlier ones.
@@ -287,7 +321,7 @@ impl Sidecar {
         self.table = None;
         self.changed.clear();
         self.busy_until = Duration::ZERO;
-        self.has_run = false;
+        (self.has_run, self.is_renewed, self.timer) = (false, false, Timer::default());
         self.draining = None;
     }
 

@@ -57,7 +57,7 @@ pub async fn carry(
         service.answer_rendezvous(&peer, body, last_read).await
     } else {
         let request = http::Request::post(RING_PATH).header(http::header::CONTENT_TYPE, "application/grpc");
-        service.answer(&peer, request.body(body).expect("a request")).await
+        service.answer(&peer, request.body(body).expect("a request"), last_read).await
     };
     let mut body = response.into_body();
     let mut why = String::new();
@@ -106,7 +106,7 @@ fn update(version: u64, tables: PlacementTables) -> Order {
         return Order::Update(Arc::new(table(version, tables)));
     }
     let entities = tables.entries.into_keys().map(Arc::from).collect();
-    let nobody = Entry { id: "nobody".into(), port: 0, api_level: 0, entities };
+    let nobody = Entry { id: "nobody".into(), port: 0, api_level: 0, leased: false, entities };
     Order::Types(Arc::new(Table { version, hosts: BTreeMap::from([("nobody".into(), Arc::new(nobody))]) }))
 }
 
@@ -119,6 +119,7 @@ fn table(version: u64, tables: PlacementTables) -> Table {
                 id: host.id.into(),
                 port: host.port,
                 api_level: 0,
+                leased: false,
                 entities: Vec::new(),
             });
             entry.entities.push(actor_type.as_str().into());

@@ -5,7 +5,7 @@
 //!
 //! A suspended replica cannot end its streams, and sidecars send no pings. So an actor may run twice if the suspension
 //! and the last turns of a sidecar together take longer than a hold; [`Cluster::may_run_stale_actors`] ignores exactly
-//! that case. But when the replica is resumed after its lease and the grace period, it must end its streams at once.
+//! that case, unless all sidecars are leased. But when the replica is resumed after its lease and the grace period, it must end its streams at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,6 +36,9 @@ impl Cluster {
     /// Whether this sidecar may run actors that were given to others, because its replica ended its stream too late
     /// for its turns to end within the hold.
     pub fn may_run_stale_actors(&self, member: &Member) -> bool {
+        if self.chaos == Chaos::Silence {
+            return false;
+        }
         let stream = member.sidecar.stream;
         let overdue = stream.and_then(|stream| self.overdue.streams.get(&stream)).map(|(_, leased)| *leased);
         let suspended =

@@ -53,6 +53,8 @@ pub enum Happening {
     /// The sidecar notices the end of its stream. True if the replica caused it.
     EndSeen(usize, StreamId, bool),
     Gone(StreamId),
+    /// The timer of a sidecar ends, if it still runs since this time.
+    Timeout(usize, StreamId, Duration),
     Heartbeat(usize),
     Crash(usize),
     Restart(usize),
@@ -118,6 +120,11 @@ pub enum Seen {
     },
     /// A replica ended the current stream of this sidecar because it did not answer in time.
     TimedOut(usize),
+    /// The timer of a leased sidecar has ended. That is excused if it or its replica has not run.
+    Expired {
+        who: usize,
+        is_excused: bool,
+    },
     /// A replica started or stopped acting as the leader.
     Led,
     /// A sidecar may run other actors than before.
@@ -129,6 +136,7 @@ pub enum Seen {
 pub type Noted = (Duration, Box<dyn Debug>);
 
 /// A sidecar and its namespace.
+#[allow(clippy::struct_excessive_bools, reason = "independent facts of a process")]
 pub struct Member {
     pub sidecar: Sidecar,
     pub namespace: &'static str,
@@ -140,6 +148,8 @@ pub struct Member {
     pub left: Option<Duration>,
     /// It has sent more messages than placement reads at once, so later ones may wait.
     pub was_greedy: bool,
+    /// Its stream was renewed.
+    pub is_leased: bool,
     /// It is of 1.19, and has the `version` of the protocol that it uses now.
     knows_both: bool,
     streams: u64,
@@ -166,6 +176,7 @@ pub struct Cluster {
     seed: u64,
     fault: Fault,
     pub chaos: Chaos,
+    leases: bool,
     start: Instant,
     queue: BTreeMap<(Duration, u64), Happening>,
     queued: u64,
@@ -214,6 +225,7 @@ impl Cluster {
             seed,
             fault,
             chaos,
+            leases: super::lease::is_on(seed, fault, chaos),
             start,
             queue: BTreeMap::new(),
             queued: 0,
@@ -241,7 +253,7 @@ impl Cluster {
         };
         let sidecars = match chaos {
             Chaos::Elections => 0,
-            Chaos::Isolation | Chaos::Greed | Chaos::Switch => 6,
+            Chaos::Isolation | Chaos::Silence | Chaos::Greed | Chaos::Switch => 6,
             Chaos::Everything | Chaos::Forgetful | Chaos::Suspensions => 2 + cluster.roll(&[1]) % 4,
             Chaos::Sidecars => 2 + cluster.roll(&[1]) % 7,
         };
@@ -266,7 +278,7 @@ impl Cluster {
         let versions = [SidecarVersion::V116, SidecarVersion::V117, SidecarVersion::V118];
         let version = versions[usize::try_from(draw(1) % 3).expect("small")];
         // Isolated hosts are equal, so that each could lose actors to the others.
-        let alike = self.chaos == Chaos::Isolation;
+        let alike = matches!(self.chaos, Chaos::Isolation | Chaos::Silence);
         let quick = self.chaos == Chaos::Greed;
         let version = if alike || quick { SidecarVersion::V118 } else { version };
         // In a third of the seeds sidecars are of 1.19, except perhaps the first one, which comes later.
@@ -289,6 +301,7 @@ impl Cluster {
             has_two_streams: false,
             left: None,
             was_greedy: false,
+            is_leased: false,
             knows_both,
             streams: 0,
         });
@@ -321,8 +334,9 @@ impl Cluster {
 
     /// Whether no replica is stopping, and only messages and periodic events are due.
     pub fn is_calm(&self) -> bool {
-        use Happening::{Heartbeat, Look, ToServer, ToSidecar};
-        let is_usual = |what: &Happening| matches!(what, Heartbeat(_) | Look | ToServer(..) | ToSidecar(..));
+        use Happening::{Heartbeat, Look, Timeout, ToServer, ToSidecar};
+        let is_usual =
+            |what: &Happening| matches!(what, Heartbeat(_) | Look | Timeout(..) | ToServer(..) | ToSidecar(..));
         self.leaving.is_empty() && self.queue.values().all(is_usual)
     }
 
@@ -385,6 +399,7 @@ impl Cluster {
             Happening::ToSidecar(who, stream, order) => return self.deliver(who, stream, &order),
             Happening::EndSeen(who, stream, lost) => return self.end_seen(who, stream, lost),
             Happening::Gone(stream) => self.gone(stream),
+            Happening::Timeout(who, stream, since) => return self.time_out(who, stream, since),
             Happening::Heartbeat(who) => self.heartbeat(who),
             Happening::Crash(who) => return self.crash(who),
             Happening::Restart(who) => self.restart(who),

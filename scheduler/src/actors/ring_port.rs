@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_placement::grpc::{KEEPALIVE, PlacementService, admission};
-use grpc_server::RequestBody;
+use grpc_server::{LastRead, RequestBody};
 use http::{HeaderValue, Request, Response};
 use identity::server::Incoming;
 use identity::workload::WorkloadOptions;
@@ -70,7 +70,7 @@ pub struct RingService {
     pub hosts: watch::Receiver<HostList>,
 }
 
-pub struct Connection(PlacementService, Peer);
+pub struct Connection(PlacementService, Peer, LastRead);
 
 impl grpc_server::Service for RingService {
     type Connection = Connection;
@@ -83,7 +83,7 @@ impl grpc_server::Service for RingService {
     }
 
     fn connect(&self, peer: Peer, _stop: CancellationToken) -> Connection {
-        Connection(self.placement.clone(), peer)
+        Connection(self.placement.clone(), peer, LastRead::default())
     }
 }
 
@@ -91,9 +91,13 @@ impl grpc_server::Connection for Connection {
     type Body = Body;
 
     async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
-        let mut response = self.0.answer(&self.1, request).await;
+        let mut response = self.0.answer(&self.1, request, self.2.clone()).await;
         response.headers_mut().insert(SERVED_BY_SCHEDULER, HeaderValue::from_static("1"));
         response
+    }
+
+    fn last_read(&self) -> Option<LastRead> {
+        Some(self.2.clone())
     }
 
     fn ended(&self, _end: grpc_server::End) {}

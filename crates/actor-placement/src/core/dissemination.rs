@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::absences::Absences;
 use super::admission_throttle::AdmissionThrottle;
 use super::changes::Changes;
 use super::command::{Command, EndReason, OrderId, OrderKind, Record};
@@ -50,6 +51,7 @@ pub struct Dissemination {
     /// Bytes of the tables of all other namespaces.
     pub(super) other_tables: usize,
     pub(super) holds: Holds,
+    pub(super) absences: Absences,
     pub(super) tables: Tables,
     pub(super) changes: Changes,
     pub(super) pacing: Pacing,
@@ -79,12 +81,17 @@ impl Dissemination {
 
     /// Starts from the replicated state. Its hosts are held until they reconnect.
     pub fn restore(settings: Settings, ledger: &Ledger, now: Moment) -> Self {
-        let until = now + settings.hold;
         let hold = |(name, entry): (&Arc<str>, &Arc<Entry>)| {
+            let until = now + settings.hold_of(entry.leased, settings.hold);
             (name.clone(), Hold { entry: (**entry).clone(), until, lost: None })
         };
+        let mut absences = Absences::default();
+        for (name, entry) in ledger.hosts.iter().filter(|_| ledger.protocol == Protocol::Ring) {
+            absences.begin(now, (entry.id.clone(), name.clone()));
+        }
         Self {
             settings,
+            absences,
             protocol: ledger.protocol,
             version: ledger.version,
             round: Round::default(),
@@ -213,8 +220,8 @@ impl Dissemination {
         let live = self.streams.values().filter(|s| s.stage == Stage::Admitted && !s.host.entities.is_empty());
         let live = live.map(|s| (s.host.clone(), Some(s.sidecar_version)));
         let held = self.holds.iter().map(|(name, h)| {
-            let Entry { id, port, api_level, entities } = h.entry.clone();
-            (Host { name: name.clone(), id, port, api_level, entities }, None)
+            let Entry { id, port, api_level, leased, entities } = h.entry.clone();
+            (Host { name: name.clone(), id, port, api_level, leased, entities }, None)
         });
         live.chain(held).collect()
     }

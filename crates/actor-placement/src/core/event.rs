@@ -8,7 +8,7 @@ use super::message::Message;
 use super::replica_streams::StreamState;
 use super::stream::StreamId;
 
-/// How a stream of a 1.19 sidecar ended without its last word.
+/// How a stream of a 1.19 sidecar, or a leased one, ended without its last word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
     /// The sidecar may not know yet: the connection was silent, or the replica ended the stream.

@@ -106,19 +106,21 @@ impl Dissemination {
         self.hold(now, &lost, self.settings.hold);
     }
 
-    /// Forgets streams whose sidecars may still run actors. Their hosts stay in the table for this `time`, unless they
-    /// reconnect.
+    /// Forgets streams whose sidecars may still run actors. Their hosts stay in the table for this `time`, or longer
+    /// if they are leased, unless they reconnect.
     pub(super) fn hold(&mut self, now: Moment, lost: &[StreamId], time: Duration) {
         let doubtful = lost.iter().any(|id| self.may_hold_either_table(*id));
         for id in lost.iter().copied() {
             let Some(stream) = self.forget(id) else { continue };
-            let name = stream.host.name;
+            let name = stream.host.name.clone();
             let has_newer_hold = self.holds.get(&name).is_some_and(|hold| !hold.is_answered_by(id, stream.opened));
             let entry = self.tables.host(&name).filter(|_| !has_newer_hold && self.streams.of_host(&name).is_empty());
             if let Some(entry) = entry.cloned() {
-                let (until, lost) = (now + time, Some((id, stream.opened)));
+                let until = now + self.settings.hold_of(stream.host.leased, time);
+                let lost = Some((id, stream.opened));
                 self.holds.insert(name.clone(), Hold { entry, until, lost });
             }
+            self.note_absence(now, &stream);
             self.recheck(now, &name);
         }
         match self.round.phase {
@@ -201,7 +203,14 @@ mod tests {
 
     fn host(seq: u64, types: &[&str]) -> Host {
         let name: Arc<str> = format!("h{seq}").into();
-        Host { id: name.clone(), name, port: 0, api_level: 20, entities: types.iter().map(|t| Arc::from(*t)).collect() }
+        Host {
+            id: name.clone(),
+            name,
+            port: 0,
+            api_level: 20,
+            leased: false,
+            entities: types.iter().map(|t| Arc::from(*t)).collect(),
+        }
     }
 
     /// A stream that got another LOCK after table 1, from the previous leader.

@@ -105,7 +105,7 @@ mod tests {
     }
 
     fn hold(seconds: u64) -> Hold {
-        let entry = Entry { id: "app".into(), port: 0, api_level: 20, entities: vec!["a".into()] };
+        let entry = Entry { id: "app".into(), port: 0, api_level: 20, leased: false, entities: vec!["a".into()] };
         Hold { entry, until: at(seconds), lost: None }
     }
 

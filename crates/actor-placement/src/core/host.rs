@@ -73,6 +73,8 @@ pub struct Host {
     pub port: i64,
     /// Shown by the state endpoint only.
     pub api_level: u32,
+    /// Whether its replica [renews](super::Renewals) its stream, so that it stops by itself if that replica is lost.
+    pub leased: bool,
     /// Actor types, sorted and without duplicates.
     pub entities: Vec<Arc<str>>,
 }
@@ -96,6 +98,7 @@ impl Host {
             id: self.id.clone(),
             port: self.port,
             api_level: self.api_level,
+            leased: self.leased,
             entities: self.entities.clone(),
         })
     }
@@ -110,6 +113,9 @@ pub struct Entry {
     pub port: i64,
     /// Shown by the state endpoint only.
     pub api_level: u32,
+    /// See [`Host::leased`]. Earlier releases ignore it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leased: bool,
     /// Actor types, sorted and without duplicates; never empty.
     pub entities: Vec<Arc<str>>,
 }

@@ -56,6 +56,7 @@ impl Dissemination {
     pub(super) fn insert(&mut self, now: Moment, id: StreamId, stream: Stream) {
         let name = stream.host.name.clone();
         self.unlocks.connected(now, id, &name);
+        self.absences.end(&stream);
         self.streams.insert(id, stream);
         self.recheck(now, &name);
     }
@@ -78,6 +79,7 @@ impl Dissemination {
     /// The sidecar's end of the stream was seen.
     pub(super) fn close(&mut self, now: Moment, id: StreamId) {
         let Some(stream) = self.forget(id) else { return };
+        self.note_absence(now, &stream);
         let joining = stream.stage == Stage::Queued && !stream.host.entities.is_empty();
         // Upstream still runs the round for a queued stream that ended, and its test clients wait for it.
         if joining && self.pacing.has_window() {
@@ -118,7 +120,9 @@ impl Dissemination {
     pub(super) fn recheck(&mut self, now: Moment, name: &Arc<str>) {
         let desired = self.desired(name, true);
         let current = self.tables.host(name);
-        let grows = desired.as_ref().is_some_and(|d| d.gains_over(current));
+        // The next leader must know how long to hold the host. That can wait like a gain.
+        let is_new = |d: &Entry| d.gains_over(current) || current.is_some_and(|c| c.leased != d.leased);
+        let grows = desired.as_ref().is_some_and(is_new);
         let departs = current.is_some_and(|c| c.gains_over(desired.as_ref()));
         if !grows && !departs {
             self.changes.remove(name);

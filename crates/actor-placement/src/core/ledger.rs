@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     fn table(version: u64, name: &str, is_there: bool) -> Record {
-        let entry = Entry { id: "app".into(), port: 0, api_level: 20, entities: vec!["a".into()] };
+        let entry = Entry { id: "app".into(), port: 0, api_level: 20, leased: false, entities: vec!["a".into()] };
         Record::Table { version, changes: vec![(name.into(), is_there.then_some(entry))], protocol: Protocol::Ring }
     }
 

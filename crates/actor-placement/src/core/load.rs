@@ -66,7 +66,7 @@ mod tests {
 
     fn host(name: &str, id: &str, types: usize) -> Host {
         let entities = (0..types).map(|index| format!("type-{index}").into()).collect();
-        Host { name: name.into(), id: id.into(), port: 0, api_level: 20, entities }
+        Host { name: name.into(), id: id.into(), port: 0, api_level: 20, leased: false, entities }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! LOCK, UPDATE and UNLOCK. The modules beside `core` own sockets, Raft and the clock. Start reading at
 //! [`Dissemination::step`].
 
+mod absences;
 mod adaptive;
 mod admission_throttle;
 mod authorize;
@@ -27,6 +28,7 @@ mod pacing;
 mod phase;
 mod protocol;
 mod records;
+mod renewals;
 mod replica_streams;
 mod round;
 mod rounds;
@@ -38,6 +40,7 @@ mod tables;
 mod times;
 mod unlocks;
 
+pub use absences::SidecarName;
 pub use authorize::{Claim, Refusal, authorize};
 pub use bounds::{Bounds, Excess, LONGEST_NAME, MOST_TYPE_BYTES, MOST_TYPES};
 pub use command::{Command, EndReason, Order, OrderId, OrderKind, Record, RoundSummary};
@@ -51,6 +54,7 @@ pub use message::{Message, Operation};
 pub use moment::Moment;
 pub use phase::Phase;
 pub use protocol::Protocol;
+pub use renewals::{Grant, Outgoing, RENEWAL, Renewals};
 pub use replica_streams::{ReplicaStreams, StreamState};
 pub use round::SUSPENDED_AFTER;
 pub use settings::{Limits, Settings};

@@ -124,7 +124,7 @@ mod tests {
 
         fn open(&mut self, seq: u64, name: &str, sidecar_version: SidecarVersion, types: &[&str]) {
             let entities = types.iter().map(|name| Arc::from(*name)).collect();
-            let host = Host { name: name.into(), id: "app".into(), port: 0, api_level: 20, entities };
+            let host = Host { name: name.into(), id: "app".into(), port: 0, api_level: 20, leased: false, entities };
             self.step(Event::Opened { stream: id(seq), host, sidecar_version });
             self.wait(Duration::from_secs(1));
         }

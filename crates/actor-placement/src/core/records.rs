@@ -50,7 +50,7 @@ mod tests {
 
     fn entry(types: usize) -> Entry {
         let entities = (0..types).map(|index| format!("type-{index}").into()).collect();
-        Entry { id: "app".into(), port: 0, api_level: 20, entities }
+        Entry { id: "app".into(), port: 0, api_level: 20, leased: false, entities }
     }
 
     #[test]

@@ -144,7 +144,7 @@ mod tests {
 
     fn state(seq: u64, sidecar_version: SidecarVersion) -> StreamState {
         let name: Arc<str> = format!("h{seq}").into();
-        let host = Host { id: name.clone(), name, port: 0, api_level: 20, entities: vec!["a".into()] };
+        let host = Host { id: name.clone(), name, port: 0, api_level: 20, leased: false, entities: vec!["a".into()] };
         StreamState::new(StreamId { replica: 1, seq }, host, sidecar_version, at(0))
     }
 

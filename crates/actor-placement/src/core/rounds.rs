@@ -353,10 +353,12 @@ impl Dissemination {
         for (sidecar_version, late) in self.round.overdue(now, &limits) {
             op_less |= !sidecar_version.is_sidecar();
             let limit = limits.of(phase, sidecar_version);
-            if sidecar_version == SidecarVersion::V119 {
-                // Earlier sidecars send no pings, so no time would be long enough.
-                self.hold(now, &late, limits.after(Cut::Silent));
-            }
+            // Other sidecars never notice that they are cut off, so no time would be long enough.
+            let notices = |id: &StreamId| {
+                sidecar_version == SidecarVersion::V119 || self.streams.get(id).is_some_and(|s| s.host.leased)
+            };
+            let held: Vec<_> = late.iter().copied().filter(notices).collect();
+            self.hold(now, &held, limits.after(Cut::Silent));
             self.end(now, late, EndReason::DisseminationTimeout { sidecar_version, limit, version }, out);
         }
         if self.round.started + limits.v116_unlock <= now {

@@ -5,12 +5,17 @@ use std::time::Duration;
 use super::bounds::Bounds;
 use super::event::Cut;
 use super::host::SidecarVersion;
+use super::lease::STREAMS_GONE_AFTER;
 use super::phase::Phase;
 
 /// A 1.19 sidecar notices a silence of this length.
 const NOTICED_AFTER: Duration = Duration::from_secs(15);
 /// It then ends its turns within 2 s by default.
 const DRAIN: Duration = Duration::from_millis(2500);
+/// A leased sidecar stops its actors so long after its last renewal, unless its pod sets another time.
+const SIDECARS_TIMER: Duration = Duration::from_secs(30);
+/// The time that its running turns get afterwards.
+const LAST_TURNS: Duration = Duration::from_secs(24);
 
 /// Time limits, by phase and sidecar version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,9 +76,20 @@ pub struct Settings {
     pub coalesce_window: Duration,
     /// How long a host stays in the table after its replica was lost.
     pub hold: Duration,
+    /// Whether this replica gives sidecars a [lease](super::Renewals).
+    pub leases: bool,
+    /// The least hold of a leased host, whichever replica has leased it.
+    pub leased_hold: Duration,
     /// How long a namespace without streams and hosts is remembered. Must be longer than a replica can keep streams
     /// without a leader, because versions start at 1 again.
     pub forget: Duration,
+}
+
+impl Settings {
+    /// For how long this host is held, if others would be for `time`.
+    pub(super) fn hold_of(&self, is_leased: bool, time: Duration) -> Duration {
+        if is_leased { time.max(self.leased_hold) } else { time }
+    }
 }
 
 impl Default for Settings {
@@ -83,6 +99,8 @@ impl Default for Settings {
             bounds: Bounds::default(),
             coalesce_window: Duration::ZERO,
             hold: Duration::from_secs(30),
+            leases: false,
+            leased_hold: STREAMS_GONE_AFTER + SIDECARS_TIMER + LAST_TURNS,
             forget: Duration::from_mins(5),
         }
     }

@@ -141,7 +141,14 @@ mod tests {
     use super::*;
 
     fn stream(name: &str, app_id: &str, sidecar_version: SidecarVersion) -> Stream {
-        let host = Host { name: name.into(), id: app_id.into(), port: 0, api_level: 20, entities: vec!["a".into()] };
+        let host = Host {
+            name: name.into(),
+            id: app_id.into(),
+            port: 0,
+            api_level: 20,
+            leased: false,
+            entities: vec!["a".into()],
+        };
         Stream::new(host, sidecar_version, Moment::default())
     }
 

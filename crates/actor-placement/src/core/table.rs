@@ -55,7 +55,13 @@ mod tests {
     #[test]
     fn hosts_share_places_if_a_name_with_a_number_is_another_with_a_longer_one() {
         let shared = |places, hosts: [(&str, &str); 2]| {
-            let entry = |entity: &str| Entry { id: "a".into(), port: 0, api_level: 20, entities: vec![entity.into()] };
+            let entry = |entity: &str| Entry {
+                id: "a".into(),
+                port: 0,
+                api_level: 20,
+                leased: false,
+                entities: vec![entity.into()],
+            };
             let hosts = hosts.map(|(name, entity)| (Arc::<str>::from(name), Arc::new(entry(entity))));
             Table { version: 1, hosts: hosts.into() }.sharing_places(places).is_some()
         };
@@ -71,7 +77,7 @@ mod tests {
     /// If each end of the name were read, this would take minutes.
     #[test]
     fn a_name_of_many_zeros_is_compared_as_fast_as_others() {
-        let entry = Entry { id: "a".into(), port: 0, api_level: 20, entities: vec!["t".into()] };
+        let entry = Entry { id: "a".into(), port: 0, api_level: 20, leased: false, entities: vec!["t".into()] };
         let hosts = [(Arc::<str>::from("0".repeat(1 << 20)), Arc::new(entry))];
         assert_eq!(Table { version: 1, hosts: hosts.into() }.sharing_places(100), None);
     }

@@ -217,7 +217,10 @@ mod tests {
     use super::*;
 
     fn joins(name: &str) -> HostChange {
-        (name.into(), Some(Entry { id: "app".into(), port: 0, api_level: 20, entities: vec!["a".into()] }))
+        (
+            name.into(),
+            Some(Entry { id: "app".into(), port: 0, api_level: 20, leased: false, entities: vec!["a".into()] }),
+        )
     }
 
     #[test]

@@ -52,6 +52,12 @@ impl<K: Clone + Ord> Times<K> {
         Some(at)
     }
 
+    pub fn remove_first(&mut self) {
+        if let Some((_, key)) = self.ordered.pop_first() {
+            self.of.remove(&key);
+        }
+    }
+
     pub fn first(&self) -> Option<Moment> {
         self.ordered.first().map(|(at, _)| *at)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use grpc_server::LastRead;
 use http::{HeaderValue, Request, Response, header};
-use identity::{Caller, Peer};
+use identity::{Caller, Peer, SpiffeId};
 use runtime::log_limiter::LogLimiter;
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -16,6 +16,7 @@ use tonic::body::Body;
 use tonic::codec::{BufferSettings, Streaming};
 use tonic_prost::ProstCodec;
 
+use super::absences;
 use super::reader::{Admitted, Messages, Reader, ReadersTask};
 use crate::core::{LONGEST_NAME, MOST_TYPE_BYTES, MOST_TYPES, Protocol, StreamId};
 use crate::hub::HubHandle;
@@ -42,7 +43,8 @@ pub struct ServiceOptions {
     /// Value of `--id`; part of refusals.
     pub node: String,
     pub replica: u64,
-    pub mtls: bool,
+    /// The identity of the operator; `None` without mTLS.
+    pub operator: Option<SpiffeId>,
 }
 
 /// Implements `dapr.proto.placement.v1.Placement`, and the scheduler's `ReportActorTypes`.
@@ -77,12 +79,16 @@ impl PlacementService {
         self.leaving.store(true, Ordering::Release);
     }
 
-    /// The response contains the stream or a gRPC status.
-    pub async fn answer(&self, peer: &Peer, request: Request<Body>) -> Response<Body> {
-        if request.uri().path() != RING_PATH {
-            return Status::unimplemented("unknown method").into_http();
+    /// The response contains the stream or a gRPC status. `last_read` is that of its connection.
+    pub async fn answer(&self, peer: &Peer, request: Request<Body>, last_read: LastRead) -> Response<Body> {
+        match request.uri().path() {
+            RING_PATH => self.serve(peer, Messages::Ring { stream: read(request.into_body()), last_read }).await,
+            // Boxed, so that the streams of sidecars do not need its memory.
+            absences::PATH => {
+                Box::pin(absences::answer(&self.hub, (peer, self.options.operator.as_ref()), request)).await
+            }
+            _ => Status::unimplemented("unknown method").into_http(),
         }
-        self.serve(peer, Messages::Ring(read(request.into_body()))).await
     }
 
     /// Answers a request for [`RENDEZVOUS_PATH`]. `last_read` is that of its connection.
@@ -104,7 +110,7 @@ impl PlacementService {
         let reader = Reader {
             hub: self.hub.clone(),
             stream: StreamId { replica: self.options.replica, seq: self.next.fetch_add(1, Ordering::Relaxed) },
-            caller: Caller::of(Some(peer), self.options.mtls),
+            caller: Caller::of(Some(peer), self.options.operator.is_some()),
             has_ed25519_key: peer.key_kind() == Some(identity::LeafKey::Ed25519),
             messages,
             closed,

@@ -39,33 +39,34 @@ const AT_ONCE: u32 = 32;
 
 /// A connection that ends after so long a silence was not closed by the sidecar. The server's keepalive waits longer.
 const SILENCE: Duration = Duration::from_secs(4);
+/// The same for placement, whose keepalive may be set to as little as 2 s.
+const SILENCE_ON_RING: Duration = Duration::from_millis(1900);
 
 /// The messages of a stream.
 pub(super) enum Messages {
-    Ring(Streaming<WireHost>),
+    Ring { stream: Streaming<WireHost>, last_read: LastRead },
     Rendezvous { stream: Streaming<ReportActorTypesRequest>, requests: Requests, last_read: LastRead },
 }
 
 impl Messages {
     pub fn protocol(&self) -> Protocol {
-        if matches!(self, Self::Ring(_)) { Protocol::Ring } else { Protocol::Rendezvous }
+        if matches!(self, Self::Ring { .. }) { Protocol::Ring } else { Protocol::Rendezvous }
     }
 
     /// The next message, or why the stream ends.
     async fn next(&mut self) -> Result<WireHost, Ending> {
         match self {
-            Self::Ring(stream) => decoded(stream.message().await),
+            Self::Ring { stream, .. } => decoded(stream.message().await),
             Self::Rendezvous { stream, requests, .. } => requests.read(decoded(stream.message().await)?),
         }
     }
 
-    /// Whether the sidecar may still run actors after this end. No time would be long enough for those of the ring,
-    /// which send no pings.
+    /// Whether the sidecar may still run actors after this end.
     fn cut(&self, ending: &Ending) -> Option<Cut> {
         match self {
             Self::Rendezvous { last_read, .. } if last_read.elapsed() > SILENCE => Some(Cut::Silent),
             Self::Rendezvous { .. } => matches!(ending, Ending::Transport(..)).then_some(Cut::Broken),
-            Self::Ring(_) => None,
+            Self::Ring { last_read, .. } => (last_read.elapsed() > SILENCE_ON_RING).then_some(Cut::Silent),
         }
     }
 }
@@ -144,7 +145,9 @@ impl Reader {
             );
         }
         let sidecar_version = match self.messages {
-            Messages::Ring(_) => SidecarVersion::detect(wire::operation(&first), first.api_level, self.has_ed25519_key),
+            Messages::Ring { .. } => {
+                SidecarVersion::detect(wire::operation(&first), first.api_level, self.has_ed25519_key)
+            }
             Messages::Rendezvous { .. } => SidecarVersion::V119,
         };
         let (stream, host) = (self.stream, wire::host(&first));

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::placement::absences::{AbsenceList, ListAbsences};
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 use tonic::Status;
@@ -356,6 +357,10 @@ impl Coordinator {
     /// What the state endpoint lists.
     pub fn summaries(&self) -> Vec<NamespaceSummary> {
         self.namespaces.summaries()
+    }
+
+    pub fn absences(&self, request: ListAbsences) -> AbsenceList {
+        self.namespaces.absences(self.context.clock.now(), request)
     }
 
     /// Updates the metrics of each namespace and follower, and returns the sums.

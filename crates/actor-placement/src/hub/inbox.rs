@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use client_limits::KeyedSemaphores;
+use proto::placement::absences::{AbsenceList, ListAbsences};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::{Gate, Input, NamespaceSummary};
@@ -105,6 +106,13 @@ impl HubHandle {
         let (reply, summaries) = oneshot::channel();
         self.send(Input::Summarize(reply)).await;
         summaries.await.ok().flatten()
+    }
+
+    /// `None` on a follower.
+    pub async fn absences(&self, request: ListAbsences) -> Option<AbsenceList> {
+        let (reply, list) = oneshot::channel();
+        self.send(Input::ListAbsences(request, reply)).await;
+        list.await.ok()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::placement::absences::{AbsenceList, ListAbsences};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
@@ -62,6 +63,8 @@ pub enum Input {
     },
     /// The state endpoint asks for its content.
     Summarize(oneshot::Sender<Option<Vec<NamespaceSummary>>>),
+    /// The operator asks which sidecars are absent. Only a leader answers.
+    ListAbsences(ListAbsences, oneshot::Sender<AbsenceList>),
     /// The process stops. The hub accepts no more streams, and leadership is being handed over.
     Leave,
 }

@@ -5,15 +5,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::watch;
+use tonic::Code;
 
 use super::Gate;
 use super::context::Context;
 use super::translator::{Delivery, Translator};
-use crate::core::{Lease, Message, Moment, Protocol, ReplicaStreams, StreamId, StreamState};
+use crate::core::{Grant, Lease, Message, Moment, Outgoing, Protocol, Renewals, ReplicaStreams, StreamId, StreamState};
 use crate::metrics::OfReason;
 use crate::outbox::{NotQueued, Outbox};
 use crate::status::Ending;
+use crate::wire;
 
 pub(super) struct LocalStreams {
     context: Arc<Context>,
@@ -23,6 +26,7 @@ pub(super) struct LocalStreams {
     streams: ReplicaStreams,
     outboxes: HashMap<StreamId, Outbox>,
     translator: Translator,
+    renewals: Renewals<Bytes>,
     /// Streams whose queue may still contain orders.
     behind: BTreeSet<StreamId>,
 }
@@ -31,7 +35,16 @@ impl LocalStreams {
     pub fn new(context: Arc<Context>, accepts: watch::Sender<bool>) -> Self {
         let (streams, outboxes, behind) = (ReplicaStreams::default(), HashMap::new(), BTreeSet::new());
         let translator = Translator::new(context.metrics.in_scheduler.clone());
-        Self { context, lease: Lease::default(), accepts, streams, outboxes, translator, behind }
+        Self {
+            context,
+            lease: Lease::default(),
+            accepts,
+            streams,
+            outboxes,
+            translator,
+            renewals: Renewals::default(),
+            behind,
+        }
     }
 
     /// `asked`: when the leader was asked, or when this replica was last proven to be the leader.
@@ -70,8 +83,18 @@ impl LocalStreams {
         self.outboxes.len()
     }
 
+    pub fn count_leased(&self) -> usize {
+        self.renewals.count()
+    }
+
     pub fn contains(&self, stream: StreamId) -> bool {
         self.outboxes.contains_key(&stream)
+    }
+
+    /// Whether the sidecar of this stream stops its actors by itself when it hears nothing any more.
+    pub fn notices_silence(&self, stream: StreamId) -> bool {
+        let sends_pings = |outbox: &Outbox| outbox.protocol() == Protocol::Rendezvous;
+        self.renewals.contains(stream) || self.outboxes.get(&stream).is_some_and(sends_pings)
     }
 
     pub fn namespace(&self, stream: StreamId) -> Option<&Arc<str>> {
@@ -92,8 +115,9 @@ impl LocalStreams {
         self.outboxes.iter().filter(|(_, outbox)| !gate.admits(outbox.protocol())).map(|(stream, _)| *stream).collect()
     }
 
-    /// Adds a stream. Refuses it without a valid lease or at a closed gate, and returns false.
-    pub fn open(&mut self, namespace: Arc<str>, state: StreamState, outbox: Outbox, gate: Gate) -> bool {
+    /// Adds a stream, and notes in `state` whether it is leased. Refuses it without a valid lease of this replica or at
+    /// a closed gate, and returns false.
+    pub fn open(&mut self, namespace: Arc<str>, state: &mut StreamState, outbox: Outbox, gate: Gate) -> bool {
         if !self.lease.is_valid(state.opened) || !gate.admits(outbox.protocol()) {
             outbox.end(&Ending::NotLeader { node: self.context.member.name().to_owned() });
             return false;
@@ -102,21 +126,43 @@ impl LocalStreams {
             // The stream may have ended. Its reader reports that.
             let _queued = outbox.send(self.translator.open(state.opened, state.stream, namespace.clone()));
         }
+        state.host.leased = self.context.options.settings.leases && self.lease_to(&namespace, state);
         self.outboxes.insert(state.stream, outbox);
-        self.streams.opened(namespace, state);
+        self.streams.opened(namespace, state.clone());
         true
+    }
+
+    fn lease_to(&mut self, namespace: &Arc<str>, state: &StreamState) -> bool {
+        let grant = self.renewals.open(namespace, state);
+        if grant == Grant::Withdrawn {
+            self.context.metrics.withdrawn_leases.inc();
+            if let Some(left_out) = self.context.log_limiter.next(namespace.clone()) {
+                tracing::warn!(
+                    %namespace, app_id = %state.host.id, host = %state.host.name, left_out,
+                    "a sidecar gets no lease, because its last one expired while it was renewed: \
+                     check that dapr.io/actors-disseminate-timeout is at least 10s, and that the pod gets enough CPU"
+                );
+            }
+        }
+        grant == Grant::Leased
     }
 
     /// Records a message of a sidecar. Returns whether the leader needs it.
     pub fn receive(&mut self, stream: StreamId, message: &Message) -> bool {
-        self.streams.received(stream, message)
+        let now = self.context.clock.now();
+        !self.renewals.answers_renewal(now, stream, message.operation) && self.streams.received(stream, message)
     }
 
     /// Puts an order into the queue of a stream. If the queue is full, ends the stream; the caller must forget it.
     pub fn deliver(&mut self, stream: StreamId, delivery: &mut Delivery) -> Result<(), NotQueued> {
         let Some(outbox) = self.outboxes.get(&stream) else { return Err(NotQueued) };
         let now = self.context.clock.now();
-        if outbox.send(self.translator.translate(now, stream, delivery)).is_ok() {
+        let frame = self.translator.translate(now, stream, delivery);
+        let queued = match self.renewals.order(now, stream, delivery.order, frame.clone()) {
+            Some(orders) => outbox.send_all(orders.into_iter().map(encoded)),
+            None => outbox.send(frame),
+        };
+        if queued.is_ok() {
             self.streams.sent(now, stream, delivery.order);
             self.behind.insert(stream);
             return Ok(());
@@ -133,9 +179,12 @@ impl LocalStreams {
         Err(NotQueued)
     }
 
-    /// Keeps sidecars that wait for an UNLOCK from giving up their streams.
+    /// Keeps sidecars from giving up their streams: those that wait for an UNLOCK, and the leased ones.
     pub fn lock_again(&mut self, now: Moment) {
-        for (stream, frames) in self.translator.lock_again(now) {
+        let has_room = |stream| self.outboxes.get(&stream).is_some_and(|outbox| !outbox.is_behind());
+        let renewals = self.renewals.due(now, has_room).into_iter();
+        let renewals = renewals.map(|(stream, version)| (stream, wire::renewal(version)));
+        for (stream, frames) in self.translator.lock_again(now).chain(renewals) {
             // If the queue is full, the next order ends the stream.
             let _queued = self.outboxes.get(&stream).map(|outbox| outbox.send(frames));
         }
@@ -143,6 +192,7 @@ impl LocalStreams {
 
     fn remove(&mut self, stream: StreamId) -> Option<Outbox> {
         self.translator.close(stream);
+        self.renewals.remove(stream);
         self.outboxes.remove(&stream)
     }
 
@@ -157,6 +207,9 @@ impl LocalStreams {
     /// Ends the queue of a stream that its sidecar closed; the caller must forget the stream. Returns false if
     /// placement has ended the stream before.
     pub fn close(&mut self, stream: StreamId, ending: &Ending) -> bool {
+        if matches!(ending, Ending::HalfClosed | Ending::Transport(Code::Cancelled, _)) {
+            self.renewals.closed_by_sidecar(self.context.clock.now(), stream);
+        }
         let Some(outbox) = self.remove(stream) else { return false };
         if *ending == Ending::Failed {
             self.context.metrics.ended.get_or_create(&OfReason { reason: "failed" }).inc();
@@ -191,9 +244,17 @@ impl LocalStreams {
     pub fn end_all(&mut self, ending: &Ending) {
         for (stream, outbox) in self.outboxes.drain() {
             self.translator.close(stream);
+            self.renewals.remove(stream);
             outbox.end(ending);
         }
         self.streams.clear();
+    }
+}
+
+fn encoded(outgoing: Outgoing<Bytes>) -> Bytes {
+    match outgoing {
+        Outgoing::Order(frame) => frame,
+        Outgoing::Renewal(version) => wire::renewal(version),
     }
 }
 

@@ -43,6 +43,7 @@ pub fn describe(now: Moment, namespace: &Arc<str>, state: &StreamState) -> Strea
         id: state.host.id.to_string(),
         port: state.host.port,
         api_level: state.host.api_level,
+        leased: state.host.leased,
         entities: texts(&state.host.entities),
         sidecar_version: number(&state.sidecar_version, &SidecarVersion::ALL),
         lock: state.lock,
@@ -61,6 +62,7 @@ pub fn read_stream(stream: Stream, now: Moment, replica: u64) -> Option<(Arc<str
         id: stream.id.into(),
         port: stream.port,
         api_level: stream.api_level,
+        leased: stream.leased,
         entities: stream.entities.into_iter().map(Arc::from).collect(),
     };
     let since = |ms| Moment::at(now.since_origin().saturating_sub(Duration::from_millis(ms)));
@@ -139,6 +141,7 @@ mod tests {
                 id: "app".into(),
                 port: 3,
                 api_level: 20,
+                leased: sidecar_version == SidecarVersion::V118,
                 entities: vec!["a".into(), "b".into()],
             };
             let state = StreamState {
@@ -165,7 +168,7 @@ mod tests {
         let now = Moment::default();
         let state = |seq| {
             let entities = (0..1000).map(|index| format!("{index:060}").into()).collect();
-            let host = Host { name: "h".into(), id: "app".into(), port: 0, api_level: 20, entities };
+            let host = Host { name: "h".into(), id: "app".into(), port: 0, api_level: 20, leased: false, entities };
             StreamState::new(StreamId { replica: 9, seq }, host, SidecarVersion::V118, now)
         };
         let streams = BTreeMap::from([(Arc::from("ns"), (0..20).map(state).collect::<Vec<_>>())]);

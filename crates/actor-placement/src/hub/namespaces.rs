@@ -5,6 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::placement::absences::{Absence, AbsenceList, ListAbsences, Sidecar};
+
 use super::NamespaceSummary;
 use super::context::Context;
 use crate::core::{Command, Dissemination, Event, Excess, Ledger, Moment, Phase, Protocol, Table};
@@ -175,6 +177,24 @@ impl Namespaces {
             hosts: state.machine.hosts(),
         });
         summaries.collect()
+    }
+
+    pub fn absences(&self, now: Moment, ListAbsences { least_seconds, mut known }: ListAbsences) -> AbsenceList {
+        let mut absences = Vec::new();
+        for (namespace, state) in &self.all {
+            for ((app_id, name), time) in state.machine.absences(now) {
+                let seconds = u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+                if seconds >= least_seconds {
+                    let [namespace, app_id, name] = [namespace, app_id, name].map(ToString::to_string);
+                    absences.push(Absence { sidecar: Some(Sidecar { namespace, app_id, name }), seconds });
+                }
+            }
+        }
+        known.retain(|Sidecar { namespace, app_id, name }| {
+            let sidecar = (app_id.as_str().into(), name.as_str().into());
+            self.all.get(namespace.as_str()).is_some_and(|state| state.machine.is_connected(&sidecar))
+        });
+        AbsenceList { absences, returned: known }
     }
 
     /// Updates the metrics of each namespace, and returns the sums.

@@ -226,7 +226,7 @@ fn read(messages: &mut mpsc::Receiver<ToLeader>) -> (Vec<bool>, u64) {
 
 fn host(seq: u64) -> Host {
     let name: Arc<str> = format!("h{seq}").into();
-    Host { id: name.clone(), name, port: 0, api_level: 20, entities: vec!["a".into()] }
+    Host { id: name.clone(), name, port: 0, api_level: 20, leased: false, entities: vec!["a".into()] }
 }
 
 /// A new stream of a 1.17 sidecar.

@@ -194,7 +194,7 @@ mod tests {
     fn update(version: u64, hosts: &[&str]) -> Order {
         let host = |name: &&str| {
             let entities = name.chars().map(|letter| letter.to_string().into()).collect();
-            (Arc::from(*name), Arc::new(Entry { id: "app".into(), port: 0, api_level: 0, entities }))
+            (Arc::from(*name), Arc::new(Entry { id: "app".into(), port: 0, api_level: 0, leased: false, entities }))
         };
         Order::Update(Arc::new(Table { version, hosts: hosts.iter().map(host).collect() }))
     }

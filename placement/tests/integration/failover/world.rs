@@ -223,7 +223,8 @@ impl World {
         self.next += 1;
         let stream = StreamId { replica: number(replica), seq };
         let (name, sidecar_version) = (sidecar.name.clone(), sidecar.version);
-        let host = Host { id: name.clone(), name, port: 0, api_level: 20, entities: sidecar.types.clone() };
+        let host =
+            Host { id: name.clone(), name, port: 0, api_level: 20, leased: false, entities: sidecar.types.clone() };
         // A 1.16 sidecar connects only after it has unlocked itself.
         *sidecar = Sidecar {
             stream: Some(stream),

@@ -27,7 +27,14 @@ pub fn id(seq: u64) -> StreamId {
 
 pub fn host(seq: u64, types: &[&str], api_level: u32) -> Host {
     let name: Arc<str> = format!("10.0.0.{seq}:50002").into();
-    Host { id: name.clone(), name, port: 0, api_level, entities: types.iter().map(|t| Arc::from(*t)).collect() }
+    Host {
+        id: name.clone(),
+        name,
+        port: 0,
+        api_level,
+        leased: false,
+        entities: types.iter().map(|t| Arc::from(*t)).collect(),
+    }
 }
 
 impl Namespace {

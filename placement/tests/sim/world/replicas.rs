@@ -29,7 +29,7 @@ impl Cluster {
         self.lives += 1;
         let (fleet, disk, network) = (self.fleet.clone(), &self.disks[index], &self.network);
         let (life, fault, reports) = (self.lives, self.fault, &self.reports.0);
-        let start = Start { index, life, fleet, forced, fault, disk, network, reports };
+        let start = Start { index, life, fleet, forced, leases: self.leases, fault, disk, network, reports };
         match Process::start(start).await {
             Ok(process) => self.replicas[index] = Some(process),
             Err(error) => self.excuse(index, &error.to_string()),

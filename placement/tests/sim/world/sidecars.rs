@@ -8,6 +8,7 @@ use actor_placement::core::{Operation, SidecarVersion, StreamId};
 use super::{Cluster, Happening, KEEPALIVE, Seen, TYPES};
 use crate::Fault;
 use crate::chance::between;
+use crate::lease::TIMER;
 use crate::ms;
 use crate::replica::Process;
 use crate::stream::{Heard, acknowledgement, report};
@@ -34,16 +35,40 @@ impl Cluster {
         let now = self.now();
         let member = &mut self.members[who];
         let reply = match order {
+            Heard::Order(order) if self.leases && member.sidecar.version == SidecarVersion::V118 => {
+                let reply = member.sidecar.obey_leased(now, order);
+                member.is_leased |= member.sidecar.is_renewed;
+                reply
+            }
             Heard::Order(order) => member.sidecar.obey(now, order),
             Heard::Merged(merged) => Some(member.sidecar.assume(now, merged)),
         };
         let Some(reply) = reply else { return Seen::Moved };
         let message = acknowledgement(&member.sidecar, member.namespace, (reply.operation, reply.version));
+        if member.is_leased && reply.operation == Operation::Lock {
+            self.schedule(now + TIMER, Happening::Timeout(who, stream, now));
+        }
         debug_assert_ne!(reply.operation, Operation::Report);
         if let Some(at) = self.arrival(stream, false, reply.after) {
             self.schedule(at, Happening::ToServer(stream, message));
         }
         Seen::Moved
+    }
+
+    /// The sidecar gives its stream up, as those from 1.19 on do.
+    pub(super) fn time_out(&mut self, who: usize, stream: StreamId, since: Duration) -> Seen {
+        if !self.concerns(who, stream, &Happening::Timeout(who, stream, since))
+            || self.members[who].sidecar.timer.runs_since != Some(since)
+        {
+            return Seen::Nothing;
+        }
+        let replica = usize::try_from(stream.replica).expect("a few");
+        let has_paused =
+            self.network.is_suspended(replica) || self.resumed_at.get(&replica).is_some_and(|at| since < *at);
+        let is_excused = has_paused || self.members[who].sidecar.was_frozen;
+        self.hang_up(who);
+        self.come_back(who, stream, true);
+        Seen::Expired { who, is_excused }
     }
 
     pub(super) fn end_seen(&mut self, who: usize, stream: StreamId, lost: bool) -> Seen {

@@ -54,7 +54,7 @@ impl Cluster {
         drop(up.send(report(&member.sidecar, member.namespace)));
         member.sidecar.stream = Some(stream);
         member.outlived_lease = None;
-        member.left = None;
+        (member.left, member.is_leased) = (None, false);
         member.has_two_streams = has_earlier;
         // While hosts are held, the first table of a new host may lack it (docs/adr/0002-streams-on-followers.md).
         member.sidecar.as_introduced = !may_hold_hosts;
@@ -99,6 +99,11 @@ impl Cluster {
         let member = &self.members[who];
         let (forged, copies) = match (self.fault, order, member.sidecar.version) {
             (Fault::SecondLock, Order::Lock(_), SidecarVersion::V116) => return 2,
+            (Fault::LostRenewals, Order::Lock(version), _)
+                if member.is_leased && *version == member.sidecar.lock_version =>
+            {
+                (Operation::Lock, 0)
+            }
             (Fault::LostUnlock, Order::Unlock(version), _)
                 if self.roll(&[17, stream.seq, *version]) < u64::MAX / 10 =>
             {

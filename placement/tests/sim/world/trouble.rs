@@ -5,6 +5,7 @@ use std::time::Duration;
 use testkit::disk::Harm;
 
 use super::{Cluster, KEEPALIVE};
+use crate::lease::LEASED_HOLD;
 use crate::{HOLD, ms, plan};
 
 /// Followers have a link to the leader this long after the end of any trouble.
@@ -46,9 +47,13 @@ impl Cluster {
         self.troubled + SETTLING < then
     }
 
+    fn longest_hold(&self) -> Duration {
+        if self.leases { LEASED_HOLD } else { HOLD }
+    }
+
     /// Whether tables may name hosts of a lost replica. None is lost before the first election.
     pub(super) fn may_hold_hosts(&self) -> bool {
-        let held = if self.troubled < ms(plan::CALM) { Duration::ZERO } else { KEEPALIVE + HOLD };
+        let held = if self.troubled < ms(plan::CALM) { Duration::ZERO } else { KEEPALIVE + self.longest_hold() };
         !self.is_steady_since(self.now().saturating_sub(held))
     }
 }

@@ -1,0 +1,122 @@
+//! Sidecars whose stream has ended, and that have opened no other.
+//!
+//! Most of them have stopped. One that still runs is *stranded*: it has not noticed the end, and acts by an old table.
+//! Only the operator, which knows the pods, can tell the two apart. Sidecars of the scheduler's protocol are left out,
+//! because their pings tell them of every end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::dissemination::Dissemination;
+use super::moment::Moment;
+use super::protocol::Protocol;
+use super::stream::Stream;
+use super::times::Times;
+
+/// For so long an absence is remembered. The operator asks much more often, and remembers the stranded ones itself.
+const REMEMBERED: Duration = Duration::from_mins(15);
+/// A namespace remembers so many more absences than it has streams and held hosts.
+const MOST: usize = 200;
+
+/// The app id and the host name of a sidecar.
+pub type SidecarName = (Arc<str>, Arc<str>);
+
+/// When each absence is forgotten.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Absences(Times<SidecarName>);
+
+impl Absences {
+    pub fn begin(&mut self, now: Moment, sidecar: SidecarName) {
+        self.0.insert(sidecar, now + REMEMBERED);
+    }
+
+    pub fn end(&mut self, stream: &Stream) {
+        self.0.remove(&(stream.host.id.clone(), stream.host.name.clone()));
+    }
+}
+
+impl Dissemination {
+    /// A stream was just forgotten.
+    pub(super) fn note_absence(&mut self, now: Moment, stream: &Stream) {
+        let (host, version) = (&stream.host, stream.sidecar_version);
+        if version.is_sidecar() && version.protocol() == Protocol::Ring && self.streams.of_host(&host.name).is_empty() {
+            self.absences.begin(now, (host.id.clone(), host.name.clone()));
+        }
+        let absences = &mut self.absences.0;
+        absences.expire(now);
+        if absences.len() > MOST + self.streams.len() + self.holds.len() {
+            absences.remove_first();
+        }
+    }
+
+    /// The absent sidecars, each with the time since its stream has ended.
+    pub fn absences(&self, now: Moment) -> impl Iterator<Item = (&SidecarName, Duration)> {
+        let remembered = self.absences.0.iter().filter(move |(_, until)| now < **until);
+        remembered.map(move |(sidecar, until)| (sidecar, now + REMEMBERED - *until))
+    }
+
+    pub fn is_connected(&self, (app_id, name): &SidecarName) -> bool {
+        self.streams.of_host(name).iter().any(|id| self.streams[id].host.id == *app_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::SidecarVersion::{self, V117, V119};
+    use super::super::{Event, Host, Ledger, Record, Settings, StreamId};
+    use super::*;
+
+    fn at(seconds: u64) -> Moment {
+        Moment::at(Duration::from_secs(seconds))
+    }
+
+    fn host(seq: u64) -> Host {
+        let (name, entities) = (format!("h{seq}").into(), vec!["a".into()]);
+        Host { name, id: "app".into(), port: 0, api_level: 20, leased: false, entities }
+    }
+
+    fn opened(replica: u64, seq: u64, sidecar_version: SidecarVersion) -> Event {
+        Event::Opened { stream: StreamId { replica, seq }, host: host(seq), sidecar_version }
+    }
+
+    fn absent(machine: &Dissemination, now: u64) -> Vec<String> {
+        machine.absences(at(now)).map(|((_, name), time)| format!("{name} {}", time.as_secs())).collect()
+    }
+
+    #[test]
+    fn the_sidecars_of_a_lost_replica_are_absent_until_they_return() {
+        let mut machine = Dissemination::new(Settings::default());
+        for event in [opened(1, 1, V117), opened(1, 2, V117), opened(2, 3, V117), Event::Lost { replica: 1 }] {
+            machine.step(at(1), event);
+        }
+        assert_eq!(absent(&machine, 41), ["h1 40", "h2 40"]);
+        machine.step(at(41), opened(2, 2, V117));
+        assert_eq!((absent(&machine, 42), absent(&machine, 901)), (vec!["h1 41".to_owned()], vec![]));
+        assert_eq!(["h1", "h2"].map(|name| machine.is_connected(&("app".into(), name.into()))), [false, true]);
+    }
+
+    #[test]
+    fn a_new_leader_misses_the_hosts_of_the_table_unless_they_send_pings() {
+        for (protocol, expected) in [(Protocol::Ring, vec!["h1 5"]), (Protocol::Rendezvous, vec![])] {
+            let mut ledger = Ledger::default();
+            ledger.apply(&Record::Table { version: 1, changes: vec![(host(1).name, host(1).entry())], protocol });
+            assert_eq!(absent(&Dissemination::restore(Settings::default(), &ledger, at(1)), 6), expected);
+        }
+        let mut machine = Dissemination::new(Settings::default());
+        for event in [opened(1, 1, V119), Event::Lost { replica: 1 }] {
+            machine.step(at(1), event);
+        }
+        assert_eq!(absent(&machine, 2), [""; 0]);
+    }
+
+    #[test]
+    fn a_namespace_whose_hosts_come_and_go_remembers_only_the_last() {
+        let mut machine = Dissemination::new(Settings::default());
+        for seq in 0..500 {
+            machine.step(at(seq), opened(1, seq, V117));
+            machine.step(at(seq), Event::Closed { stream: StreamId { replica: 1, seq } });
+        }
+        let absent = absent(&machine, 500);
+        assert_eq!((absent.len(), &absent[0]), (MOST, &"h300 200".to_owned()));
+    }
+}
