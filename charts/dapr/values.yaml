@@ -93,6 +93,8 @@ global:
   actors:
     enabled: true
     serviceName: "placement"
+    # true: sidecars from 1.18 on stop their actors when they hear nothing from placement for 30 s.
+    lease: false
   reminders:
     serviceName: ""
   scheduler:
@@ -184,6 +186,8 @@ dapr_operator:
   watchInterval: "0"
   watchNamespace: ""
   maxPodRestartsPerMinute: 20
+  # added: evict pods whose sidecar has lost placement and does not reconnect.
+  restartStrandedSidecars: false
   component: operator
   # added: namespaces whose Secrets the operator may read. Empty: all, or none with
   # global.hardened.

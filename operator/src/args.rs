@@ -63,6 +63,12 @@ pub struct Args {
     /// Status of Dapr's resources: `inform`, `strict` for Ready=False after an error, or `none` to remove it.
     #[arg(long, value_name = "MODE", default_value = "inform")]
     pub resource_status: StatusMode,
+    /// Name that resolves to all replicas of placement, which is asked for stranded sidecars; empty turns that off.
+    #[arg(long, value_name = "HOST:PORT", default_value = "")]
+    pub placement_address: String,
+    /// Evict pods whose sidecar has been stranded for 90 s, within their disruption budgets.
+    #[arg(long)]
+    pub restart_stranded_sidecars: bool,
     /// Serve `/sidecars` on the health port: a list of all connected sidecars, with app ids and addresses.
     #[arg(long)]
     pub enable_sidecar_page: bool,

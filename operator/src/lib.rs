@@ -18,6 +18,7 @@
 //! | operator.lease | the Lease | API server | watch channel | stop |
 //! | operator.services | workloads and due Services | lease, API server | API server | stop |
 //! | operator.uninjected-pods | – | lease, operator.watch.pods, API server | operator.events, metrics | stop |
+//! | operator.stranded-sidecars | absent sidecars | lease, placement, API server | operator.events, metrics, API server | stop |
 //! | operator.watchdog | – | lease, API server | API server | stop |
 //! | operator.events | unsent Kubernetes Events | all tasks | API server | at most 3 s after stop |
 //! | operator.reports | – | store | log, metrics, operator.events | stop |
@@ -29,6 +30,7 @@
 pub mod args;
 pub mod core;
 mod dynamic_resource;
+mod eviction;
 pub mod grpc;
 pub mod metrics;
 pub mod pod_reader;
@@ -40,6 +42,7 @@ pub mod secrets;
 pub mod sidecar_page;
 pub mod sidecar_state;
 pub mod status;
+pub mod stranded_sidecars;
 pub mod system_configuration;
 pub mod uninjected_pods;
 pub mod upgrade;
@@ -54,7 +57,7 @@ use axum::Router;
 use grpc_server::Admission;
 use identity::server::Incoming;
 use identity::workload::{AnchorSource, SentryAccess, WorkloadOptions};
-use identity::{Alpn, ControlPlaneService, Workload};
+use identity::{Alpn, ControlPlaneService, SpiffeId, Workload};
 use kube::Client;
 use runtime::events::Events;
 use runtime::health::Health;
@@ -76,6 +79,7 @@ use crate::reconcile::while_leading;
 use crate::resource_store::{ResourceStore, Sizes};
 use crate::secrets::Secrets;
 use crate::sidecar_page::ImageTags;
+use crate::stranded_sidecars::StrandedSidecars;
 use crate::system_configuration::SystemConfiguration;
 use crate::watches::Watches;
 use crate::webhook::advice::Advisor;
@@ -187,7 +191,7 @@ impl Operator {
     }
 
     async fn start(&mut self, system: SystemConfiguration, targets: Targets) -> anyhow::Result<()> {
-        let mtls = system.mtls;
+        let (mtls, trust_domain) = (system.mtls, system.trust_domain.clone());
         let workload = self.start_identity(system)?;
         let api = admin::listen(&self.config.args.listen_address, self.config.args.port).await?;
         self.start_watches();
@@ -200,6 +204,9 @@ impl Operator {
             self.tasks.spawn("operator.webhook", |stop| hold(targets.webhook, stop));
         }
         self.start_conditions(leading.clone());
+        let placement =
+            SpiffeId::control_plane(trust_domain, self.config.namespace.clone(), ControlPlaneService::Placement);
+        self.start_stranded_sidecars(workload.client(placement), leading.clone());
         self.start_leader_work(mtls, leading);
         self.serve_state().await;
         let store = Arc::clone(&self.store);
@@ -323,6 +330,23 @@ impl Operator {
             let conditions = || Conditions::new(client.clone(), &namespace, Arc::clone(&store), events.clone(), mode);
             while_leading(leading, stop, |term| conditions().run(term)).await
         });
+    }
+
+    fn start_stranded_sidecars(&mut self, tls: Arc<rustls::ClientConfig>, leading: watch::Receiver<bool>) {
+        let task = StrandedSidecars {
+            placement: self.config.args.placement_address.clone(),
+            tls,
+            client: self.client.clone(),
+            namespaces: self.config.watch_namespaces.clone(),
+            restarts: self.config.args.restart_stranded_sidecars,
+            events: self.events.clone(),
+            metric: self.metrics.stranded_pods.clone(),
+        };
+        if !task.placement.is_empty() {
+            self.tasks.spawn("operator.stranded-sidecars", |stop| async move {
+                while_leading(leading, stop, |term| task.clone().run(term)).await
+            });
+        }
     }
 
     fn start_leader_work(&mut self, mtls: Mtls, leading: watch::Receiver<bool>) {

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use self::informers::Informers;
 use crate::core::api_kind::ApiKind;
 use crate::core::secret_fetches::FetchOutcome;
+use crate::stranded_sidecars::StrandedPods;
 use crate::uninjected_pods::UninjectedPods;
 use crate::webhook::metrics::WebhookMetrics;
 
@@ -56,6 +57,7 @@ pub struct Metrics {
     list: Family<KindLabel, Histogram, fn() -> Histogram>,
     pub webhook: WebhookMetrics,
     pub uninjected_pods: UninjectedPods,
+    pub stranded_pods: StrandedPods,
 }
 
 /// Buckets in seconds, from a list in memory to a stalled sidecar.
@@ -83,6 +85,7 @@ impl Default for Metrics {
             list: Family::new_with_constructor(seconds),
             webhook: WebhookMetrics::default(),
             uninjected_pods: UninjectedPods::default(),
+            stranded_pods: StrandedPods::default(),
         }
     }
 }
@@ -131,6 +134,8 @@ impl Metrics {
             "Referenced Secrets that do not exist, may not be read or could not be read in time",
             metrics.secrets_missing.clone(),
         );
+        let stranded = "Ready pods whose sidecar has lost placement and does not reconnect";
+        registry.register("dapr_operator_stranded_sidecars", stranded, metrics.stranded_pods.clone());
         registry.register_collector(Box::new(metrics.informers.clone()));
         registry.register_collector(Box::new(metrics.uninjected_pods.clone()));
         metrics

@@ -32,6 +32,12 @@ groups:
     annotations:
       summary: "{{ $value }} pods ask for a sidecar and run without one. Events with the reason DaprSidecarMissing name them."
       runbook_url: docs/monitoring.md#daprsidecarmissing
+  - alert: DaprSidecarStranded
+    expr: sum(dapr_operator_stranded_sidecars) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} sidecars have lost placement and do not reconnect, so actors may run twice. Events with the reason DaprSidecarStranded name their pods."
+      runbook_url: docs/monitoring.md#daprsidecarstranded
   - alert: DaprSubscriptionsNotConverted
     expr: max by (state) (dapr_operator_crd_state{state!="in_place"}) == 1
     for: 10m

@@ -43,6 +43,10 @@ Neither .Values nor the values of a parent chart are changed.
 {{- $installed := dict -}}
 {{- include "dapr.lookUp" (dict "root" . "v" $v "installed" $installed) -}}
 {{- include "dapr.refuse" (dict "root" . "v" $v "installed" $installed) -}}
+{{- /* The port on which the operator reaches the pods that place actors; 0 if there are none. */ -}}
+{{- $port := ternary 0 50005 (empty (include "dapr.schedulerServesPlacement" $v)) -}}
+{{- if include "dapr.placementEnabled" $v.global }}{{ $port = $v.dapr_placement.ports.apiPort }}{{ end -}}
+{{- $_ := set $v.dapr_operator "placementPort" $port -}}
 {{- $scopes := dict -}}
 {{- range $name := list "dapr_rbac" "dapr_operator" "dapr_sentry" "dapr_sidecar_injector" "dapr_placement" "dapr_scheduler" "dapr_config" -}}
 {{- $values := set (deepCopy (index $v $name)) "global" $v.global -}}

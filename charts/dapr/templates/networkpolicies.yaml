@@ -11,12 +11,18 @@
 {{- $toAPIServer := include "dapr.toAPIServer" $policy | fromJsonArray }}
 {{- $toSentry := dict "ports" (list $v.dapr_sentry.ports.targetPort) "peers" (index $pods "dapr-sentry") }}
 
-{{- /* Sidecars list and watch resources. The API server calls the webhook that converts Subscriptions. */}}
+{{- /* Sidecars list and watch resources. The API server calls the webhook that converts Subscriptions. The
+operator asks placement for stranded sidecars. */}}
+{{- $fromOperator := append $toAPIServer $toSentry }}
+{{- with $v.dapr_operator.placementPort }}
+{{- $placing := ternary "dapr-scheduler-server" "dapr-placement-server" (empty (include "dapr.placementEnabled" $v.global)) }}
+{{- $fromOperator = append $fromOperator (dict "ports" (list .) "peers" (index $pods $placing)) }}
+{{- end }}
 {{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_operator "app" "dapr-operator"
   "ingress" (list
     (dict "ports" (list $v.dapr_operator.ports.targetPort) "peers" $anywhere)
     (dict "ports" (list 19443) "peers" $policy.webhookFrom))
-  "egress" (append $toAPIServer $toSentry)) }}
+  "egress" $fromOperator) }}
 ---
 {{- /* Sidecars and the control plane request certificates. Any client may read the OIDC documents. */}}
 {{- $fromCallers := list (dict "ports" (list $v.dapr_sentry.ports.targetPort) "peers" $anywhere) }}

@@ -24,6 +24,13 @@ DaprSidecarMissing:
   fires: 6
   value: '3'
 - series: {'dapr_operator_pods_without_sidecar{exported_pod="cart"}': 1x4 stale}
+DaprSidecarStranded:
+- series:
+    dapr_operator_stranded_sidecars{exported_pod="cart"}: _ 1x20
+    dapr_operator_stranded_sidecars{exported_pod="shop"}: _ 1x20
+  fires: 1
+  value: '2'
+- series: {'dapr_operator_stranded_sidecars{exported_pod="cart"}': 0x20}
 DaprSubscriptionsNotConverted:
 - series: {'dapr_operator_crd_state{state="in_place"}': 1 0x20, 'dapr_operator_crd_state{state="undone"}': 0 1x20}
   fires: 11

@@ -187,6 +187,14 @@ fn repair_format_and_namespace_quota_are_flags_only_if_changed_and_only_for_our_
 }
 
 #[test]
+fn one_value_turns_the_lease_on_wherever_actors_are_placed() {
+    let leases = |set: &str, workload| arguments_of(set, workload).iter().any(|text| text.ends_with("actor-lease"));
+    let (lease, in_scheduler) = ("global.actors.lease=true", "global.scheduler.placement.enabled=true");
+    assert_eq!([leases(DEFAULT, PLACEMENT), leases(lease, PLACEMENT), leases(lease, SCHEDULER)], [false, true, false]);
+    assert_eq!([leases(in_scheduler, SCHEDULER), leases(&format!("{lease},{in_scheduler}"), SCHEDULER)], [false, true]);
+}
+
+#[test]
 fn an_older_scheduler_gets_only_flags_that_it_knows() {
     let cases: [(&str, &[&str]); 6] = [
         ("global.tag=1.18.0-rc.1", &["--workers=2048", "--etcd-max-txn-ops=10000"]),

@@ -224,7 +224,9 @@ fn labels_annotations_and_variables_stand_once_and_the_users_win() {
     assert_eq!(pod["labels"]["cost-centre"], "42");
     assert_eq!(pod["annotations"]["prometheus.io/scrape"], "false");
     assert_eq!(object(&objects, "Service", "dapr-api")["metadata"]["annotations"]["prometheus.io/scrape"], "false");
-    assert_eq!(container(&objects, "dapr-operator")["env"], json!([{ "name": "NAMESPACE", "value": "mine" }]));
+    let variables = container(&objects, "dapr-operator")["env"].as_array().unwrap().iter();
+    let namespaces: Vec<_> = variables.filter(|variable| variable["name"] == "NAMESPACE").collect();
+    assert_eq!(namespaces, [&json!({ "name": "NAMESPACE", "value": "mine" })]);
 }
 
 #[test]

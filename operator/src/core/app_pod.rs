@@ -19,6 +19,16 @@ pub struct AppPod {
     pub addresses: Vec<IpAddr>,
     /// Tag of the sidecar's image.
     pub tag: Option<String>,
+    pub life: Life,
+}
+
+/// What tells whether a pod may be restarted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Life {
+    pub uid: String,
+    /// It is ready, and is not being deleted.
+    pub is_ready: bool,
+    pub has_controller: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -30,10 +40,18 @@ struct Pod {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct Metadata {
     name: String,
+    uid: String,
     annotations: BTreeMap<String, String>,
+    deletion_timestamp: Option<String>,
+    owner_references: Option<Vec<Owner>>,
+}
+
+#[derive(Deserialize)]
+struct Owner {
+    controller: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -87,6 +105,14 @@ impl Container {
 struct Status {
     #[serde(default, rename = "podIPs")]
     addresses: Vec<Address>,
+    conditions: Option<Vec<Condition>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Condition {
+    r#type: String,
+    status: String,
 }
 
 #[derive(Deserialize)]
@@ -110,7 +136,14 @@ impl AppPod {
             metadata.annotations.extend(sidecar.configuration().map(|name| (CONFIG.key.into(), name.into())));
         }
         let tag = sidecar.and_then(|sidecar| sidecar_version::tag(&sidecar.image));
+        let is_ready = status.conditions.iter().flatten().any(|it| it.r#type == "Ready" && it.status == "True");
+        let life = Life {
+            uid: metadata.uid,
+            is_ready: is_ready && metadata.deletion_timestamp.is_none(),
+            has_controller: metadata.owner_references.iter().flatten().any(|owner| owner.controller == Some(true)),
+        };
         Some(Self {
+            life,
             dapr_pod: dapr_pod(&metadata.name, &metadata.annotations)?,
             name: metadata.name,
             addresses: status.addresses.iter().map(|address| address.ip).collect(),

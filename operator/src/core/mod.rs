@@ -35,6 +35,7 @@ pub mod service;
 pub mod sidecar_version;
 pub mod sidecars;
 pub mod status_queue;
+pub mod stranded;
 pub mod template;
 pub mod watchdog;
 

@@ -45,7 +45,7 @@ impl std::fmt::Display for ObjectKey {
 }
 
 /// The identity of a sidecar, from its certificate.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppIdentity {
     pub namespace: Namespace,
     pub app_id: AppId,

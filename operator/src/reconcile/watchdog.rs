@@ -13,22 +13,20 @@ use informer::is_missing;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
-use k8s_openapi::api::policy::v1::Eviction;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions, OwnerReference};
-use kube::api::{
-    ApiResource, DeleteParams, ListParams, PartialObjectMeta, Patch, PatchParams, PostParams, Preconditions,
-};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::{ApiResource, DeleteParams, ListParams, PartialObjectMeta, Patch, PatchParams, Preconditions};
 use kube::core::Status;
 use kube::{Api, Client, Resource, ResourceExt};
 use runtime::CancellationToken;
 use runtime::events::Events;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::reporter::Reporter;
 use crate::args::WatchdogPeriod;
 use crate::core::watchdog::{self, Candidate, FutileEvictions, Labelling, Verdict, WebhookSelectors};
 use crate::dynamic_resource::dynamic_api;
+use crate::eviction::evict;
 use crate::raw_object::RawObject;
 
 /// Pause after a failed pass until one has succeeded.
@@ -316,22 +314,8 @@ impl Watchdog {
     /// Deletes the pod if evictions are not available, as upstream does.
     async fn evict(&mut self, pod: &Pod) -> Result<EvictionResult, PassError> {
         let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
-        let api: Api<Pod> = Api::namespaced(self.client.clone(), &namespace);
-        // `Api::evict` of this version of kube puts the precondition where the API server ignores it.
-        let eviction = Eviction {
-            metadata: meta::ObjectMeta {
-                name: Some(name.clone()),
-                namespace: Some(namespace.clone()),
-                ..meta::ObjectMeta::default()
-            },
-            delete_options: Some(DeleteOptions {
-                preconditions: Some(meta::Preconditions { uid: pod.metadata.uid.clone(), resource_version: None }),
-                ..DeleteOptions::default()
-            }),
-        };
-        let params = PostParams::default();
-        let status = match call(api.create_subresource::<_, Value>("eviction", &name, &params, &eviction)).await {
-            Ok(_status) => return Ok(EvictionResult::Evicted),
+        let status = match call(evict(&self.client, &namespace, &name, pod.metadata.uid.clone())).await {
+            Ok(()) => return Ok(EvictionResult::Evicted),
             Err(PassError::Api(kube::Error::Api(status))) => status,
             Err(error) => return Err(error),
         };

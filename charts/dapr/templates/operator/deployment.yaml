@@ -96,6 +96,14 @@ spec:
 - name: DAPRCP_OPERATOR_RESOURCE_STATUS
   value: {{ .Values.resourceStatus | quote }}
 {{- end }}
+{{- with .Values.placementPort }}
+- name: DAPRCP_OPERATOR_PLACEMENT_ADDRESS
+  value: "dapr-placement-server.{{ $.Release.Namespace }}.svc{{ $.Values.global.dnsSuffix }}:{{ . }}"
+{{- if $.Values.restartStrandedSidecars }}
+- name: DAPRCP_OPERATOR_RESTART_STRANDED_SIDECARS
+  value: "true"
+{{- end }}
+{{- end }}
 {{- end -}}
 
 {{/* Namespaces to watch. With namespaced rights, a cluster-wide watch would be forbidden. */}}

@@ -90,6 +90,9 @@ spec:
         - "--keepalive-timeout={{ .Values.keepAliveTimeout }}"
         - "--disseminate-timeout={{ .Values.disseminateTimeout }}"
         - "--disseminate-coalesce-window={{ .Values.disseminateCoalesceWindow }}"
+        {{- if .Values.global.actors.lease }}
+        - "--actor-lease"
+        {{- end }}
         {{- include "dapr.metricsArgs" . | nindent 8 }}
         {{- include "dapr.tlsArgs" . | nindent 8 }}
         env:

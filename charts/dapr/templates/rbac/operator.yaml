@@ -4,7 +4,7 @@
 {{- $namespaced := $global.rbac.namespaced }}
 {{- $operator := $.V.dapr_operator }}
 {{- $watchdog := ne (toString $operator.watchInterval) "0" }}
-{{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "reconciler" $operator.serviceReconciler.enabled }}
+{{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "restarts" $operator.restartStrandedSidecars "reconciler" $operator.serviceReconciler.enabled }}
 {{- $_ := set $rules "upstreams" (include "dapr.mayBeUpstreams" (dict "global" $global "name" $operator.image.name)) }}
 {{ include "dapr.serviceAccount" (dict "scope" . "name" "operator") }}
 ---
@@ -73,7 +73,7 @@ rules:
 
 {{/*
 Rights of the operator in the namespaces that it watches.
-dict "global" . "secrets" bool "watchdog" bool "reconciler" bool "upstreams" text: what needs further rights
+dict "global" . "secrets" bool "watchdog" bool "restarts" bool "reconciler" bool "upstreams" text: what needs further rights
 */}}
 {{- define "dapr.operatorRules" -}}
 - apiGroups: ["dapr.io"]
@@ -95,10 +95,12 @@ dict "global" . "secrets" bool "watchdog" bool "reconciler" bool "upstreams" tex
   resources: ["secrets"]
   verbs: ["get", "list", "watch"]
 {{- end }}
-{{- if .watchdog }}
+{{- if or .watchdog .restarts }}
 - apiGroups: [""]
   resources: ["pods/eviction"]
   verbs: ["create"]
+{{- end }}
+{{- if .watchdog }}
 # The watchdog checks that an injector is ready.
 - apiGroups: ["apps"]
   resources: ["deployments"]

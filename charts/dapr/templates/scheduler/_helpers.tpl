@@ -17,6 +17,9 @@ the port and the Services of placement then.
 - "--placement-enabled=true"
 {{- if eq .Values.implementation "rust" }}
 - "--placement-port=50005"
+{{- if .Values.global.actors.lease }}
+- "--placement-actor-lease"
+{{- end }}
 {{- /* Sidecars deactivate all actors when the address of the leader changes. This one never does, and it has only
 ready pods. */}}
 - "--placement-leader-address=dapr-placement-server-api.{{ .Release.Namespace }}.svc{{ .Values.global.dnsSuffix }}:50006"

@@ -1,0 +1,173 @@
+//! Decides which sidecars are *stranded*: their pod is ready, but they have had no stream to placement for long.
+//!
+//! Such a sidecar has not noticed that its replica of placement is gone, or hangs since it did. It may run actors that
+//! have moved to other pods, and only a restart helps. Placement names the sidecars that are absent; most of them have
+//! simply stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Uptime;
+use super::app_pod::AppPod;
+use super::object::AppIdentity;
+
+/// A sidecar that notices the end of its stream is back sooner. A leased one needs 30 s to notice.
+pub const STRANDED_AFTER: Duration = Duration::from_secs(40);
+/// Sidecars that find placement through outdated DNS need up to 70 s (docs/limits.md#delays-when-placement-is-replaced).
+const RESTART_AFTER: Duration = Duration::from_secs(90);
+
+/// A sidecar as placement names it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Sidecar {
+    pub app: AppIdentity,
+    /// Address and internal port.
+    pub name: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    /// Its pod was not looked up yet, or is not ready.
+    Unclear,
+    Stranded(AppPod),
+    /// It has no pod any more.
+    Gone,
+}
+
+#[derive(Clone, Debug)]
+struct Absence {
+    /// How long it had lasted at this uptime.
+    heard: (Duration, Uptime),
+    state: State,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Absences(BTreeMap<Sidecar, Absence>);
+
+impl Absences {
+    /// Takes the answer of placement's leader. Stranded sidecars stay until they return, because a new leader may not
+    /// know them.
+    pub fn hear(&mut self, now: Uptime, absent: BTreeMap<Sidecar, Duration>, returned: &BTreeSet<Sidecar>) {
+        self.0.retain(|sidecar, absence| {
+            !returned.contains(sidecar) && (absent.contains_key(sidecar) || matches!(absence.state, State::Stranded(_)))
+        });
+        for (sidecar, time) in absent {
+            let absence = self.0.entry(sidecar).or_insert(Absence { heard: (time, now), state: State::Unclear });
+            // It has returned between two answers, or another pod has its address, or another replica leads.
+            if time < absence.heard.0 && absence.state == State::Gone {
+                absence.state = State::Unclear;
+            }
+            absence.heard = (time, now);
+        }
+    }
+
+    /// The apps whose pods must be looked up.
+    pub fn apps(&self) -> BTreeSet<AppIdentity> {
+        self.0
+            .iter()
+            .filter(|(_, absence)| absence.state != State::Gone)
+            .map(|(sidecar, _)| sidecar.app.clone())
+            .collect()
+    }
+
+    /// Takes the current pods of an app.
+    pub fn found(&mut self, app: &AppIdentity, pods: &[AppPod]) {
+        let first = Sidecar { app: app.clone(), name: String::new() };
+        for (sidecar, absence) in self.0.range_mut(first..).take_while(|(sidecar, _)| sidecar.app == *app) {
+            let address = sidecar.name.parse::<SocketAddr>().ok().map(|address| address.ip());
+            absence.state = match (pods.iter().find(|pod| pod.is_at(address)), &absence.state) {
+                (_, State::Gone) | (None, _) => State::Gone,
+                (Some(pod), State::Stranded(known)) if pod.life.uid != known.life.uid => State::Gone,
+                (Some(pod), _) if pod.life.is_ready => State::Stranded(pod.clone()),
+                (Some(_), _) => State::Unclear,
+            };
+        }
+    }
+
+    pub fn stranded(&self) -> impl Iterator<Item = (&Sidecar, &AppPod)> {
+        self.0.iter().filter_map(|(sidecar, absence)| match &absence.state {
+            State::Stranded(pod) => Some((sidecar, pod)),
+            State::Unclear | State::Gone => None,
+        })
+    }
+
+    /// The pods that may be evicted now: one of each app, and only if something creates it again.
+    pub fn to_restart(&self, now: Uptime) -> BTreeMap<AppIdentity, AppPod> {
+        let is_overdue = |sidecar: &Sidecar| {
+            let (time, at) = self.0[sidecar].heard;
+            time + now.saturating_sub(at) >= RESTART_AFTER
+        };
+        let overdue = self.stranded().filter(|(sidecar, pod)| pod.life.has_controller && is_overdue(sidecar));
+        overdue.map(|(sidecar, pod)| (sidecar.app.clone(), pod.clone())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn secs(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn app() -> AppIdentity {
+        let namespace = identity::Namespace::parse("shop").unwrap();
+        AppIdentity { namespace, app_id: identity::AppId::parse("cart").unwrap() }
+    }
+
+    fn sidecar(number: u8) -> Sidecar {
+        Sidecar { app: app(), name: format!("10.0.0.{number}:50002") }
+    }
+
+    fn pod(number: u8, state: &str) -> AppPod {
+        let pod = json!({
+            "metadata": {
+                "name": format!("cart-{number}"), "uid": format!("{number}{}", state == "successor"),
+                "annotations": { "dapr.io/enabled": "true" },
+                "deletionTimestamp": (state == "ending").then_some("2030-01-01T00:00:00Z"),
+                "ownerReferences": [{ "controller": state != "bare" }],
+            },
+            "status": {
+                "podIPs": [{ "ip": format!("10.0.0.{number}") }],
+                "conditions": [{ "type": "Ready", "status": if state == "unready" { "False" } else { "True" } }],
+            },
+        });
+        AppPod::read(&pod.to_string()).unwrap()
+    }
+
+    /// Sidecars with these numbers have been absent for 40 s.
+    fn absences(numbers: &[u8], pods: &[AppPod]) -> Absences {
+        let mut absences = Absences::default();
+        absences.hear(secs(0), numbers.iter().map(|number| (sidecar(*number), secs(40))).collect(), &BTreeSet::new());
+        absences.found(&app(), pods);
+        absences
+    }
+
+    fn names(absences: &Absences) -> Vec<&str> {
+        absences.stranded().map(|(_, pod)| pod.name.as_str()).collect()
+    }
+
+    #[test]
+    fn an_absent_sidecar_is_stranded_only_if_its_pod_is_ready_and_stays() {
+        let pods = [pod(1, "ready"), pod(2, "unready"), pod(3, "ending"), pod(5, "ready")];
+        assert_eq!(names(&absences(&[1, 2, 3, 4], &pods)), ["cart-1"]);
+        assert_eq!(absences(&[4], &pods).apps(), BTreeSet::new(), "a pod that is gone is looked up once");
+    }
+
+    #[test]
+    fn it_stays_stranded_under_a_new_leader_until_it_returns_or_its_pod_is_replaced() {
+        let mut absences = absences(&[1, 2, 3], &[pod(1, "ready"), pod(2, "ready"), pod(3, "ready")]);
+        absences.hear(secs(10), BTreeMap::new(), &[sidecar(2)].into());
+        absences.found(&app(), &[pod(1, "ready"), pod(2, "ready"), pod(3, "successor")]);
+        assert_eq!(names(&absences), ["cart-1"]);
+    }
+
+    #[test]
+    fn one_pod_of_an_app_is_restarted_late_and_never_one_without_a_controller() {
+        let absences = absences(&[1, 2, 3], &[pod(1, "ready"), pod(2, "ready"), pod(3, "bare")]);
+        let restarted = |now| absences.to_restart(secs(now)).into_values().map(|pod| pod.name).collect::<Vec<_>>();
+        assert_eq!([restarted(49), restarted(50)], [vec![], vec!["cart-2"]]);
+    }
+}
