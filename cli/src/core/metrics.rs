@@ -16,6 +16,11 @@ impl Metrics {
         })
     }
 
+    /// Whether the page names this metric, also if it has no series.
+    pub fn declares(&self, name: &str) -> bool {
+        self.0.lines().any(|line| line.strip_prefix("# TYPE ").and_then(|rest| rest.split(' ').next()) == Some(name))
+    }
+
     /// `None` if there is no series of this name.
     pub fn sum(&self, name: &str) -> Option<f64> {
         self.series(name).map(|(_, value)| value).reduce(|a, b| a + b)

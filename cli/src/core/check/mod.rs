@@ -1,5 +1,6 @@
 //! `check`: one row for each thing that must hold, with the cause and the fix if it does not.
 
+mod actors;
 mod certificates;
 mod cluster;
 mod crds;
@@ -203,6 +204,8 @@ impl Report {
         self.add("sidecars-running", Verdict::of(&facts.pods, |pods| sidecars::running(pods)));
         self.add("sidecar-versions", Verdict::of(&facts.pods, |pods| sidecars::versions(pods, facts)));
         self.add("sidecar-roots", Verdict::of(&facts.pods, |pods| sidecars::roots(pods, facts)));
+        self.add("sidecars-stranded", facts.service(Role::Operator).and_then(actors::stranded));
+        self.add("actor-lease", actors::lease(facts));
         self.add("resources", Verdict::of(&facts.faulty_objects, |objects| sidecars::resources(objects)));
     }
 

@@ -17,7 +17,7 @@ const RESTART: &str = "restart them, for example with kubectl rollout restart";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
 
 /// "2 pods (a/b, a/c)".
-fn listed(pods: &[&Pod]) -> String {
+pub(super) fn listed(pods: &[&Pod]) -> String {
     format!("{} ({})", count(pods.len(), "pod"), some(pods.iter().map(|pod| pod.path())))
 }
 

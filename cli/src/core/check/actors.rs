@@ -1,0 +1,85 @@
+//! Whether an actor can run in two places: the lease, and sidecars that have lost placement.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use literals::duration::GoDuration;
+
+use super::sidecars::listed;
+use super::{Facts, Verdict};
+use crate::core::pod::Pod;
+use crate::core::service::{Role, Service};
+use crate::core::words::{count, minor_version, some};
+
+const STRANDED: &str = "dapr_operator_stranded_sidecars";
+/// The versions of daprd with which the lease is tested.
+const TESTED: RangeInclusive<(u32, u32)> = (1, 18)..=(1, 19);
+/// A shorter timer of a sidecar stops its actors needlessly, and a longer one outlasts placement's hold.
+const TIMERS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(30);
+
+/// `None` if the operator does not look for them.
+pub fn stranded(operator: &Service) -> Option<Verdict> {
+    let watching: Vec<_> = operator.metrics().filter(|(_, metrics)| metrics.declares(STRANDED)).collect();
+    let paths = watching.iter().flat_map(|(_, metrics)| {
+        let namespaces = metrics.above(STRANDED, "namespace", 0.0).into_iter();
+        namespaces.zip(metrics.above(STRANDED, "pod", 0.0)).map(|(namespace, pod)| format!("{namespace}/{pod}"))
+    });
+    let mut paths: Vec<_> = paths.collect();
+    paths.sort();
+    if paths.is_empty() {
+        return (!watching.is_empty()).then(|| Verdict::ok("no sidecar is known to have lost placement"));
+    }
+    let pods = format!("{} ({})", count(paths.len(), "pod"), some(&paths));
+    let message = format!("the sidecar has lost placement and may run actors that have moved, in {pods}");
+    Some(Verdict::warning(message, "delete these pods", "docs/placement.md#stranded-sidecars"))
+}
+
+/// Only notes, because `--strict` must still pass where it did. `None` unless our services place actors.
+pub fn lease(facts: &Facts) -> Option<Verdict> {
+    let of = |role| facts.service(role).filter(|service| service.wanted.is_some() && service.is_ours());
+    let places = |scheduler: &&Service| has_switch(scheduler, "--placement-enabled");
+    let (service, switch) = match of(Role::Placement) {
+        Some(placement) => (placement, "--actor-lease"),
+        None => (of(Role::Scheduler).filter(places)?, "--placement-actor-lease"),
+    };
+    let is_replicated = service.wanted >= Some(3);
+    if !has_switch(service, switch) {
+        let note = "; note: global.actors.lease=true keeps actors from running twice when a node of placement fails";
+        return Some(Verdict::ok(format!("off{}", if is_replicated { note } else { "" })));
+    }
+    let mut notes = Vec::new();
+    if !is_replicated {
+        notes.push("with a single replica, all actors stop if it stalls for 30 s".to_owned());
+    }
+    notes.extend(facts.pods.iter().flat_map(|pods| sidecar_notes(pods)));
+    Some(Verdict::ok(notes.iter().fold("on".to_owned(), |text, note| format!("{text}; note: {note}"))))
+}
+
+fn has_switch(service: &Service, switch: &str) -> bool {
+    service
+        .replicas
+        .iter()
+        .filter_map(|replica| replica.pod.container.as_ref())
+        .any(|container| container.has_switch(switch))
+}
+
+fn sidecar_notes(pods: &[Pod]) -> Vec<String> {
+    let is_older = |pod: &Pod| pod.version().and_then(minor_version).is_some_and(|found| found < *TESTED.start());
+    let is_tested = |tag: &str| !tag.contains("-rc") && minor_version(tag).is_some_and(|found| TESTED.contains(&found));
+    let has_odd_timer = |pod: &Pod| {
+        let timer = pod.container.as_ref().and_then(|sidecar| sidecar.flag("--actors-disseminate-timeout"));
+        timer.and_then(|text| text.parse::<GoDuration>().ok()?.to_std()).is_some_and(|time| !TIMERS.contains(&time))
+    };
+    let note = |what: &str, concerns: &dyn Fn(&Pod) -> bool| {
+        let found: Vec<_> = pods.iter().filter(|pod| pod.container.is_some() && concerns(pod)).collect();
+        (!found.is_empty()).then(|| format!("{what} in {}", listed(&found)))
+    };
+    let notes = [
+        note("daprd is too old for it", &is_older),
+        note("it is not tested with the daprd", &|pod| !is_older(pod) && !pod.version().is_some_and(is_tested)),
+        note("dapr.io/actors-disseminate-timeout is not between 10s and 30s", &|pod| {
+            !is_older(pod) && has_odd_timer(pod)
+        }),
+    ];
+    notes.into_iter().flatten().collect()
+}
