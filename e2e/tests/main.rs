@@ -25,6 +25,7 @@ mod compat_members;
 mod compat_memory;
 mod compat_monitoring;
 mod compat_nodes;
+mod compat_one_owner;
 mod compat_options;
 mod compat_outage;
 mod compat_release;
@@ -83,6 +84,7 @@ fn main() -> std::process::ExitCode {
         compat_memory::TESTS,
         compat_monitoring::TESTS,
         compat_nodes::TESTS,
+        compat_one_owner::TESTS,
         compat_options::TESTS,
         compat_outage::TESTS,
         compat_release::TESTS,

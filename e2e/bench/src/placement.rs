@@ -6,6 +6,7 @@
 
 mod in_scheduler;
 mod joins;
+mod lease;
 mod orders;
 mod protocol;
 mod sidecar;
@@ -34,6 +35,7 @@ const RESTLESS: usize = 200;
 const HOSTILE_NAMESPACE: &str = "hostile";
 
 #[derive(Debug, Clone, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
 pub struct Options {
     /// Number of sidecars for the comparison with upstream.
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
@@ -50,6 +52,9 @@ pub struct Options {
     /// Measure only the placement that the scheduler serves.
     #[arg(long, conflicts_with = "hostile_only")]
     pub scheduler_only: bool,
+    /// Measure only the cost of the lease.
+    #[arg(long, conflicts_with_all = ["hostile_only", "scheduler_only"])]
+    pub lease_only: bool,
     /// Skip the comparison with upstream.
     #[arg(long)]
     pub ours_only: bool,
@@ -60,6 +65,10 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
     let mut report = Report::new("placement");
     report.is_ours_only = options.ours_only;
     if !options.hostile_only && !options.scheduler_only {
+        lease::measure(options.many, &programs, &mut report)?;
+        if options.lease_only {
+            return report.finish();
+        }
         compare_placements(bench, options, &programs, &mut report);
     }
     if !options.scheduler_only {
@@ -137,13 +146,15 @@ pub(crate) fn lead(command: ServerCommand) -> Result<Server> {
     Ok(server)
 }
 
+fn command_with_mtls(programs: &Programs, side: Side, sentry: &Server) -> Result<ServerCommand> {
+    let command = ServerCommand::new(programs.path(side, "placement"))?;
+    let anchors = format!("--trust-anchors-file={}", tls::write_anchors(&command)?);
+    Ok(command.flag("--tls-enabled").flag(format!("--sentry-address={}", sentry.address())).flag(anchors))
+}
+
 fn compare_with_mtls(options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
     let sentry = sentry::standalone(programs, Side::Ours)?;
-    let start = |side| {
-        let command = ServerCommand::new(programs.path(side, "placement"))?;
-        let anchors = format!("--trust-anchors-file={}", tls::write_anchors(&command)?);
-        lead(command.flag("--tls-enabled").flag(format!("--sentry-address={}", sentry.address())).flag(anchors))
-    };
+    let start = |side| lead(command_with_mtls(programs, side, &sentry)?);
     if !options.hostile_only {
         let title = "memory of an idle stream with mTLS";
         let runs = report.measure(title, &SIDES, 1, |side| idle_stream(&start(side)?, options.sidecars));

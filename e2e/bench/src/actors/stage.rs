@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::calls::Call;
 use super::turns::{self, Turn};
 
-const HOSTS: &str = "actor-host";
+pub const HOSTS: &str = "actor-host";
 const CALLERS: &str = "actor-caller";
 const CALLER_PODS: usize = 3;
 const APP_PORT: u16 = 8080;
@@ -65,8 +65,24 @@ struct Stopped {
 impl Stage {
     /// Creates the namespace with one host and the callers, and waits until all are ready.
     pub async fn set(cluster: &Cluster, access: &Access, release: &Release, load: Load) -> Result<Self> {
+        let mut stage = Self::create(cluster, access, (release, load), [1, CALLER_PODS]).await?;
+        stage.callers = access.pod_names(&stage.namespace, CALLERS).await?;
+        Ok(stage)
+    }
+
+    /// The same with so many hosts, and without callers.
+    pub async fn of_hosts(cluster: &Cluster, access: &Access, cast: (&Release, Load), hosts: usize) -> Result<Self> {
+        Self::create(cluster, access, cast, [hosts, 0]).await
+    }
+
+    async fn create(
+        cluster: &Cluster,
+        access: &Access,
+        (release, load): (&Release, Load),
+        [hosts, callers]: [usize; 2],
+    ) -> Result<Self> {
         let namespace = format!("actors-{}", release.version.replace('.', "-"));
-        let mut stage = Self { cluster: cluster.clone(), access: access.clone(), namespace, callers: Vec::new(), load };
+        let stage = Self { cluster: cluster.clone(), access: access.clone(), namespace, callers: Vec::new(), load };
         stage.remove().await?;
         stage.wait_until_removed().await?;
         let password = &cluster.credentials()?.valkey_password;
@@ -78,14 +94,20 @@ impl Stage {
         });
         apply(access, secret).await?;
         let journal = format!("turns-{}-{}", release.version, rand::random::<u32>());
-        for object in objects(&e2e_folder().join("samples/actor-host/actors.yaml"))? {
+        for mut object in objects(&e2e_folder().join("samples/actor-host/actors.yaml"))? {
+            if object["kind"] == "Deployment" {
+                object["spec"]["replicas"] = if object["metadata"]["name"] == HOSTS { hosts } else { callers }.into();
+            }
             apply(access, placed(object, &stage.namespace, &release.sidecar_image_name(), &journal)?).await?;
         }
-        stage.wait_for_pods(CALLERS, CALLER_PODS).await?;
-        stage.wait_for_pods(HOSTS, 1).await?;
-        stage.callers = access.pod_names(&stage.namespace, CALLERS).await?;
+        stage.wait_for_pods(CALLERS, callers).await?;
+        stage.wait_for_pods(HOSTS, hosts).await?;
         stage.ensure_sidecars(&release.sidecar_image_name()).await?;
         Ok(stage)
+    }
+
+    pub fn namespace(&self) -> &str {
+        &self.namespace
     }
 
     pub fn access(&self) -> &Access {
@@ -156,6 +178,12 @@ impl Stage {
         process.with_context(|| format!("container {container} of {namespace}/{pod} has no process on this machine"))
     }
 
+    /// The current hosts become the callers, and start their calls.
+    pub async fn let_hosts_call(&mut self) -> Result<()> {
+        self.callers = self.access.pod_names(&self.namespace, HOSTS).await?;
+        self.start_calls().await
+    }
+
     pub async fn start_calls(&self) -> Result<()> {
         for (index, caller) in self.callers.iter().enumerate() {
             let long = (index..LONG_ACTORS).step_by(self.callers.len()).map(|n| format!("long-{n}"));
@@ -181,7 +209,12 @@ impl Stage {
 
     /// All turns since the creation of the namespace.
     pub async fn turns(&self) -> Result<Vec<Turn>> {
-        let caller = self.callers.first().context("there are no callers")?;
+        self.turns_read_by(|_| true).await
+    }
+
+    /// The same, from a caller that is sure to stay.
+    pub async fn turns_read_by(&self, stays: impl Fn(&str) -> bool) -> Result<Vec<Turn>> {
+        let caller = self.callers.iter().find(|caller| stays(caller)).context("there are no callers")?;
         let answer = self.access.ask(self.port(caller), "GET", "/journal", None).await?;
         ensure!(answer.status == 200, "the journal cannot be read: {}", answer.body);
         turns::parse(&answer.body)
