@@ -52,8 +52,9 @@ promises! {
     WITHOUT_DNS = 55_000 + 30_000 + 60_000, "disruptions.md", "they work again within 145 s";
     /// Outside of this code: daprd sends placement no keepalives.
     UNTIL_RESTART = 7_200_000, "limits.md", "those of that replica keep their old table for two hours";
-    /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s.
-    UPSTREAMS_ETCD = 30_000 + 10_000, "upgrade.md", "actors then wait up to 40 s";
+    /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s. Its
+    /// store may then have the lease of a pod from before the upgrade, which it names as placement's leader for 20 s.
+    UPSTREAMS_ETCD = 30_000 + 20_000 + 10_000, "upgrade.md", "actors then wait up to 60 s";
     /// Outside of this code: upstream's placement elects a leader 2 to 4 s after its start. It then adds hosts one by
     /// one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
     UPSTREAMS_PLACEMENT = 10_000 + 4_000 + 3_000, "disruptions.md", "In a rollback, calls of actors wait up to 17 s";
