@@ -34,8 +34,8 @@ e2e::tests! {
 const LIMIT: Duration = Duration::from_secs(90);
 const VALUES: &str = r#"global.prometheus={"podMonitor":{"enabled":true},"dashboards":{"enabled":true},
     "alerts":{"enabled":true,"runbookBaseUrl":"https://git.example/dapr"}}"#;
-/// Has a series for each such pod, so a healthy cluster has only its description.
-const WITHOUT_SERIES: &str = "dapr_operator_pods_without_sidecar";
+/// They have a series for each such pod, so a healthy cluster has only their descriptions.
+const WITHOUT_SERIES: [&str; 2] = ["dapr_operator_pods_without_sidecar", "dapr_operator_stranded_sidecars"];
 
 async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar() -> Result<()> {
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
@@ -208,7 +208,7 @@ impl Prometheus {
     async fn unknown(&self, query: &str) -> Result<Vec<String>> {
         let mut unknown = Vec::new();
         for selector in selectors(query) {
-            let exists = if selector == WITHOUT_SERIES {
+            let exists = if WITHOUT_SERIES.contains(&selector) {
                 self.get(&format!("metadata?metric={selector}")).await?.get(selector).is_some()
             } else {
                 !self.query(selector).await?.is_empty()

@@ -134,8 +134,7 @@ impl Metrics {
             "Referenced Secrets that do not exist, may not be read or could not be read in time",
             metrics.secrets_missing.clone(),
         );
-        let stranded = "Ready pods whose sidecar has lost placement and does not reconnect";
-        registry.register("dapr_operator_stranded_sidecars", stranded, metrics.stranded_pods.clone());
+        registry.register_collector(Box::new(metrics.stranded_pods.clone()));
         registry.register_collector(Box::new(metrics.informers.clone()));
         registry.register_collector(Box::new(metrics.uninjected_pods.clone()));
         metrics

@@ -2,6 +2,7 @@
 //! Evicts their pods if that is asked for.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,11 @@ use identity::client::channel;
 use identity::{AppId, Namespace};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Client;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
 use proto::placement::absences::absences_client::AbsencesClient;
 use proto::placement::absences::{self as wire, AbsenceList, ListAbsences};
 use runtime::events::{Events, Report, Severity};
@@ -33,8 +37,22 @@ const ROUND: Duration = Duration::from_secs(5);
 const CALL_LIMIT: Duration = Duration::from_secs(3);
 const LARGEST_ANSWER: usize = 16 << 20;
 
-/// The labels `namespace` and `pod`.
-pub type StrandedPods = Family<[(&'static str, String); 2], Gauge>;
+/// The namespaces and names of the pods, for the metric. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct StrandedPods(Arc<Mutex<Vec<(String, String)>>>);
+
+/// Unlike an empty family of gauges, this has its description on the page. So `check` knows that no pod is stranded.
+impl Collector for StrandedPods {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let help = "Ready pods whose sidecar has lost placement and does not reconnect";
+        let mut family = encoder.encode_descriptor("dapr_operator_stranded_sidecars", help, None, MetricType::Gauge)?;
+        for (namespace, pod) in self.0.lock().iter() {
+            let labels = [("namespace", namespace.as_str()), ("pod", pod.as_str())];
+            ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+}
 
 #[derive(Clone)]
 pub struct StrandedSidecars {
@@ -78,7 +96,7 @@ impl StrandedSidecars {
         };
         stop.run_until_cancelled(work).await;
         // The next leader exposes them.
-        self.metric.clear();
+        self.metric.0.lock().clear();
     }
 
     /// Returns whether a leader has answered. Upstream's placement and earlier releases never do.
@@ -114,9 +132,9 @@ impl StrandedSidecars {
     }
 
     fn report(&self, absences: &Absences) {
-        self.metric.clear();
+        let pods = absences.stranded().map(|(sidecar, pod)| (sidecar.app.namespace.to_string(), pod.name.clone()));
+        *self.metric.0.lock() = pods.collect();
         for (Sidecar { app, .. }, pod) in absences.stranded() {
-            self.metric.get_or_create(&[("namespace", app.namespace.to_string()), ("pod", pod.name.clone())]).set(1);
             let note = "the sidecar has lost placement and does not reconnect, so it may run actors that have moved to \
                 other pods, or hang in calls of actors: delete this pod";
             self.tell(app, pod, note.into());

@@ -147,6 +147,9 @@
 - object: Deployment/dapr-sidecar-injector
   path: /spec/template/spec/containers/dapr-sidecar-injector/env/DAPRCP_INJECTOR_ADVICE/*
   why: as the ValidatingWebhookConfiguration
+- object: Deployment/dapr-operator
+  path: /spec/template/spec/containers/dapr-operator/env/DAPRCP_OPERATOR_PLACEMENT_ADDRESS/*
+  why: the operator asks placement which sidecars are stranded
 - object: ValidatingWebhookConfiguration/dapr-operator
   why: the user who applies a resource gets warnings about the objects that it names and that do not exist
 

@@ -119,7 +119,7 @@ fn assert_named(fault: impl FnOnce(&mut Facts), expected: &[&str]) {
 fn a_healthy_cluster_has_only_good_rows() {
     let text = Report::health(&healthy()).text(Colours::Off);
     assert!(
-        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n24 ok\n"),
+        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n25 ok\n"),
         "{text}"
     );
 }
