@@ -29,7 +29,7 @@ const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The environment variables that the image of a service sets.
 ///
 /// glibc gives each thread its own arena, and keeps what was freed in it. The scheduler writes its checkpoints on
-/// changing threads, so without a limit its memory grows for hours under a steady load.
+/// changing threads, so without a limit its memory keeps growing under a steady load.
 pub fn variables_of(service: &str) -> &'static [(&'static str, &'static str)] {
     if service == "scheduler" { &[("MALLOC_ARENA_MAX", "2")] } else { &[] }
 }

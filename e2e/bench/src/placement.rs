@@ -52,7 +52,7 @@ pub struct Options {
     /// Measure only the placement that the scheduler serves.
     #[arg(long, conflicts_with = "hostile_only")]
     pub scheduler_only: bool,
-    /// Measure only the cost of the lease.
+    /// Measure the cost of the lease instead, with as many sidecars as --many says.
     #[arg(long, conflicts_with_all = ["hostile_only", "scheduler_only"])]
     pub lease_only: bool,
     /// Skip the comparison with upstream.
@@ -64,11 +64,11 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
     let programs = Programs::build(bench.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
     let mut report = Report::new("placement");
     report.is_ours_only = options.ours_only;
-    if !options.hostile_only && !options.scheduler_only {
+    if options.lease_only {
         lease::measure(options.many, &programs, &mut report)?;
-        if options.lease_only {
-            return report.finish();
-        }
+        return report.finish();
+    }
+    if !options.hostile_only && !options.scheduler_only {
         compare_placements(bench, options, &programs, &mut report);
     }
     if !options.scheduler_only {
