@@ -4,6 +4,7 @@
 //! one is written while a snapshot arrives, and earlier ones stay while they are read.
 
 mod checksums;
+mod files;
 mod merging;
 mod tree;
 

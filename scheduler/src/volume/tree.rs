@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
-use lsm_tree::{AbstractTree as _, AnyTree, Cache, CompressionType, Config, Guard as _, SeqNo, SequenceNumberCounter};
-use parking_lot::{Mutex, RwLock};
+use lsm_tree::{AbstractTree as _, AnyTree, Cache, CompressionType, Config, SeqNo, SequenceNumberCounter};
+use parking_lot::Mutex;
 
 use super::Folder;
+use super::files::Files;
 use super::merging::Merging;
 use crate::core::{Bytes, DiskError, RowChange, Table, TableRows, layout};
 
@@ -25,7 +26,7 @@ pub struct Tree {
     /// Sequence number from which the last change of the files is visible.
     visible: SequenceNumberCounter,
     /// The tables that are in use, the newest last. Locked while one is added.
-    tables: Mutex<Vec<Weak<RwLock<SeqNo>>>>,
+    tables: Mutex<Vec<Weak<Version>>>,
     pub merging: Mutex<Merging>,
     /// Locked during a merge.
     pub turn: Mutex<()>,
@@ -87,11 +88,16 @@ impl Tree {
         self.add_table(&mut self.tables.lock())
     }
 
-    fn add_table(self: &Arc<Self>, tables: &mut Vec<Weak<RwLock<SeqNo>>>) -> Arc<dyn Table> {
-        let seqno = Arc::new(RwLock::new(self.visible.get()));
+    fn add_table(self: &Arc<Self>, tables: &mut Vec<Weak<Version>>) -> Arc<dyn Table> {
+        let table = Arc::new(Version { files: Mutex::new(self.files()), tree: self.clone() });
         tables.retain(|table| table.strong_count() > 0);
-        tables.push(Arc::downgrade(&seqno));
-        Arc::new(Version { tree: self.clone(), seqno })
+        tables.push(Arc::downgrade(&table));
+        table
+    }
+
+    /// The caller must have locked the tables.
+    fn files(&self) -> Arc<Files> {
+        Arc::new(Files::of(&self.rows, self.visible.get()))
     }
 
     pub fn path(&self) -> &Path {
@@ -106,18 +112,25 @@ impl Tree {
     pub fn watermark(&self) -> SeqNo {
         let tables = self.tables.lock();
         if let Some(newest) = tables.last().and_then(Weak::upgrade) {
-            *newest.write() = self.visible.get();
+            let files = self.files();
+            let former = std::mem::replace(&mut *newest.files.lock(), files);
+            drop(former);
         }
-        tables.iter().filter_map(Weak::upgrade).map(|seqno| *seqno.read()).fold(self.visible.get(), SeqNo::min)
+        tables.iter().filter_map(Weak::upgrade).map(|table| table.files().seqno).fold(self.visible.get(), SeqNo::min)
     }
 }
 
 /// The rows of a tree after one of its checkpoints.
 #[derive(Debug)]
 struct Version {
+    files: Mutex<Arc<Files>>,
     tree: Arc<Tree>,
-    /// Locked while the files are chosen with it.
-    seqno: Arc<RwLock<SeqNo>>,
+}
+
+impl Version {
+    fn files(&self) -> Arc<Files> {
+        self.files.lock().clone()
+    }
 }
 
 /// `lsm-tree` panics at longer keys. All stored ones are much shorter, so their order to the result is the same.
@@ -127,18 +140,18 @@ fn shortened(key: &[u8]) -> &[u8] {
 
 impl Table for Version {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DiskError> {
-        let value = self.tree.rows.get(shortened(key), *self.seqno.read()).map_err(|error| self.tree.failure(error))?;
+        let value = self.files().get(shortened(key)).map_err(|error| self.tree.failure(error))?;
         Ok(value.map(|value| Bytes::from(&*value)))
     }
 
     fn range(&self, from: &[u8], until: &[u8]) -> TableRows {
         let (tree, is_snapshot, began) = (self.tree.clone(), from.is_empty(), self.tree.visible.get());
-        Box::new(self.tree.rows.range(shortened(from)..shortened(until), *self.seqno.read(), None).map(move |row| {
+        Box::new(self.files().range(shortened(from)..shortened(until)).map(move |row| {
             if is_snapshot && tree.place.folder.0.is_full.load(Ordering::Relaxed) && tree.visible.get() > began {
                 return Err(DiskError("the volume is full, and a snapshot keeps merged files on it".into()));
             }
-            let (key, value) = row.into_inner().map_err(|error| tree.failure(error))?;
-            Ok((Bytes::from(&*key), Bytes::from(&*value)))
+            let row = row.map_err(|error| tree.failure(error))?;
+            Ok((Bytes::from(&*row.key.user_key), Bytes::from(&*row.value)))
         }))
     }
 
@@ -170,7 +183,7 @@ impl Table for Version {
     }
 
     fn size(&self) -> u64 {
-        self.tree.rows.disk_space()
+        self.files().size
     }
 }
 
@@ -195,6 +208,32 @@ mod tests {
         drop((0..300).fold(first.first_table(), |table, value| write(&*table, value)));
         let again = Tree::open(first.place.folder.clone(), first.number, true).expect("it opens");
         assert_eq!(again.first_table().get(b"key"), Ok(Some(299_u16.to_be_bytes().into())));
+    }
+
+    #[test]
+    fn no_read_waits_for_a_checkpoint_or_merge_that_is_syncing() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (tree, (tell, read)) = (tree(&folder), std::sync::mpsc::channel());
+        let table = write(&*tree.first_table(), 7);
+        let _syncing = tree.rows.get_version_history_lock();
+        std::thread::spawn(move || tell.send((table.get(b"key"), table.range(b"a", b"z").count(), table.size() > 0)));
+        let read = read.recv_timeout(std::time::Duration::from_secs(30));
+        assert_eq!(read, Ok((Ok(Some(7_u16.to_be_bytes().into())), 1, true)));
+    }
+
+    #[test]
+    fn each_table_keeps_its_rows_through_later_checkpoints_and_merges() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let tree = tree(&folder);
+        let first = write(&*tree.first_table(), 1);
+        let removed = first.with(&mut [(b"key".as_slice().into(), None)].into_iter(), 0).expect("the disk works");
+        let last = (2..20).fold(removed.clone(), |table, value| write(&*table, value));
+        tree.merge(true).expect("the disk works");
+        for (table, value) in [(first, Some(1_u16)), (removed, None), (last, Some(19))] {
+            let value = value.map(|value| Bytes::from(value.to_be_bytes()));
+            assert_eq!(table.get(b"key"), Ok(value.clone()));
+            assert!(table.range(b"a", b"z").map(|row| row.expect("readable").1).eq(value));
+        }
     }
 
     #[test]
