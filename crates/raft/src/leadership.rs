@@ -167,6 +167,7 @@ impl LeadershipTask {
             let now = metrics.borrow_and_update().clone();
             now.running_state.clone()?;
             self.check_health(&now, silent_checks)?;
+            self.liveness.set_members(now.membership_config.clone());
             self.update(&now).await;
             if self.compaction.is_some() && *self.leadership.borrow() != Leadership::Unknown {
                 drop(tokio::time::timeout(PROGRESS_INTERVAL, roles.changed()).await);

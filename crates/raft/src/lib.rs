@@ -20,6 +20,7 @@
 //! | `compaction`, `format_guard` | for a [`Durable`] state: checkpoints and purges; no member below the format |
 //! | `snapshot`, `incoming_snapshot`, `incoming_checkpoint` | snapshots on their way between members |
 //! | `transport`, `network`, `server`, `service` | the Raft port. Each request names cluster and member |
+//! | `pace` | batches for a follower that the majority does not need |
 //! | [`args`], [`Credentials`] | flags of a replicated service; mTLS between its members |
 //! | `local_node`, `addresses`, `discovery` | identity of this node; addresses of the others, also without DNS |
 //! | `openraft_runtime`, `random`, [`Suspension`] | tokio for openraft, in which a simulation can seed and suspend |
@@ -104,6 +105,7 @@ mod network;
 mod node;
 mod openraft_runtime;
 mod options;
+mod pace;
 mod random;
 mod replacement;
 mod retirement;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::core::{Acknowledgements, Answer, Leaderless, Moment};
-use crate::types::{ClusterId, LogId, Metrics, NodeId};
+use crate::types::{ClusterId, LogId, Metrics, NodeId, StoredMembership};
 use crate::{LEASE, VOTER_LEASE};
 
 /// A claim expires after this time. Leaders contact their members several times a second.
@@ -38,6 +38,7 @@ struct Signs {
     leaderless: Leaderless,
     /// From members that follow this node.
     acknowledgements: Acknowledgements,
+    members: Arc<StoredMembership>,
     claim: Option<Claim>,
     /// An entry that this node has acknowledged, and does not have.
     lost_entry: Option<u64>,
@@ -128,6 +129,17 @@ impl Liveness {
     /// See [`Acknowledgements::matched`].
     pub fn matched(&self, term: u64, by: NodeId) -> Option<u64> {
         self.signs.lock().acknowledgements.matched(term, by)
+    }
+
+    /// Raft counts majorities among these members.
+    pub fn set_members(&self, members: Arc<StoredMembership>) {
+        self.signs.lock().members = members;
+    }
+
+    /// See [`Acknowledgements::is_spare`].
+    pub fn is_spare(&self, term: u64, leader: NodeId, member: NodeId) -> bool {
+        let signs = self.signs.lock();
+        signs.acknowledgements.is_spare(term, signs.members.membership().get_joint_config(), leader, member)
     }
 
     /// This node lacks an entry that it has acknowledged.

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::Stream;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{EntryPayload, OptionalSend};
 use proto::raft::v1::{self as wire, reply, request};
@@ -18,6 +20,7 @@ use crate::core::Moment;
 use crate::durable::Parts;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
+use crate::pace::Pace;
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::store::Store;
 use crate::transport::Transport;
@@ -383,6 +386,19 @@ impl RaftNetworkV2<Types> for Peer {
                 Err(AppendError::Conflict { log_id: previous.ok_or_else(|| failure(&unexpected()))?, hint: None })
             }
         })
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, Failure>>, Failure>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        let Peers { liveness, store, .. } = self.peers.clone();
+        let appends = Pace { follower: self.target.node, liveness, store }.apply(appends);
+        stream_append_sequential(self, appends, option)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Failure> {

@@ -38,6 +38,7 @@ use self::tail::Tail;
 use self::wal::Wal;
 use self::wal_files::StoppedWal;
 use crate::codec;
+use crate::core::Progress;
 use crate::faults::Faults;
 use crate::random::random_id;
 use crate::types::{ClusterId, LogId, NodeId, StorageError, Work};
@@ -300,6 +301,12 @@ impl Store {
 
     fn with_tail<T>(&self, look: impl FnOnce(&mut Tail) -> T) -> Option<T> {
         self.shared.tail.lock().as_mut().map(look)
+    }
+
+    /// How far the log is, for a follower whose last entry is `matched`; `None` unless the log is tracked.
+    pub(crate) fn progress(&self, matched: u64) -> Option<Progress> {
+        let last = self.with_tail(|tail| tail.last())??;
+        Some(Progress { last, committed: self.committed()?.index, lacking_bytes: self.log_bytes(Some(matched), last) })
     }
 
     /// Bytes of the entries after `after`, up to `last`; 0 unless the log is tracked.

@@ -2,15 +2,19 @@
 //!
 //! openraft starts an election 2.8 to 3.6 s after the last message of the leader: it adds a random election timeout to
 //! the lease that voters grant. This task does not wait for the timeout. Members stand one after another instead.
+//! No member waits for those with a shorter log, which it would refuse: a follower that [rests](crate::core::Rest) has one.
 
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use openraft::Instant as _;
+use openraft::storage::RaftLogStorage as _;
 use runtime::{BoxError, CancellationToken};
+use tokio::time::timeout;
 
 use crate::VOTER_LEASE;
 use crate::node::Node;
-use crate::types::Metrics;
+use crate::types::{Contact, Metrics};
 
 /// Interval of checks whether the leader is lost.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,9 +48,8 @@ impl SuccessionTask {
         let mut stood = None;
         loop {
             let metrics = self.node.metrics();
-            let is_due = delay(&metrics).is_some_and(|delay| self.node.liveness().leader_lost_for(delay));
-            if is_due
-                && stood != Some(metrics.vote)
+            if stood != Some(metrics.vote)
+                && self.has_turn(&metrics).await?
                 && self.node.majority_lacks_leader().await
                 // Comes last, because this node may vote while the others answer.
                 && self.may_vote().await?
@@ -61,6 +64,19 @@ impl SuccessionTask {
         }
     }
 
+    async fn has_turn(&self, metrics: &Metrics) -> Result<bool, BoxError> {
+        let liveness = self.node.liveness();
+        let Some(earlier) = earlier(metrics).filter(|_| liveness.leader_lost_for(Duration::ZERO)) else {
+            return Ok(false);
+        };
+        if liveness.leader_lost_for(DELAY_PER_MEMBER * u32::try_from(earlier.len())?) {
+            return Ok(true);
+        }
+        let own = self.node.store().clone().get_log_state().await?.last_log_id;
+        let theirs = try_join_all(earlier.iter().map(|member| self.node.peers().last_entry_of(member)));
+        Ok(matches!(timeout(CHECK_INTERVAL, theirs).await, Ok(Ok(theirs)) if theirs.iter().all(|last| *last < own)))
+    }
+
     /// Whether this node may vote for a new leader, itself included. Asks Raft's core, because metrics show a vote or a
     /// new leader only when the disk has stored it.
     async fn may_vote(&self) -> Result<bool, BoxError> {
@@ -72,13 +88,13 @@ impl SuccessionTask {
     }
 }
 
-/// How long this node leaves the election to others; `None` if it has no vote, or no leader to replace.
-fn delay(metrics: &Metrics) -> Option<Duration> {
+/// The members that stand before this node; `None` if it has no vote, or no leader to replace.
+fn earlier(metrics: &Metrics) -> Option<Vec<Contact>> {
     let (me, leader) = (metrics.id, metrics.vote.leader_id.node_id);
     let members = metrics.membership_config.membership();
     let may_stand = metrics.vote.is_committed() && leader != me && members.voter_ids().any(|id| id == me);
-    let earlier = members.voter_ids().filter(|id| *id < me && *id != leader).count();
-    may_stand.then(|| DELAY_PER_MEMBER * u32::try_from(earlier).unwrap_or(u32::MAX))
+    let contact = |node| Some(Contact { node, member: members.get_node(&node)?.clone() });
+    may_stand.then(|| members.voter_ids().filter(|id| *id < me && *id != leader).filter_map(contact).collect())
 }
 
 #[cfg(test)]
@@ -91,20 +107,19 @@ mod tests {
     use super::*;
     use crate::types::{Member, NodeId};
 
-    /// The delay of each member. Member 50 has no vote.
-    fn delays(vote: Vote) -> [Option<Duration>; 5] {
+    /// How many stand before each member. Member 50 has no vote.
+    fn places(vote: Vote) -> [Option<usize>; 5] {
         [10, 20, 30, 40, 50].map(|me| {
             let nodes: BTreeMap<NodeId, Member> = [10, 20, 30, 40, 50].map(|id| (id, Member::default())).into();
             let members = Membership::new(vec![BTreeSet::from([10, 20, 30, 40])], nodes).expect("all have addresses");
             let membership_config = Arc::new(StoredMembership::new(None, members));
-            delay(&Metrics { vote, membership_config, ..Metrics::new_initial(me) })
+            earlier(&Metrics { vote, membership_config, ..Metrics::new_initial(me) }).map(|members| members.len())
         })
     }
 
     #[test]
     fn voters_stand_one_after_another_for_a_lost_leader() {
-        let after = |members| Some(DELAY_PER_MEMBER * members);
-        assert_eq!(delays(Vote::new_committed(3, 20)), [after(0), None, after(1), after(2), None]);
-        assert_eq!(delays(Vote::new(4, 30)), [None; 5], "an election has begun");
+        assert_eq!(places(Vote::new_committed(3, 20)), [Some(0), None, Some(1), Some(2), None]);
+        assert_eq!(places(Vote::new(4, 30)), [None; 5], "an election has begun");
     }
 }

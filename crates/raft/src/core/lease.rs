@@ -48,6 +48,13 @@ impl Acknowledgements {
         self.matched.get(&by).copied().filter(|_| term == self.term)
     }
 
+    /// Whether a majority of each configuration has the entries of the member `spare` without it.
+    pub fn is_spare(&self, term: u64, configs: &[BTreeSet<NodeId>], leader: NodeId, spare: NodeId) -> bool {
+        let last = self.matched(term, spare);
+        let has = |voter: &&NodeId| **voter == leader || (**voter != spare && self.matched(term, **voter) >= last);
+        !configs.is_empty() && configs.iter().all(|voters| voters.iter().filter(has).count() > voters.len() / 2)
+    }
+
     /// Members that accepted a message sent at `since` or later.
     pub fn since(&self, since: Moment) -> impl Iterator<Item = NodeId> + '_ {
         self.sent.iter().filter(move |(_, sent)| **sent >= since).map(|(member, _)| *member)
@@ -109,6 +116,20 @@ mod tests {
         let joint = [voters(&[1, 2]), voters(&[1, 3])];
         assert_eq!(acknowledged(&[(2, 10), (3, 20)]).majority(3, &joint, 1, at(30)), Some(at(10)));
         assert_eq!(acknowledged(&[(3, 20)]).majority(3, &joint, 1, at(30)), None);
+    }
+
+    #[test]
+    fn a_follower_is_spare_if_other_voters_make_a_majority_with_its_entries() {
+        let mut known = acknowledged(&[(2, 0), (3, 0), (4, 0)]);
+        for (member, index) in [(2, 10), (3, 9), (4, 12)] {
+            known.matches(3, member, index);
+        }
+        let spare = |configs: &[BTreeSet<NodeId>]| [2, 3].map(|member| known.is_spare(3, configs, 1, member));
+        assert_eq!(spare(&[voters(&[1, 2, 3])]), [false, true], "4 does not vote");
+        assert_eq!(spare(&[voters(&[1, 2, 3, 4, 5])]), [false, true]);
+        assert_eq!(spare(&[voters(&[1, 2, 3, 5, 6])]), [false, false], "two voters are silent");
+        assert_eq!(spare(&[voters(&[1, 2, 3]), voters(&[1, 3, 5])]), [false, false]);
+        assert_eq!(spare(&[]), [false, false]);
     }
 
     #[test]

@@ -59,6 +59,11 @@ impl Tail {
         }
     }
 
+    /// Index of the last entry, if it is in memory.
+    pub fn last(&self) -> Option<u64> {
+        self.recent.back().map(|entry| entry.log_id.index)
+    }
+
     pub fn truncate(&mut self, since: u64) {
         self.sizes.truncate(since);
         self.retain(|index| index < since);

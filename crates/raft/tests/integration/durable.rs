@@ -164,7 +164,7 @@ async fn the_only_voter_leads_at_once_after_a_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_needs_one_message_for_each_follower() {
+async fn a_write_needs_a_message_only_for_the_follower_that_makes_the_majority() {
     let (site, members) = Site::in_format_2(SHORT).await;
     let before = site.net.appends();
     for _ in 0..20 {
@@ -172,8 +172,25 @@ async fn a_write_needs_one_message_for_each_follower() {
         let_pass(Duration::from_millis(1)).await;
     }
     let appends = site.net.appends() - before;
-    assert!((40..=42).contains(&appends), "{appends} appends, with at most one round of heartbeats");
-    agree(&members).await;
+    assert!((20..=24).contains(&appends), "{appends} appends, with at most one round of heartbeats");
+    let_pass(Duration::from_millis(60)).await;
+    assert_eq!([site.on_disk(1), site.on_disk(2)], [members[0].journal(), members[0].journal()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_waits_at_most_10_ms_if_either_follower_falls_silent() {
+    for silent in ["b", "c"] {
+        let (site, members) = Site::in_format_2(SHORT).await;
+        let_pass(Duration::from_secs(1)).await;
+        members[0].write("after this one, a follower rests").await;
+        let_pass(Duration::from_millis(1)).await;
+        site.net.cut_off(silent);
+        let began = tokio::time::Instant::now();
+        for _ in 0..20 {
+            members[0].write("1").await;
+        }
+        assert!(began.elapsed() <= Duration::from_millis(10), "{:?} without {silent}", began.elapsed());
+    }
 }
 
 #[tokio::test(start_paused = true)]

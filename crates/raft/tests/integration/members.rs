@@ -358,6 +358,25 @@ async fn a_lost_leader_is_replaced_as_soon_as_voters_may_vote() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_member_does_not_leave_the_election_to_one_with_a_shorter_log() {
+    let net = Net::default();
+    let mut members = cluster(&net, &THREE).await;
+    let mut tasks = JoinSet::new();
+    for member in &members {
+        tasks.spawn(SuccessionTask::new(member.node.clone()).run(CancellationToken::new()));
+    }
+    let lost = take_leader(&mut members);
+    let first = members.iter().min_by_key(|member| member.node.number()).expect("two remain");
+    net.cut_off(&first.node.member().name);
+    lost.write("only the other follower has this").await;
+    let since = Instant::now();
+    lost.kill().await;
+    net.mend();
+    leader(&members).await;
+    assert!(since.elapsed() < VOTER_LEASE + Duration::from_millis(200), "it took {:?}", since.elapsed());
+}
+
 /// Otherwise a slow disk would cause one election after another.
 #[tokio::test(start_paused = true)]
 async fn a_member_does_not_stand_for_election_while_its_disk_stores_its_vote_for_another_one() {

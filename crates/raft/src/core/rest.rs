@@ -1,0 +1,85 @@
+//! Lets a follower rest that the majority does not need: it gets its entries in batches.
+//!
+//! A message and its fsync cost a follower many times what its entries do. While other members commit each entry, a
+//! spare follower therefore gets one message for many entries. It is woken as soon as they fall behind.
+
+use std::time::Duration;
+
+use super::Moment;
+
+/// Longest time between two batches.
+const LONGEST: Duration = Duration::from_millis(50);
+/// A batch is sent at once when it has so many entries, or bytes. So a follower that is far behind never rests.
+const FULL_ENTRIES: u64 = 48;
+const FULL_BYTES: u64 = 256 << 10;
+
+/// The leader's log at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// Index of the last entry.
+    pub last: u64,
+    /// Index of the last committed entry.
+    pub committed: u64,
+    /// Size of the entries that the follower lacks.
+    pub lacking_bytes: u64,
+}
+
+/// The rest of one follower after a batch.
+#[derive(Debug)]
+pub struct Rest {
+    until: Moment,
+    /// Index of the follower's last entry.
+    matched: u64,
+    /// Index of the leader's last entry at the look before.
+    appended: u64,
+}
+
+impl Rest {
+    /// Time between two looks at the log. An entry is late if it is not committed from one look to the next.
+    pub const STEP: Duration = Duration::from_millis(5);
+
+    /// The follower has acknowledged the entries up to `matched`, which were sent at `sent`.
+    pub fn after(sent: Moment, matched: u64) -> Self {
+        Self { until: sent + LONGEST, matched, appended: 0 }
+    }
+
+    /// Whether the follower rests for another [`Self::STEP`].
+    pub fn goes_on(&mut self, now: Moment, log: Progress) -> bool {
+        let awaited = std::mem::replace(&mut self.appended, log.last);
+        let is_late = awaited > log.committed.max(self.matched);
+        let is_full = log.last.saturating_sub(self.matched) >= FULL_ENTRIES || log.lacking_bytes >= FULL_BYTES;
+        now < self.until && !is_late && !is_full
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of steps that a follower with entry 100 rests. `log` gives the last and the committed index at each.
+    fn steps(lacking_bytes: u64, log: impl Fn(u64) -> (u64, u64)) -> u32 {
+        let mut rest = Rest::after(Moment::ZERO, 100);
+        let ends = |step: &u32| {
+            let (last, committed) = log((*step).into());
+            !rest.goes_on(Rest::STEP * *step, Progress { last, committed, lacking_bytes })
+        };
+        (0..1000).find(ends).expect("every rest ends")
+    }
+
+    #[test]
+    fn a_follower_rests_for_50_ms_while_the_others_commit() {
+        assert_eq!(steps(0, |step| (101 + step, 100 + step)), 10);
+        assert_eq!(steps(0, |_| (100, 99)), 10, "nothing waits for this follower");
+    }
+
+    #[test]
+    fn a_follower_is_woken_one_step_after_an_entry_that_the_others_do_not_commit() {
+        assert_eq!(steps(0, |step| (101 + step.min(3), 100 + step.min(3))), 4);
+    }
+
+    #[test]
+    fn a_follower_that_lacks_a_full_batch_does_not_rest() {
+        assert_eq!(steps(0, |_| (100 + FULL_ENTRIES, 100 + FULL_ENTRIES)), 0);
+        assert_eq!(steps(FULL_BYTES, |_| (101, 101)), 0);
+    }
+}
