@@ -61,7 +61,8 @@ pub struct Options {
 }
 
 pub fn run(bench: &Bench, options: &Options) -> Result<()> {
-    let programs = Programs::build(bench.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
+    let build = if options.ours_only || options.lease_only { Programs::build_ours } else { Programs::build };
+    let programs = build(bench.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
     let mut report = Report::new("placement");
     report.is_ours_only = options.ours_only;
     if options.lease_only {

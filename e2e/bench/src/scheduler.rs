@@ -1,16 +1,18 @@
 //! Measures three replicas of the scheduler, with daprd and with a simulated sidecar.
 //!
 //! The replicas of a side run alone, because each side needs both cores. Upstream's are measured first: half of the
-//! deliveries that they manage per second are the load for the lateness of both sides.
+//! deliveries that they manage per second are the load for the lateness of both sides. Workflows and stored
+//! reminders are also measured with a single replica of ours, which shows what replication costs.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `replicas`, `slow_disk` | the three processes of a side; a delay for each of their fsyncs |
-//! | `sidecar`, `reminder` | a sidecar with its streams; the reminders that it stores |
+//! | `replicas`, `slow_disk` | the processes of a side; a delay for each of their fsyncs |
+//! | `sidecar`, `reminder`, `writes` | a sidecar with its streams; the reminders that it stores; a fixed rate of them |
 //! | `tally` | delays of jobs |
 //! | `workflows` | whole workflows with daprd; memory under them for a long time |
 //! | `deliveries` | due jobs, also while a replica stops or is killed |
 //! | `stored` | storing reminders, and a restart with them |
+//! | `slow_tree` | writes while checkpoints and merges are slow |
 //! | `many` | millions of reminders |
 //! | `backlog` | memory with gibibytes of due jobs, and a sidecar that does not keep up |
 //! | `rows` | the rows of the report |
@@ -23,9 +25,11 @@ pub(crate) mod replicas;
 mod rows;
 mod sidecar;
 mod slow_disk;
+mod slow_tree;
 mod stored;
 mod tally;
 mod workflows;
+mod writes;
 
 use std::process::exit;
 use std::time::Duration;
@@ -67,7 +71,7 @@ pub struct Options {
     /// Parts to measure, comma separated. Default: all but `soak`.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     pub only: Vec<Part>,
-    /// Leave out upstream's scheduler, for example to profile ours.
+    /// Neither build nor measure upstream's scheduler, for example to profile ours.
     #[arg(long)]
     pub ours_only: bool,
     /// Duration of each measurement of workflows, and of jobs that are always due.
@@ -107,6 +111,8 @@ pub enum Part {
     Scheduled,
     /// `deliveries` and then the loss of the leader; `scheduled` and then a restart of all replicas.
     Outages,
+    /// Writes with 250 ms added to each fsync of checkpoints and merges, without upstream.
+    SlowTree,
     /// Millions of reminders, without upstream.
     Many,
     /// Memory with a backlog of due jobs, without upstream.
@@ -119,26 +125,34 @@ pub enum Part {
 struct Setup<'a> {
     programs: Programs,
     repeat: usize,
+    /// Number of replicas for workflows and stored reminders.
+    replicas: usize,
     options: &'a Options,
 }
 
 pub fn run(bench: &Bench, options: &Options) -> Result<()> {
     let has_workflows = [Part::Workflows, Part::SlowWorkflows, Part::Soak].into_iter().any(|part| options.has(part));
     let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
-    let programs = Programs::build(bench.binaries.as_deref(), services)?;
+    let build = if options.ours_only { Programs::build_ours } else { Programs::build };
+    let programs = build(bench.binaries.as_deref(), services)?;
     let application = has_workflows.then(Application::build).transpose()?;
-    let disk = if options.has(Part::SlowWorkflows) { SlowDisk::if_available()? } else { None };
-    let (mut report, setup) = (Report::new("scheduler"), Setup { programs, repeat: bench.repeat, options });
+    let needs_disk = options.has(Part::SlowWorkflows) || options.has(Part::SlowTree);
+    let disk = if needs_disk { SlowDisk::if_available()? } else { None };
+    let setup = Setup { programs, repeat: bench.repeat, replicas: replicas::COUNT, options };
+    let single = Setup { programs: setup.programs.clone(), replicas: 1, ..setup };
+    let mut report = Report::new("scheduler");
     report.is_ours_only = options.ours_only;
     if options.has(Part::Idle) {
         let runs = report.measure("idle", &SIDES, 1, |side| finish(LIMIT, idle(&setup.programs, side)));
         rows::idle(&mut report, &runs);
     }
     if let Some(application) = &application {
-        for disk in options.has(Part::Workflows).then_some(None).into_iter().chain(disk.as_ref().map(Some)) {
-            let measure = |side| finish(LIMIT, application.measure(&setup, side, disk));
-            let runs = report.measure("workflows", &SIDES, 1, measure);
-            rows::workflows(&mut report, disk, &runs);
+        let slow = disk.as_ref().filter(|_| options.has(Part::SlowWorkflows));
+        for disk in options.has(Part::Workflows).then_some(None).into_iter().chain(slow.map(Some)) {
+            let measure = |setup: &Setup<'_>, side| finish(LIMIT, application.measure(setup, side, disk));
+            let runs = report.measure("workflows", &SIDES, 1, |side| measure(&setup, side));
+            let alone = report.measure("workflows with one replica", &[Side::Ours], 1, |side| measure(&single, side));
+            rows::workflows(&mut report, disk, &runs, &alone);
         }
     }
     if options.has(Part::Deliveries) || options.has(Part::Outages) {
@@ -158,17 +172,32 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
             let results = &mut sides[side.index()];
             finish(LIMIT, stored::schedule(&setup, side, results)).map(|()| *results)
         });
-        rows::scheduled(&mut report, &sides);
+        let mut alone = Stored::default();
+        report.measure("reminders with one replica", &[Side::Ours], 1, |side| {
+            finish(LIMIT, stored::schedule(&single, side, &mut alone)).map(|()| alone)
+        });
+        rows::scheduled(&mut report, &sides, &alone);
         if options.has(Part::Outages) {
             rows::restart(&mut report, sides.map(|side| side.restart));
         }
     }
-    measure_ours_alone(&mut report, &setup, application.as_ref());
+    measure_ours_alone(&mut report, &setup, application.as_ref(), disk.as_ref());
     report.finish()
 }
 
-fn measure_ours_alone(report: &mut Report, setup: &Setup<'_>, application: Option<&Application>) {
+fn measure_ours_alone(
+    report: &mut Report,
+    setup: &Setup<'_>,
+    application: Option<&Application>,
+    disk: Option<&SlowDisk>,
+) {
     let options = setup.options;
+    if let Some(disk) = disk.filter(|_| options.has(Part::SlowTree)) {
+        let runs = report.measure("slow tree", &[Side::Ours], 1, |_| finish(LIMIT, slow_tree::measure(setup, disk)));
+        report.expect_no("failed writes with a slow tree", &runs, |run| run.failed);
+        report.expect_no("elections with a slow tree", &runs, |run| run.elections);
+        rows::slow_tree(report, &runs);
+    }
     if options.has(Part::Many) {
         let mut results = Many::default();
         let measure = |_| finish(MANY_LIMIT, many::measure(setup, &mut results)).map(|()| results);

@@ -11,8 +11,8 @@ use programs::upstream::{Part, V1_19};
 #[derive(Debug, Clone)]
 pub struct Programs {
     ours: PathBuf,
-    upstream: PathBuf,
-    upstreams_scheduler: PathBuf,
+    /// Upstream's control plane and its scheduler, if they are measured.
+    upstream: Option<(PathBuf, PathBuf)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,21 +49,26 @@ impl Programs {
     /// Builds all programs that do not exist yet. `services` limits those of this repository.
     pub fn build(ours: Option<&Path>, services: &[&str]) -> Result<Self> {
         let cache = Cache::of_user()?;
-        let upstream = V1_19.build(&cache, Part::ControlPlane)?;
-        let upstreams_scheduler = V1_19.build(&cache, Part::Scheduler)?;
+        let upstream = (V1_19.build(&cache, Part::ControlPlane)?, V1_19.build(&cache, Part::Scheduler)?);
+        Ok(Self { upstream: Some(upstream), ..Self::build_ours(ours, services)? })
+    }
+
+    /// The same without upstream's programs.
+    pub fn build_ours(ours: Option<&Path>, services: &[&str]) -> Result<Self> {
         let ours = match ours {
             // A server runs in a folder of its own.
             Some(folder) => std::path::absolute(folder)?,
             None => build_released(services)?,
         };
-        Ok(Self { ours, upstream, upstreams_scheduler })
+        Ok(Self { ours, upstream: None })
     }
 
     pub fn path(&self, side: Side, service: &str) -> PathBuf {
+        let upstream = || self.upstream.as_ref().expect("a side is only measured if its programs are built");
         match side {
             Side::Ours => self.ours.join(service),
-            Side::Upstream if service == "scheduler" => self.upstreams_scheduler.join(service),
-            Side::Upstream => self.upstream.join(service),
+            Side::Upstream if service == "scheduler" => upstream().1.join(service),
+            Side::Upstream => upstream().0.join(service),
         }
     }
 }

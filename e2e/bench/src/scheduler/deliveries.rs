@@ -40,7 +40,7 @@ pub struct Deliveries {
 
 /// Measures one side. Unless there is a number of `jobs` of every second, it becomes half of what this side delivers.
 pub async fn measure(setup: &Setup<'_>, side: Side, jobs: &mut Option<usize>, results: &mut Deliveries) -> Result<()> {
-    let Setup { programs, repeat, options } = setup;
+    let Setup { programs, repeat, options, .. } = setup;
     let progress = |what: &str| say(format!("{}: {what}", side.name()));
     let mut replicas = Replicas::start(programs, side).await?;
     progress("delivering jobs that are always due");

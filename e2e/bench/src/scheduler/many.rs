@@ -11,7 +11,6 @@
 //!
 //! The peak of memory is the largest `VmHWM` of any of these processes. Only the steps 1 and 3 are repeated.
 
-use std::cell::Cell;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
@@ -23,25 +22,18 @@ use proto::etcd::kv_client::KvClient;
 use proto::etcd::request_op::Request as Operation;
 use proto::etcd::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use proto::scheduler::v1::StoredJob;
-use proto::scheduler::v1::scheduler_client::SchedulerClient;
-use tokio::time::{sleep, timeout};
-use tonic::transport::Channel;
 
 use super::reminder::Reminder;
 use super::replicas::Replicas;
-use super::sidecar::{CALL, Sidecar};
+use super::sidecar::Sidecar;
 use super::stored::{Restart, restart};
+use super::writes::{Writes, clients};
 use super::{SCHEDULING, Setup};
 use crate::count_of;
-use crate::pace::at_rate;
-use crate::quantiles::{median, quantile};
 use crate::sides::Side;
 
-/// Writes per second.
-pub const RATE: u32 = 500;
 /// Time limit in seconds for a follower to catch up.
 pub const CATCH_UP: u64 = 600;
-const WARM_UP: Duration = Duration::from_secs(1);
 /// Reminders in one request of an import, as in `dapr scheduler import`.
 const AT_ONCE: usize = 128;
 /// Concurrent requests of an import.
@@ -79,7 +71,7 @@ pub async fn measure(setup: &Setup<'_>, results: &mut Many) -> Result<()> {
     let mut replicas = Replicas::start(&setup.programs, Side::Ours).await?;
     let empty = replicas.largest_usage()?;
     let sidecar = Sidecar::host(replicas.addresses()).await?;
-    let writes = Writes { last: Cell::new(count), failed: Cell::new(0) };
+    let writes = Writes::after(count);
     results.empty = Some(writes.steady(setup, &replicas).await?);
 
     progress(&format!("importing {count} reminders"));
@@ -115,46 +107,6 @@ impl Many {
         self.peak = Some(replicas.peak()?.max(self.peak.unwrap_or_default()));
         Ok(())
     }
-}
-
-/// Stores new reminders at a fixed rate.
-struct Writes {
-    /// Number of the last reminder.
-    last: Cell<usize>,
-    failed: Cell<usize>,
-}
-
-impl Writes {
-    /// Returns the median of the runs' 99th percentiles in seconds.
-    async fn steady(&self, setup: &Setup<'_>, replicas: &Replicas) -> Result<f64> {
-        let (_, addresses) = replicas.follower_and_others().await?;
-        self.during(&addresses, sleep(WARM_UP)).await?;
-        let mut runs = Vec::new();
-        for _ in 0..setup.repeat {
-            runs.push(self.during(&addresses, sleep(Duration::from_secs(setup.options.steady_time))).await?.1);
-        }
-        Ok(median(runs))
-    }
-
-    /// Writes until `meanwhile` ends. Returns its result, and the 99th percentile in seconds.
-    async fn during<T>(&self, addresses: &[String], meanwhile: impl Future<Output = T>) -> Result<(T, f64)> {
-        let clients = clients(addresses)?;
-        let write = || {
-            let number = self.last.get() + 1;
-            self.last.set(number);
-            let (mut client, request) = (clients[number % clients.len()].clone(), Reminder(number).request());
-            async move { matches!(timeout(CALL, client.schedule_job(request)).await, Ok(Ok(_))) }
-        };
-        let (ended, calls) = at_rate(RATE, meanwhile, write).await?;
-        self.failed.set(self.failed.get() + calls.iter().filter(|call| !call.outcome).count());
-        // The timer of the load starts a call up to a millisecond late, which would hide a part of the difference.
-        let mut took: Vec<_> = calls.iter().map(|call| call.took.saturating_sub(call.late)).collect();
-        Ok((ended, quantile(&mut took, 0.99).as_secs_f64()))
-    }
-}
-
-fn clients(addresses: &[String]) -> Result<Vec<SchedulerClient<Channel>>> {
-    addresses.iter().map(|address| Ok(SchedulerClient::new(channel(address, None)?))).collect()
 }
 
 /// Imports the reminders `2..=count`, with the record of the reminder 1 as their pattern.

@@ -1,4 +1,4 @@
-//! Three replicas of a scheduler. They use no TLS, because upstream's replicas accept each other's certificates only if
+//! The replicas of a scheduler. They use no TLS, because upstream's replicas accept each other's certificates only if
 //! DNS resolves the names in them.
 
 use std::path::Path;
@@ -30,26 +30,27 @@ pub struct Replicas {
     pub side: Side,
     servers: Vec<Server>,
     /// Their ports for `dapr scheduler`.
-    cli_ports: [u16; COUNT],
+    cli_ports: Vec<u16>,
 }
 
 impl Replicas {
     /// Starts the replicas and waits until sidecars can use all of them.
     pub async fn start(programs: &Programs, side: Side) -> Result<Self> {
-        Self::start_with(programs, side, |command| command).await
+        Self::start_with(programs, side, COUNT, |command| command).await
     }
 
-    /// Like [`Self::start`], with a change of each replica's command.
+    /// Like [`Self::start`], with any number of replicas and a change of each replica's command.
     pub async fn start_with(
         programs: &Programs,
         side: Side,
+        count: usize,
         change: impl Fn(ServerCommand) -> ServerCommand,
     ) -> Result<Self> {
-        let commands = (0..COUNT).map(|_| ServerCommand::new(programs.path(side, "scheduler")));
+        let commands = (0..count).map(|_| ServerCommand::new(programs.path(side, "scheduler")));
         let commands = commands.collect::<Result<Vec<_>>>()?;
         let member = |(id, command): (usize, &ServerCommand)| format!("{id}=http://127.0.0.1:{}", command.ports.other);
         let members = commands.iter().enumerate().map(member).collect::<Vec<_>>().join(",");
-        let cli_ports = [(); COUNT].map(|()| free_port());
+        let cli_ports: Vec<_> = (0..count).map(|_| free_port()).collect();
         let spawn = |(id, command): (usize, ServerCommand)| {
             let address = format!("127.0.0.1:{}", command.ports.grpc);
             let variables = variables_of("scheduler").iter().filter(|_| side == Side::Ours);
@@ -65,7 +66,7 @@ impl Replicas {
         // Each becomes ready only after it has found the others, so all of them are started first.
         replicas.servers.iter_mut().try_for_each(Server::wait_until_ready)?;
         for server in &replicas.servers {
-            wait_until_formed(server).await?;
+            wait_until_formed(server, count).await?;
         }
         Ok(replicas)
     }
@@ -106,6 +107,17 @@ impl Replicas {
         size(&folder).with_context(|| format!("read the size of {}", folder.display()))
     }
 
+    /// The most changes of the leader that a replica has seen.
+    pub fn leader_changes(&self) -> Result<usize> {
+        let mut most = 0;
+        for server in &self.servers {
+            let page = http::get("127.0.0.1", server.ports.metrics, "/metrics")?.body;
+            let count = page.lines().find_map(|line| line.strip_prefix("etcd_server_leader_changes_seen_total "));
+            most = most.max(count.context("the changes of the leader have no metric")?.parse()?);
+        }
+        Ok(most)
+    }
+
     /// Kills the replica that leads the store.
     pub async fn kill_leader(&mut self) -> Result<()> {
         let leader = self.leader().await?;
@@ -122,6 +134,7 @@ impl Replicas {
 
     /// Starts a stopped replica again, and waits until sidecars can use all of them.
     pub async fn start_again(&mut self, replica: usize) -> Result<()> {
+        let count = self.servers.len();
         let server = &mut self.servers[replica];
         let ended = async {
             while !server.has_ended()? {
@@ -131,12 +144,12 @@ impl Replicas {
         };
         timeout(FORMED, ended).await.context("the stopped replica does not end").flatten()?;
         server.restart()?;
-        wait_until_formed(server).await
+        wait_until_formed(server, count).await
     }
 
     /// Number of a follower, and the addresses of the other replicas.
     pub async fn follower_and_others(&self) -> Result<(usize, Vec<String>)> {
-        let (follower, mut others) = ((self.leader().await? + 1) % COUNT, self.addresses());
+        let (follower, mut others) = ((self.leader().await? + 1) % self.servers.len(), self.addresses());
         others.remove(follower);
         Ok((follower, others))
     }
@@ -193,19 +206,19 @@ fn leads(server: &Server) -> bool {
 }
 
 /// Waits until this replica has found the others.
-async fn wait_until_formed(server: &Server) -> Result<()> {
-    let formed = timeout(FORMED, lists_all_replicas(&server.address())).await;
+async fn wait_until_formed(server: &Server, count: usize) -> Result<()> {
+    let formed = timeout(FORMED, lists_all_replicas(&server.address(), count)).await;
     formed.context("the replicas do not find each other").flatten().with_context(|| server.log_tail())
 }
 
 /// Waits until a replica sends a list of all replicas to sidecars.
-async fn lists_all_replicas(address: &str) -> Result<()> {
+async fn lists_all_replicas(address: &str, count: usize) -> Result<()> {
     let mut client = SchedulerClient::new(channel(address, None)?);
     loop {
         // Upstream's replicas may refuse the call, or end it, while they still find each other.
         if let Ok(mut lists) = client.watch_hosts(WatchHostsRequest {}).await.map(Response::into_inner) {
             while let Ok(Some(list)) = lists.message().await {
-                if list.hosts.len() == COUNT {
+                if list.hosts.len() == count {
                     return Ok(());
                 }
             }

@@ -2,11 +2,13 @@
 
 use super::backlog::Backlog;
 use super::deliveries::Deliveries;
-use super::many::{CATCH_UP, Many, RATE};
+use super::many::{CATCH_UP, Many};
 use super::replicas::COUNT;
-use super::slow_disk::SlowDisk;
+use super::slow_disk::{SlowDisk, TREE_DELAY};
+use super::slow_tree::SlowTree;
 use super::stored::{PATIENCE, Restart, Stored};
 use super::workflows::{AT_ONCE, Soak, Workflows};
+use super::writes::RATE;
 use crate::cost::Cost;
 use crate::report::{Report, Runs, Unit, grouped};
 use crate::server::Usage;
@@ -15,17 +17,22 @@ pub fn idle(report: &mut Report, runs: &Runs<Usage>) {
     report.add("idle memory of a replica", Unit::Bytes, runs.medians(|usage| usage.rss));
 }
 
-pub fn workflows(report: &mut Report, disk: Option<&SlowDisk>, runs: &Runs<Workflows>) {
+/// `single`: the runs with one replica.
+pub fn workflows(report: &mut Report, disk: Option<&SlowDisk>, runs: &Runs<Workflows>, single: &Runs<Workflows>) {
     let disk = disk.map_or("", |_| ", with a slow disk");
-    report.add(format!("duration of one workflow{disk}"), Unit::Seconds, runs.medians(|run| run.duration));
-    let title = format!("workflows per second, {AT_ONCE} at a time{disk}");
-    report.add(title, Unit::Count, runs.medians(|run| run.cost.rate));
-    report.add(format!("CPU time per workflow{disk}"), Unit::Seconds, runs.medians(|run| run.cost.cpu));
+    let mut add = |title: &str, unit, pick: fn(&Workflows) -> f64| {
+        let [_, single] = single.medians(pick);
+        report.add_with_single(format!("{title}{disk}"), unit, runs.medians(pick), single);
+    };
+    add("duration of one workflow", Unit::Seconds, |run| run.duration);
+    add("CPU time for one workflow", Unit::Seconds, |run| run.cpu);
+    add(&format!("workflows per second, {AT_ONCE} at a time"), Unit::Count, |run| run.cost.rate);
+    add("CPU time per workflow", Unit::Seconds, |run| run.cost.cpu);
 }
 
 /// `jobs`: the number of jobs of every second.
 pub fn deliveries(report: &mut Report, jobs: usize, sides: &[Deliveries; 2]) {
-    costs(report, "jobs delivered", "delivered job", sides.map(|side| side.always_due));
+    costs(report, "jobs delivered", "delivered job", sides.map(|side| side.always_due), None);
     report.add(format!("delay of {} jobs per second, p99", grouped(jobs)), Unit::Seconds, sides.map(|side| side.late));
 }
 
@@ -35,8 +42,8 @@ pub fn lost_leaders(report: &mut Report, sides: &[Deliveries; 2]) {
     report.add("the same when it is killed", Unit::Seconds, sides.map(|side| side.late_after_loss));
 }
 
-pub fn scheduled(report: &mut Report, sides: &[Stored; 2]) {
-    costs(report, "reminders stored", "stored reminder", sides.map(|side| side.cost));
+pub fn scheduled(report: &mut Report, sides: &[Stored; 2], single: &Stored) {
+    costs(report, "reminders stored", "stored reminder", sides.map(|side| side.cost), single.cost);
 }
 
 pub fn restart(report: &mut Report, sides: [Option<Restart>; 2]) {
@@ -59,6 +66,12 @@ pub fn many(report: &mut Report, count: usize, results: &Many) {
     add("memory of a replica with them", Unit::Bytes, results.rss);
     add("peak memory of a replica with them", Unit::Bytes, results.peak);
     restart(report, [None, results.restart]);
+}
+
+pub fn slow_tree(report: &mut Report, runs: &Runs<SlowTree>) {
+    let title = format!("{RATE} writes per second while an fsync of a checkpoint or merge takes {TREE_DELAY}, p99");
+    report.add(title, Unit::Seconds, runs.medians(|run| run.p99));
+    report.add("the slowest of these writes", Unit::Seconds, runs.medians(|run| run.slowest));
 }
 
 /// `size`: that of the backlog in MiB.
@@ -88,7 +101,10 @@ pub fn soak(report: &mut Report, minutes: u32, runs: &Runs<Soak>) {
 }
 
 /// `all` and `one`: what is counted, in the plural and in the singular.
-fn costs(report: &mut Report, all: &str, one: &str, sides: [Option<Cost>; 2]) {
-    report.add(format!("{all} per second"), Unit::Count, sides.map(|side| side.map(|cost| cost.rate)));
-    report.add(format!("CPU time per {one}"), Unit::Seconds, sides.map(|side| side.map(|cost| cost.cpu)));
+fn costs(report: &mut Report, all: &str, one: &str, sides: [Option<Cost>; 2], single: Option<Cost>) {
+    let mut add = |title: String, unit, pick: fn(Cost) -> f64| {
+        report.add_with_single(title, unit, sides.map(|side| side.map(pick)), single.map(pick));
+    };
+    add(format!("{all} per second"), Unit::Count, |cost| cost.rate);
+    add(format!("CPU time per {one}"), Unit::Seconds, |cost| cost.cpu);
 }

@@ -5,7 +5,7 @@
 //! and fails if a result is wrong. The first workflows are not counted, because they wait for the streams of daprd.
 //!
 //! A run has one workflow at a time, and then 32. Their rate counts until the last one has ended. The CPU time is that
-//! of the three replicas for these concurrent ones; daprd and the application only share the cores with them.
+//! of all replicas; daprd and the application only share the cores with them.
 //!
 //! A soak has 32 at a time throughout. It purges each workflow that has ended, or daprd would keep them all in memory.
 
@@ -63,6 +63,8 @@ spec:
 pub struct Workflows {
     /// Median duration of one workflow at a time, in seconds.
     pub duration: f64,
+    /// CPU time for each of these.
+    pub cpu: f64,
     /// Cost of concurrent workflows.
     pub cost: Cost,
 }
@@ -101,7 +103,7 @@ impl Application {
         say(format!("{}: running workflows{}", side.name(), disk.map_or("", |_| " with a slow disk")));
         let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
         let on_disk = |command| disk.iter().fold(command, |command, disk| disk.apply(command));
-        let replicas = Replicas::start_with(&setup.programs, side, on_disk).await?;
+        let replicas = Replicas::start_with(&setup.programs, side, setup.replicas, on_disk).await?;
         let daprd = start_daprd(&self.daprd, &placement, &replicas)?;
         let worker = start_worker(&self.worker, &daprd)?;
         let results = compare(setup, &worker, &replicas).await;
@@ -140,16 +142,23 @@ async fn compare(setup: &Setup<'_>, worker: &Server, replicas: &Replicas) -> Res
     run(worker, 1, Duration::ZERO).await?;
     run(worker, AT_ONCE, WARM_UP).await?;
     let time = Duration::from_secs(setup.options.busy_time);
-    let (mut durations, mut costs) = (Vec::new(), Vec::new());
-    for _ in 0..setup.repeat {
-        sleep(AFTERWARDS).await;
-        durations.push(run(worker, 1, time).await?.median);
+    let measure = async |at_once| {
         let before = replicas.cpu()?;
-        let Outcome { workflows, took, .. } = run(worker, AT_ONCE, time).await?;
+        let Outcome { workflows, took, median } = run(worker, at_once, time).await?;
         sleep(AFTERWARDS).await;
-        costs.push(Cost::new(workflows, replicas.cpu()?.saturating_sub(before), Duration::from_secs_f64(took)));
+        anyhow::Ok((
+            median,
+            Cost::new(workflows, replicas.cpu()?.saturating_sub(before), Duration::from_secs_f64(took)),
+        ))
+    };
+    sleep(AFTERWARDS).await;
+    let (mut alone, mut costs) = (Vec::new(), Vec::new());
+    for _ in 0..setup.repeat {
+        alone.push(measure(1).await?);
+        costs.push(measure(AT_ONCE).await?.1);
     }
-    Ok(Workflows { duration: median(durations), cost: Cost::median(&costs) })
+    let (duration, cpu) = (median(alone.iter().map(|run| run.0)), median(alone.iter().map(|run| run.1.cpu)));
+    Ok(Workflows { duration, cpu, cost: Cost::median(&costs) })
 }
 
 /// Lets `at_once` callers run one workflow after another for `time`, and at least one.
