@@ -1,5 +1,6 @@
 //! Requests for Kubernetes objects of a kind that is only known at run time.
 
+use identity::Namespace;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::ApiResource;
 use kube::core::{DynamicResourceScope, GroupVersionKind};
@@ -21,6 +22,18 @@ pub fn reference_to(kind: ApiKind, key: &ObjectKey, uid: &str) -> ObjectReferenc
         namespace: Some(key.namespace.to_string()),
         name: Some(key.name.clone()),
         uid: (!uid.is_empty()).then(|| uid.to_owned()),
+        ..ObjectReference::default()
+    }
+}
+
+/// For Events.
+pub fn reference_to_pod(namespace: &Namespace, name: &str, uid: &str) -> ObjectReference {
+    ObjectReference {
+        api_version: Some("v1".to_owned()),
+        kind: Some("Pod".to_owned()),
+        namespace: Some(namespace.to_string()),
+        name: Some(name.to_owned()),
+        uid: Some(uid.to_owned()),
         ..ObjectReference::default()
     }
 }

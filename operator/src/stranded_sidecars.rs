@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use identity::client::channel;
 use identity::{AppId, Namespace};
-use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Client;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -27,6 +26,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use crate::core::app_pod::AppPod;
 use crate::core::object::AppIdentity;
 use crate::core::stranded::{Absences, STRANDED_AFTER, Sidecar};
+use crate::dynamic_resource::reference_to_pod;
 use crate::eviction::evict;
 use crate::pod_reader::{PodReader, Search};
 
@@ -158,14 +158,7 @@ impl StrandedSidecars {
     }
 
     fn tell(&self, app: &AppIdentity, pod: &AppPod, note: String) {
-        let about = ObjectReference {
-            api_version: Some("v1".to_owned()),
-            kind: Some("Pod".to_owned()),
-            namespace: Some(app.namespace.to_string()),
-            name: Some(pod.name.clone()),
-            uid: Some(pod.life.uid.clone()),
-            ..ObjectReference::default()
-        };
+        let about = reference_to_pod(&app.namespace, &pod.name, &pod.life.uid);
         self.events.report(Report { about, severity: Severity::Warning, reason: EVENT_REASON, note });
     }
 }

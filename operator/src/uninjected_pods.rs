@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use identity::Namespace;
-use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -23,6 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::core::object::ObjectKey;
 use crate::core::watchdog;
+use crate::dynamic_resource::reference_to_pod;
 
 /// Reason of Events about pods without their sidecar.
 pub const EVENT_REASON: &str = "DaprSidecarMissing";
@@ -68,14 +69,7 @@ impl UninjectedPod {
     }
 
     fn report(&self, pod: &ObjectKey) -> Report {
-        let about = ObjectReference {
-            api_version: Some("v1".to_owned()),
-            kind: Some("Pod".to_owned()),
-            namespace: Some(pod.namespace.to_string()),
-            name: Some(pod.name.clone()),
-            uid: Some(self.uid.clone()),
-            ..ObjectReference::default()
-        };
+        let about = reference_to_pod(&pod.namespace, &pod.name, &self.uid);
         let reason = self.reason.as_deref().unwrap_or("the injector was not asked or did not answer");
         let note = format!("the pod has no Dapr sidecar although it is annotated: {reason}");
         Report { about, severity: Severity::Warning, reason: EVENT_REASON, note }
