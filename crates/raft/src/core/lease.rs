@@ -3,6 +3,7 @@
 //! A member that accepts a leader's message votes for no other member for some time after the message arrived. The
 //! leader counts a shorter time, from when it sent the message.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -16,8 +17,9 @@ pub type Moment = Duration;
 pub struct Acknowledgements {
     term: u64,
     sent: BTreeMap<NodeId, Moment>,
-    /// The last entry that each member said it has.
-    matched: BTreeMap<NodeId, u64>,
+    /// The last entry that each member said it has. Of two with the same entry, the one that said so first is greater.
+    matched: BTreeMap<NodeId, (u64, Reverse<u64>)>,
+    answers: u64,
 }
 
 impl Acknowledgements {
@@ -38,21 +40,23 @@ impl Acknowledgements {
     /// The member `by` said in `term`, after [`Acknowledgements::accepted`], that it has the entries up to `index`.
     pub fn matches(&mut self, term: u64, by: NodeId, index: u64) {
         if term == self.term {
-            let last = self.matched.entry(by).or_default();
-            *last = index.max(*last);
+            self.answers += 1;
+            let answer = (index, Reverse(self.answers));
+            self.matched.entry(by).and_modify(|last| *last = answer.max(*last)).or_insert(answer);
         }
     }
 
     /// The last entry that a member said it has in `term`.
     pub fn matched(&self, term: u64, by: NodeId) -> Option<u64> {
-        self.matched.get(&by).copied().filter(|_| term == self.term)
+        self.matched.get(&by).map(|(index, _)| *index).filter(|_| term == self.term)
     }
 
-    /// Whether a majority of each configuration has the entries of the member `spare` without it.
+    /// Whether a majority of each configuration had the entries of the member `spare` before it. So of two followers
+    /// with the same entries only one is spare.
     pub fn is_spare(&self, term: u64, configs: &[BTreeSet<NodeId>], leader: NodeId, spare: NodeId) -> bool {
-        let last = self.matched(term, spare);
-        let has = |voter: &&NodeId| **voter == leader || (**voter != spare && self.matched(term, **voter) >= last);
-        !configs.is_empty() && configs.iter().all(|voters| voters.iter().filter(has).count() > voters.len() / 2)
+        let was_first = |voter: &&NodeId| **voter == leader || self.matched.get(voter) > self.matched.get(&spare);
+        let has_majority = |voters: &BTreeSet<NodeId>| voters.iter().filter(was_first).count() > voters.len() / 2;
+        term == self.term && !configs.is_empty() && configs.iter().all(has_majority)
     }
 
     /// Members that accepted a message sent at `since` or later.
@@ -130,6 +134,9 @@ mod tests {
         assert_eq!(spare(&[voters(&[1, 2, 3, 5, 6])]), [false, false], "two voters are silent");
         assert_eq!(spare(&[voters(&[1, 2, 3]), voters(&[1, 3, 5])]), [false, false]);
         assert_eq!(spare(&[]), [false, false]);
+        known.matches(3, 3, 10);
+        known.matches(3, 2, 10);
+        assert_eq!([2, 3].map(|member| known.is_spare(3, &[voters(&[1, 2, 3])], 1, member)), [false, true]);
     }
 
     #[test]

@@ -185,11 +185,14 @@ async fn a_write_waits_at_most_10_ms_if_either_follower_falls_silent() {
         members[0].write("after this one, a follower rests").await;
         let_pass(Duration::from_millis(1)).await;
         site.net.cut_off(silent);
-        let began = tokio::time::Instant::now();
+        let mut waited = Duration::ZERO;
         for _ in 0..20 {
+            let began = tokio::time::Instant::now();
             members[0].write("1").await;
+            // With paused time, openraft waits for a millisecond between two writes.
+            waited += began.elapsed().saturating_sub(Duration::from_millis(1));
         }
-        assert!(began.elapsed() <= Duration::from_millis(10), "{:?} without {silent}", began.elapsed());
+        assert!(waited <= Duration::from_millis(10), "{waited:?} without {silent}");
     }
 }
 
