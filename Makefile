@@ -136,7 +136,7 @@ bench-injector: ## Injector beside upstream's: CPU per review, latency, memory; 
 	$(BENCH) injector
 
 .PHONY: bench-scheduler
-bench-scheduler: ## Three schedulers beside upstream's: workflows, CPU per job, lateness, outages (6 minutes); then ten million reminders
+bench-scheduler: ## Three schedulers beside upstream's: workflows, CPU per job, lateness, outages (8 minutes); then ten million reminders
 	$(BENCH) scheduler
 
 .PHONY: verify
