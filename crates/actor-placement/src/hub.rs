@@ -348,6 +348,7 @@ impl Hub {
     }
 
     fn close(&mut self, stream: StreamId, ending: &Ending) {
+        self.local.note_expiry(stream, ending);
         if !self.local.close(stream, ending) {
             return;
         }

@@ -204,12 +204,17 @@ impl LocalStreams {
         by_namespace(self.behind.iter().filter_map(of))
     }
 
-    /// Ends the queue of a stream that its sidecar closed; the caller must forget the stream. Returns false if
-    /// placement has ended the stream before.
-    pub fn close(&mut self, stream: StreamId, ending: &Ending) -> bool {
+    /// Notes an end that may be the expiry of a lease. Not for a silent connection: the server's keepalive ends that
+    /// in the same way, long before any supported timer.
+    pub fn note_expiry(&mut self, stream: StreamId, ending: &Ending) {
         if matches!(ending, Ending::HalfClosed | Ending::Transport(Code::Cancelled, _)) {
             self.renewals.closed_by_sidecar(self.context.clock.now(), stream);
         }
+    }
+
+    /// Ends the queue of a stream that its sidecar closed; the caller must forget the stream. Returns false if
+    /// placement has ended the stream before.
+    pub fn close(&mut self, stream: StreamId, ending: &Ending) -> bool {
         let Some(outbox) = self.remove(stream) else { return false };
         if *ending == Ending::Failed {
             self.context.metrics.ended.get_or_create(&OfReason { reason: "failed" }).inc();

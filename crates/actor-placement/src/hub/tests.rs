@@ -117,8 +117,12 @@ impl Leader {
 
     /// Another hub of this replica, which does only what the test calls.
     fn idle_hub(&self, replicas: usize) -> Hub {
+        self.idle_hub_with(Settings::default(), replicas)
+    }
+
+    fn idle_hub_with(&self, settings: Settings, replicas: usize) -> Hub {
         let (member, clock, metrics) = (self.member.clone(), self.clock.clone(), self.metrics.clone());
-        let options = HubOptions { settings: Settings::default(), replication_factor: 100, replicas };
+        let options = HubOptions { settings, replication_factor: 100, replicas };
         Hub::new(options, HubParts { member, clock, metrics, gate: self.gate.subscribe() }).0
     }
 
@@ -497,6 +501,30 @@ async fn the_lease_of_a_leader_whose_disk_hangs_grows_old() {
     let operation = acknowledgement(Operation::Lock, version);
     follower.say(FollowerMessage::Received(messages::received(1, &operation))).await;
     wait_until("an old lease", DEADLINE, async || (leader.metrics.lease_age.get() > 2.0).then_some(())).await;
+}
+
+#[tokio::test]
+async fn a_sidecar_keeps_its_lease_if_the_keepalive_has_ended_its_stream() {
+    let leader = Leader::start(Settings::default()).await;
+    let stream = |seq| StreamId { replica: node_id("p0"), seq };
+    let silent = Input::Cut { stream: stream(1), cut: Cut::Silent, ending: Ending::HalfClosed };
+    let expired = Input::Closed { stream: stream(1), ending: Ending::HalfClosed };
+    for (end, leased) in [(silent, 1), (expired, 0)] {
+        let mut hub = leader.idle_hub_with(Settings { leases: true, ..Settings::default() }, 3);
+        hub.local.renew_lease(leader.clock.now());
+        let open = |hub: &mut Hub, seq| {
+            let (outbox, orders, _closed) = Outbox::new(Protocol::Ring);
+            let state = StreamState::new(stream(seq), host(1), SidecarVersion::V118, leader.clock.now());
+            hub.open(&"ns".into(), state, outbox);
+            orders
+        };
+        let _first = open(&mut hub, 1);
+        let mut lock = translator::Delivery::new(OrderId { kind: OrderKind::Lock, version: 1 }, Bytes::new());
+        assert!(hub.local.deliver(stream(1), &mut lock).is_ok());
+        hub.take(end);
+        let _second = open(&mut hub, 2);
+        assert_eq!((hub.local.count(), hub.local.count_leased()), (1, leased));
+    }
 }
 
 /// Another replica may lead by then, and give the actors of their hosts to others.
