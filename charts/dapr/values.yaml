@@ -259,6 +259,30 @@ dapr_sentry:
       keyPEM: ""
     root:
       certPEM: ""
+  # added: sentry gets its issuer from an authority of yours, and renews it. A change of
+  # the root moves running applications to it. See docs/external-issuer.md.
+  externalIssuer:
+    # PEM of the root. An issuer below any other root is refused.
+    trustAnchors: ""
+    # The issuer is renewed after a third of this time.
+    lifetime: 2160h
+    # true: move to another root even if that cuts off running sidecars.
+    allowOutage: false
+    # OpenBao or Vault.
+    openbao:
+      # Empty: not used.
+      address: ""
+      # Authorities of its TLS certificate. Empty: the public ones.
+      caPEM: ""
+      namespace: ""
+      authMount: kubernetes
+      role: dapr-sentry
+      audience: openbao
+      pkiMount: dapr-pki
+      pathLength: 3
+      permittedDNSDomains: []
+      # NetworkPolicy peers at which sentry may reach it; empty: any address.
+      networkPeers: []
   jwt:
     enabled: false
     keyFilename: ""

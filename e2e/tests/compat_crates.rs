@@ -9,6 +9,7 @@ e2e::tests! {
         the_pages_of_the_plugin_work_in_a_browser,
         upstreams_evaluators_agree_with_the_policies_that_the_operator_sends,
     ],
+    PROCESSES.with(&[IgnoredTests, ExternalAuthorities, AllSidecars]) => [sentry_gets_issuers_from_real_authorities],
 }
 
 fn pass(package: &str, target: &str, module: &str) -> Result<()> {
@@ -24,4 +25,8 @@ fn the_pages_of_the_plugin_work_in_a_browser() -> Result<()> {
 
 fn upstreams_evaluators_agree_with_the_policies_that_the_operator_sends() -> Result<()> {
     pass("operator", "integration", "evaluators::")
+}
+
+fn sentry_gets_issuers_from_real_authorities() -> Result<()> {
+    pass("sentry", "integration", "real_authorities::")
 }

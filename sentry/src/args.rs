@@ -40,6 +40,8 @@ pub struct Args {
     #[command(flatten)]
     pub rotation: RotationArgs,
     #[command(flatten)]
+    pub external: ExternalArgs,
+    #[command(flatten)]
     pub jwt: JwtArgs,
     #[command(flatten)]
     pub oidc: OidcArgs,
@@ -63,6 +65,53 @@ pub struct RotationArgs {
     /// Time for a new root to reach every replica, the injector and the control plane.
     #[arg(long, default_value = "10m")]
     pub root_rotation_settle: GoDuration,
+}
+
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "External issuer")]
+pub struct ExternalArgs {
+    /// PEM of the roots below which an external authority may sign the issuer.
+    #[arg(long, default_value = "")]
+    pub external_trust_anchors: String,
+    /// Lifetime of an issuer from the external authority, which is renewed after a third of it.
+    #[arg(long, default_value = "2160h")]
+    pub external_issuer_lifetime: String,
+    /// Move to another root even if that cuts off running sidecars.
+    #[arg(long)]
+    pub external_allow_outage: bool,
+    #[command(flatten)]
+    pub openbao: OpenBaoArgs,
+}
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct OpenBaoArgs {
+    /// URL of the OpenBao or Vault that signs the issuer; empty means none.
+    #[arg(long = "openbao-address", default_value = "")]
+    pub address: String,
+    /// PEM of the authorities of OpenBao's TLS certificate; empty means the system's.
+    #[arg(long = "openbao-ca", default_value = "")]
+    pub ca: String,
+    /// Namespace in OpenBao.
+    #[arg(long = "openbao-namespace", default_value = "")]
+    pub namespace: String,
+    /// Mount of OpenBao's auth method for Kubernetes.
+    #[arg(long = "openbao-auth-mount", default_value = "kubernetes")]
+    pub auth_mount: String,
+    /// Role of that auth method.
+    #[arg(long = "openbao-role", default_value = "dapr-sentry")]
+    pub role: String,
+    /// File with the token of the service account with which sentry logs in.
+    #[arg(long = "openbao-token-file", default_value = "/var/run/secrets/dapr.io/openbao/token")]
+    pub token_file: PathBuf,
+    /// Mount of OpenBao's PKI engine.
+    #[arg(long = "openbao-pki-mount", default_value = "dapr-pki")]
+    pub pki_mount: String,
+    /// Path length of the issuer. A move to another root needs 2, and one more for each of its intermediates.
+    #[arg(long = "openbao-path-length", default_value_t = 3)]
+    pub path_length: u8,
+    /// DNS domains to which the issuer is constrained, separated by commas; empty means no constraint.
+    #[arg(long = "openbao-permitted-dns-domains", default_value = "")]
+    pub permitted_dns_domains: String,
 }
 
 #[derive(Debug, Clone, clap::Args)]

@@ -9,10 +9,11 @@ use std::time::Duration;
 use identity::SpiffeId;
 use runtime::events::Severity;
 use runtime::{Backoff, BoxError, CancellationToken};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::clock::{ApiClock, unix_now};
 use crate::core::bundle::Bundle;
+use crate::core::bundle_error::BundleError;
 use crate::core::jwks::JwtBundle;
 use crate::core::jwt::Algorithm;
 use crate::core::keys::{PrivateKey, PrivateKeyError};
@@ -21,6 +22,7 @@ use crate::core::snapshot::{Snapshot, StoredRotation};
 use crate::core::validity::Lifetimes;
 use crate::crypto::{self, CryptoError};
 use crate::events::Events;
+use crate::external::ExternalIssuer;
 use crate::issuer::{Issuer, sign_and_verify};
 use crate::metrics::{Metrics, Reason};
 use crate::new_ca::generate_ca;
@@ -37,6 +39,8 @@ const MAX_CONFLICTS: u32 = 20;
 const START_ATTEMPTS: u32 = 6;
 /// Pauses between them, 31 s in total.
 const START_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(16) };
+/// How long a starting replica without a valid bundle waits for an external authority. Its liveness probe begins later.
+const EXTERNAL_LIMIT: Duration = Duration::from_mins(2);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
@@ -55,6 +59,8 @@ pub enum ReconcileError {
     /// Another writer was faster in every attempt.
     #[error("trust bundle was changed by others {MAX_CONFLICTS} times in a row")]
     Contended,
+    #[error("no issuer from the external authority within {EXTERNAL_LIMIT:?}; the warnings above say why")]
+    NoExternalIssuer,
 }
 
 #[derive(Debug, Clone)]
@@ -68,6 +74,8 @@ pub struct ReconcilerOptions {
     pub jwt_key_id: Option<String>,
     /// Clock for a new CA.
     pub clock: ApiClock,
+    /// Provides the first issuer instead of a new CA, and replaces an expired one.
+    pub external: Option<Arc<ExternalIssuer>>,
 }
 
 #[derive(Debug)]
@@ -95,6 +103,21 @@ impl BundleReconciler {
     /// Returns the stored bundle, or creates and stores one. Retries while the store is unavailable; all other errors
     /// are final.
     pub async fn load_or_create(&self) -> Result<Bundle, ReconcileError> {
+        if self.options.external.is_none() {
+            return self.first_bundle().await;
+        }
+        let renewed = async {
+            loop {
+                match self.first_bundle().await {
+                    Err(ReconcileError::Problem(Problem::Invalid(BundleError::Expired))) => sleep(RESTORE_POLL).await,
+                    loaded => return loaded,
+                }
+            }
+        };
+        timeout(EXTERNAL_LIMIT, renewed).await.unwrap_or(Err(ReconcileError::NoExternalIssuer))
+    }
+
+    async fn first_bundle(&self) -> Result<Bundle, ReconcileError> {
         let mut attempt = 1;
         let reconciled = loop {
             match self.reconcile(None).await {
@@ -193,7 +216,10 @@ impl BundleReconciler {
             ReconcileError::Problem(problem) => problem.reason(),
             ReconcileError::Store(StoreError::Missing { .. }) => "missing",
             ReconcileError::Store(_) => "unreachable",
-            ReconcileError::Generate(_) | ReconcileError::Contended | ReconcileError::JwtKey(_) => "failed",
+            ReconcileError::Generate(_)
+            | ReconcileError::Contended
+            | ReconcileError::JwtKey(_)
+            | ReconcileError::NoExternalIssuer => "failed",
         };
         if *reported == Some(reason) {
             return;
@@ -244,6 +270,11 @@ impl BundleReconciler {
                     Err(error) => Err(error),
                 },
                 Action::Create { x509, jwt } => {
+                    if let (X509Source::New, JwtSource::Stored, Some(external)) = (x509, jwt, &self.options.external) {
+                        Box::pin(external.attempt(read)).await?;
+                        sleep(RESTORE_POLL).await;
+                        continue;
+                    }
                     let next = self.create(&read.snapshot, in_use, x509, jwt)?;
                     self.store.write(&next, read.revision).await
                 }
@@ -303,6 +334,11 @@ impl BundleReconciler {
                 tracing::warn!("trust bundle was emptied, restoring the one in use");
                 next.rotation = StoredRotation { command: next.rotation.command.take(), ..self.last_rotation.clone() };
                 in_use.map(|bundle| bundle.x509.stored().clone())
+            }
+            // The JWT key comes first. The issuer's write then fulfils the reset.
+            X509Source::New if self.options.external.is_some() => {
+                next.reset = snapshot.reset;
+                None
             }
             X509Source::New => {
                 tracing::info!("Root and issuer certs not found: generating self signed CA");

@@ -1,6 +1,7 @@
 //! The configuration that results from flags and the variable `NAMESPACE`.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use identity::{NameError, Namespace, SpiffeId, TrustDomain};
 use runtime::args::{HealthArgs, KubeArgs, MetricsArgs};
@@ -9,6 +10,7 @@ use runtime::duration::GoDuration;
 use crate::args::{Args, JwtArgs, OidcArgs, RotationArgs};
 use crate::core::go_url::url_fault;
 use crate::core::jwt::{Algorithm, UnknownAlgorithm};
+use crate::external::config::{ExternalConfig, ExternalError};
 use crate::store::ItemNames;
 
 /// Why a flag or environment variable is invalid.
@@ -36,6 +38,8 @@ pub enum ArgsError {
     Url { flag: &'static str, found: String, fault: &'static str },
     #[error("Invalid options: both OIDC TLS certificate and key must be provided if one is specified")]
     OidcTlsHalf,
+    #[error(transparent)]
+    External(#[from] ExternalError),
 }
 
 /// Where sentry runs, as `--mode` says.
@@ -102,6 +106,10 @@ pub struct Config {
     pub address: String,
     pub port: u16,
     pub rotation: RotationConfig,
+    /// `None` if no external authority signs the issuer.
+    pub external: Option<Arc<ExternalConfig>>,
+    /// Whether a move to another root may cut off running sidecars.
+    pub allows_outage: bool,
     /// `None` if no tokens are issued.
     pub jwt: Option<JwtConfig>,
     /// `None` if the OIDC server does not run.
@@ -126,6 +134,8 @@ impl Args {
         let namespace = Namespace::parse(&found).map_err(|source| ArgsError::Namespace { found, source })?;
         let names = self.names(mode);
         let rotation = self.rotation.config()?;
+        let allows_outage = self.external.external_allow_outage;
+        let external = self.external.into_config(rotation.settle)?.map(Arc::new);
         let jwt = self.jwt.into_config()?;
         let oidc = self.oidc.into_config(jwt.is_some())?;
         if let (Some(jwt), Some(oidc)) = (&jwt, &oidc) {
@@ -142,6 +152,8 @@ impl Args {
             address: self.listen_address,
             port: self.port,
             rotation,
+            external,
+            allows_outage,
             jwt,
             oidc,
             metrics: self.metrics,

@@ -135,9 +135,14 @@ pub fn sign_leaf(x509: &X509Bundle, leaf: &Leaf<'_>) -> Result<Vec<u8>, CryptoEr
 /// Signs a certificate that is valid for one second, and verifies it like the services of the control plane. This also
 /// finds faults for which [`X509Bundle::load`] has no check, such as name constraints and unknown critical extensions.
 pub fn sign_and_verify(x509: &X509Bundle, id: &SpiffeId, now: i64) -> Result<(), Problem> {
-    let unaccepted = |error: &dyn std::error::Error| Problem::Unaccepted { reason: runtime::error_chain(error) };
+    sign_and_verify_with(x509, id, &[], now).map_err(|reason| Problem::Unaccepted { reason })
+}
+
+/// The same for a certificate with these DNS names. The error is the reason.
+pub fn sign_and_verify_with(x509: &X509Bundle, id: &SpiffeId, dns: &[String], now: i64) -> Result<(), String> {
+    let unaccepted = |error: &dyn std::error::Error| runtime::error_chain(error);
     let validity = Validity { not_before: now, not_after: now };
-    let leaf = Leaf { id, dns: &[], images: None, key: x509.key().public(), validity, serial: [1; 16] };
+    let leaf = Leaf { id, dns, images: None, key: x509.key().public(), validity, serial: [1; 16] };
     let leaf = sign_leaf(x509, &leaf).map_err(|error| unaccepted(&error))?;
     let chain: Vec<_> = std::iter::once(leaf.as_slice()).chain(x509.chain_der()).map(CertificateDer::from).collect();
     let anchors = TrustAnchors::parse(x509.stored().anchors.clone()).map_err(|error| unaccepted(&error))?;

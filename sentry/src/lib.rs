@@ -3,13 +3,14 @@
 //! | task | owns | receives from | sends to | ends when |
 //! |---|---|---|---|---|
 //! | `sentry.bundle` | the stored trust bundle and root rotations | Secret and ConfigMap, or files | [`issuer::Issuer`] | stop |
+//! | `sentry.external` | requests for an issuer, if an external authority is named | Secret or files, the authority | Secret or files | stop |
 //! | `sentry.serving` | own serving certificate | issuer (bundle changed) | TLS handshakes | stop |
 //! | `sentry.grpc` | handshakes, connections and calls | callers | callers | stop, after calls in flight |
 //! | `sentry.cluster-cache` | caches of pods and Configurations | API server | Kubernetes validator, rotation | stop |
 //! | `sentry.cluster-domain` | search for the cluster domain, if it was not found at the start | DNS | gRPC service | stop |
 //! | `sentry.jwks` | the validator's key set | option, file or URL | JWKS validator | stop |
 //! | `sentry.oidc` | its connections | HTTP clients | HTTP clients | stop |
-//! | `sentry.events` | unsent Events | `sentry.bundle` | API server | stop, after at most 3 s |
+//! | `sentry.events` | unsent Events | `sentry.bundle`, `sentry.external` | API server | stop, after at most 3 s |
 //! | `sentry.readiness` | health targets | caches | `/healthz` | stop |
 //! | `sentry.health`, `sentry.metrics` | admin endpoints | probes | – | stop |
 //!
@@ -30,8 +31,10 @@ pub mod core;
 mod credentials;
 mod crypto;
 pub mod events;
+pub mod external;
 mod fair_semaphore;
 pub mod grpc;
+mod https;
 pub mod issuer;
 pub mod metrics;
 pub mod new_ca;
@@ -60,9 +63,11 @@ use crate::bundle_reconciler::{BundleReconciler, ReconcileError, ReconcilerOptio
 use crate::clock::ApiClock;
 use crate::cluster_cache::ClusterCache;
 use crate::config::{Config, Mode};
+use crate::core::bundle::X509Bundle;
 use crate::core::dns_names::ClusterNames;
 use crate::core::oidc::Discovery;
 use crate::events::Events;
+use crate::external::{ExternalIssuer, ExternalOptions};
 use crate::grpc::CaService;
 use crate::issuer::Issuer;
 use crate::metrics::Metrics;
@@ -99,14 +104,17 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let settings = settings(&config, client.as_ref()).await?;
     check_user(config.mode)?;
     let events = start_events(&config, client.clone(), &mut tasks);
-    let options = reconciler_options(&config, &settings, api_clock.clone());
-    let reconciler = BundleReconciler::new(store(&config, client.as_ref()), options, metrics.clone(), events);
-    let bundle = reconciler.load_or_create().await.map_err(NoBundle)?;
-    if !bundle.x509.has_room_for_successor() {
-        tracing::warn!(
-            "the issuer's path length is below 2: replacing the root will require a restart of every sidecar"
-        );
+    let cluster_names = cluster_names(&config, &mut tasks).await;
+    let store = store(&config, client.as_ref());
+    let external = external_options(&config, &settings, &cluster_names, &api_clock)?
+        .map(|options| Arc::new(ExternalIssuer::new(options, store.clone(), metrics.clone(), events.clone())));
+    if let Some(external) = external.clone() {
+        tasks.spawn("sentry.external", |stop| external.run(stop));
     }
+    let options = ReconcilerOptions { external, ..reconciler_options(&config, &settings, api_clock.clone()) };
+    let reconciler = BundleReconciler::new(store, options, metrics.clone(), events);
+    let bundle = reconciler.load_or_create().await.map_err(NoBundle)?;
+    warn_of_path_length(&bundle.x509);
     let issuer = Arc::new(Issuer::new(bundle, settings.lifetimes).compared_with(api_clock.clone()));
     let serving = ServingCertificate::start(Arc::clone(&issuer), config.sentry.clone(), metrics.clone())?;
     let own = serving.svid_rx();
@@ -126,7 +134,6 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
         validators = Validators { jwks, insecure: false, ..validators };
     }
     start_oidc(&config, &issuer, &health, &mut tasks).await?;
-    let cluster_names = cluster_names(&config, &mut tasks).await;
     let service = CaService::new(validators, Arc::clone(&issuer), cluster_names, config.jwt.clone(), metrics.clone());
     let listener = admin::listen(&config.address, config.port).await?;
     let incoming = Incoming::new(listener, Some(tls::server_auth_only(serving.svid_rx(), Alpn::H2)));
@@ -142,6 +149,14 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
         served
     });
     Ok(tasks.until_shutdown(SHUTDOWN_DEADLINE).await?)
+}
+
+fn warn_of_path_length(bundle: &X509Bundle) {
+    if !bundle.has_room_for_successor() {
+        tracing::warn!(
+            "the issuer's path length is below 2: replacing the root will require a restart of every sidecar"
+        );
+    }
 }
 
 async fn start_admin(
@@ -211,7 +226,20 @@ fn reconciler_options(config: &Config, settings: &Settings, clock: ApiClock) -> 
         jwt_algorithm: config.jwt.as_ref().map(|jwt| jwt.algorithm),
         jwt_key_id: config.jwt.as_ref().and_then(|jwt| jwt.key_id.clone()),
         clock,
+        external: None,
     }
+}
+
+/// `None` if no external authority is named.
+fn external_options(
+    config: &Config,
+    settings: &Settings,
+    names: &Arc<ArcSwap<ClusterNames>>,
+    clock: &ApiClock,
+) -> Result<Option<ExternalOptions>, BoxError> {
+    let Some(config) = config.external.clone() else { return Ok(None) };
+    let authority = external::authority(&config.provider, settings.lifetimes.skew())?;
+    Ok(Some(ExternalOptions { config, authority, names: Arc::clone(names), clock: clock.clone() }))
 }
 
 fn rotation_options(
@@ -233,6 +261,8 @@ fn rotation_options(
             settle: config.rotation.settle,
             // A replica whose clock is ahead issues certificates that end later.
             ttl: i64::try_from((settings.lifetimes.ttl() + settings.lifetimes.skew()).as_secs()).unwrap_or(i64::MAX),
+            is_external: config.external.is_some(),
+            allows_outage: config.allows_outage,
         },
         sidecars,
         clock,

@@ -4,6 +4,7 @@
 
 mod freshness;
 mod info;
+mod renewal;
 mod server;
 
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -24,6 +25,7 @@ use crate::clock::unix_now;
 use crate::core::bundle::X509Bundle;
 pub use freshness::Freshness;
 use info::Info;
+pub use renewal::RenewalMetrics;
 use server::ServerMetrics;
 
 /// Upper bounds of the latency histogram, in seconds. A signature takes less than a millisecond, a token review some
@@ -76,6 +78,7 @@ pub struct Metrics {
     pub rotation_blocked: Family<Reason, Gauge>,
     pub turned_away: Family<Reason, Counter>,
     pub freshness: Freshness,
+    pub renewal: RenewalMetrics,
     info: Info,
     server: ServerMetrics,
     expiry: Arc<Expiry>,
@@ -110,6 +113,7 @@ impl Metrics {
             rotation_blocked: Family::default(),
             turned_away: Family::default(),
             freshness: Freshness::default(),
+            renewal: RenewalMetrics::default(),
             info: Info::default(),
             server: ServerMetrics::default(),
             expiry: Arc::clone(&expiry),
@@ -122,6 +126,7 @@ impl Metrics {
         registry.register_collector(Box::new(metrics.server.clone()));
         registry.register_collector(Box::new(metrics.freshness.clone()));
         registry.register_collector(Box::new(metrics.info.clone()));
+        registry.register_collector(Box::new(metrics.renewal.clone()));
         metrics
     }
 

@@ -1,11 +1,11 @@
-//! Creates certificate authorities: the first one, and the successor in a root rotation.
+//! Creates certificate authorities: the first one, and the successor in a root rotation with its bridge to the old root.
 
 use identity::SpiffeId;
 use rcgen::CertifiedIssuer;
 
 use crate::core::bundle::{StoredX509, X509Bundle};
-use crate::core::keys::{PrivateKey, PublicKey, pem_block};
-use crate::core::profile::{Authority, Role};
+use crate::core::keys::{PrivateKey, pem_block};
+use crate::core::profile::{Authority, Role, copy_of_root};
 use crate::core::rotation::Successor;
 use crate::core::validity::{Lifetimes, Validity};
 use crate::crypto::{self, CryptoError};
@@ -16,44 +16,46 @@ const CA_LIFETIME_SECS: i64 = 365 * 24 * 3600;
 /// Creates an Ed25519 root, whose key is discarded, and an Ed25519 issuer.
 pub fn generate_ca(sentry: &SpiffeId, lifetimes: Lifetimes, now: i64) -> Result<StoredX509, CryptoError> {
     let validity = Validity { not_before: not_before(lifetimes, now), not_after: now + CA_LIFETIME_SECS };
-    root_and_issuer(sentry, validity, crypto::new_ed25519).map(|(stored, _)| stored)
+    root_and_issuer(sentry, validity, crypto::new_ed25519)
 }
 
 /// Creates a CA that replaces `old`, whose issuer also signs the new root. Its lifetime starts at the end of the old
 /// CA, because the old root may stay until then. It keeps the type of key, because upstream's sentry before 1.17.7
-/// cannot load Ed25519.
+/// cannot load Ed25519. There is no bridge if a path length forbids it.
 pub fn generate_successor(
     sentry: &SpiffeId,
     lifetimes: Lifetimes,
     old: &X509Bundle,
     now: i64,
 ) -> Result<Successor, CryptoError> {
-    let not_before = not_before(lifetimes, now);
     let not_after = old.chain_not_after().max(now) + CA_LIFETIME_SECS;
-    let (stored, root_key) =
-        root_and_issuer(sentry, Validity { not_before, not_after }, || crypto::new_key_like(old.key()))?;
-    let cross = Authority {
-        organization: sentry.trust_domain().as_str(),
-        key: &root_key,
-        validity: Validity { not_before, not_after: old.issuer_not_after() },
-        serial: crypto::serial()?,
-        role: Role::Root,
-    };
-    let cross = pem_block("CERTIFICATE", old.signer().sign(cross.params(), &root_key, old.key())?);
-    let chain = [&stored.chain, cross.as_bytes(), old.chain_pem().as_bytes()].concat();
-    Ok(Successor { root: stored.anchors, chain, key: stored.key })
+    let validity = Validity { not_before: not_before(lifetimes, now), not_after };
+    let new = root_and_issuer(sentry, validity, || crypto::new_key_like(old.key()))?;
+    if !old.has_room_for_successor() {
+        return Ok(new.into());
+    }
+    bridged(&X509Bundle::load(new, now).expect("a new CA is valid"), old)
+}
+
+/// Lets the issuer of `old` sign a copy of the root of `new`, which needs no key of that root.
+pub fn bridged(new: &X509Bundle, old: &X509Bundle) -> Result<Successor, CryptoError> {
+    let lineage = new.lineage();
+    let root = lineage.root();
+    let copy = copy_of_root(root, old.issuer_not_after(), crypto::serial()?);
+    let copy = pem_block("CERTIFICATE", old.signer().sign_named(copy, Some(&root.subject), &root.key, old.key())?);
+    let chain = [new.chain_pem(), &copy, old.chain_pem()].concat().into_bytes();
+    Ok(Successor { chain, ..new.stored().clone().into() })
 }
 
 fn not_before(lifetimes: Lifetimes, now: i64) -> i64 {
     now - i64::try_from(lifetimes.skew().as_secs()).unwrap_or(0)
 }
 
-/// Also returns the root's public key.
 fn root_and_issuer(
     sentry: &SpiffeId,
     validity: Validity,
     new_key: impl Fn() -> Result<PrivateKey, CryptoError>,
-) -> Result<(StoredX509, PublicKey), CryptoError> {
+) -> Result<StoredX509, CryptoError> {
     let (root_key, issuer_key) = (new_key()?, new_key()?);
     let root = Authority {
         organization: sentry.trust_domain().as_str(),
@@ -70,10 +72,9 @@ fn root_and_issuer(
         role: Role::Issuer,
     };
     let root = CertifiedIssuer::self_signed(root.params(), &root_key)?;
-    let stored = StoredX509 {
+    Ok(StoredX509 {
         anchors: root.pem().into_bytes(),
         chain: issuer.params().signed_by(issuer.key, &root)?.pem().into_bytes(),
         key: issuer_key.to_pkcs8_pem().into_bytes(),
-    };
-    Ok((stored, root_key.public().clone()))
+    })
 }

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::clock::ApiClock;
 use crate::cluster_cache::{AnchorWatch, ClusterCache};
 use crate::core::bundle::Bundle;
+use crate::core::external::{Failure, Record};
 use crate::core::rotation::{self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View};
 use crate::core::validity::Lifetimes;
 use crate::crypto::CryptoError;
@@ -108,7 +109,7 @@ impl Rotation {
         let (mut plan, mut signing) = (rotation::plan(view, |root| self.count_cached_pods(root)), None);
         // The removal of a root cannot be undone, and caches may be outdated.
         if let (Step::Write(_, Change::Retired { .. }), Some(root)) = (&plan.step, plan.root)
-            && read.snapshot.rotation.command.is_none()
+            && view.command().is_none()
         {
             let mut old_anchor_pods = plan.old_anchor_pods;
             if let (Sidecars::Pods(cluster), Some(pods), PodCount::Known(_)) =
@@ -120,14 +121,9 @@ impl Rotation {
             view.has_signed_histories = signing.is_some() || old_anchor_pods == PodCount::Unknown;
             plan = rotation::plan(view, |_| old_anchor_pods);
         }
-        let held_until = match &self.options.sidecars {
-            Sidecars::Pods(cluster) => cluster.next_end_of_trust(&x509.root_keys(), now),
-            Sidecars::Unseen => None,
-        };
-        let held_until = held_until.filter(|end| *end < x509.root_not_after());
-        self.metrics.show_earliest_end(x509, held_until.into_iter().chain(plan.needed_until).min());
+        self.show_earliest_end(view, &plan);
         self.update_metrics(&plan);
-        self.warn(&plan, events);
+        self.warn(&plan, view, events);
         let (next, change) = match plan.step {
             Step::Stay if plan.phase.is_none() => return Ok(Checked::NoRotation),
             Step::Stay => return Ok(Checked::InProgress),
@@ -137,7 +133,7 @@ impl Rotation {
                 // An RSA key takes seconds.
                 let successor =
                     spawn_blocking(move || generate_successor(&sentry, lifetimes, &old.x509, now)).await??;
-                (rotation::announce(view, &successor, trigger), Change::Announced(trigger))
+                (rotation::announce(&read.snapshot, x509, &successor, trigger, now), Change::Announced(trigger))
             }
             Step::Write(next, change) => (*next, change),
         };
@@ -150,6 +146,19 @@ impl Rotation {
         self.metrics.changed.inc();
         self.report(change, plan.root, signing.as_deref(), events);
         Ok(Checked::Written)
+    }
+
+    /// The earliest end that needs somebody: of a root that pods hold, or of the signers of an external issuer.
+    fn show_earliest_end(&self, view: View<'_>, plan: &Plan) {
+        let x509 = view.bundle;
+        let held_until = match &self.options.sidecars {
+            Sidecars::Pods(cluster) => cluster.next_end_of_trust(&x509.root_keys(), view.now),
+            Sidecars::Unseen => None,
+        };
+        let held_until = held_until.filter(|end| *end < x509.root_not_after());
+        let signers_until = Record::renewal_in(view.snapshot).map(|_| x509.lineage().end_of_signers());
+        self.metrics
+            .show_earliest_end(x509, [held_until, plan.needed_until, signers_until].into_iter().flatten().min());
     }
 
     fn count_cached_pods(&self, root: NewRoot) -> PodCount {
@@ -173,11 +182,14 @@ impl Rotation {
     }
 
     /// Warns once an hour about problems that need an action.
-    fn warn(&mut self, plan: &Plan, events: &Events) {
+    fn warn(&mut self, plan: &Plan, view: View<'_>, events: &Events) {
         if self.warned_at.is_some_and(|at| at.elapsed() < WARN_EVERY) {
             return;
         }
-        let note = if let Some(blocked) = plan.blocked {
+        let note = if plan.blocked.is_some() && Record::renewal_in(view.snapshot).is_some() {
+            let refusal = Failure::unbridgeable("a path length leaves no room for a new CA below the issuer");
+            format!("no external authority is named, so the issuer is not renewed, but {refusal}")
+        } else if let Some(blocked) = plan.blocked {
             let why = match blocked {
                 Blocked::PathLength => {
                     "its issuer's path length does not allow a rotation: store a new CA, then restart every sidecar"
@@ -219,11 +231,16 @@ impl Rotation {
                 let why = match trigger {
                     Trigger::Command => "on command",
                     Trigger::Expiry => "because the CA ends soon",
+                    Trigger::Move => "because no external authority is named any more",
                 };
                 let note = format!("a new root was created {why}: old and new root are published");
                 (Severity::Normal, "RootRotationAnnounced", note)
             }
             Change::Signing => (Severity::Normal, "RootRotationSigning", self.note_of_signing(root)),
+            Change::SigningUnbridged => {
+                let note = "the new issuer signs certificates, which pods with only the old root refuse: restart them";
+                (Severity::Warning, "RootRotationSigning", note.into())
+            }
             Change::Retired { left, forced: true } if left != PodCount::Known(0) => {
                 let pods = root.map_or_else(String::new, |root| self.describe(left, root));
                 let note =

@@ -16,6 +16,9 @@ const ROTATION_STATE: &str = "root-rotation.json";
 const NEXT_CHAIN: &str = "next-issuer.crt";
 const NEXT_KEY: &str = "next-issuer.key";
 const FORMER_ROOTS: &str = "former-roots.json";
+/// The same for an issuer from an external authority.
+const EXTERNAL: &str = "external-issuer.json";
+const REQUESTED_KEY: &str = "requested-issuer.key";
 
 /// File names or Secret keys of the stored values.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +67,7 @@ pub enum StoreError {
     },
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Store {
     Kubernetes(Box<KubeStore>),
     Files(FileStore),

@@ -48,12 +48,31 @@ groups:
 - name: dapr-sentry
   rules:
   - alert: DaprCertificateAuthorityExpires
-    expr: min(dapr_sentry_issuer_expiry_seconds) < 30 * 86400 or min(dapr_sentry_root_expiry_seconds) < 30 * 86400
+    # An issuer from an external authority may be short-lived. It counts in the last third of its time, when its renewal
+    # is overdue by more than what remains.
+    expr: >-
+      min(dapr_sentry_issuer_expiry_seconds unless dapr_sentry_issuer_renewal_seconds) < 30 * 86400
+      or min(dapr_sentry_issuer_remaining_seconds < -dapr_sentry_issuer_renewal_seconds)
+      or min(dapr_sentry_root_expiry_seconds) < 30 * 86400
     for: 10m
     labels: {severity: critical}
     annotations:
       summary: "The certificate authority expires in {{ $value | humanizeDuration }}. Then sidecars cannot connect to anything."
       runbook_url: docs/monitoring.md#daprcertificateauthorityexpires
+  - alert: DaprIssuerRenewalOverdue
+    expr: min(dapr_sentry_issuer_remaining_seconds and dapr_sentry_issuer_renewal_seconds < 0)
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The external authority has not renewed sentry's issuer, which signs for another {{ $value | humanizeDuration }}."
+      runbook_url: docs/monitoring.md#daprissuerrenewaloverdue
+  - alert: DaprIssuerUnavailable
+    expr: max by (reason) (dapr_sentry_issuer_problem) == 1 unless on () dapr_sentry_issuer_renewal_seconds < 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Sentry gets no issuer from the external authority ({{ $labels.reason }}), and signs with its present one."
+      runbook_url: docs/monitoring.md#daprissuerunavailable
   - alert: DaprCertificateNotRenewed
     # Certificates are renewed after half of their life. This is the last third of a short life, and the last half hour
     # of a longer one.

@@ -56,6 +56,11 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
 > Warning: global.allowDisruptiveUpgrade is set, so the next upgrade may cut running
 > sidecars off from the control plane. Remove it from the values now.
 {{- end }}
+{{- if .V.dapr_sentry.externalIssuer.allowOutage }}
+
+> Warning: dapr_sentry.externalIssuer.allowOutage is set, so a move to another root may cut
+> running sidecars off. Remove it from the values when the move has begun.
+{{- end }}
 {{- if eq .V.global.daprControlPlaneOs "windows" }}
 
 > Warning: global.daprControlPlaneOs is windows, but this control plane has no

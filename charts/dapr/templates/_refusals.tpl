@@ -5,6 +5,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 */}}
 {{- define "dapr.refuse" -}}
 {{- include "dapr.refusePartialCA" .v.dapr_sentry.tls -}}
+{{- include "dapr.refusePartialIssuer" .v.dapr_sentry -}}
 {{- include "dapr.refuseTwoPasswords" .v.dapr_scheduler -}}
 {{- include "dapr.refuseOtherScheduler" .v.dapr_scheduler -}}
 {{- include "dapr.refusePlacementWithoutScheduler" .v.global -}}

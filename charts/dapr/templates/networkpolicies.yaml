@@ -31,7 +31,7 @@ operator asks placement for stranded sidecars. */}}
 {{- end }}
 {{ include "dapr.networkPolicy" (dict "scope" .Scope.dapr_sentry "app" "dapr-sentry"
   "ingress" $fromCallers
-  "egress" $toAPIServer) }}
+  "egress" (concat $toAPIServer (include "dapr.toOpenBao" $v.dapr_sentry.externalIssuer | fromJsonArray))) }}
 {{- if $v.dapr_sidecar_injector.enabled }}
 ---
 {{- /* The API server calls the webhook, on managed clusters through a proxy or a tunnel. */}}

@@ -99,9 +99,14 @@ pub fn issuer_chain(secret: &Value) -> Option<Vec<Certificate>> {
 
 /// When the chain from the issuer to its root ends. During a rotation it goes on to the old root, which does not count.
 pub fn chain_end(chain: &[Certificate], anchors: &[Certificate]) -> Option<Timestamp> {
-    let (issuer, above) = chain.split_first()?;
-    let below_root = above.iter().take_while(|link| anchors.iter().all(|anchor| anchor.key != link.key));
-    below_root.chain([issuer]).map(|link| link.not_after).min()
+    let issuer = chain.first()?.not_after;
+    Some(signers_end(chain, anchors).map_or(issuer, |end| end.min(issuer)))
+}
+
+/// The same for the intermediates above the issuer; `None` if there are none.
+pub fn signers_end(chain: &[Certificate], anchors: &[Certificate]) -> Option<Timestamp> {
+    let below_root = chain.iter().skip(1).take_while(|link| anchors.iter().all(|anchor| anchor.key != link.key));
+    below_root.map(|link| link.not_after).min()
 }
 
 impl Trust {

@@ -45,6 +45,26 @@ DaprCertificateAuthorityExpires:
   fires: 11
   value: 1h 0m 0s
 - series: {dapr_sentry_issuer_expiry_seconds: 2600000-60x30, dapr_sentry_root_expiry_seconds: 2600000-60x30}
+# An external issuer of an hour: one that is renewed, and one that is not.
+- series:
+    dapr_sentry_issuer_expiry_seconds: 3600-60x20 3600-60x20
+    dapr_sentry_issuer_remaining_seconds: 3600-60x20 3600-60x20
+    dapr_sentry_issuer_renewal_seconds: 1200-60x20 1200-60x20
+- series:
+    dapr_sentry_issuer_expiry_seconds: 3600-60x60
+    dapr_sentry_issuer_remaining_seconds: 3600-60x60
+    dapr_sentry_issuer_renewal_seconds: 1200-60x60
+  fires: 51
+  value: 9m 0s
+DaprIssuerRenewalOverdue:
+- series: {dapr_sentry_issuer_remaining_seconds: 7200-60x30, dapr_sentry_issuer_renewal_seconds: 0-60x30}
+  fires: 16
+  value: 1h 44m 0s
+- series: {dapr_sentry_issuer_remaining_seconds: 7200x30, dapr_sentry_issuer_renewal_seconds: 0-60x10 2400x20}
+DaprIssuerUnavailable:
+- {series: {'dapr_sentry_issuer_problem{reason="refused"}': 0 1x20}, fires: 16, labels: {reason: refused}}
+- series: {'dapr_sentry_issuer_problem{reason="refused"}': 1x30, dapr_sentry_issuer_renewal_seconds: -60x30}
+- series: {'dapr_sentry_issuer_problem{reason="refused"}': 1x10 0x20}
 DaprCertificateNotRenewed:
 # The last half hour of a long life, the last third of a short one, and long after the end.
 - {series: {'dapr_certificate_expiry_seconds{pod="a"}': 5430-60x80}, fires: 66, labels: {pod: a}}

@@ -1,8 +1,9 @@
-//! The Secret with the certificate authority: names of its keys, and a Secret that another tool manages.
+//! The Secret with the certificate authority: names of its keys, a Secret that another tool manages, and an issuer
+//! from an external authority.
 
 use serde_json::{Value, json};
 
-use crate::render::{arguments, container, object, refusal, render, variable};
+use crate::render::{arguments, container, object, pod, refusal, render, variable};
 
 const NAMES: &str = "global.issuerFilenames.ca=root.pem,global.issuerFilenames.cert=tls.crt,\
                      global.issuerFilenames.key=tls.key";
@@ -62,5 +63,44 @@ fn a_root_may_be_renewed_with_its_name_and_key() {
         for (used, given) in [(&used, &other), (&used, &root("b", &key, 2030)), (&rotated, &used)] {
             assert!(refusal(&["--set-json", &values(used, given)]).contains("certPEM has the certificate"));
         }
+    }
+}
+
+const ANCHORS: &str = "dapr_sentry.externalIssuer.trustAnchors=-----BEGIN CERTIFICATE-----\nQQ==\n";
+
+#[test]
+fn sentry_gets_a_token_for_openbao_and_may_reach_it_also_when_hardened() {
+    for (address, ports) in [
+        ("https://bao.example/", json!([443, 8200])),
+        ("http://[::1]", json!([80, 8200])),
+        ("https://bao:8200", json!([8200])),
+    ] {
+        let openbao = json!({"address": address, "pathLength": 0, "networkPeers": [{"podSelector": {}}]});
+        let openbao = format!("dapr_sentry.externalIssuer.openbao={openbao}");
+        let objects = render(&["--set", ANCHORS, "--set-json", &openbao, "--set", "global.hardened=true"]);
+        let sentry = container(&objects, "dapr-sentry");
+        assert_eq!(variable(sentry, "DAPRCP_SENTRY_OPENBAO_ADDRESS"), Some(address));
+        assert_eq!(variable(sentry, "DAPRCP_SENTRY_OPENBAO_PATH_LENGTH"), Some("0"));
+        assert_eq!(sentry["volumeMounts"][1]["mountPath"], "/var/run/secrets/dapr.io/openbao");
+        let token = &pod(&objects, "dapr-sentry")["volumes"][1]["projected"]["sources"][0]["serviceAccountToken"];
+        assert_eq!([&token["path"], &token["audience"]], ["token", "openbao"]);
+        let egress = &object(&objects, "NetworkPolicy", "dapr-sentry")["spec"]["egress"][2];
+        let allowed: Value = egress["ports"].as_array().unwrap().iter().map(|port| port["port"].clone()).collect();
+        assert_eq!((allowed, &egress["to"]), (ports, &json!([{"podSelector": {}}])));
+    }
+}
+
+#[test]
+fn an_external_issuer_needs_its_root_and_no_authority_in_the_values() {
+    let address = "dapr_sentry.externalIssuer.openbao.address=https://bao";
+    let pems = "dapr_sentry.tls.root.certPEM=R,dapr_sentry.tls.issuer.certPEM=I,dapr_sentry.tls.issuer.keyPEM=K";
+    for (values, why) in [
+        (&[address][..], "must have the PEM of its root"),
+        (&[ANCHORS], "names no authority"),
+        (&[address, ANCHORS, pems], "each upgrade would restore"),
+        (&[address, ANCHORS, "dapr_sentry.mode=standalone"], "cannot write the Secret"),
+    ] {
+        let message = refusal(&["--set", &values.join(",")]);
+        assert!(message.contains(why), "{message}");
     }
 }

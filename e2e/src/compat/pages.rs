@@ -10,6 +10,8 @@ pub const RELEASE: &str = "docs/release.md";
 pub const INSTALL: &str = "docs/install.md";
 /// Its commands are for a release that has the certificate authority in its values.
 pub const SECURITY: &str = "docs/security.md";
+/// Sentry's tests run its commands with OpenBao.
+pub const EXTERNAL_ISSUER: &str = "docs/external-issuer.md";
 /// Pages for an installed control plane, in the order in which their commands are run.
 pub const INSTALLED: [&str; 9] = [
     "charts/dapr/README.md",
@@ -100,7 +102,7 @@ mod tests {
 
     #[test]
     fn every_command_is_run_or_a_comment_says_why_not() {
-        let followed = [&[README, RELEASE, INSTALL, SECURITY][..], &INSTALLED].concat();
+        let followed = [&[README, RELEASE, INSTALL, SECURITY, EXTERNAL_ISSUER][..], &INSTALLED].concat();
         for page in pages() {
             let text = std::fs::read_to_string(workspace().join(&page)).unwrap();
             for language in ["bash", "console", "shell"] {

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use cluster::control_plane_images::sidecar;
 use cluster::{Cluster, network_policies, nodes};
+use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
 use programs::conda::{COSIGN, CRANE, ETCD, HELM, HELM_4, PROMETHEUS};
 use programs::upstream::{Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_POLICY, V1_18_SQLITE, V1_19};
-use programs::{former, modules, ours, packages, samples};
+use programs::{backend_images, former, modules, ours, packages, samples};
 
 use super::unit::{self, TestProgram};
 
@@ -37,6 +38,8 @@ pub enum Program {
     PolicyController,
     /// Delays the calls of fsync in another program.
     SlowSync,
+    /// OpenBao, and an API server as a plain process.
+    ExternalAuthorities,
     Helm4,
     /// The library by which Flux decides whether a resource is ready.
     Kstatus,
@@ -77,6 +80,11 @@ impl Program {
             }
             Self::PolicyController => modules::kube_router(cache).map(drop),
             Self::SlowSync => bench::go_programs::build("slow-sync").map(drop),
+            Self::ExternalAuthorities => {
+                ApiArtifacts::install(cache)?;
+                HELM.install(cache)?;
+                backend_images::bao(cache).map(drop)
+            }
             Self::Helm4 => HELM_4.install(cache).map(drop),
             Self::Kstatus => modules::kstatus(cache).map(drop),
             Self::Crane => CRANE.install(cache).map(drop),

@@ -8,6 +8,7 @@ use super::ca_certificate::CaCertificate;
 use super::certificate_id::CertificateId;
 use super::jwks::JwtBundle;
 use super::keys::PrivateKey;
+use super::lineage::Lineage;
 use super::signer::Signer;
 
 /// A valid trust bundle.
@@ -66,13 +67,7 @@ impl PartialEq for X509Bundle {
 impl X509Bundle {
     /// Checks the stored material at the time `now`.
     pub fn load(stored: StoredX509, now: i64) -> Result<Self, BundleError> {
-        let anchors = CaCertificate::read_all(&stored.anchors, BundlePart::Anchors)?;
-        for anchor in &anchors {
-            if anchor.subject != anchor.issuer {
-                return Err(BundleError::ForeignIssuerName);
-            }
-            anchor.verify_signed_by(anchor).map_err(BundleError::NotSelfSigned)?;
-        }
+        let anchors = CaCertificate::read_anchors(&stored.anchors)?;
         let chain = read_chain(&stored.chain)?;
         let issuer = &chain[0];
         issuer.check_authority(0, "intermediate")?;
@@ -100,6 +95,10 @@ impl X509Bundle {
     /// The material that the bundle was loaded from.
     pub fn stored(&self) -> &StoredX509 {
         &self.stored
+    }
+
+    pub fn lineage(&self) -> Lineage {
+        Lineage::of(&self.stored).expect("an anchor signs the chain of a valid bundle")
     }
 
     /// PEM of all trust anchors, without comments.

@@ -49,6 +49,18 @@ impl CaCertificate {
         Ok(certificates)
     }
 
+    /// The same for trust anchors, which must be self-signed.
+    pub fn read_anchors(pem: &[u8]) -> Result<Vec<Self>, BundleError> {
+        let anchors = Self::read_all(pem, BundlePart::Anchors)?;
+        for anchor in &anchors {
+            if anchor.subject != anchor.issuer {
+                return Err(BundleError::ForeignIssuerName);
+            }
+            anchor.verify_signed_by(anchor).map_err(BundleError::NotSelfSigned)?;
+        }
+        Ok(anchors)
+    }
+
     fn read(der: &[u8]) -> Result<Self, String> {
         let (rest, parsed) = X509Certificate::from_der(der).map_err(|error| error.to_string())?;
         if !rest.is_empty() {
@@ -114,6 +126,11 @@ impl CaCertificate {
 
     pub fn is_valid_at(&self, now: i64) -> bool {
         (self.not_before..=self.not_after).contains(&now)
+    }
+
+    /// The name of its signer, for messages.
+    pub fn issuer_name(&self) -> String {
+        X509Certificate::from_der(&self.der).map(|(_, parsed)| parsed.issuer().to_string()).unwrap_or_default()
     }
 
     pub fn pem(&self) -> String {

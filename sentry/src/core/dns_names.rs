@@ -15,8 +15,21 @@ pub fn dns_names(cluster_names: &ClusterNames, id: &SpiffeId) -> Vec<String> {
     if !id.shares_namespace_with(&cluster_names.sentry) {
         return Vec::new();
     }
-    let namespace = id.namespace();
-    match ControlPlaneService::from_app_id(id.app_id().as_str()) {
+    names_of(ControlPlaneService::from_app_id(id.app_id().as_str()), cluster_names)
+}
+
+/// All names that a replica may sign, also one that does not find the cluster's domain.
+pub fn all_dns_names(cluster_names: &ClusterNames) -> Vec<String> {
+    let unknown =
+        ClusterNames { cluster_domain: cluster_names.sentry.trust_domain().to_string(), ..cluster_names.clone() };
+    let services = [ControlPlaneService::Injector, ControlPlaneService::Operator, ControlPlaneService::Scheduler];
+    let names = services.into_iter().flat_map(|service| names_of(Some(service), cluster_names));
+    names.chain(names_of(Some(ControlPlaneService::Scheduler), &unknown)).collect()
+}
+
+fn names_of(service: Option<ControlPlaneService>, cluster_names: &ClusterNames) -> Vec<String> {
+    let namespace = cluster_names.sentry.namespace();
+    match service {
         Some(ControlPlaneService::Injector) => {
             vec![format!("dapr-sidecar-injector.{namespace}.svc")]
         }

@@ -1,4 +1,4 @@
-//! The fields of the certificates that sentry creates with rcgen: leaf, issuer and root.
+//! The fields of the certificates that sentry creates with rcgen: leaf, issuer, root, and the copy of a root.
 //!
 //! Nothing of a CSR except its public key gets into a certificate.
 
@@ -6,15 +6,19 @@ use aws_lc_rs::digest::{SHA256, digest};
 use identity::SpiffeId;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose,
-    IsCa, KeyIdMethod, KeyUsagePurpose, SanType,
+    IsCa, KeyIdMethod, KeyUsagePurpose, SanType, SigningKey,
 };
 use time::OffsetDateTime;
 
+use super::ca_certificate::CaCertificate;
 use super::keys::PublicKey;
 use super::validity::Validity;
 
 /// Dapr's extension, below the enterprise number of the CNCF.
 const IMAGES: &[u64] = &[1, 3, 6, 1, 4, 1, 57683, 100, 1];
+
+/// Common name of an issuer from an external authority. Policies of users name it.
+pub const ISSUER_NAME: &str = "dapr-sentry";
 
 /// Random bytes of a serial number.
 pub type Serial = [u8; 16];
@@ -82,6 +86,27 @@ impl Authority<'_> {
             KeyIdMethod::PreSpecified(digest(&SHA256, self.key.bits()).as_ref()[..20].into());
         params
     }
+}
+
+/// A copy of `root` for another signer, except for its subject. It is valid until `not_after` at most.
+pub fn copy_of_root(root: &CaCertificate, not_after: i64, serial: Serial) -> CertificateParams {
+    let validity = Validity { not_before: root.not_before, not_after: not_after.min(root.not_after) };
+    let mut params = Authority { organization: "", key: &root.key, validity, serial, role: Role::Root }.params();
+    if let Some(length) = root.path_len.and_then(|length| u8::try_from(length).ok()) {
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length));
+    }
+    if let Some(key_id) = &root.key_id {
+        params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
+    }
+    params
+}
+
+/// The PEM of a CSR for an external authority, which adds the extensions of a CA itself.
+pub fn issuer_request(key: &impl SigningKey) -> Result<String, rcgen::Error> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, ISSUER_NAME);
+    params.serialize_request(key)?.pem()
 }
 
 fn params(serial: Serial, validity: Validity) -> CertificateParams {

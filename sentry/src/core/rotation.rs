@@ -11,6 +11,8 @@
 //! daprd verifies the history of a signed workflow against its anchors for as long as it is stored. So the old anchor
 //! stays as a former root, which only the command `retire` removes.
 //!
+//! A move to or from an external authority is a rotation that counts as begun by a command.
+//!
 //! Workloads that have only the old anchor can verify every leaf until the last step: the chain continues from the new
 //! issuer through the new root, signed by the old issuer, to the old anchor. Each step is one conditional write of the
 //! Secret. So a crash leaves either the old or the new phase, and if two replicas write, one fails. The state contains
@@ -19,9 +21,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::bundle::X509Bundle;
+use super::bundle::{StoredX509, X509Bundle};
+use super::bundle_error::BundlePart;
+use super::ca_certificate::CaCertificate;
 use super::certificate_id::{CertificateId, pem_without};
+use super::external::Record;
 use super::snapshot::{Snapshot, StoredRotation};
+
+/// The command that asks an external authority for a new issuer.
+pub const RENEW: &str = "renew";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -59,6 +67,12 @@ struct State {
     old_until: i64,
     /// Release 1.19.0 does not store it.
     trigger: Option<Trigger>,
+    /// The new chain does not lead to the old anchor, which the user has accepted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_unbridged: bool,
+    /// The new root was among the anchors before, so it stays if the rotation is cancelled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_trusted: bool,
 }
 
 /// Times in seconds.
@@ -70,6 +84,10 @@ pub struct Settings {
     pub settle: i64,
     /// Longest lifetime of a leaf.
     pub ttl: i64,
+    /// Whether the user names an external authority.
+    pub is_external: bool,
+    /// Whether the move back from such an authority may cut off the sidecars that have only its root.
+    pub allows_outage: bool,
 }
 
 /// The new root, for the search of pods that still need the old one.
@@ -95,9 +113,12 @@ pub enum Trigger {
     Command,
     /// The CA ends soon.
     Expiry,
+    /// The user names another authority, or none any more. It is stored as a command, which earlier releases know.
+    #[serde(rename(serialize = "command"))]
+    Move,
 }
 
-/// Why a CA that ends soon is not replaced.
+/// Why a CA that ends soon, or that is not renewed any more, is not replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Blocked {
     /// A path length does not allow a new CA below the old issuer.
@@ -124,6 +145,8 @@ pub enum Change {
     Announced(Trigger),
     /// The new issuer signs from now on.
     Signing,
+    /// The same, and pods with only the old root do not accept its certificates.
+    SigningUnbridged,
     /// The old root was removed.
     Retired {
         /// Pods that still had only the old root.
@@ -184,6 +207,13 @@ pub struct View<'a> {
     pub has_signed_histories: bool,
 }
 
+impl View<'_> {
+    /// The user's command, unless it is for the external authority.
+    pub fn command(&self) -> Option<&str> {
+        self.snapshot.rotation.command.as_deref().filter(|command| !self.settings.is_external || *command != RENEW)
+    }
+}
+
 /// How long before the end of the old CA pods with only its anchor are reported.
 const WARN_SECS: i64 = 14 * 24 * 3600;
 /// A short-lived CA is replaced when this fraction of its lifetime remains.
@@ -210,7 +240,7 @@ pub fn plan(view: View<'_>, count: impl Fn(NewRoot) -> PodCount) -> Plan {
         Phase::Announce => step_of_announce(view, &state),
         Phase::Sign => step_of_sign(view, &state, old_anchor_pods),
     };
-    let needed_until = (old_anchor_pods != PodCount::Known(0)).then_some(state.old_until);
+    let needed_until = (old_anchor_pods != PodCount::Known(0)).then_some(state.served_until(view.settings));
     Plan {
         phase: Some(state.phase),
         root: Some(root),
@@ -227,12 +257,24 @@ fn plan_start(view: View<'_>) -> Plan {
     let is_near =
         view.settings.before > 0 && bundle.chain_not_after() - view.now <= view.settings.before.min(life / LIFE_PART);
     let has_room = bundle.has_room_for_successor();
-    let (step, blocked) = match view.snapshot.rotation.command.as_deref() {
+    let renewal = Record::renewal_in(view.snapshot);
+    let (step, blocked) = match view.command() {
+        Some("start") if view.settings.is_external => {
+            (refuse(view, "the root is that of an external authority; the command renew replaces the issuer"), None)
+        }
         Some("start") if has_room => (Step::Begin(Trigger::Command), None),
         Some("start") => (refuse(view, "a path length leaves no room below the issuer"), None),
         Some("cancel") => (refuse(view, "no rotation is in progress"), None),
         Some("retire") => (retire_former_roots(view), None),
         Some(_) => (refuse(view, "allowed are start, cancel and retire"), None),
+        // During a rollout, another replica may have got the issuer with newer settings.
+        None if renewal
+            .is_some_and(|it| view.settings.is_external || view.now < it.obtained + view.settings.settle) =>
+        {
+            (Step::Stay, None)
+        }
+        None if renewal.is_some() && (has_room || view.settings.allows_outage) => (Step::Begin(Trigger::Move), None),
+        None if renewal.is_some() => (Step::Stay, Some(Blocked::PathLength)),
         None if !is_near => (Step::Stay, None),
         None if !has_room => (Step::Stay, Some(Blocked::PathLength)),
         None if view.snapshot.managed_by_others || !bundle.is_made_by_sentry() => (Step::Stay, Some(Blocked::UserCa)),
@@ -255,7 +297,8 @@ fn retire_former_roots(view: View<'_>) -> Step {
         return refuse(view, "no rotation is in progress, and none has kept a root");
     }
     let anchors = pem_without(&view.snapshot.anchors, &former);
-    let next = Snapshot { anchors, rotation: StoredRotation::default(), ..view.snapshot.clone() };
+    let mut next = Snapshot { anchors, ..without_rotation(view.snapshot) };
+    next.rotation.former_roots.clear();
     Step::Write(Box::new(next), Change::FormerRetired)
 }
 
@@ -266,10 +309,12 @@ fn former_roots(snapshot: &Snapshot) -> Vec<CertificateId> {
 }
 
 fn step_of_announce(view: View<'_>, state: &State) -> Step {
-    match view.snapshot.rotation.command.as_deref() {
+    match view.command() {
         Some("cancel") => {
             let mut next = without_rotation(view.snapshot);
-            next.anchors = pem_without(&next.anchors, &[state.root]);
+            if !state.was_trusted {
+                next.anchors = pem_without(&next.anchors, &[state.root]);
+            }
             return Step::Write(Box::new(next), Change::Cancelled);
         }
         Some("start") => return refuse(view, "a rotation is in progress"),
@@ -290,11 +335,11 @@ fn step_of_announce(view: View<'_>, state: &State) -> Step {
     }
     let leaves_until = (view.now + view.settings.ttl + view.settings.settle).min(state.old_until);
     State { phase: Phase::Sign, since: view.now, leaves_until, ..state.clone() }.put(&mut next);
-    Step::Write(Box::new(next), Change::Signing)
+    Step::Write(Box::new(next), if state.is_unbridged { Change::SigningUnbridged } else { Change::Signing })
 }
 
 fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Step {
-    let command = view.snapshot.rotation.command.as_deref();
+    let command = view.command();
     match command {
         None | Some("retire") => {}
         Some("start") => return refuse(view, "a rotation is in progress; the command retire ends it"),
@@ -304,53 +349,93 @@ fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Ste
     let leaves_are_gone = view.now > state.leaves_until;
     let is_done = leaves_are_gone && old_anchor_pods == PodCount::Known(0);
     let is_automatic = state.is_automatic(view.settings);
-    if (is_automatic || !is_done) && command.is_none() && view.now <= state.old_until {
+    // A move to an external authority waits for the end of this rotation.
+    let waits_for_expiry = is_automatic && !view.settings.is_external;
+    if (waits_for_expiry || !is_done) && command.is_none() && view.now <= state.old_until {
         return Step::Stay;
     }
     let mut next = without_rotation(view.snapshot);
     let change = if command.is_none() && (is_automatic || view.has_signed_histories) {
-        let former = [former_roots(&next), state.retiring.clone()].concat();
-        next.rotation.former_roots = serde_json::to_vec(&former).expect("numbers serialise");
+        next = ended_keeping(&next, &state.retiring);
         Change::Kept { left: old_anchor_pods }
     } else {
         next.anchors = pem_without(&next.anchors, &state.retiring);
         Change::Retired { left: old_anchor_pods, forced: !is_done }
     };
-    // The new issuer comes first. All other certificates only led to the old anchor.
-    let to_old_anchor: Vec<CertificateId> = CertificateId::all_of(&next.chain).iter().skip(1).copied().collect();
-    next.chain = pem_without(&next.chain, &to_old_anchor);
+    next.chain = view.bundle.lineage().own_pem().into_bytes();
     if X509Bundle::load(next.x509(), view.now).is_err() {
         return Step::Write(Box::new(without_rotation(view.snapshot)), Change::Abandoned);
     }
     Step::Write(Box::new(next), change)
 }
 
-/// A new CA whose root is also signed by the old issuer.
+/// A new CA. Unless the user accepts an outage, its root is also signed by the old issuer.
 #[derive(Clone)]
 pub struct Successor {
     pub root: Vec<u8>,
-    /// The new issuer, the new root signed by the old issuer, and the old issuer's chain.
+    /// The new issuer and its intermediates, the new root signed by the old issuer, and the old issuer's chain.
     pub chain: Vec<u8>,
     pub key: Vec<u8>,
 }
 
-/// The snapshot that starts a rotation to `successor`.
-pub fn announce(view: View<'_>, successor: &Successor, trigger: Trigger) -> Snapshot {
-    let mut next = without_rotation(view.snapshot);
-    next.anchors = [successor.root.as_slice(), view.bundle.anchors_pem().as_bytes()].concat();
+impl From<StoredX509> for Successor {
+    /// Without a bridge to the old root.
+    fn from(stored: StoredX509) -> Self {
+        Self { root: stored.anchors, chain: stored.chain, key: stored.key }
+    }
+}
+
+/// The snapshot that starts a rotation from `old`, which is the bundle of `snapshot`, to `successor`.
+pub fn announce(snapshot: &Snapshot, old: &X509Bundle, successor: &Successor, trigger: Trigger, now: i64) -> Snapshot {
+    let root = CertificateId::all_of(&successor.root).first().copied().unwrap_or_default();
+    let mut next = without_rotation(snapshot);
+    next.anchors = with_root(&snapshot.anchors, &successor.root);
     next.rotation.next_chain.clone_from(&successor.chain);
     next.rotation.next_key.clone_from(&successor.key);
     let state = State {
         phase: Phase::Announce,
-        since: view.now,
-        root: CertificateId::all_of(&successor.root).first().copied().unwrap_or_default(),
-        retiring: view.bundle.anchors_of_chain(),
+        since: now,
+        root,
+        retiring: old.anchors_of_chain(),
         bundle: String::new(),
-        leaves_until: view.bundle.chain_not_after(),
-        old_until: view.bundle.chain_not_after(),
+        leaves_until: old.chain_not_after(),
+        old_until: old.chain_not_after(),
         trigger: Some(trigger),
+        is_unbridged: !CertificateId::all_of(&successor.chain).contains(&old.issuer_id()),
+        was_trusted: CertificateId::all_of(&snapshot.anchors).contains(&root),
     };
     state.put(&mut next);
+    next
+}
+
+/// The anchors with `root` as the first, whose end `dapr mtls expiry` prints.
+pub fn with_root(anchors: &[u8], root: &[u8]) -> Vec<u8> {
+    let anchors = CaCertificate::read_all(anchors, BundlePart::Anchors).unwrap_or_default();
+    let anchors: String = anchors.iter().map(CaCertificate::pem).collect();
+    [root, &pem_without(anchors.as_bytes(), &CertificateId::all_of(root))].concat()
+}
+
+/// `None` if no rotation is in progress.
+pub fn phase(snapshot: &Snapshot) -> Option<Phase> {
+    State::of(snapshot).map(|state| state.phase)
+}
+
+/// Lets the rotation of `before` go on with `renewed`, which has another issuer below the same root. A successor that
+/// was only announced is given up, because the issuer that bridged to it is gone.
+pub fn carried_over(before: &Snapshot, renewed: Snapshot) -> Snapshot {
+    let mut next = without_rotation(&renewed);
+    next.rotation.command = renewed.rotation.command;
+    if let Some(state) = State::of(before).filter(|state| state.phase == Phase::Sign) {
+        state.put(&mut next);
+    }
+    next
+}
+
+/// Ends a rotation, and notes that these anchors stay until the command `retire`.
+pub fn ended_keeping(snapshot: &Snapshot, roots: &[CertificateId]) -> Snapshot {
+    let mut next = without_rotation(snapshot);
+    let former = [&former_roots(snapshot), roots].concat();
+    next.rotation.former_roots = serde_json::to_vec(&former).expect("numbers serialise");
     next
 }
 
@@ -358,6 +443,15 @@ impl State {
     /// Without a stored trigger, a rotation counts as automatic if it could have been.
     fn is_automatic(&self, settings: Settings) -> bool {
         self.trigger.map_or(self.old_until - self.since <= settings.before, |trigger| trigger == Trigger::Expiry)
+    }
+
+    /// The last second at which pods with only the old anchor accept new certificates.
+    fn served_until(&self, settings: Settings) -> i64 {
+        match self.phase {
+            Phase::Announce if self.is_unbridged => self.since + settings.settle,
+            Phase::Sign if self.is_unbridged => self.since,
+            Phase::Announce | Phase::Sign => self.old_until,
+        }
     }
 
     fn new_root(&self) -> NewRoot {
@@ -391,6 +485,7 @@ fn bundle_digest(snapshot: &Snapshot) -> String {
 }
 
 fn without_rotation(snapshot: &Snapshot) -> Snapshot {
-    let former_roots = snapshot.rotation.former_roots.clone();
-    Snapshot { rotation: StoredRotation { former_roots, ..StoredRotation::default() }, ..snapshot.clone() }
+    let (state, next_chain, next_key) = Default::default();
+    let rotation = StoredRotation { state, next_chain, next_key, command: None, ..snapshot.rotation.clone() };
+    Snapshot { rotation, ..snapshot.clone() }
 }

@@ -10,6 +10,8 @@ use super::keys::PublicKey;
 
 /// Position of `issuer` in a `TBSCertificate`: after version, serial number and signature algorithm.
 const ISSUER: usize = 3;
+/// Position of `subject`: after issuer and validity.
+const SUBJECT: usize = 5;
 
 /// Fields of the signer that a certificate repeats.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +26,18 @@ impl Signer {
     /// Returns the DER of a certificate for the key `subject`. `key`: that of this signer.
     pub fn sign(
         &self,
+        params: CertificateParams,
+        subject: &PublicKey,
+        key: &impl SigningKey,
+    ) -> Result<Vec<u8>, Error> {
+        self.sign_named(params, None, subject, key)
+    }
+
+    /// The same with the encoded `name` as its subject, if there is one.
+    pub fn sign_named(
+        &self,
         mut params: CertificateParams,
+        name: Option<&[u8]>,
         subject: &PublicKey,
         key: &impl SigningKey,
     ) -> Result<Vec<u8>, Error> {
@@ -35,6 +48,9 @@ impl Signer {
         let [tbs, algorithm, _] = &fields(unsigned.der())?[..] else { return Err(Error::CouldNotParseCertificate) };
         let mut tbs = fields(tbs)?;
         tbs[ISSUER].clone_from(&self.subject);
+        if let Some(name) = name {
+            tbs[SUBJECT] = name.to_vec();
+        }
         let tbs = sequence(&tbs);
         let signature = key.sign(&tbs)?;
         let signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));

@@ -71,7 +71,7 @@ impl Snapshot {
     }
 }
 
-/// The stored state of a rotation, besides the bundle.
+/// The stored state of rotations and renewals, besides the bundle.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StoredRotation {
     /// `root-rotation.json`: phase and roots of the rotation.
@@ -82,6 +82,10 @@ pub struct StoredRotation {
     pub next_key: Vec<u8>,
     /// `former-roots.json`: which of the anchors earlier rotations have kept.
     pub former_roots: Vec<u8>,
+    /// `external-issuer.json`: which issuers came from an external authority, and how the last request went.
+    pub external: Vec<u8>,
+    /// `requested-issuer.key`: the key for which sentry asks that authority, until it has an issuer.
+    pub requested_key: Vec<u8>,
     /// The user's command, from the annotation `dapr.io/ca-rotation` or the file `ca-rotation`.
     pub command: Option<String>,
 }

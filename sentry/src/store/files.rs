@@ -1,4 +1,4 @@
-//! The trust bundle in up to five files (standalone mode). Root rotations add up to four more, and a
+//! The trust bundle in up to five files (standalone mode). Rotations and renewals add up to six more, and a
 //! file with the user's command.
 //!
 //! A change must become visible as a whole. New files are first written to a separate directory, which a single rename
@@ -14,7 +14,9 @@ use std::time::Duration;
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
-use super::{FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, ROTATION_STATE, Read, Revision, StoreError};
+use super::{
+    EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE, Read, Revision, StoreError,
+};
 use crate::core::snapshot::{Snapshot, StoredRotation};
 
 /// A complete change whose files are being copied.
@@ -69,6 +71,8 @@ impl FileStore {
                 next_chain: self.item(NEXT_CHAIN).await?,
                 next_key: self.item(NEXT_KEY).await?,
                 former_roots: self.item(FORMER_ROOTS).await?,
+                external: self.item(EXTERNAL).await?,
+                requested_key: self.item(REQUESTED_KEY).await?,
                 command: (!command.is_empty()).then_some(command),
             },
             ..Snapshot::default()
@@ -183,6 +187,8 @@ impl FileStore {
             (NEXT_KEY, &rotation.next_key),
             (COMMAND, command.as_bytes()),
             (FORMER_ROOTS, &rotation.former_roots),
+            (EXTERNAL, &rotation.external),
+            (REQUESTED_KEY, &rotation.requested_key),
         ];
         bundle.into_iter().chain(more).collect()
     }

@@ -11,7 +11,9 @@ use kube::api::{ListParams, PostParams};
 use kube::{Api, Client};
 use tokio::time::timeout;
 
-use super::{FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, ROTATION_STATE, Read, Revision, StoreError};
+use super::{
+    EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE, Read, Revision, StoreError,
+};
 use crate::core::snapshot::{PublicCopy, Snapshot, StoredRotation};
 
 /// Time limit of one request.
@@ -96,6 +98,8 @@ impl KubeStore {
                 next_chain: value(NEXT_CHAIN),
                 next_key: value(NEXT_KEY),
                 former_roots: value(FORMER_ROOTS),
+                external: value(EXTERNAL),
+                requested_key: value(REQUESTED_KEY),
                 command: annotation(ROTATION).cloned(),
             },
             copy: Some(PublicCopy { anchors: public(&self.names.anchors), jwks: public(&self.names.jwks) }),
@@ -140,6 +144,8 @@ impl KubeStore {
             (NEXT_CHAIN, &rotation.next_chain),
             (NEXT_KEY, &rotation.next_key),
             (FORMER_ROOTS, &rotation.former_roots),
+            (EXTERNAL, &rotation.external),
+            (REQUESTED_KEY, &rotation.requested_key),
         ] {
             if value.is_empty() {
                 data.remove(name);

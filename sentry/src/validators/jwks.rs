@@ -7,7 +7,6 @@
 //! way to authenticate.
 
 mod fetch;
-mod verifier;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -515,7 +515,7 @@ async fn in_kubernetes_mode_sentry_starts_as_root_only_with_the_uid_check_overri
     for value in [None, Some("TRUE"), Some("1")] {
         let mut start = api.sentry();
         start.environment.retain(|(name, _)| *name != UID_CHECK);
-        start.environment.extend(value.map(|value| (UID_CHECK, value.to_owned())));
+        start.environment.extend(value.map(|value| (UID_CHECK.to_owned(), value.to_owned())));
         let id = std::process::Command::new("id").arg("-u").output().unwrap().stdout;
         if id.trim_ascii() == b"0" {
             let (status, log) = start.ended().await;

@@ -4,6 +4,7 @@
 mod audit;
 mod authorities;
 mod bundle_decision;
+mod external_issuer;
 mod forged_tokens;
 mod herd;
 mod hostile;
@@ -14,6 +15,7 @@ mod metric_names;
 mod metric_values;
 mod oidc_rules;
 mod purity;
+mod real_authorities;
 mod relying_party;
 mod root_rotation;
 mod rotation_process;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prometheus_client::registry::Registry;
 use sentry::clock::{ApiClock, unix_now};
 use sentry::core::bundle::X509Bundle;
+use sentry::core::external::Renewal;
 use sentry::metrics::{Metrics, Outcome, PhaseLabel, Reason};
 
 use crate::support::Ca;
@@ -31,6 +32,7 @@ fn metric_names_are_as_listed() {
     let health = runtime::health::Health::new();
     health.certificate(|| Some(7));
     metrics.show_certificate(health);
+    metrics.renewal.show(Some(Renewal { obtained: 1, due: 2, end: 4 }), None);
     metrics.freshness.bundle_was_read();
     metrics.freshness.jwks_was_read();
     metrics.freshness.set_clock(ApiClock::default());

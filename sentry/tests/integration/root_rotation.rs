@@ -31,7 +31,8 @@ const TTL: i64 = 10 * DAY;
 const SETTLE: i64 = 600;
 /// Allowed error of a clock, in seconds.
 const SKEW: i64 = 900;
-const SETTINGS: Settings = Settings { before: 90 * DAY, settle: SETTLE, ttl: TTL };
+const SETTINGS: Settings =
+    Settings { before: 90 * DAY, settle: SETTLE, ttl: TTL, is_external: false, allows_outage: false };
 
 fn sentry_id() -> SpiffeId {
     SpiffeId::parse(CLUSTER_SENTRY).unwrap()
@@ -95,7 +96,7 @@ fn announced(snapshot: &Snapshot, now: i64) -> Snapshot {
 fn begun(snapshot: &Snapshot, now: i64, trigger: Trigger) -> Snapshot {
     let bundle = load(snapshot, now);
     let successor = generate_successor(&sentry_id(), lifetimes(), &bundle, now).unwrap();
-    publish(rotation::announce(view(snapshot, &bundle, now), &successor, trigger))
+    publish(rotation::announce(snapshot, &bundle, &successor, trigger, now))
 }
 
 fn publish(mut snapshot: Snapshot) -> Snapshot {
@@ -420,7 +421,7 @@ impl World {
                 Step::Stay => None,
                 Step::Begin(trigger) => {
                     let successor = generate_successor(&sentry_id(), lifetimes(), &bundle.x509, self.now).unwrap();
-                    Some(rotation::announce(view, &successor, trigger))
+                    Some(rotation::announce(view.snapshot, view.bundle, &successor, trigger, view.now))
                 }
                 Step::Write(next, change) => {
                     assert_ne!(change, Change::Abandoned, "there is no other writer");

@@ -33,7 +33,7 @@ spec:
         {{- include "dapr.probes" (dict "scope" . "port" 8080) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
         env:
-        {{- include "dapr.env" (dict "scope" . "own" (include "dapr.namespaceEnv" .)) | nindent 8 }}
+        {{- include "dapr.env" (dict "scope" . "own" (print (include "dapr.namespaceEnv" .) (include "dapr.externalIssuerEnv" .Values.externalIssuer))) | nindent 8 }}
         ports:
         - containerPort: 50001
         {{- include "dapr.metricsContainerPort" . | nindent 8 }}
@@ -50,6 +50,11 @@ spec:
         - name: credentials
           mountPath: /var/run/secrets/dapr.io/credentials
           readOnly: true
+        {{- if .Values.externalIssuer.openbao.address }}
+        - name: openbao-token
+          mountPath: /var/run/secrets/dapr.io/openbao
+          readOnly: true
+        {{- end }}
         {{- with .Values.global.extraVolumeMounts.sentry }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -84,6 +89,16 @@ spec:
           {{- if ne .Values.mode "standalone" }}
           defaultMode: 288 # 0440
           {{- end }}
+      {{- if .Values.externalIssuer.openbao.address }}
+      # With its own audience, OpenBao cannot use this token at the API server.
+      - name: openbao-token
+        projected:
+          sources:
+          - serviceAccountToken:
+              path: token
+              audience: {{ .Values.externalIssuer.openbao.audience | quote }}
+              expirationSeconds: 600
+      {{- end }}
       {{- with .Values.global.extraVolumes.sentry }}
       {{- toYaml . | nindent 6 }}
       {{- end }}

@@ -6,16 +6,28 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::{Facts, Verdict};
-use crate::core::certificate::{RENEWAL_TIME, chain_end};
+use crate::core::certificate::{RENEWAL_TIME, chain_end, signers_end};
+use crate::core::metrics::Metrics;
 use crate::core::seen::Unseen;
 use crate::core::service::{Role, Service};
-use crate::core::words::{items, text, when};
+use crate::core::words::{items, span, text, when};
 
 const OWN_CA: &str = "docs/sentry.md#bring-your-own-ca";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
+const RENEWALS: &str = "docs/external-issuer.md#renewals";
+const MOVING: &str = "docs/external-issuer.md#moving-between-roots";
+/// Sentry has these metrics while its issuer is from an external authority.
+const REMAINING: &str = "dapr_sentry_issuer_remaining_seconds";
+const RENEWAL: &str = "dapr_sentry_issuer_renewal_seconds";
+/// A renewal that takes no longer is not overdue.
+const RENEWAL_GRACE: SignedDuration = SignedDuration::from_mins(1);
 const STORE_VALID: &str = "store a valid CA in the Secret dapr-trust-bundle, for example with `kubectl dapr restore`";
 /// The largest RSA key in a key set that daprd 1.19.1 and later accept.
 const JWT_KEY_BITS: usize = 4096;
+
+fn sentry_metrics(facts: &Facts) -> impl Iterator<Item = &Metrics> {
+    facts.service(Role::Sentry).into_iter().flat_map(Service::metrics).map(|(_, metrics)| metrics)
+}
 
 fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
     let time = format!("{}, on {}", when(end, facts.now), end.strftime("%Y-%m-%d"));
@@ -25,6 +37,8 @@ fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
     let message = format!("the {what} expires {time}");
     if end.duration_since(facts.now) >= RENEWAL_TIME {
         Verdict::ok(message)
+    } else if sentry_metrics(facts).any(|metrics| metrics.sum(REMAINING).is_some()) {
+        Verdict::warning(message, "renew it in the external authority, or move to another root", MOVING)
     } else if facts.service(Role::Sentry).is_some_and(Service::is_ours) {
         let start = format!("kubectl annotate secret dapr-trust-bundle --namespace {}", facts.namespace);
         Verdict::warning(message, format!("renew your own CA, or: {start} dapr.io/ca-rotation=start"), ROTATION)
@@ -49,9 +63,42 @@ pub fn root(facts: &Facts) -> Verdict {
     )
 }
 
+/// An issuer from an external authority may be short-lived, so it is judged by its renewal. `None` for other issuers,
+/// unless sentry cannot move to an external one.
+fn external_issuer(facts: &Facts) -> Option<Verdict> {
+    let seconds = |name| {
+        let least = sentry_metrics(facts).filter_map(|metrics| metrics.sum(name)).reduce(f64::min)?;
+        SignedDuration::try_from_secs_f64(least).ok()
+    };
+    let problem = sentry_metrics(facts).flat_map(|it| it.above("dapr_sentry_issuer_problem", "reason", 0.0)).next();
+    let selector = "--field-selector involvedObject.name=dapr-trust-bundle";
+    let fix = format!("read why: kubectl get events --namespace {} {selector}", facts.namespace);
+    let Some((left, due)) = seconds(REMAINING).zip(seconds(RENEWAL)) else {
+        let end = seconds("dapr_sentry_issuer_expiry_seconds").and_then(|left| facts.now.checked_add(left).ok())?;
+        let message = format!("sentry cannot move to the external root ({}); its issuer expires", problem?);
+        return Some(Verdict::warning(format!("{message} {}", when(end, facts.now)), fix, MOVING));
+    };
+    let end = facts.now.checked_add(left).ok()?;
+    let lasts = format!("it signs until {}, for {}", end.strftime("%Y-%m-%d %H:%M UTC"), span(left));
+    let why = problem.map(|problem| format!(" ({problem})")).unwrap_or_default();
+    let overdue = format!("the issuer's renewal is overdue by {}{why}; {lasts}", span(due.abs()));
+    let chain = facts.issuer_chain.as_deref().ok().zip(facts.anchors.as_deref().ok());
+    let signers_end = chain.and_then(|(chain, anchors)| signers_end(chain, anchors));
+    Some(match signers_end {
+        _ if left < due.abs() && due.is_negative() => Verdict::failed(overdue, fix, RENEWALS),
+        _ if due < -RENEWAL_GRACE => Verdict::warning(overdue, fix, RENEWALS),
+        _ if problem.is_some() => Verdict::warning(format!("sentry gets no new issuer{why}; {lasts}"), fix, RENEWALS),
+        Some(end) if end.duration_since(facts.now) < RENEWAL_TIME => expiry("signer of the issuer", end, facts),
+        _ => Verdict::ok(format!(
+            "the external authority renews the issuer in {}; {lasts}",
+            span(due.max(SignedDuration::ZERO))
+        )),
+    })
+}
+
 /// By the Secret if the user may read it, because a sentry with an unusable issuer may not run.
 pub fn issuer(facts: &Facts) -> Verdict {
-    let metrics = || facts.service(Role::Sentry).into_iter().flat_map(Service::metrics).map(|(_, metrics)| metrics);
+    let metrics = || sentry_metrics(facts);
     let stored =
         facts.issuer_chain.as_ref().ok().map(|chain| chain_end(chain, facts.anchors.as_deref().unwrap_or_default()));
     let problem = metrics().flat_map(|metrics| metrics.above("dapr_sentry_bundle_problem", "reason", 0.0)).next();
@@ -69,10 +116,10 @@ pub fn issuer(facts: &Facts) -> Verdict {
             STORE_VALID,
             OWN_CA,
         ),
-        _ => match stored.flatten().or(reported) {
+        _ => external_issuer(facts).unwrap_or_else(|| match stored.flatten().or(reported) {
             Some(end) => expiry("issuer", end, facts),
             None => Verdict::of(&facts.issuer_chain, |_| Verdict::unknown(&"sentry does not report it")),
-        },
+        }),
     }
 }
 

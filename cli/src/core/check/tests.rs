@@ -189,6 +189,37 @@ fn a_webhook_that_fails_open_is_not_taken_for_reached() {
 }
 
 #[test]
+fn an_external_issuer_is_judged_by_its_renewal() {
+    let external = |due_hours: i64, problem: u8, chain_days: &'static [i64]| {
+        move |f: &mut Facts| {
+            f.issuer_chain = Ok(chain_days.iter().flat_map(|days| certificates(*days)).collect());
+            let (due, left) = (due_hours * 3600, (due_hours + 48) * 3600);
+            let problem = format!("dapr_sentry_issuer_problem{{reason=\"unavailable\"}} {problem}");
+            let times =
+                format!("dapr_sentry_issuer_renewal_seconds {due}\ndapr_sentry_issuer_remaining_seconds {left}");
+            reports(f, Role::Sentry, &format!("{times}\n{problem}"));
+        }
+    };
+    assert_named(external(24, 0, &[3]), &[]);
+    assert_named(external(0, 0, &[2]), &[]);
+    assert_named(
+        external(24, 1, &[3]),
+        &["issuer: Warning: (unavailable); it signs until 2026-01-04 12:00 UTC, for 3d"],
+    );
+    assert_named(
+        external(-3, 1, &[2]),
+        &["issuer: Warning: overdue by 3h (unavailable); it signs until 2026-01-03 09:00"],
+    );
+    assert_named(external(-30, 0, &[1]), &["issuer: Failed: it signs until 2026-01-02 06:00 UTC, for 18h"]);
+    assert_named(external(24, 0, &[3, 20]), &["issuer: Warning: the signer of the issuer expires in 20d"]);
+    let unmoved = "dapr_sentry_issuer_problem{reason=\"unbridgeable\"} 1\ndapr_sentry_issuer_expiry_seconds 8640000";
+    assert_named(
+        |f| reports(f, Role::Sentry, unmoved),
+        &["issuer: Warning: (unbridgeable); its issuer expires in 100d"],
+    );
+}
+
+#[test]
 fn faults_of_the_authority_are_named_also_without_the_secret() {
     assert_named(|f| f.issuer_chain = Ok(certificates(-2)), &["issuer: Failed: expired 2d ago, on 2025-12-30"]);
     assert_named(|f| f.issuer_chain = Ok(certificates(29)), &["issuer: Warning: expires in 29d"]);

@@ -1,31 +1,22 @@
 //! Fetches a key set over HTTP, with limits for time, size and redirects.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Request, Response, Uri, header};
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use identity::tls::provider;
 use runtime::BoxError;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use tokio::time::timeout;
 
 use super::JwksOptionError;
-use super::verifier::Verifier;
 use crate::core::redirect;
+use crate::https;
 
 /// Size limit. Key sets normally have a few KiB.
 const MAX_BYTES: usize = 1024 * 1024;
 
 pub struct Fetcher {
-    client: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
+    client: https::Client<Empty<Bytes>>,
     url: String,
     limit: Duration,
 }
@@ -39,19 +30,14 @@ pub struct Fetched {
 impl Fetcher {
     /// `ca`: PEM text or path of a PEM file; `None` uses the system's roots.
     pub async fn new(url: &str, ca: Option<&str>, limit: Duration) -> Result<Self, JwksOptionError> {
-        let roots = match ca {
-            Some(ca) => private_roots(ca).await?,
-            None => system_roots(),
+        let pem = match ca {
+            Some(pem) if pem.contains("-----BEGIN") => Some(pem.as_bytes().to_vec()),
+            Some(path) => Some(
+                tokio::fs::read(path).await.map_err(|source| JwksOptionError::File { path: path.into(), source })?,
+            ),
+            None => None,
         };
-        let tls = ClientConfig::builder_with_provider(Arc::clone(provider()))
-            .with_protocol_versions(rustls::ALL_VERSIONS)
-            .map_err(|error| JwksOptionError::Ca(error.to_string()))?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier::new(roots)))
-            .with_no_client_auth();
-        let connector =
-            hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
-        Ok(Self { client: Client::builder(TokioExecutor::new()).build(connector), url: url.into(), limit })
+        Ok(Self { client: https::client(pem.as_deref()).map_err(JwksOptionError::Ca)?, url: url.into(), limit })
     }
 
     /// The error names the URL.
@@ -93,31 +79,4 @@ fn max_age(cache_control: &str) -> Option<Duration> {
         .find_map(|part| part.trim().strip_prefix("max-age="))
         .and_then(|seconds| seconds.parse().ok())
         .map(Duration::from_secs)
-}
-
-async fn private_roots(ca: &str) -> Result<RootCertStore, JwksOptionError> {
-    let pem = if ca.contains("-----BEGIN") {
-        ca.as_bytes().to_vec()
-    } else {
-        tokio::fs::read(ca).await.map_err(|source| JwksOptionError::File { path: ca.into(), source })?
-    };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&pem) {
-        let certificate = certificate.map_err(|error| JwksOptionError::Ca(error.to_string()))?;
-        roots.add(certificate).map_err(|error| JwksOptionError::Ca(error.to_string()))?;
-    }
-    if roots.is_empty() {
-        return Err(JwksOptionError::Ca("no certificate in it".into()));
-    }
-    Ok(roots)
-}
-
-fn system_roots() -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    let found = rustls_native_certs::load_native_certs();
-    for error in found.errors {
-        tracing::warn!(%error, "a system root certificate cannot be read");
-    }
-    roots.add_parsable_certificates(found.certs);
-    roots
 }

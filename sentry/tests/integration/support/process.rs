@@ -36,7 +36,7 @@ pub struct Sentry {
 pub struct Start {
     pub dir: TempDir,
     pub flags: Vec<String>,
-    pub environment: Vec<(&'static str, String)>,
+    pub environment: Vec<(String, String)>,
     /// Port of the OIDC server, if the test must know it before the start.
     pub oidc: Option<u16>,
 }
@@ -58,8 +58,8 @@ impl Start {
         self
     }
 
-    pub fn variable(mut self, name: &'static str, value: impl Into<String>) -> Self {
-        self.environment.push((name, value.into()));
+    pub fn variable(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.environment.push((name.to_owned(), value.into()));
         self
     }
 

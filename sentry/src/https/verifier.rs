@@ -1,4 +1,4 @@
-//! Verifies the server of a key set as rustls does, but trusts no chain with a key that is known to be stolen. A root
+//! Verifies a server as rustls does, but trusts no chain with a key that is known to be stolen. A root
 //! store cannot express that for an intermediate authority.
 
 use aws_lc_rs::digest::{SHA256, digest};

@@ -1,0 +1,102 @@
+//! Decides when sentry asks an external authority for an issuer, and what it stores of the answer.
+//!
+//! | stored | the answer |
+//! |---|---|
+//! | nothing | becomes the first bundle |
+//! | an issuer below the same root | replaces the issuer, also an expired one; a root rotation goes on |
+//! | an issuer below another root | begins a root rotation, which is called a move |
+//!
+//! A move begins only between rotations, and changed settings cancel none. So replicas with different settings cannot
+//! undo each other's work during a rollout.
+
+mod answer;
+mod failure;
+mod record;
+
+pub use answer::PinnedRoots;
+pub use failure::{Cause, Failure};
+pub use record::{Record, Renewal};
+
+use super::bundle::X509Bundle;
+use super::bundle_error::BundleError;
+use super::certificate_id::CertificateId;
+use super::lineage::Lineage;
+use super::rotation::{self, Phase, RENEW};
+use super::snapshot::{Snapshot, StoredRotation};
+
+#[derive(Debug)]
+pub struct Policy {
+    pub roots: PinnedRoots,
+    /// Whether a move may cut off the sidecars that have only the old root.
+    pub allows_outage: bool,
+}
+
+/// Whether the stored bundle needs a new issuer. Fails if it needs a move that cannot begin. An empty or invalid bundle
+/// needs none, because [`super::reconcile`] decides about those.
+pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
+    let Some(lineage) = replaceable(snapshot, now) else { return Ok(false) };
+    if !policy.roots.iter().any(|root| lineage.is_below(root)) {
+        return check_move(snapshot, policy, now).map(|()| true);
+    }
+    let has_pinned_root = lineage.roots().iter().any(|root| policy.roots.iter().any(|pinned| pinned.der == root.der));
+    let is_due = Record::of(snapshot).renewal(&lineage).is_none_or(|renewal| renewal.due <= now);
+    let is_asked = snapshot.rotation.command.as_deref() == Some(RENEW) || !snapshot.rotation.requested_key.is_empty();
+    Ok(is_due || is_asked || !has_pinned_root)
+}
+
+/// The lineage of a valid or expired bundle, unless its successor is announced already.
+fn replaceable(snapshot: &Snapshot, now: i64) -> Option<Lineage> {
+    let lineage = Lineage::of(&snapshot.x509())?;
+    match X509Bundle::load(snapshot.x509(), now) {
+        Ok(_) if rotation::phase(snapshot) != Some(Phase::Announce) => Some(lineage),
+        Err(BundleError::Expired) if lineage.end() < now => Some(lineage),
+        _ => None,
+    }
+}
+
+fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Failure> {
+    match X509Bundle::load(snapshot.x509(), now) {
+        Ok(_) if rotation::phase(snapshot).is_some() => Err(Failure::new(
+            Cause::RotationInProgress,
+            "the move to the new root waits for the end of a root rotation: restart the pods that need the old root",
+        )),
+        Ok(old) if old.has_room_for_successor() => Ok(()),
+        _ if policy.allows_outage => Ok(()),
+        Ok(_) => Err(Failure::unbridgeable("a path length leaves no room for two more authorities below the issuer")),
+        Err(_) => Err(Failure::unbridgeable("the issuer has expired")),
+    }
+}
+
+/// What to do with a new issuer.
+#[derive(Debug)]
+pub enum Adoption {
+    /// Store this snapshot, in which the new issuer signs.
+    Replace(Box<Snapshot>),
+    /// Begin a rotation from this bundle.
+    Move(Box<X509Bundle>),
+    /// The bundle has changed since the request, and must stay as it is.
+    Discard,
+}
+
+/// `new`: the result of [`PinnedRoots::read_answer`].
+pub fn adopt(snapshot: &Snapshot, new: &X509Bundle, policy: &Policy, now: i64) -> Result<Adoption, Failure> {
+    let stored = new.stored().clone();
+    let mut next = Snapshot { chain: stored.chain, key: stored.key, ..snapshot.clone() };
+    if snapshot.is_bare() {
+        let first = Snapshot { anchors: stored.anchors, reset: false, rotation: StoredRotation::default(), ..next };
+        return Ok(Adoption::Replace(Box::new(first)));
+    }
+    let Some(old) = replaceable(snapshot, now) else { return Ok(Adoption::Discard) };
+    next.anchors = rotation::with_root(&snapshot.anchors, &stored.anchors);
+    if old.is_below(new.lineage().root()) {
+        next.chain.extend(old.bridge_pem(now).bytes());
+        return Ok(Adoption::Replace(Box::new(rotation::carried_over(snapshot, next))));
+    }
+    check_move(snapshot, policy, now)?;
+    if let Ok(old) = X509Bundle::load(snapshot.x509(), now) {
+        return Ok(Adoption::Move(Box::new(old)));
+    }
+    // Nobody can use the expired issuer any more, so there is nothing to wait for.
+    let old_roots: Vec<CertificateId> = old.roots().iter().map(|root| CertificateId::of(&root.der)).collect();
+    Ok(Adoption::Replace(Box::new(rotation::ended_keeping(&next, &old_roots))))
+}

@@ -1,0 +1,57 @@
+//! Makes a bundle of an authority's answer. Only the pinned roots are trusted, whichever root the answer contains.
+
+use super::failure::{Cause, Failure};
+use crate::core::bundle::{StoredX509, X509Bundle};
+use crate::core::bundle_error::{BundleError, BundlePart};
+use crate::core::ca_certificate::CaCertificate;
+use crate::core::keys::PrivateKey;
+use crate::core::validity::MIN_REMAINING_SECS;
+
+/// Certificates of an answer that are looked at.
+const MOST: usize = 16;
+
+/// The roots that the user allows.
+#[derive(Debug)]
+pub struct PinnedRoots(Vec<CaCertificate>);
+
+impl PinnedRoots {
+    pub fn parse(pem: &str) -> Result<Self, BundleError> {
+        CaCertificate::read_anchors(pem.as_bytes()).map(Self)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &CaCertificate> {
+        self.0.iter()
+    }
+
+    /// Returns a bundle with the issuer for `key`, its intermediates, and one pinned root. `answer`: certificates in
+    /// any order, also repeated ones.
+    pub fn read_answer(&self, answer: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, Failure> {
+        self.bundle(answer, key, now)
+            .map_err(|why| Failure::new(Cause::WrongChain, format!("the authority's answer cannot be used: {why}")))
+    }
+
+    fn bundle(&self, answer: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, String> {
+        let mut rest =
+            CaCertificate::read_all(answer.as_bytes(), BundlePart::IssuerChain).map_err(|error| error.to_string())?;
+        rest.truncate(MOST);
+        let issuer = rest.iter().position(|certificate| certificate.key == *key.public());
+        let mut top = rest.remove(issuer.ok_or("no certificate in it has the key of the request")?);
+        let mut chain = top.pem();
+        let root = loop {
+            if let Some(root) = self.iter().filter(|root| top.is_issued_by(root)).max_by_key(|root| root.not_after) {
+                break root;
+            }
+            let signer = rest.iter().position(|signer| top.is_issued_by(signer) && !signer.is_self_signed());
+            top = rest.remove(signer.ok_or_else(|| {
+                format!("its chain leads to {:?}, which is none of the pinned trust anchors", top.issuer_name())
+            })?);
+            chain.push_str(&top.pem());
+        };
+        let stored = StoredX509 { anchors: root.pem().into(), chain: chain.into(), key: key.to_pkcs8_pem().into() };
+        let bundle = X509Bundle::load(stored, now).map_err(|error| error.to_string())?;
+        match bundle.chain_not_after() - now {
+            left if left < 2 * MIN_REMAINING_SECS => Err(format!("a certificate of its chain ends in {left}s")),
+            _ => Ok(bundle),
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! `external-issuer.json`: what the replicas share about issuers from an external authority.
+//!
+//! A replica claims an attempt by a conditional write before it asks the authority, so that only one asks. The key of
+//! the request is stored with the claim, so that any replica can use an answer that takes long.
+
+use serde::{Deserialize, Serialize};
+
+use super::failure::Failure;
+use crate::core::certificate_id::CertificateId;
+use crate::core::lineage::Lineage;
+use crate::core::snapshot::Snapshot;
+
+/// An issuer is renewed when this part of its time has passed.
+const LIFE_PART: i64 = 3;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// The newest issuer from an authority, and the one before it, which signs until a move reaches the phase Sign.
+    issuers: Vec<Obtained>,
+    /// Until then, a replica is asking.
+    pub claimed_until: i64,
+    /// The end of the pause after a failure.
+    pub retry_at: i64,
+    /// Failed attempts in a row.
+    pub failures: u32,
+    /// Of the last attempt.
+    pub failure: Option<Failure>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Obtained {
+    id: CertificateId,
+    /// Not its NotBefore, which authorities date back by different times.
+    at: i64,
+}
+
+/// The times of an issuer from an external authority.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Renewal {
+    pub obtained: i64,
+    pub due: i64,
+    /// The earliest end in its chain.
+    pub end: i64,
+}
+
+impl Record {
+    /// Empty if none is stored, or if it cannot be read.
+    pub fn of(snapshot: &Snapshot) -> Self {
+        serde_json::from_slice(&snapshot.rotation.external).unwrap_or_default()
+    }
+
+    /// The times of the stored issuer; `None` if it is not from an external authority.
+    pub fn renewal_in(snapshot: &Snapshot) -> Option<Renewal> {
+        let record: Self = serde_json::from_slice(&snapshot.rotation.external).ok()?;
+        record.renewal(&Lineage::of(&snapshot.x509())?)
+    }
+
+    pub(super) fn renewal(&self, lineage: &Lineage) -> Option<Renewal> {
+        let obtained = self.issuers.iter().find(|issuer| issuer.id == lineage.issuer_id())?.at;
+        let end = lineage.end();
+        Some(Renewal { obtained, due: obtained.saturating_add(end.saturating_sub(obtained) / LIFE_PART), end })
+    }
+
+    /// The record after a success, which ends the request. `before`: the snapshot that did not have the issuer `new`.
+    pub fn succeeded(before: &Snapshot, new: CertificateId, now: i64) -> Self {
+        let signing = Lineage::of(&before.x509()).map(|lineage| lineage.issuer_id());
+        let mut issuers = Self::of(before).issuers;
+        issuers.retain(|issuer| Some(issuer.id) == signing);
+        issuers.push(Obtained { id: new, at: now });
+        Self { issuers, ..Self::default() }
+    }
+
+    #[must_use]
+    pub fn failed(self, failure: Failure, retry_at: i64) -> Self {
+        Self { claimed_until: 0, retry_at, failures: self.failures.saturating_add(1), failure: Some(failure), ..self }
+    }
+
+    pub fn put(&self, snapshot: &mut Snapshot) {
+        snapshot.rotation.external = serde_json::to_vec(self).expect("numbers and strings serialise");
+    }
+}

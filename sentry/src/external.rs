@@ -1,0 +1,298 @@
+//! Gets issuers from an external authority, and stores them. [`crate::core::external`] decides when and how.
+//!
+//! This task only writes the store. [`crate::bundle_reconciler`] then adopts the bundle like any other, so a slow or
+//! broken authority never delays a signature.
+
+pub mod config;
+mod openbao;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use runtime::events::Severity;
+use runtime::{Backoff, BoxError, CancellationToken};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::time::{sleep, timeout};
+
+use crate::clock::ApiClock;
+use crate::core::bundle::{StoredX509, X509Bundle};
+use crate::core::dns_names::{ClusterNames, all_dns_names};
+use crate::core::external::{self, Adoption, Cause, Failure, Record};
+use crate::core::keys::{KeyType, PrivateKey};
+use crate::core::lineage::Lineage;
+use crate::core::profile::issuer_request;
+use crate::core::rotation::{self, RENEW, Successor, Trigger};
+use crate::core::snapshot::Snapshot;
+use crate::crypto;
+use crate::events::Events;
+use crate::issuer::sign_and_verify_with;
+use crate::metrics::Metrics;
+use crate::new_ca::bridged;
+use crate::store::{Read, Store, StoreError};
+use config::{ExternalConfig, Provider};
+use openbao::OpenBao;
+
+/// Time limit for the authority's answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+/// How long other replicas leave an attempt to the one that claimed it: for the answer, and to store it.
+const CLAIM_SECS: i64 = 50;
+/// Attempts to store an answer, which another write of the Secret can delay.
+const WRITES: u32 = 5;
+
+/// A certificate authority outside of sentry.
+#[tonic::async_trait]
+pub trait Authority: Send + Sync {
+    /// Returns the PEM of a CA certificate for the request, and of the certificates above it. After a failure, the next
+    /// call has a request for the same key, unless the user has asked for a renewal. The failure must contain no secret.
+    async fn sign(&self, request: &Request) -> Result<String, Failure>;
+}
+
+#[derive(Debug)]
+pub struct Request {
+    /// In PEM.
+    pub csr: String,
+    /// As the user wrote it, because a policy may compare the text.
+    pub lifetime: String,
+}
+
+/// `skew`: the allowed clock skew. The error names the flag that is wrong.
+pub fn authority(provider: &Provider, skew: Duration) -> Result<Box<dyn Authority>, String> {
+    match provider {
+        Provider::OpenBao(config) => Ok(Box::new(OpenBao::new(config.clone(), skew)?)),
+    }
+}
+
+pub struct ExternalOptions {
+    pub config: Arc<ExternalConfig>,
+    pub authority: Box<dyn Authority>,
+    /// The names that an issuer must be able to sign.
+    pub names: Arc<ArcSwap<ClusterNames>>,
+    pub clock: ApiClock,
+}
+
+pub struct ExternalIssuer {
+    options: ExternalOptions,
+    store: Store,
+    metrics: Metrics,
+    events: Events,
+    /// The first attempt of a process does not wait for the pause after a failure, because its settings may be new.
+    has_asked: AtomicBool,
+    /// The refused move that was last reported.
+    refused: Mutex<Option<Failure>>,
+}
+
+impl std::fmt::Debug for ExternalIssuer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ExternalIssuer").finish_non_exhaustive()
+    }
+}
+
+/// What a stored answer has changed.
+#[derive(Debug, Clone, Copy)]
+enum Stored {
+    Issuer,
+    BridgedMove,
+    UnbridgedMove,
+}
+
+impl ExternalIssuer {
+    pub fn new(options: ExternalOptions, store: Store, metrics: Metrics, events: Events) -> Self {
+        Self { options, store, metrics, events, has_asked: AtomicBool::new(false), refused: Mutex::default() }
+    }
+
+    /// Renews the issuer whenever that is due, until `stop`.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<(), BoxError> {
+        let checks = async {
+            loop {
+                self.check().await;
+                sleep(self.store.poll_interval().mul_f64(1.0 + 0.2 * rand::random::<f64>())).await;
+            }
+        };
+        stop.run_until_cancelled(checks).await;
+        Ok(())
+    }
+
+    /// Reads the store, and asks for an issuer if it needs one.
+    pub async fn check(&self) {
+        // The reconciler reports a store that cannot be read.
+        let Ok(read) = self.store.read().await else { return };
+        let needs = external::needs_issuer(&read.snapshot, &self.options.config.policy, self.options.clock.now());
+        let refused = needs.clone().err();
+        let is_news = std::mem::replace(&mut *self.refused.lock(), refused.clone()) != refused;
+        self.show(&read.snapshot);
+        match needs {
+            Ok(true) => {
+                if let Err(error) = Box::pin(self.attempt(read)).await {
+                    tracing::warn!(error = %runtime::error_chain(&error), "issuer cannot be stored, trying again");
+                }
+            }
+            Err(failure) if is_news => self.report_failure(&failure, &read.snapshot),
+            Ok(false) | Err(_) => {}
+        }
+    }
+
+    /// Asks the authority once and stores the result, unless another replica is asking or has just failed.
+    pub async fn attempt(&self, read: Read) -> Result<(), StoreError> {
+        let (mut record, now) = (Record::of(&read.snapshot), self.options.clock.now());
+        let is_commanded = read.snapshot.rotation.command.as_deref() == Some(RENEW);
+        let pauses = now < record.retry_at && self.has_asked.load(Ordering::Relaxed) && !is_commanded;
+        if now < record.claimed_until || pauses {
+            return Ok(());
+        }
+        let requested = PrivateKey::from_pem(&read.snapshot.rotation.requested_key).ok().filter(|_| !is_commanded);
+        // Every authority accepts P-256, and every release of upstream's sentry loads it.
+        let key = requested.map_or_else(|| crypto::new_key(KeyType::P256), Ok);
+        let Ok(key) = key.inspect_err(|error| tracing::error!(%error, "no key for a new issuer")) else {
+            return Ok(());
+        };
+        let mut claim = read.snapshot;
+        claim.rotation.requested_key = key.to_pkcs8_pem().into_bytes();
+        claim.rotation.command.take_if(|_| is_commanded);
+        record.claimed_until = now + CLAIM_SECS;
+        record.put(&mut claim);
+        match self.store.write(&claim, read.revision).await {
+            Err(StoreError::Conflict { .. }) => return Ok(()),
+            written => written?,
+        }
+        self.has_asked.store(true, Ordering::Relaxed);
+        let answer = self.ask(&key).await;
+        let mut writes = 1;
+        loop {
+            match self.finish(&claim.rotation.requested_key, &answer).await {
+                Err(StoreError::Conflict { .. }) if writes < WRITES => writes += 1,
+                finished => return finished,
+            }
+        }
+    }
+
+    /// Returns a bundle that the control plane accepts.
+    async fn ask(&self, key: &PrivateKey) -> Result<X509Bundle, Failure> {
+        let config = &self.options.config;
+        let csr = issuer_request(key).map_err(|error| Failure::new(Cause::Failed, error))?;
+        let request = Request { csr, lifetime: config.lifetime_text.clone() };
+        let silent =
+            |_| Failure::new(Cause::Unavailable, format!("the authority did not answer within {ANSWER_LIMIT:?}"));
+        let answer = timeout(ANSWER_LIMIT, self.options.authority.sign(&request)).await.map_err(silent)??;
+        let new = config.policy.roots.read_answer(&answer, key, self.options.clock.now())?;
+        let unusable = |why| Failure::new(Cause::WrongChain, format!("the authority's answer cannot be used: {why}"));
+        self.verify(&new).map_err(unusable)?;
+        Ok(new)
+    }
+
+    /// Name constraints may exclude a DNS name of a service, which could then not be reached.
+    fn verify(&self, bundle: &X509Bundle) -> Result<(), String> {
+        let (names, now) = (self.options.names.load(), self.options.clock.now());
+        sign_and_verify_with(bundle, &names.sentry, &[], now)?;
+        all_dns_names(&names).into_iter().try_for_each(|name| {
+            sign_and_verify_with(bundle, &names.sentry, std::slice::from_ref(&name), now)
+                .map_err(|why| format!("it must permit the DNS name {name}: {why}"))
+        })
+    }
+
+    /// Stores the answer to the request for `key`, or its failure.
+    async fn finish(&self, key: &[u8], answer: &Result<X509Bundle, Failure>) -> Result<(), StoreError> {
+        let Read { snapshot, revision } = self.store.read().await?;
+        if snapshot.rotation.requested_key != key {
+            return Ok(());
+        }
+        let now = self.options.clock.now();
+        let adopted = answer.as_ref().map_err(Failure::clone).and_then(|new| self.adopt(&snapshot, new, now));
+        let (next, outcome) = match adopted {
+            Ok(None) => return Ok(()),
+            Ok(Some((next, stored))) => (next, Ok(stored)),
+            Err(failure) => {
+                let (mut next, record) = (snapshot.clone(), Record::of(&snapshot));
+                let retry_at = now + self.pause_after(record.failures.saturating_add(1));
+                record.failed(failure.clone(), retry_at).put(&mut next);
+                (next, Err(failure))
+            }
+        };
+        self.store.write(&next, revision).await?;
+        self.show(&next);
+        match outcome {
+            Ok(stored) => self.report(stored, &next),
+            Err(failure) => self.report_failure(&failure, &next),
+        }
+        Ok(())
+    }
+
+    /// In seconds. At most a thirtieth of the lifetime, so that a short-lived issuer gets many attempts.
+    fn pause_after(&self, failures: u32) -> i64 {
+        let longest = (self.options.config.lifetime / 30).min(Duration::from_mins(10));
+        let pause = Backoff { first: Duration::from_secs(5), longest }.after(failures);
+        i64::try_from(pause.as_secs()).unwrap_or_default()
+    }
+
+    /// The snapshot with the new issuer; `None` if it is not needed any more.
+    fn adopt(&self, snapshot: &Snapshot, new: &X509Bundle, now: i64) -> Result<Option<(Snapshot, Stored)>, Failure> {
+        let policy = &self.options.config.policy;
+        let (mut next, stored) = match external::adopt(snapshot, new, policy, now)? {
+            Adoption::Discard => return Ok(None),
+            Adoption::Replace(next) => (*next, Stored::Issuer),
+            Adoption::Move(old) => {
+                let (successor, stored) = match self.bridge(new, &old, now) {
+                    Ok(successor) => (successor, Stored::BridgedMove),
+                    Err(_) if policy.allows_outage => (Successor::from(new.stored().clone()), Stored::UnbridgedMove),
+                    Err(why) => return Err(Failure::unbridgeable(why)),
+                };
+                (rotation::announce(snapshot, &old, &successor, Trigger::Move, now), stored)
+            }
+        };
+        next.rotation.requested_key.clear();
+        Record::succeeded(snapshot, new.issuer_id(), now).put(&mut next);
+        Ok(Some((next, stored)))
+    }
+
+    /// Fails unless a sidecar that has only the old root accepts the result.
+    fn bridge(&self, new: &X509Bundle, old: &X509Bundle, now: i64) -> Result<Successor, String> {
+        let successor = bridged(new, old).map_err(|error| error.to_string())?;
+        let anchors = old.lineage().root().pem().into_bytes();
+        let seen_by_old = StoredX509 { anchors, chain: successor.chain.clone(), key: successor.key.clone() };
+        self.verify(&X509Bundle::load(seen_by_old, now).map_err(|error| error.to_string())?)?;
+        Ok(successor)
+    }
+
+    fn show(&self, snapshot: &Snapshot) {
+        let failure = self.refused.lock().clone().or(Record::of(snapshot).failure);
+        self.metrics.renewal.show(Record::renewal_in(snapshot), failure.map(|failure| failure.cause));
+    }
+
+    fn report(&self, stored: Stored, snapshot: &Snapshot) {
+        let announced = "the external root is published beside the old one, and its issuer signs soon";
+        let (severity, reason, note) = match stored {
+            Stored::Issuer => {
+                let until = Record::renewal_in(snapshot).map_or_else(String::new, |renewal| {
+                    format!(": it is valid until {}, and is renewed on {}", date(renewal.end), date(renewal.due))
+                });
+                (Severity::Normal, "IssuerRenewed", format!("the external authority signed a new issuer{until}"))
+            }
+            Stored::BridgedMove => (Severity::Normal, "RootRotationAnnounced", announced.to_owned()),
+            Stored::UnbridgedMove => {
+                let note = format!("{announced}. That cuts off the pods that have only the old root: restart them now");
+                (Severity::Warning, "RootRotationAnnounced", note)
+            }
+        };
+        tracing::info!(reason, note, "issuer from the external authority stored");
+        self.events.report(severity, reason, note);
+    }
+
+    fn report_failure(&self, failure: &Failure, snapshot: &Snapshot) {
+        let lasts = match Lineage::of(&snapshot.x509()).map(|lineage| lineage.end()) {
+            Some(end) if end < self.options.clock.now() => format!("The stored issuer expired on {}", date(end)),
+            Some(end) => format!("The stored issuer signs until {}", date(end)),
+            None => "Sentry cannot start without one".into(),
+        };
+        let note = format!("no new issuer: {failure}. {lasts}");
+        tracing::warn!(reason = failure.cause.reason(), note, "no issuer from the external authority");
+        self.events.report(Severity::Warning, "IssuerNotRenewed", note);
+    }
+}
+
+fn date(unix: i64) -> String {
+    let date = OffsetDateTime::from_unix_timestamp(unix).ok().and_then(|date| date.format(&Rfc3339).ok());
+    date.unwrap_or_else(|| unix.to_string())
+}

@@ -1,0 +1,116 @@
+//! The checked flags of an external authority.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use http::{HeaderValue, Uri};
+use runtime::duration::GoDuration;
+
+use crate::args::{ExternalArgs, OpenBaoArgs};
+use crate::core::external::{PinnedRoots, Policy};
+
+/// An issuer signs nothing in its last two minutes, and is renewed after a third of its life.
+const LEAST_LIFETIME: Duration = Duration::from_mins(5);
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExternalError {
+    #[error("{flag} is {found:?}, allowed is {allowed}")]
+    Value { flag: &'static str, found: String, allowed: &'static str },
+    /// It may contain a password, so it is not shown.
+    #[error("--openbao-address is invalid, allowed is an https or http URL without user, password and query")]
+    Address,
+    #[error("--external-trust-anchors must be the PEM of the external root: {0}")]
+    Anchors(String),
+    #[error("--external-trust-anchors is set, but no authority is named")]
+    NoAuthority,
+}
+
+#[derive(Debug)]
+pub struct ExternalConfig {
+    pub provider: Provider,
+    pub policy: Policy,
+    pub lifetime: Duration,
+    pub lifetime_text: String,
+}
+
+#[derive(Debug, Clone)]
+pub enum Provider {
+    OpenBao(OpenBaoConfig),
+}
+
+#[derive(Debug, Clone)]
+pub struct OpenBaoConfig {
+    /// Without a slash at its end.
+    pub address: String,
+    /// `None` uses the system's roots.
+    pub ca: Option<String>,
+    pub namespace: Option<HeaderValue>,
+    pub auth_mount: String,
+    pub role: String,
+    pub token_file: PathBuf,
+    pub pki_mount: String,
+    pub path_length: u8,
+    pub permitted_dns_domains: Option<String>,
+}
+
+impl ExternalArgs {
+    /// `None` if no authority is named. `settle`: seconds for which a new root is announced.
+    pub fn into_config(self, settle: i64) -> Result<Option<ExternalConfig>, ExternalError> {
+        let provider = match self.openbao.into_config()? {
+            Some(config) => Provider::OpenBao(config),
+            None if self.external_trust_anchors.is_empty() => return Ok(None),
+            None => return Err(ExternalError::NoAuthority),
+        };
+        let roots = PinnedRoots::parse(&self.external_trust_anchors);
+        let roots = roots.map_err(|error| ExternalError::Anchors(error.to_string()))?;
+        // The first issuer of a move must not be due before it signs.
+        let least = LEAST_LIFETIME.max(Duration::from_secs(3 * settle.unsigned_abs()));
+        let lifetime_text = self.external_issuer_lifetime;
+        let lifetime = lifetime_text.parse().ok().and_then(GoDuration::to_std).filter(|lifetime| *lifetime >= least);
+        let Some(lifetime) = lifetime else {
+            let allowed = "a duration such as 2160h, of at least 5m and three times --root-rotation-settle";
+            return Err(ExternalError::Value { flag: "--external-issuer-lifetime", found: lifetime_text, allowed });
+        };
+        let policy = Policy { roots, allows_outage: self.external_allow_outage };
+        Ok(Some(ExternalConfig { provider, policy, lifetime, lifetime_text }))
+    }
+}
+
+impl OpenBaoArgs {
+    fn into_config(self) -> Result<Option<OpenBaoConfig>, ExternalError> {
+        if self.address.is_empty() {
+            return Ok(None);
+        }
+        let is_url = self.address.parse::<Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("https" | "http")));
+        if !is_url || self.address.contains(['@', '?', '#']) {
+            return Err(ExternalError::Address);
+        }
+        let given = |text: String| Some(text).filter(|text| !text.is_empty());
+        let namespace = given(self.namespace).map(|name| path("--openbao-namespace", &name)).transpose()?;
+        Ok(Some(OpenBaoConfig {
+            address: self.address.trim_end_matches('/').to_owned(),
+            ca: given(self.ca),
+            namespace: namespace.and_then(|name| name.parse().ok()),
+            auth_mount: path("--openbao-auth-mount", &self.auth_mount)?,
+            role: self.role,
+            token_file: self.token_file,
+            pki_mount: path("--openbao-pki-mount", &self.pki_mount)?,
+            path_length: self.path_length,
+            permitted_dns_domains: given(self.permitted_dns_domains),
+        }))
+    }
+}
+
+/// A path that can be part of a URL as it is, without slashes at its ends.
+fn path(flag: &'static str, found: &str) -> Result<String, ExternalError> {
+    let is_name = |name: &str| {
+        !["", ".", ".."].contains(&name)
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    };
+    let path = found.trim_matches('/');
+    if path.split('/').all(is_name) {
+        return Ok(path.to_owned());
+    }
+    let allowed = "a path of names with letters, digits, '-', '_' and '.'";
+    Err(ExternalError::Value { flag, found: found.to_owned(), allowed })
+}

@@ -1,0 +1,122 @@
+//! OpenBao or Vault: logs in with the token of sentry's service account, and has the PKI engine sign the issuer.
+//!
+//! It logs in for each request, so no token is kept. Redirects are not followed, because they would take a token to
+//! another server.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderValue, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use runtime::{BoxError, error_chain};
+use serde_json::{Value, json};
+
+use super::config::OpenBaoConfig;
+use super::{Authority, Request};
+use crate::core::external::{Cause, Failure};
+use crate::core::profile::ISSUER_NAME;
+use crate::https;
+
+/// Size limit of an answer. A chain has a few KiB.
+const MAX_BYTES: usize = 256 * 1024;
+
+pub struct OpenBao {
+    config: OpenBaoConfig,
+    skew: Duration,
+    client: https::Client<Full<Bytes>>,
+}
+
+/// The tokens of one request. Neither may get into a message, even if the server repeats it.
+#[derive(Clone, Copy)]
+struct Tokens<'a> {
+    account: &'a str,
+    /// `None` before the login.
+    session: Option<&'a str>,
+}
+
+impl OpenBao {
+    pub fn new(config: OpenBaoConfig, skew: Duration) -> Result<Self, String> {
+        let client = https::client(config.ca.as_deref().map(str::as_bytes));
+        Ok(Self { client: client.map_err(|why| format!("--openbao-ca: {why}"))?, config, skew })
+    }
+
+    /// All are strings, because a policy compares them with what `bao write` would send.
+    fn parameters(&self, request: &Request) -> Value {
+        let mut parameters = json!({
+            "csr": request.csr,
+            "common_name": ISSUER_NAME,
+            "exclude_cn_from_sans": "true",
+            "ttl": request.lifetime,
+            "max_path_length": self.config.path_length.to_string(),
+            "not_before_duration": format!("{}s", self.skew.as_secs()),
+        });
+        if let Some(domains) = &self.config.permitted_dns_domains {
+            parameters["permitted_dns_domains"] = json!(domains);
+        }
+        parameters
+    }
+
+    async fn post(&self, path: &str, body: &Value, tokens: Tokens<'_>) -> Result<Value, Failure> {
+        let url = format!("{}/v1/{path}", self.config.address);
+        let failure = |cause, text: String| Failure::new(cause, format!("POST {url}: {}", tokens.hidden_in(text)));
+        let answer = self.exchange(&url, body, tokens.session).await;
+        let (status, answer) = answer.map_err(|error| failure(Cause::Unavailable, error_chain(error.as_ref())))?;
+        if status.is_success() {
+            return Ok(answer);
+        }
+        let is_refusal = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
+        let text = [status.to_string()].into_iter().chain(texts(&answer["errors"]).map(str::to_owned));
+        Err(failure(if is_refusal { Cause::Refused } else { Cause::Unavailable }, text.collect::<Vec<_>>().join(": ")))
+    }
+
+    /// The answer is `null` if it is no JSON.
+    async fn exchange(&self, url: &str, body: &Value, token: Option<&str>) -> Result<(StatusCode, Value), BoxError> {
+        let mut request = http::Request::post(url).header(header::CONTENT_TYPE, "application/json");
+        if let Some(namespace) = &self.config.namespace {
+            request = request.header("x-vault-namespace", namespace);
+        }
+        if let Some(token) = token {
+            let mut token = HeaderValue::from_str(token)?;
+            token.set_sensitive(true);
+            request = request.header("x-vault-token", token);
+        }
+        let (head, body) = self.client.request(request.body(body.to_string().into())?).await?.into_parts();
+        let body = Limited::new(body, MAX_BYTES).collect().await?.to_bytes();
+        Ok((head.status, serde_json::from_slice(&body).unwrap_or_default()))
+    }
+}
+
+#[tonic::async_trait]
+impl Authority for OpenBao {
+    async fn sign(&self, request: &Request) -> Result<String, Failure> {
+        let OpenBaoConfig { token_file, role, auth_mount, pki_mount, address, .. } = &self.config;
+        // The kubelet replaces the file before its token expires.
+        let account = tokio::fs::read_to_string(token_file).await;
+        let account =
+            account.map_err(|error| Failure::new(Cause::Failed, format!("{}: {error}", token_file.display())))?;
+        let mut tokens = Tokens { account: account.trim(), session: None };
+        let login = json!({"role": role, "jwt": tokens.account});
+        let login = self.post(&format!("auth/{auth_mount}/login"), &login, tokens).await?;
+        let no_token = || Failure::new(Cause::Refused, format!("the answer of {address} to the login has no token"));
+        tokens.session = Some(login["auth"]["client_token"].as_str().ok_or_else(no_token)?);
+        let signed =
+            self.post(&format!("{pki_mount}/root/sign-intermediate"), &self.parameters(request), tokens).await?;
+        for warning in texts(&signed["warnings"]) {
+            tracing::info!(warning = tokens.hidden_in(warning.to_owned()), "OpenBao signed the issuer with a warning");
+        }
+        let data = &signed["data"];
+        let certificates = ["certificate", "issuing_ca"].into_iter().filter_map(|name| data[name].as_str());
+        Ok(certificates.chain(texts(&data["ca_chain"])).flat_map(|pem| [pem, "\n"]).collect())
+    }
+}
+
+impl Tokens<'_> {
+    fn hidden_in(self, text: String) -> String {
+        let tokens = [Some(self.account), self.session].into_iter().flatten().filter(|token| !token.is_empty());
+        tokens.fold(text, |text, token| text.replace(token, "…"))
+    }
+}
+
+fn texts(list: &Value) -> impl Iterator<Item = &str> {
+    list.as_array().into_iter().flatten().filter_map(Value::as_str)
+}
