@@ -381,6 +381,9 @@ dapr_sidecar_injector:
   # added: true: pods get sysctls for short TCP keepalives, so that their sidecars notice
   # within 20 s that the node of a placement replica has failed.
   tcpKeepalive: false
+  # added: true: a sidecar with a memory limit gets GOMEMLIMIT, so that it collects its
+  # garbage before it reaches that limit.
+  sidecarGoMemLimit: false
   hostNetwork: false
   healthzPort: 8080
   objectSelector: {}

@@ -31,6 +31,7 @@ use crate::sidecar_defaults::{
                   … docs/injector.md explains them all.\n\n\
                   `injector explain --help`: what the injector would do to the workloads in files, without a cluster."
 )]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Args {
     /// TCP port of the webhook.
     #[arg(long, value_name = "PORT", default_value_t = 4000)]
@@ -48,6 +49,9 @@ pub struct Args {
     /// gone silent.
     #[arg(long)]
     pub tcp_keepalive: bool,
+    /// Set GOMEMLIMIT of a sidecar to 90 % of its memory limit, unless the pod sets that variable.
+    #[arg(long)]
+    pub go_mem_limit: bool,
     /// Default resources of sidecars as JSON: {"requests":{"cpu":"100m"},"limits":{"memory":"256Mi"}}; empty means
     /// none.
     #[arg(long, value_name = "JSON", default_value = "")]
@@ -180,6 +184,7 @@ fn installation(
         native_sidecars: native_sidecars(&environment.get("NATIVE_SIDECAR_ENABLED").unwrap_or_default(), warnings),
         native_sidecar_first: args.native_sidecar_first,
         tcp_keepalive: args.tcp_keepalive,
+        go_mem_limit: args.go_mem_limit,
         entrypoint_tolerations: parse_tolerations(
             &environment.get("IGNORE_ENTRYPOINT_TOLERATIONS").unwrap_or_default(),
             warnings,

@@ -404,9 +404,12 @@ fn native_sidecar_and_scheduler_enabled_reach_the_injector() {
 }
 
 #[test]
-fn short_keepalives_are_off_unless_they_are_asked_for() {
-    for (flags, expected) in [(&[][..], None), (&["--set", "dapr_sidecar_injector.tcpKeepalive=true"], Some("true"))] {
+fn short_keepalives_and_the_memory_limit_of_go_are_off_unless_they_are_asked_for() {
+    let both = ["--set", "dapr_sidecar_injector.tcpKeepalive=true,dapr_sidecar_injector.sidecarGoMemLimit=true"];
+    for (flags, expected) in [(&[][..], None), (&both, Some("true"))] {
         let objects = render(flags);
-        assert_eq!(variable(container(&objects, "dapr-sidecar-injector"), "DAPRCP_INJECTOR_TCP_KEEPALIVE"), expected);
+        for name in ["DAPRCP_INJECTOR_TCP_KEEPALIVE", "DAPRCP_INJECTOR_GO_MEM_LIMIT"] {
+            assert_eq!(variable(container(&objects, "dapr-sidecar-injector"), name), expected, "{name}");
+        }
     }
 }

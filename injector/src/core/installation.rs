@@ -31,6 +31,8 @@ pub struct Installation {
     pub native_sidecar_first: bool,
     /// Whether pods get sysctls for short TCP keepalives.
     pub tcp_keepalive: bool,
+    /// Whether `GOMEMLIMIT` follows from a sidecar's memory limit.
+    pub go_mem_limit: bool,
     /// If a pod has one of these tolerations, the sidecar's `command` is set.
     pub entrypoint_tolerations: Vec<Toleration>,
     pub default_resources: Option<ResourceRequirements>,

@@ -5,16 +5,30 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::ResourceRequirements;
+use k8s_openapi::api::core::v1::{EnvVar, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use runtime::quantity::{self, NotAQuantity};
 
+use super::env::plain;
 use super::options::ContainerOptions;
+
+/// The size near which Go collects garbage more often. Go itself does not read the container's memory limit.
+const GO_MEM_LIMIT: &str = "GOMEMLIMIT";
+/// Its part of that limit. The rest is for memory that Go does not count, such as the program's code.
+const GO_SHARE: f64 = 0.9;
 
 /// From the annotations, or else from `default`.
 pub fn resources(options: &ContainerOptions<'_>, default: Option<&ResourceRequirements>) -> ResourceRequirements {
     let annotated = annotated(options).ok().filter(|found| *found != ResourceRequirements::default());
     annotated.or_else(|| default.cloned()).unwrap_or_default()
+}
+
+/// `None` if the sidecar has no memory limit, or if `env` has the variable already.
+pub fn go_mem_limit(resources: &ResourceRequirements, env: &[EnvVar]) -> Option<EnvVar> {
+    let bytes = (quantity::parse(&resources.limits.as_ref()?.get("memory")?.0).ok()? * GO_SHARE).floor();
+    // Kubernetes takes 0 for no limit, and Go does not start with a number that exceeds 63 bits.
+    let is_needed = (1.0..9e18).contains(&bytes) && env.iter().all(|variable| variable.name != GO_MEM_LIMIT);
+    is_needed.then(|| plain(GO_MEM_LIMIT, &bytes.to_string()))
 }
 
 fn annotated(options: &ContainerOptions<'_>) -> Result<ResourceRequirements, NotAQuantity> {

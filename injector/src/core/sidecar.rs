@@ -15,7 +15,7 @@ use super::flags::{self, CommandLine};
 use super::installation::{Installation, Security};
 use super::options::{Options, ProbeTimes};
 use super::pod::{Os, Pod, SIDECAR_NAME};
-use super::resources::resources;
+use super::resources::{go_mem_limit, resources};
 
 /// Parts of the plan that the container depends on.
 #[derive(Debug)]
@@ -40,6 +40,10 @@ pub fn container(options: &Options<'_>, context: &PodContext<'_>, parts: PlanPar
     }
     env.extend(token(options.container.api_token_secret, "DAPR_API_TOKEN"));
     env.extend(token(options.container.app_token_secret, "APP_API_TOKEN"));
+    let resources = resources(&options.container, installation.default_resources.as_ref());
+    if installation.go_mem_limit {
+        env.extend(go_mem_limit(&resources, &env));
+    }
     let image = options.container.image.unwrap_or(&installation.image);
     Container {
         name: SIDECAR_NAME.to_owned(),
@@ -49,7 +53,7 @@ pub fn container(options: &Options<'_>, context: &PodContext<'_>, parts: PlanPar
         args: Some(args),
         ports: Some(ports(options)),
         env: Some(env),
-        resources: Some(resources(&options.container, installation.default_resources.as_ref())),
+        resources: Some(resources),
         volume_mounts: (!mounts.is_empty()).then_some(mounts),
         liveness_probe: Some(liveness(options.lifecycle.liveness)),
         readiness_probe: Some(readiness(options.lifecycle.readiness)),

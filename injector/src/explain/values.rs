@@ -46,6 +46,7 @@ pub struct ChartSettings {
     scheduler: bool,
     native_sidecar_first: bool,
     tcp_keepalive: bool,
+    go_mem_limit: bool,
     annotations: String,
     resources: String,
 }
@@ -96,6 +97,7 @@ impl ChartSettings {
             scheduler: text("/global/scheduler/enabled") != "false",
             native_sidecar_first: text("/dapr_sidecar_injector/nativeSidecarFirst") == "true",
             tcp_keepalive: text("/dapr_sidecar_injector/tcpKeepalive") == "true",
+            go_mem_limit: text("/dapr_sidecar_injector/sidecarGoMemLimit") == "true",
             annotations: text("/dapr_sidecar_injector/annotationDefaults"),
             resources: text("/dapr_sidecar_injector/resources/sidecarContainer"),
         }
@@ -107,6 +109,7 @@ impl ChartSettings {
             scheduler_enabled: self.scheduler,
             native_sidecar_first: self.native_sidecar_first,
             tcp_keepalive: self.tcp_keepalive,
+            go_mem_limit: self.go_mem_limit,
             annotation_defaults: self.annotations.clone(),
             sidecar_resources: self.resources.clone(),
             ..args
@@ -134,7 +137,7 @@ mod tests {
     use super::*;
 
     /// Variables of the injector itself, and those that combine several values.
-    const OTHERS: [&str; 11] = [
+    const OTHERS: [&str; 12] = [
         "DAPR_TRUST_ANCHORS_FILE",
         "DAPR_SENTRY_ADDRESS",
         "DAPRCP_INJECTOR_ADVICE",
@@ -142,6 +145,7 @@ mod tests {
         "SIDECAR_IMAGE",
         "DAPRCP_INJECTOR_NATIVE_SIDECAR_FIRST",
         "DAPRCP_INJECTOR_TCP_KEEPALIVE",
+        "DAPRCP_INJECTOR_GO_MEM_LIMIT",
         "DAPRCP_INJECTOR_SIDECAR_RESOURCES",
         "DAPRCP_INJECTOR_ANNOTATION_DEFAULTS",
         "ACTORS_SERVICE_ADDRESS",

@@ -11,6 +11,7 @@ mod events;
 mod explain;
 mod golden;
 mod keepalive;
+mod memory;
 mod native;
 mod properties;
 mod repairs;

@@ -43,6 +43,10 @@ upstream's image would refuse unknown flags. */}}
 - name: DAPRCP_INJECTOR_TCP_KEEPALIVE
   value: "true"
 {{- end }}
+{{- if $values.sidecarGoMemLimit }}
+- name: DAPRCP_INJECTOR_GO_MEM_LIMIT
+  value: "true"
+{{- end }}
 {{- with $values.resources.sidecarContainer }}
 - name: DAPRCP_INJECTOR_SIDECAR_RESOURCES
   value: {{ toJson . | quote }}
