@@ -161,6 +161,9 @@ global:
     cilium: false
 
 dapr_rbac:
+  # added: true: Kubernetes' roles edit and admin may read Dapr's resources, as
+  # `kubectl dapr` needs it.
+  aggregateToEdit: false
   secretReader:
     enabled: true
     namespace: default

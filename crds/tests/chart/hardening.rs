@@ -198,3 +198,16 @@ fn an_operator_that_may_not_read_all_secrets_cannot_point_a_webhook_at_them() {
         assert_eq!([rules.contains("validatingwebhook"), is_rendered], [has_webhook; 2], "{set}");
     }
 }
+
+#[test]
+fn on_request_the_roles_edit_and_admin_may_read_daprs_resources_but_view_may_not() {
+    assert!(render(&[]).keys().all(|(_, _, name)| name != "dapr-resource-reader"));
+    let objects = render(&["--set", "dapr_rbac.aggregateToEdit=true"]);
+    let role = object(&objects, "ClusterRole", "dapr-resource-reader");
+    let labels = role["metadata"]["labels"].as_object().unwrap().keys();
+    let mut targets: Vec<_> =
+        labels.filter_map(|key| key.strip_prefix("rbac.authorization.k8s.io/aggregate-to-")).collect();
+    targets.sort_unstable();
+    assert_eq!(targets, ["admin", "edit"]);
+    assert_eq!(role["rules"][0]["verbs"], json!(["get", "list", "watch"]));
+}
