@@ -27,6 +27,7 @@ pub fn alone(report: &mut Report<'_>) {
         Kind::Component => {
             component::known_type(report, false);
             component::alone(report);
+            workload::declared_container(report);
         }
         Kind::Configuration => configuration::alone(report),
         Kind::Resiliency => {
@@ -34,6 +35,7 @@ pub fn alone(report: &mut Report<'_>) {
             resiliency::defined_in_itself(report);
         }
         Kind::Subscription => subscription::alone(report),
+        Kind::Namespace => workload::defaults(report),
         _ => workload::alone(report, None),
     }
 }
@@ -51,6 +53,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &
             component::known_type(report, namespace.has_pluggable_components);
             component::alone(report);
             component::together(report, namespace);
+            workload::declared_container(report);
         }
         Kind::Configuration => {
             configuration::alone(report);
@@ -68,6 +71,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &
             let problem = format!("{} is also the ID of an app", quoted(object.name()));
             report.add(ENDPOINT_HIDES_APP.at(&object.json()["metadata"]["name"], problem));
         }
+        Kind::Namespace => workload::defaults(report),
         Kind::HorizontalPodAutoscaler => workload::autoscaler(report, namespace),
         _ => workload::together(report, namespace),
     }

@@ -227,6 +227,9 @@ rules! {
     5014 UNDECLARED_APP_PORT Warning "No container declares the app's port",
         "the sidecar waits for the port and never becomes ready, unless the app listens there",
         "correct dapr.io/app-port, or declare the port";
+    5015 ENDLESS_JOB Info "A Job waits for its sidecar",
+        "the Job never completes, unless the app calls /v1.0/shutdown or the installation makes the sidecar a native one",
+        "add the annotation dapr.io/enable-native-sidecar: \"true\" to the pods";
 
     6001 NOT_RELOADED Warning "A resource is newer than a sidecar that does not reload it",
         "the sidecar goes on without the change", "restart the app's pods";

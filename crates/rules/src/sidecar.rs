@@ -11,6 +11,7 @@ pub mod checks;
 pub mod defaults;
 pub mod env_list;
 pub mod finding;
+pub mod installed;
 pub mod options;
 pub mod parse;
 pub mod pod;
@@ -26,5 +27,7 @@ pub const PUBLIC_PORT: i32 = 3501;
 pub const SOCKETS_PATH: &str = "/var/run/dapr-sockets";
 /// Volume with the sidecar's own Unix sockets.
 pub const SOCKETS_VOLUME: &str = "dapr-unix-domain-socket";
+/// Volume with the sockets of pluggable components.
+pub const COMPONENT_SOCKETS_VOLUME: &str = "dapr-components-unix-domain-socket";
 /// Mount path of the token for sentry, in the sidecar.
 pub const TOKEN_PATH: &str = "/var/run/secrets/dapr.io/sentrytoken";

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Volume;
+use rules::sidecar::COMPONENT_SOCKETS_VOLUME;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -15,7 +16,7 @@ use super::env::sockets_folder;
 use super::finding::{Effect, Finding, Problem};
 use super::parse::canonical_names;
 use super::pod::{self, Metadata, Pod, SIDECAR_NAME, or_null};
-use super::volumes::{COMPONENT_SOCKETS_VOLUME, empty_dir, mount};
+use super::volumes::{empty_dir, mount};
 
 /// All fields of a container.
 const FIELDS: [&str; 24] = [

@@ -3,23 +3,20 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Container, EnvVar, Sysctl, Volume, VolumeMount};
-use rules::sidecar::{HTTP_PORT, SOCKETS_PATH, SOCKETS_VOLUME};
+use rules::sidecar::installed::{endless_job, hidden_components, late_components, second_volume, unknown_flags};
+use rules::sidecar::{COMPONENT_SOCKETS_VOLUME, HTTP_PORT, SOCKETS_PATH, SOCKETS_VOLUME};
 
-use super::annotations::{self, COMPONENTS, NATIVE, SOCKETS_FOLDER};
 use super::app_id::SidecarAppId;
 use super::components::{self, Additions};
 use super::context::{PodContext, TokenVolume};
 use super::env::{plain, sockets_folder};
-use super::finding::{Effect, Finding, Problem, quoted};
+use super::finding::Finding;
 use super::installation::{Installation, NativeSidecars};
 use super::keepalive;
 use super::options::Options;
 use super::pod::Pod;
 use super::sidecar::{self, PlanParts};
-use super::volumes::{self, COMPONENT_SOCKETS_VOLUME, mount};
-
-/// The oldest supported release of daprd. A tag with a lower number does not name a release.
-const OLDEST_RELEASE: [u32; 3] = [1, 16, 0];
+use super::volumes::{self, mount};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Injection {
@@ -83,7 +80,7 @@ pub fn plan(
         mounts.push(volumes::token_mount());
     }
     let component_mount = components.as_ref().map(|components| &components.mount);
-    findings.extend(component_mount.and_then(|mount| second_volume(&mounts, mount)));
+    findings.extend(component_mount.and_then(|mount| second_volume(pod, options, &mount.mount_path)));
     let parts = PlanParts { pod, app_id: &app_id, mounts, component_mount };
     let mut container = sidecar::container(options, context, parts);
     if place == Place::Containers {
@@ -122,59 +119,6 @@ fn place(pod: &Pod, options: &Options<'_>, installation: &Installation) -> Place
     }
     let own_component = pod.spec.init_containers.iter().rposition(|container| options.components.has(&container.name));
     Place::InitContainers(Some(own_component.map_or(0, |index| index + 1)))
-}
-
-/// Annotations whose flag the sidecar does not know, because its release is too old. Without a release in the tag of
-/// `image`, nothing is reported.
-fn unknown_flags(pod: &Pod, image: &str) -> impl Iterator<Item = Finding> {
-    let name = image.split_once('@').map_or(image, |(name, _digest)| name);
-    let tag = name.rsplit(':').next().unwrap_or_default();
-    let release = annotations::parse_release(tag).filter(|release| *release >= OLDEST_RELEASE);
-    let given = annotations::ALL.iter().filter(move |annotation| pod.annotation(annotation.key).is_some());
-    let unknown = given.filter(move |annotation| release.is_some_and(|release| !annotation.is_known_to(release)));
-    unknown.map(move |annotation| {
-        let what = format!("daprd {} has no flag {}", quoted(tag), annotation.flag);
-        Finding::new(annotation.key, Problem::Conflict { what }, Effect::Exits)
-    })
-}
-
-/// If the annotation is `false`, the user knows the consequence.
-fn endless_job(pod: &Pod, options: &Options<'_>) -> Option<Finding> {
-    let what = "a Job waits for its sidecar, unless this is \"true\"".to_owned();
-    let is_endless = pod.is_owned_by("Job") && options.container.native.is_none();
-    is_endless.then(|| Finding::new(NATIVE.key, Problem::Conflict { what }, Effect::Hangs))
-}
-
-/// Ordinary containers start after all init containers, and so after a native sidecar.
-fn late_components(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
-    let late = pod.spec.containers.iter().filter(|container| options.components.has(&container.name));
-    late.map(|container| {
-        let what = format!(
-            "{} starts after the sidecar, which looks for it only once; an init container with restartPolicy Always \
-             starts before it",
-            quoted(&container.name)
-        );
-        Finding::new(COMPONENTS.key, Problem::Conflict { what }, Effect::Fails)
-    })
-}
-
-/// Components whose sockets are in another volume than the one that the sidecar searches.
-fn hidden_components(pod: &Pod, options: &Options<'_>, folder: &str) -> impl Iterator<Item = Finding> {
-    let own = pod.all_containers().filter(move |container| options.components.has(&container.name));
-    let hidden = own.filter(move |container| container.has_other_volume_at(folder, COMPONENT_SOCKETS_VOLUME));
-    hidden.map(move |container| {
-        let what = format!("{} mounts another volume at {}", quoted(&container.name), quoted(folder));
-        Finding::new(COMPONENTS.key, Problem::Conflict { what }, Effect::Fails)
-    })
-}
-
-/// Kubernetes refuses a container with two volumes at one path.
-fn second_volume(mounts: &[VolumeMount], sockets: &VolumeMount) -> Option<Finding> {
-    let is_taken = mounts.iter().any(|mount| mount.mount_path == sockets.mount_path);
-    is_taken.then(|| {
-        let what = format!("two volumes are mounted at {}", quoted(&sockets.mount_path));
-        Finding::new(SOCKETS_FOLDER.key, Problem::Conflict { what }, Effect::Refused)
-    })
 }
 
 fn app_environment(options: &Options<'_>) -> Vec<EnvVar> {

@@ -11,8 +11,6 @@ use super::pod::Pod;
 
 /// Volume with the sidecar's token for sentry.
 pub const TOKEN_VOLUME: &str = "dapr-identity-token";
-/// Volume with the sockets of pluggable components.
-pub const COMPONENT_SOCKETS_VOLUME: &str = "dapr-components-unix-domain-socket";
 
 const TOKEN_SECONDS: i64 = 7200;
 const TOKEN_MODE: i32 = 0o644;

@@ -12,17 +12,18 @@ use crate::json::{entries, items, scalar, text, type_name};
 use crate::kind::Kind;
 use crate::report::Report;
 use crate::rule::{
-    AUTOSCALER_WITHOUT_REQUEST, BAD_ANNOTATION, BAD_APP_ID, CONFLICT, DEPRECATED_ANNOTATION, MISPLACED_ANNOTATION,
-    MISSING_CONFIGURATION, MISSING_IN_POD, MISSING_POD_SECRET, NO_ACTOR_STORE, NO_SIDECAR, NO_TOKEN, Rule,
-    SHARED_APP_ID, UNDECLARED_APP_PORT, UNKNOWN_ANNOTATION, UNUSED_ANNOTATION, WRONG_TYPE,
+    AUTOSCALER_WITHOUT_REQUEST, BAD_ANNOTATION, BAD_APP_ID, CONFLICT, DEPRECATED_ANNOTATION, ENDLESS_JOB,
+    MISPLACED_ANNOTATION, MISSING_CONFIGURATION, MISSING_IN_POD, MISSING_POD_SECRET, NO_ACTOR_STORE, NO_SIDECAR,
+    NO_TOKEN, Rule, SHARED_APP_ID, UNDECLARED_APP_PORT, UNKNOWN_ANNOTATION, UNUSED_ANNOTATION, WRONG_TYPE,
 };
 use crate::sidecar::annotations::{self as key, Annotation};
 use crate::sidecar::app_id::{BadAppId, SidecarAppId};
 use crate::sidecar::checks::{AUTOMOUNT, check_pod};
 use crate::sidecar::defaults::{Defaults, NamespaceDefaults};
 use crate::sidecar::finding::{Effect, Finding, Problem, quoted};
+use crate::sidecar::installed::check_by_default;
 use crate::sidecar::options::Options;
-use crate::sidecar::pod::{Pod, SIDECAR_NAME};
+use crate::sidecar::pod::{Container, Pod, SIDECAR_NAME};
 use crate::sidecar::workload::Workload;
 
 static DEPRECATED: [(&Annotation, &str); 3] = [
@@ -101,6 +102,47 @@ fn annotations_of_pod(
         if !matches!(found.problem, Problem::Unused { .. }) || !defaults.has(&found.place) {
             add_finding(report, member.template, &found);
         }
+    }
+    // The injector has decided about a pod that has its sidecar.
+    if member.sidecar().is_none() {
+        for found in check_by_default(&pod, &Options::of(&pod)) {
+            add_installed(report, member, &found);
+        }
+    }
+}
+
+/// What may still work is only a note: the installation may differ, and a sidecar that starts again finds a component.
+fn add_installed(report: &mut Report<'_>, member: Member<'_>, found: &Finding) {
+    let annotations = &member.template["metadata"]["annotations"];
+    let at = annotations.get(&found.place).unwrap_or(annotations);
+    match found.effect {
+        Effect::Hangs => report.add(ENDLESS_JOB.at(at, "the sidecar of this Job is an ordinary container")),
+        Effect::Fails => {
+            let draft = CONFLICT.at(at, found.problem.to_string()).severity(Severity::Info);
+            report.add(draft.effect("the sidecar does not find the component at its start"));
+        }
+        _ => add_finding(report, member.template, found),
+    }
+}
+
+/// The annotations of a Namespace are defaults for its pods. The injector ignores those that are invalid.
+pub fn defaults(report: &mut Report<'_>) {
+    let annotations = &report.object.json()["metadata"]["annotations"];
+    let own = NamespaceDefaults::of(report.object.json());
+    for found in Defaults::new(own.as_ref(), &BTreeMap::new()).findings() {
+        let at = annotations.get(found.place.split(' ').next().unwrap_or_default()).unwrap_or(annotations);
+        let is_unknown = matches!(found.problem, Problem::Unknown { .. });
+        let rule = if is_unknown { &UNKNOWN_ANNOTATION } else { &BAD_ANNOTATION };
+        report.add(rule.at(at, format!("{}: {}", found.place, found.problem)).severity(Severity::Info));
+    }
+}
+
+/// The container of a pluggable component, which the injector adds to the pods that ask for it.
+pub fn declared_container(report: &mut Report<'_>) {
+    let at = report.object.annotation(key::COMPONENT_CONTAINER);
+    if !text(at).is_empty() && serde_json::from_str::<Container>(text(at)).is_err() {
+        let problem = format!("{} is not the JSON of a container", key::COMPONENT_CONTAINER);
+        report.add(BAD_ANNOTATION.at(at, problem).severity(Severity::Info));
     }
 }
 

@@ -466,3 +466,36 @@ fn one_mistake_gives_one_finding() {
         assert_one(&in_cluster(objects.into_iter().chain([deployment("cart", &json!({}))])), wanted);
     }
 }
+
+#[test]
+fn the_injectors_warnings_about_images_components_and_defaults_are_found_too() {
+    let old = json!({"dapr.io/sidecar-image": "daprd:1.16.5", "dapr.io/actors-disseminate-timeout": "20s"});
+    assert_one(&in_cluster([deployment("cart", &old)]), "error: Deployment shop/cart: DAPR5004");
+
+    let with_component = |more: Value, mount_path: &str| {
+        let mut annotations = json!({"dapr.io/pluggable-components": "app"});
+        annotations.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        let mut workload = with(deployment("cart", &annotations), "spec.template.spec.volumes", json!([{"name": "a"}]));
+        workload["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] =
+            json!([{"name": "a", "mountPath": mount_path}]);
+        in_cluster([workload])
+    };
+    assert_eq!(with_component(json!({}), "/a"), [""; 0]);
+    assert_one(
+        &with_component(json!({"dapr.io/enable-native-sidecar": "true"}), "/a"),
+        "info: Deployment shop/cart: DAPR5004",
+    );
+    assert_one(&with_component(json!({}), "/tmp/dapr-components-sockets"), "mounts another volume");
+    let mounted = json!({"dapr.io/volume-mounts": "a:/tmp/dapr-components-sockets"});
+    assert_one(&with_component(mounted, "/a"), "two volumes are mounted");
+
+    let metadata = json!({"name": NAMESPACE, "annotations": {"dapr.io/log-levl": "debug"}});
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
+    assert_one(&in_cluster([namespace]), "info: Namespace shop/shop: DAPR5003");
+    let declared = with(
+        component("state.in-memory", &json!({})),
+        "metadata.annotations",
+        json!({"dapr.io/component-container": "{"}),
+    );
+    assert_one(&lines(&rules::check(&object(declared))), "info: Component shop/it: DAPR5005");
+}
