@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::Value;
@@ -12,13 +12,14 @@ use crate::core::actors::{Actors, REPLICATION_FACTOR};
 use crate::core::app::{self, App, AppPod};
 use crate::core::certificate::Certificate;
 use crate::core::delivery::{Delivery, Page};
+use crate::core::health::{AppHealth, Apps};
 use crate::core::pod::{Container, Pod};
 use crate::core::resource::Survey;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::service::Role;
 use crate::core::sidecar::Sidecar;
 use crate::forward::Port;
-use crate::{control_plane, inventory, jobs};
+use crate::{control_plane, health, inventory, jobs};
 
 /// Pods that are asked at a time.
 const CONCURRENT: usize = 32;
@@ -30,11 +31,9 @@ fn port(pod: &Pod, number: impl FnOnce(&Container) -> u16) -> Seen<Port<'_>> {
     Ok(Port { pod, number: number(container) })
 }
 
-/// Asks the port for probes, which needs no API token.
 async fn sidecar(cluster: &Cluster, mut pod: Pod, anchors: &[Certificate]) -> Sidecar {
     let cluster = cluster.within_part(PATIENCE);
-    let ask =
-        async { port(&pod, |daprd| daprd.port("--dapr-public-port", 3501))?.json(&cluster, "/v1.0/metadata").await };
+    let ask = async { port(&pod, Container::public_port)?.json(&cluster, "/v1.0/metadata").await };
     let reported = ask.await;
     cluster.explain_exit(&mut pod).await;
     Sidecar::new(&pod, reported, anchors)
@@ -63,7 +62,7 @@ pub async fn jobs_of(cluster: &Cluster, app_id: &str) -> Result<Vec<String>> {
     pods.retain(|pod| pod.app_id.as_deref() == Some(app_id));
     let sidecars = ask_all(cluster, pods).await;
     if sidecars.iter().all(|sidecar| sidecar.reported.is_err()) {
-        eprintln!("warning: no sidecar of this app reports its actor types, so reminders are left out");
+        eprintln!("warning: no sidecar of this app reports its actor types, so their reminders are left out");
     }
     Ok(crate::core::jobs::of_app(&cluster.namespace, app_id, actor_types(&sidecars).into_iter()))
 }
@@ -87,10 +86,8 @@ async fn deliveries(cluster: &Cluster, namespace: &str, app_id: &str) -> Seen<Ve
 }
 
 /// Adds the app's actor types to the survey.
-pub async fn describe(cluster: &Cluster, survey: &mut Survey, (namespace, app_id): (&str, &str)) -> Result<App> {
-    if let Some(reason) = app::unknown(survey, namespace, app_id) {
-        bail!(reason);
-    }
+async fn details(cluster: &Cluster, survey: &mut Survey, health: &AppHealth) -> App {
+    let (namespace, app_id) = (health.namespace.as_str(), health.app_id.as_str());
     let pods: Vec<Pod> = survey.apps().remove(&(namespace, app_id)).into_iter().flatten().cloned().collect();
     let certificate = |pod: Pod| async move {
         port(&pod, Container::internal_port)?.certificate(&cluster.within_part(PATIENCE)).await
@@ -108,7 +105,20 @@ pub async fn describe(cluster: &Cluster, survey: &mut Survey, (namespace, app_id
         let delivery = replicas.and_then(|replicas| Delivery::of(pod.address.as_deref(), replicas));
         AppPod { sidecar, certificate, delivery }
     });
-    Ok(App::new(survey, (namespace, app_id), pods.collect(), jobs))
+    App::new(survey, health, pods.collect(), jobs)
+}
+
+/// Returns the survey of the app's namespace too. The error says why there is nothing to describe.
+pub async fn describe(cluster: &Cluster, name: (&str, &str)) -> Result<(App, Survey), String> {
+    let mut survey = inventory::survey(&cluster.within_part(0.5), Some(name.0)).await;
+    let evidence = Box::pin(health::evidence(&cluster.within_part(0.4), &survey, Some(name.0), Some(name.1))).await;
+    let mut apps = Apps::judge(&survey, &evidence);
+    let health = app::find(&survey, &apps, name)?;
+    let mut app = Box::pin(details(cluster, &mut survey, &health)).await;
+    // The part about jobs tells why they are not known.
+    apps.gaps.retain(|gap| ["events", "services"].contains(&gap.plural));
+    app.gaps.extend(apps.gaps);
+    Ok((app, survey))
 }
 
 /// The leader's tables, if placement serves them.

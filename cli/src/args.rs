@@ -10,6 +10,7 @@ use crate::analyze;
 const EXAMPLES: &str = "\
 Examples:
   kubectl dapr check
+  kubectl dapr apps --all-namespaces
   kubectl dapr analyze deploy/
   kubectl dapr describe app cart --namespace shop
 
@@ -84,7 +85,7 @@ pub struct Connection {
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Check the control plane and the sidecars. Exits with 1 if a check fails.
+    /// Check the control plane, the sidecars and the apps. Exits with 1 if a check fails.
     Check {
         /// Check whether this release can be installed, or replace the installed one.
         #[arg(long)]
@@ -103,7 +104,9 @@ pub enum Command {
         #[arg(value_name = "CODE", value_parser = analyze::rule)]
         rule: Option<&'static rules::Rule>,
     },
-    /// Show an app: what it gets, what it does not get, and why.
+    /// List the apps with their health, and say why one is broken and what to do.
+    Apps(Output),
+    /// Show an app: its health, what it gets, what it does not get, and why.
     #[command(subcommand)]
     Describe(Described),
     /// List the sidecars, and what they are connected to.

@@ -1,16 +1,21 @@
 //! Gathers the facts for `check`, all at once. It changes nothing: the two requests that test webhooks are dry runs.
 
+use std::sync::Arc;
+
+use futures::FutureExt as _;
 use futures::future::{join_all, try_join_all};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, collection};
-use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Right, Setup};
+use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Report, Right, Setup};
+use crate::core::health::Apps;
 use crate::core::pod::Pod;
+use crate::core::resource::Survey;
 use crate::core::seen::{Seen, Unseen, optional};
 use crate::core::service::Role;
 use crate::core::words::text;
-use crate::{control_plane, inventory};
+use crate::{control_plane, health, inventory};
 
 const REQUESTS: &str = "dapr_injector_sidecar_injection_requests_total";
 const CRDS: [&str; 7] = [
@@ -94,8 +99,21 @@ async fn conversion(cluster: &Cluster) -> Seen<()> {
     dry_run(cluster, "subscriptions", &subscription).await
 }
 
-/// `scope`: the namespace of the apps; `None` for all.
-pub async fn facts(cluster: &Cluster, kubernetes: String, scope: Option<&str>) -> Facts {
+/// `scope`: the namespace of the apps; `None` for all. The sidecars get the time that `asking` leaves.
+pub async fn health(cluster: &Cluster, asking: &Cluster, kubernetes: String, scope: Option<&str>) -> (Report, Apps) {
+    let survey = inventory::survey(cluster, scope).map(Arc::new).boxed().shared();
+    let facts = facts(cluster, kubernetes, survey.clone());
+    let (facts, apps) = tokio::join!(facts, async { health::apps(asking, &*survey.await, scope).await });
+    (Report::health(&facts).with_apps(&apps, facts.now), apps)
+}
+
+pub async fn readiness(cluster: &Cluster, kubernetes: String, scope: Option<&str>) -> Report {
+    let facts = facts(cluster, kubernetes, inventory::survey(cluster, scope).map(Arc::new));
+    let (facts, prerequisites) = tokio::join!(facts, prerequisites(cluster));
+    Report::readiness(&facts, &prerequisites)
+}
+
+async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output = Arc<Survey>>) -> Facts {
     let webhooks = collection("admissionregistration.k8s.io/v1", "mutatingwebhookconfigurations", None);
     let (definitions, services, injector_webhook, injection, conversion, anchors, issuer_chain, backups, survey) = tokio::join!(
         join_all(CRDS.map(|yaml| definition(cluster, yaml))),
@@ -106,7 +124,7 @@ pub async fn facts(cluster: &Cluster, kubernetes: String, scope: Option<&str>) -
         control_plane::anchors(cluster),
         control_plane::issuer_chain(cluster),
         cluster.own_object("batch/v1", "cronjobs", "dapr-scheduler-backup"),
-        inventory::survey(cluster, scope),
+        survey,
     );
     Facts {
         now: jiff::Timestamp::now(),
@@ -134,7 +152,7 @@ async fn is_denied(cluster: &Cluster, right: Right) -> Seen<Option<&'static str>
     Ok((answer["status"]["allowed"] != true).then_some(right.resource))
 }
 
-pub async fn prerequisites(cluster: &Cluster) -> Prerequisites {
+async fn prerequisites(cluster: &Cluster) -> Prerequisites {
     let (denied, nodes, storage_classes, setup) = tokio::join!(
         try_join_all(RIGHTS.map(|right| is_denied(cluster, right))),
         cluster.list("/api/v1/nodes", Some),

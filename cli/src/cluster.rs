@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use futures::AsyncReadExt as _;
 use http::{Method, Request};
 use kube::Client;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use crate::args::Connection;
-use crate::core::pod::{Pod, last_words};
+use crate::core::log::Log;
+use crate::core::mask::quote;
+use crate::core::pod::Pod;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::words::text;
 use crate::kubeconfig::{configuration, log_in, login_problem};
@@ -23,8 +26,25 @@ const NAMING_THE_NAMESPACE: [(&str, &str); 2] = [
     ),
     ("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/dapr-sentry", "/subjects/0/namespace"),
 ];
+/// Kubernetes' own roles know nothing of Dapr's resources.
+const ADDING_THE_RIGHT: &str =
+    " (the Helm value dapr_rbac.aggregateToEdit=true adds this right to the roles edit and admin)";
 /// Objects in one answer to a list.
 const PAGE: usize = 500;
+/// Bytes that are read of the beginning of a log, where a sidecar tells of its start.
+const LOG_BEGINNING: usize = 64 << 10;
+/// The query for the end of a longer log.
+const LOG_END: &str = "tailLines=200&limitBytes=1048576";
+/// How the kubelet answers, with the status 200, while it removes a container that has exited.
+const LOG_IS_GONE: [&str; 2] = ["unable to retrieve container logs", "failed to try resolving symlinks"];
+
+/// A run of a container.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Run {
+    /// The current one, or else the one that has ended last.
+    Last,
+    Former,
+}
 
 #[derive(Clone)]
 pub struct Cluster {
@@ -60,9 +80,10 @@ fn unseen(error: &kube::Error) -> Unseen {
         (401, _) => Unseen::Failed("the API server does not accept your credentials".into()),
         (403, Some((who, what))) if who.contains("User \"") => {
             let what = what.replace(" resource ", " ").replace(" in API group \"\"", "");
-            Unseen::Forbidden(what.replace('"', ""))
+            let is_added = what.starts_with("list ") && what.contains("API group \"dapr.io\"");
+            Unseen::Forbidden(what.replace('"', "") + if is_added { ADDING_THE_RIGHT } else { "" })
         }
-        _ => Unseen::Failed(status.message.clone()),
+        _ => Unseen::Failed(quote(&status.message)),
     }
 }
 
@@ -97,6 +118,10 @@ impl Cluster {
     /// The same for a step after which something remains to be done.
     pub fn within_part(&self, part: f32) -> Self {
         self.within(self.deadline.saturating_duration_since(Instant::now()).mul_f32(part))
+    }
+
+    pub fn is_late(&self) -> bool {
+        Instant::now() >= self.deadline
     }
 
     pub async fn in_time<T>(&self, work: impl Future<Output = Seen<T>>) -> Seen<T> {
@@ -177,15 +202,40 @@ impl Cluster {
         Ok(pods)
     }
 
+    /// A limit may cut a log within a character.
+    async fn get_lossy(&self, path: &str) -> Seen<String> {
+        let failed = |error: &(dyn std::error::Error + 'static)| Unseen::Failed(root_cause(error));
+        let request = Request::get(path).body(Vec::new()).map_err(|error| failed(&error))?;
+        let read = async {
+            let (body, mut bytes) =
+                (self.client.request_stream(request).await.map_err(|error| unseen(&error))?, Vec::new());
+            std::pin::pin!(body).read_to_end(&mut bytes).await.map_err(|error| failed(&error))?;
+            Ok(String::from_utf8_lossy(&bytes).into())
+        };
+        self.in_time(read).await
+    }
+
+    /// The log of the pod's container of Dapr: all of a short one, and otherwise its beginning and its end.
+    pub async fn log(&self, pod: &Pod, run: Run) -> Seen<Log> {
+        let (pods, container) =
+            (collection("v1", "pods", Some(&pod.namespace)), pod.container.as_ref().ok_or(Unseen::Absent)?);
+        let previous = run == Run::Former;
+        let path = format!("{pods}/{}/log?container={}&previous={previous}&timestamps=true", pod.name, container.name);
+        let beginning = self.get_lossy(&format!("{path}&limitBytes={LOG_BEGINNING}")).await?;
+        if LOG_IS_GONE.iter().any(|answer| beginning.starts_with(answer)) {
+            return Err(Unseen::Failed("the container has just been replaced; try again".into()));
+        }
+        let is_cut = beginning.len() >= LOG_BEGINNING;
+        let end = if is_cut { Some(self.get_lossy(&format!("{path}&{LOG_END}")).await?) } else { None };
+        Ok(Log::read(&beginning, end.as_deref()))
+    }
+
     /// Adds to the trouble of a pod what its container of Dapr said before it exited, if the user may read logs.
     pub async fn explain_exit(&self, pod: &mut Pod) {
         let Some(container) = pod.container.as_ref().filter(|container| container.has_exited) else { return };
-        let path = collection("v1", "pods", Some(&pod.namespace));
-        let query =
-            format!("container={}&previous={}&tailLines=20&limitBytes=65536", container.name, container.is_running);
-        let log = self.request_text(Method::GET, &format!("{path}/{}/log?{query}", pod.name), Vec::new()).await;
-        if let Some((trouble, words)) = pod.trouble.as_mut().zip(log.ok().and_then(|log| last_words(&log))) {
-            *trouble = format!("{trouble}: {words}");
+        let log = self.log(pod, if container.is_running { Run::Former } else { Run::Last }).await.unwrap_or_default();
+        if let Some((trouble, line)) = pod.trouble.as_mut().zip(log.last_words()) {
+            *trouble = format!("{trouble}: {}", line.quote());
         }
     }
 }

@@ -12,11 +12,11 @@ use crate::args::{Args, Command, Connection, Described, Format, Output};
 use crate::cluster::Cluster;
 use crate::core::actors::REPLICATION_FACTOR;
 use crate::core::check::{Report, Status};
-use crate::core::resource::Gap;
+use crate::core::resource::{Gap, none_unless};
 use crate::core::view::{self, Block, Colours};
 use crate::core::words::printable;
 use crate::core::{self, explain, sidecar};
-use crate::{analyze, apps, backup, check, inventory, jobs, ui};
+use crate::{analyze, apps, backup, check, health, inventory, jobs, ui};
 
 /// Leaves a second of five for the start and the output.
 pub const CHECK_TIME: Duration = Duration::from_secs(4);
@@ -73,16 +73,13 @@ pub async fn run(Args { command, connection: mut flags }: Args) -> Result<u8> {
             let report = Box::pin(check(&flags, pre)).await?;
             print(output, &report, || report.text(colours()))?;
             ensure!(!report.is_blind(), "the control plane could not be checked");
-            let passed = if strict {
-                report.count(Status::Ok) == report.checks.len()
-            } else {
-                report.count(Status::Failed) == 0
-            };
+            let passed = if strict { report.passes_strictly() } else { report.count(Status::Failed) == 0 };
             Ok(u8::from(!passed))
         }
         Command::Analyze(args) => analyze(&flags, &args).await,
         Command::Explain { rule } => write(&rule.map_or_else(explain::all, explain::one)).map(|()| 0),
         Command::Describe(Described::App { app_id, output }) => describe(&flags, &app_id, output).await,
+        Command::Apps(output) => list_apps(&flags, output).await,
         Command::Sidecars(output) => {
             let cluster = connect(&flags).await?;
             let sidecars = apps::sidecars(&cluster, scope(&flags, &cluster)).await?;
@@ -138,12 +135,11 @@ use tokio::signal::ctrl_c as interruption;
 async fn check(flags: &Connection, is_pre: bool) -> Result<Report> {
     let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(CHECK_TIME)).await?;
     let kubernetes = cluster.greet().await?;
-    let facts = check::facts(&cluster, kubernetes, flags.namespace.as_deref().filter(|_| !flags.all_namespaces));
-    if !is_pre {
-        return Ok(Report::health(&facts.await));
+    let scope = flags.namespace.as_deref().filter(|_| !flags.all_namespaces);
+    if is_pre {
+        return Ok(Box::pin(check::readiness(&cluster, kubernetes, scope)).await);
     }
-    let (facts, prerequisites) = tokio::join!(facts, check::prerequisites(&cluster));
-    Ok(Report::readiness(&facts, &prerequisites))
+    Ok(check::health(&cluster, &cluster, kubernetes, scope).await.0)
 }
 
 async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
@@ -176,13 +172,27 @@ async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
     Ok(analyze::report(args, &loaded, &mut io::stdout().lock())?)
 }
 
+async fn list_apps(flags: &Connection, output: Output) -> Result<u8> {
+    let cluster = connect(flags).await?;
+    let scope = scope(flags, &cluster);
+    let apps = health::apps(&cluster, &inventory::survey(&cluster.within_part(0.5), scope).await, scope).await;
+    if let Some(reason) = apps.blindness() {
+        bail!("cannot list the pods: {reason}");
+    }
+    explain_emptiness(flags, &cluster, apps.apps.is_empty());
+    show(output, &apps, &apps.view(Timestamp::now()))
+}
+
 async fn describe(flags: &Connection, app_id: &str, output: Output) -> Result<u8> {
     let cluster = connect_to_namespace(flags, "an app").await?;
-    let mut survey = inventory::survey(&cluster.within_part(0.5), Some(&cluster.namespace)).await;
-    let app = apps::describe(&cluster, &mut survey, (&cluster.namespace, app_id)).await?;
+    let (app, survey) = apps::describe(&cluster, (&cluster.namespace, app_id)).await.map_err(anyhow::Error::msg)?;
     let mut findings = Vec::new();
     analyze::write_findings(&app.findings, &mut findings)?;
-    let findings = if app.findings.is_empty() { "None.".into() } else { String::from_utf8_lossy(&findings) };
+    let findings = if app.findings.is_empty() {
+        none_unless(&survey.gaps, "None.").into()
+    } else {
+        String::from_utf8_lossy(&findings)
+    };
     let findings: String =
         findings.trim_end().lines().map(|line| format!("  {line}").trim_end().to_owned() + "\n").collect();
     let text = || view::text(&app.view(Timestamp::now()), colours()) + "\nFindings:\n" + &findings;

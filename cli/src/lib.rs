@@ -13,6 +13,7 @@ mod commands;
 mod control_plane;
 mod core;
 mod forward;
+mod health;
 mod inventory;
 mod jobs;
 mod kubeconfig;

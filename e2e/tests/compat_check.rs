@@ -38,7 +38,7 @@ L1n0jqMrgCyupucbCQ==
 ";
 
 /// Runs the plugin as `kubectl` finds it.
-async fn dapr(trial: &Trial, arguments: &[&str]) -> Result<Output> {
+pub async fn dapr(trial: &Trial, arguments: &[&str]) -> Result<Output> {
     let folder = programs::ours::programs()?;
     let mut kubectl = Command::new(trial.cluster.kubectl_command(["version"]).get_program());
     kubectl.arg("dapr").args(arguments).arg("--kubeconfig").arg(trial.cluster.kubeconfig()).env("PATH", folder);
@@ -53,12 +53,12 @@ async fn messages(trial: &Trial, arguments: &[&str], code: i32) -> Result<String
     Ok(messages)
 }
 
-async fn json(trial: &Trial, arguments: &[&str]) -> Result<Value> {
+pub async fn json(trial: &Trial, arguments: &[&str]) -> Result<Value> {
     let ended = dapr(trial, &[arguments, &["--output=json"]].concat()).await?;
     serde_json::from_slice(&ended.stdout).with_context(|| String::from_utf8_lossy(&ended.stderr).into_owned())
 }
 
-fn item<'a>(list: &'a Value, field: &str, value: &str) -> Result<&'a Value> {
+pub fn item<'a>(list: &'a Value, field: &str, value: &str) -> Result<&'a Value> {
     let found = list.as_array().into_iter().flatten().find(|item| item[field] == value);
     found.with_context(|| format!("no {field} {value} in {list:#}"))
 }

@@ -10,6 +10,7 @@ mod compat_actors;
 mod compat_adoption;
 mod compat_backup;
 mod compat_blackout;
+mod compat_broken_apps;
 mod compat_check;
 mod compat_crates;
 mod compat_crds;
@@ -69,6 +70,7 @@ fn main() -> std::process::ExitCode {
         compat_adoption::TESTS,
         compat_backup::TESTS,
         compat_blackout::TESTS,
+        compat_broken_apps::TESTS,
         compat_check::TESTS,
         compat_crates::TESTS,
         compat_crds::TESTS,

@@ -9,8 +9,9 @@ use serde::Serialize;
 use super::actors::Actors;
 use super::certificate::{Certificate, Trust};
 use super::delivery::{self, Delivery, Sent};
+use super::health::{AppHealth, Apps};
 use super::jobs::Jobs;
-use super::resource::{Gap, Resource, Survey, incomplete};
+use super::resource::{Gap, Resource, Survey, incomplete, none_unless};
 use super::seen::{self, Seen};
 use super::sidecar::Sidecar;
 use super::view::{Block, Cell, Tone};
@@ -27,6 +28,7 @@ pub struct App {
     pub namespace: String,
     #[serde(rename = "appId")]
     pub id: String,
+    pub health: AppHealth,
     pub pods: Vec<AppPod>,
     pub gets: Vec<InScope>,
     pub does_not_get: Vec<Withheld>,
@@ -75,22 +77,23 @@ pub struct Withheld {
     pub since: Option<Timestamp>,
 }
 
-/// Why there is nothing to describe; `None` if there is something.
-pub fn unknown(survey: &Survey, namespace: &str, app_id: &str) -> Option<String> {
-    let apps = survey.apps();
+/// The verdict about an app, or why there is nothing to describe.
+pub fn find(survey: &Survey, apps: &Apps, (namespace, app_id): (&str, &str)) -> Result<AppHealth, String> {
+    if let Some(reason) = apps.blindness() {
+        return Err(format!("cannot list the pods: {reason}"));
+    }
     let is_named =
         |finding: &Finding| finding.object.namespace == namespace && finding.apps.iter().any(|app| app == app_id);
-    if apps.contains_key(&(namespace, app_id)) || survey.findings.iter().any(is_named) {
-        return None;
-    }
-    let neighbours = || apps.keys().filter(|(other, _)| *other == namespace).map(|(_, app)| *app);
-    let hint = match (survey.gaps.iter().find(|gap| gap.plural == "pods"), nearest(app_id, neighbours())) {
-        (Some(gap), _) => return Some(format!("cannot list the pods: {}", gap.reason)),
-        (_, Some(near)) => format!("did you mean {near}?"),
-        _ if neighbours().next().is_none() => "`kubectl dapr sidecars --all-namespaces` lists all apps".into(),
-        _ => format!("there are {}", some(neighbours())),
-    };
-    Some(format!("no pod in the namespace {namespace} has the app ID {app_id}; {hint}"))
+    let only_named = || survey.findings.iter().any(is_named).then(|| AppHealth::absent(namespace, app_id));
+    apps.get(namespace, app_id).cloned().or_else(only_named).ok_or_else(|| {
+        let neighbours = || apps.apps.iter().filter(|app| app.namespace == namespace).map(|app| app.app_id.as_str());
+        let hint = match nearest(app_id, neighbours()) {
+            Some(near) => format!("did you mean {near}?"),
+            None if neighbours().next().is_none() => "`kubectl dapr apps --all-namespaces` lists all apps".into(),
+            None => format!("there are {}", some(neighbours())),
+        };
+        format!("no workload, pod or job in the namespace {namespace} has the app ID {app_id}; {hint}")
+    })
 }
 
 fn near_scope<'a>(resource: &'a Resource, app_id: &str) -> Option<&'a str> {
@@ -173,7 +176,8 @@ impl InScope {
 }
 
 impl App {
-    pub fn new(survey: &Survey, (namespace, app_id): (&str, &str), pods: Vec<AppPod>, jobs: Seen<Jobs>) -> Self {
+    pub fn new(survey: &Survey, health: &AppHealth, pods: Vec<AppPod>, jobs: Seen<Jobs>) -> Self {
+        let (namespace, app_id) = (health.namespace.as_str(), health.app_id.as_str());
         let (mut gets, mut does_not_get) = (Vec::new(), Vec::new());
         for resource in survey.resources.iter().filter(|resource| resource.namespace == namespace) {
             if let Some(reason) = exclusion(resource, app_id, &pods) {
@@ -190,11 +194,12 @@ impl App {
         }
         // What is probably a fault comes first: what is withheld, and then what has a misspelt scope.
         does_not_get.sort_by_cached_key(|one| (one.pods.is_empty(), near_scope(&one.resource, app_id).is_none()));
-        let components = survey.gaps.iter().all(|gap| gap.plural != "components").then_some(&survey.resources[..]);
+        let components = survey.gap("components").is_none().then_some(&survey.resources[..]);
         let sidecars: Vec<_> = pods.iter().map(|pod| pod.sidecar.clone()).collect();
         Self {
             namespace: namespace.into(),
             id: app_id.into(),
+            health: health.clone(),
             pods,
             gets,
             does_not_get,
@@ -246,9 +251,10 @@ impl App {
         for (pod, reason) in self.pods.iter().filter_map(|pod| Some((&pod.sidecar.pod, pod.delivery.as_ref().err()?))) {
             untold.entry(reason.to_string()).or_default().push(pod);
         }
+        let gaps: Vec<_> = self.gaps.iter().filter(|gap| gap.is_of_dapr()).cloned().collect();
         let mut blocks = vec![
             Block::Heading("Gets".into()),
-            Block::table(&["kind", "name", "type or topic", "sent", "loaded"], gets, "Nothing."),
+            Block::table(&["kind", "name", "type or topic", "sent", "loaded"], gets, none_unless(&gaps, "Nothing.")),
         ];
         blocks.extend(
             untold
@@ -260,7 +266,7 @@ impl App {
             Block::table(
                 &["kind", "name", "type or topic", "because"],
                 withheld,
-                "Only the resources of other namespaces.",
+                none_unless(&gaps, "Only the resources of other namespaces."),
             ),
         ]);
         if self.does_not_get.len() > shown {
@@ -283,13 +289,16 @@ impl App {
             .iter()
             .map(|one| vec![(&one.name).into(), one.hosts.len().to_string().into(), one.active()]);
         let mut blocks = Vec::from_iter(incomplete(&self.gaps));
+        let is_known = self.pods.iter().all(|pod| pod.sidecar.reported.is_ok() || !pod.sidecar.is_running);
+        let none = |none| if is_known { none } else { "Not known." };
+        blocks.extend(self.health.view(now));
         blocks.extend(self.pods_view(now));
         blocks.extend(self.resources_view(now));
         blocks.extend([
             Block::Heading("Subscribes to".into()),
-            Block::table(&["pub/sub", "topic", "subscription"], topics, "No sidecar reports a topic."),
+            Block::table(&["pub/sub", "topic", "subscription"], topics, none("No sidecar reports a topic.")),
             Block::Heading("Actor types".into()),
-            Block::table(&["type", "hosts", "active"], actors, "No sidecar hosts one."),
+            Block::table(&["type", "hosts", "active"], actors, none("No sidecar hosts one.")),
             Block::Heading("Jobs and reminders".into()),
         ]);
         match &self.jobs {
@@ -317,7 +326,12 @@ mod tests {
             delivery: Err(Unseen::Late),
         };
         let pods = reports.into_iter().enumerate().map(pod).collect();
-        let app = App::new(&survey, ("shop", "cart"), pods, Ok(Jobs::default()));
+        let app = App::new(
+            &survey,
+            &find(&survey, &sample::apps(&survey), ("shop", "cart")).unwrap(),
+            pods,
+            Ok(Jobs::default()),
+        );
         text(&app.view(sample::now()), Colours::Off)
             .split(' ')
             .filter(|word| !word.is_empty())
@@ -355,8 +369,8 @@ mod tests {
     #[test]
     fn an_unknown_app_gets_the_nearest_name() {
         let survey = sample::shop();
-        assert_eq!(unknown(&survey, "shop", "cart"), None);
-        assert!(unknown(&survey, "shop", "biling").unwrap().ends_with("did you mean billing?"));
-        assert!(unknown(&survey, "other", "cart").unwrap().ends_with("lists all apps"));
+        let apps = sample::apps(&survey);
+        assert!(find(&survey, &apps, ("shop", "biling")).unwrap_err().ends_with("did you mean billing?"));
+        assert!(find(&survey, &apps, ("other", "cart")).unwrap_err().ends_with("lists all apps"));
     }
 }

@@ -16,6 +16,8 @@ use super::words::{count, span, when};
 
 pub const JOBS: &str = "dapr/jobs/";
 pub const COUNTERS: &str = "dapr/counters/";
+/// The beginning of the actor types for workflows, which go on with `NAMESPACE.APP.` and their purpose.
+pub const INTERNAL: &str = "dapr.internal.";
 /// A tick stays due while its call runs, and clocks differ.
 const LATE: SignedDuration = SignedDuration::from_secs(5);
 
@@ -50,10 +52,14 @@ pub fn in_namespace(namespace: Option<&str>) -> Vec<String> {
     vec![format!("app||{rest}"), format!("actorreminder||{rest}")]
 }
 
-/// The same for an app's jobs, and the reminders of the actor types that it hosts.
+/// The same for an app's jobs, the steps of its workflows, and the reminders of the actor types that it hosts.
 pub fn of_app<'a>(namespace: &str, app_id: &str, actor_types: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let reminders = actor_types.map(|name| format!("actorreminder||{namespace}||{name}||"));
-    [format!("app||{namespace}||{app_id}||")].into_iter().chain(reminders).collect()
+    let own = actor_types.filter(|name| !name.starts_with(INTERNAL));
+    let reminders = own.map(|name| format!("actorreminder||{namespace}||{name}||"));
+    [format!("app||{namespace}||{app_id}||"), format!("actorreminder||{namespace}||{INTERNAL}{namespace}.{app_id}.")]
+        .into_iter()
+        .chain(reminders)
+        .collect()
 }
 
 fn time(time: prost_types::Timestamp) -> Timestamp {
@@ -90,6 +96,22 @@ impl Job {
             finished_ticks: counter.count,
             failed_attempts: counter.attempts,
         })
+    }
+
+    pub fn actor_type(&self) -> Option<&str> {
+        Some(self.actor.as_ref()?.split_once('/')?.0)
+    }
+
+    /// The app that runs it, if it is a step of a workflow. Another app may have scheduled it.
+    pub fn workflow_app(&self) -> Option<&str> {
+        self.actor_type()?.strip_prefix(INTERNAL)?.split('.').nth(1)
+    }
+
+    pub fn title(&self) -> String {
+        match &self.actor {
+            Some(actor) => format!("the reminder {} of {actor}", self.name),
+            None => format!("the job {}", self.name),
+        }
     }
 
     fn cells(&self, now: Timestamp) -> Vec<Cell> {

@@ -3,9 +3,27 @@
 #[derive(Clone, Debug, Default)]
 pub struct Metrics(pub String);
 
+/// The value of a label, in the text between the braces. Escapes stay as they are.
+pub fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+    let mut rest = labels;
+    loop {
+        let (key, quoted) = rest.split_once("=\"")?;
+        let mut is_escaped = false;
+        let end = quoted.find(|c| {
+            let is_end = c == '"' && !is_escaped;
+            is_escaped = c == '\\' && !is_escaped;
+            is_end
+        })?;
+        if key.trim_start_matches(',') == name {
+            return Some(&quoted[..end]);
+        }
+        rest = &quoted[end + 1..];
+    }
+}
+
 impl Metrics {
     /// The text between the braces, and the value, of each series.
-    fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
+    pub fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
         self.0.lines().filter_map(move |line| {
             let rest = line.strip_prefix(name)?;
             let (labels, value) = match rest.strip_prefix('{') {
@@ -27,10 +45,8 @@ impl Metrics {
     }
 
     /// The values of a label, in those series that are above `limit`.
-    pub fn above<'a>(&'a self, name: &'a str, label: &str, limit: f64) -> Vec<&'a str> {
-        let of = |labels: &'a str| labels.split(',').find_map(|pair| pair.strip_prefix(label)?.strip_prefix('='));
-        let found = self.series(name).filter(|(_, value)| *value > limit).filter_map(|(labels, _)| of(labels));
-        found.map(|value| value.trim_matches('"')).collect()
+    pub fn above<'a>(&'a self, name: &'a str, key: &str, limit: f64) -> Vec<&'a str> {
+        self.series(name).filter(|(_, value)| *value > limit).filter_map(|(labels, _)| label(labels, key)).collect()
     }
 }
 
@@ -44,5 +60,6 @@ mod tests {
         let metrics = Metrics(page.into());
         assert_eq!([metrics.sum("a"), metrics.sum("b"), metrics.sum("c")], [Some(3.0), Some(7.0), None]);
         assert_eq!(metrics.above("a", "kind", 1.0), ["y"]);
+        assert_eq!(label(r#"a="1,b=\"2",b="3""#, "b"), Some("3"));
     }
 }

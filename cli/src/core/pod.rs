@@ -1,12 +1,16 @@
 //! The facts of a pod that matter for Dapr.
 
+use std::fmt;
+
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::certificate::Certificate;
+use super::mask::quote;
 use super::service::Role;
-use super::words::{items, text};
+use super::words::{items, text, time};
 
-const SIDECAR: &str = "daprd";
+pub const SIDECAR: &str = "daprd";
 
 #[derive(Clone, Debug, Default)]
 pub struct Pod {
@@ -18,7 +22,16 @@ pub struct Pod {
     pub app_id: Option<String>,
     pub address: Option<String>,
     pub is_ready: bool,
+    /// Since when it is ready, or is not.
+    pub since: Option<Timestamp>,
+    pub labels: Value,
+    /// The name of the Job that has made it.
+    pub job: Option<String>,
+    /// Whether it is the pod of a Job, and all containers of the app have succeeded.
+    pub has_done_its_work: bool,
     /// Why it is not ready, as far as Kubernetes tells.
+    pub obstacle: Option<Obstacle>,
+    /// The same in words, perhaps with the last ones of its log.
     pub trouble: Option<String>,
     /// Why the injector gave it no sidecar.
     pub skipped: Option<String>,
@@ -34,11 +47,45 @@ pub struct Container {
     arguments: Vec<String>,
     pub anchors: Vec<Certificate>,
     pub is_running: bool,
+    pub is_ready: bool,
+    /// The beginning of the current run.
+    pub started: Option<Timestamp>,
     pub restarts: u64,
+    /// The end of the last run that has ended.
+    pub exit: Option<Exit>,
+    pub memory_limit: Option<String>,
     /// Whether it is not ready and has exited, so that its log tells why.
     pub has_exited: bool,
     pub health_port: u16,
     pub metrics_port: Option<u16>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Exit {
+    pub code: i64,
+    pub is_out_of_memory: bool,
+    pub at: Option<Timestamp>,
+    /// Why the runtime could not run the program.
+    pub start_error: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Obstacle {
+    /// With the message of Kubernetes' scheduler.
+    NoNode(String),
+    Exited {
+        container: String,
+        exit: Exit,
+        restarts: usize,
+        is_running: bool,
+    },
+    Waits {
+        container: String,
+        reason: String,
+        message: Option<String>,
+    },
+    /// With the container, if one is to blame.
+    NotReady(Option<String>),
 }
 
 impl Pod {
@@ -58,6 +105,9 @@ impl Pod {
         let sidecar = container.as_ref().filter(|container| container.name == SIDECAR);
         let app_id = sidecar.and_then(|sidecar| sidecar.flag("--app-id")).or(annotation("dapr.io/app-id"));
         let is_ready = condition(status, "Ready").is_some_and(|ready| ready["status"] == "True");
+        let obstacle = (!is_ready).then(|| Obstacle::of(status));
+        let changed = condition(status, "Ready").and_then(|ready| time(&ready["lastTransitionTime"]));
+        let job = items(&metadata["ownerReferences"]).iter().find(|owner| owner["kind"] == "Job");
         Some(Self {
             namespace: text(&metadata["namespace"]).into(),
             name: name.into(),
@@ -65,7 +115,12 @@ impl Pod {
             app_id: (asks || sidecar.is_some()).then(|| app_id.unwrap_or(name).into()),
             address: status["podIP"].as_str().map(Into::into),
             is_ready,
-            trouble: (!is_ready).then(|| trouble(status)),
+            since: changed.or(time(&metadata["creationTimestamp"])),
+            labels: metadata["labels"].clone(),
+            job: job.map(|job| text(&job["name"]).into()),
+            has_done_its_work: job.is_some() && has_app_succeeded(status),
+            trouble: obstacle.as_ref().map(ToString::to_string),
+            obstacle,
             skipped: annotation("sidecar-injector.dapr.io/skipped").map(Into::into),
             container,
         })
@@ -97,15 +152,23 @@ impl Container {
         let status = named(pod_status, ["containerStatuses", "initContainerStatuses"], name).unwrap_or(&Value::Null);
         let anchors = named(container, ["env"], "DAPR_TRUST_ANCHORS").map(|variable| text(&variable["value"]));
         let port = |field: &Value| u16::try_from(field.as_u64()?).ok();
-        let has_ended = |state: &str| status[state]["terminated"].is_object();
+        let exit = Exit::of(status);
         Self {
             name: name.into(),
             version: tag(text(&container["image"])).map(Into::into),
-            arguments: items(&container["args"]).iter().map(|argument| text(argument).into()).collect(),
+            arguments: ["command", "args"]
+                .iter()
+                .flat_map(|list| items(&container[list]))
+                .map(|argument| text(argument).into())
+                .collect(),
             anchors: Certificate::from_pem(anchors.unwrap_or_default().as_bytes()),
             is_running: status["state"]["running"].is_object(),
             restarts: status["restartCount"].as_u64().unwrap_or_default(),
-            has_exited: status["ready"] != true && (has_ended("state") || has_ended("lastState")),
+            is_ready: status["ready"] == true,
+            started: time(&status["state"]["running"]["startedAt"]),
+            has_exited: status["ready"] != true && exit.is_some(),
+            exit,
+            memory_limit: container["resources"]["limits"]["memory"].as_str().map(Into::into),
             health_port: port(&container["readinessProbe"]["httpGet"]["port"]).unwrap_or(8080),
             metrics_port: named(container, ["ports"], "metrics").and_then(|named| port(&named["containerPort"])),
         }
@@ -128,6 +191,15 @@ impl Container {
         self.port("--dapr-internal-grpc-port", 50_002)
     }
 
+    /// The port for probes and metadata, which needs no API token.
+    pub fn public_port(&self) -> u16 {
+        self.port("--dapr-public-port", 3501)
+    }
+
+    pub fn app_port(&self) -> Option<u16> {
+        Some(self.port("--app-port", 0)).filter(|port| *port > 0)
+    }
+
     pub fn has_switch(&self, name: &str) -> bool {
         self.arguments.iter().any(|argument| matches!(argument.strip_prefix(name), Some("" | "=true")))
     }
@@ -137,8 +209,13 @@ fn named<'a, const N: usize>(parent: &'a Value, lists: [&str; N], name: &str) ->
     lists.into_iter().flat_map(|list| items(&parent[list])).find(|item| item["name"] == name)
 }
 
-fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
+pub fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
     items(&status["conditions"]).iter().find(|condition| condition["type"] == kind)
+}
+
+fn has_app_succeeded(status: &Value) -> bool {
+    let mut of_app = items(&status["containerStatuses"]).iter().filter(|one| one["name"] != SIDECAR).peekable();
+    of_app.peek().is_some() && of_app.all(|one| one["state"]["terminated"]["exitCode"] == 0)
 }
 
 fn tag(image: &str) -> Option<&str> {
@@ -146,49 +223,73 @@ fn tag(image: &str) -> Option<&str> {
     name.split_once(':').map(|(_, tag)| tag)
 }
 
-fn trouble(status: &Value) -> String {
-    if let Some(scheduled) = condition(status, "PodScheduled").filter(|scheduled| scheduled["status"] == "False") {
-        return format!("has no node: {}", text(&scheduled["message"]));
+impl Exit {
+    fn of(container: &Value) -> Option<Self> {
+        let end = ["state", "lastState"]
+            .into_iter()
+            .map(|state| &container[state]["terminated"])
+            .find(|end| end.is_object())?;
+        Some(Self {
+            code: end["exitCode"].as_i64().unwrap_or_default(),
+            // The second is the runtime's message if the limit is too low even for the start.
+            is_out_of_memory: end["reason"] == "OOMKilled" || text(&end["message"]).contains("OOM-killed"),
+            at: time(&end["finishedAt"]),
+            start_error: (end["reason"] == "StartError").then(|| quote(text(&end["message"]))),
+        })
     }
-    let all = || items(&status["initContainerStatuses"]).iter().chain(items(&status["containerStatuses"]));
-    let stopped = all().filter(|container| container["ready"] != true).find_map(|container| {
-        let (name, waiting) = (text(&container["name"]), &container["state"]["waiting"]);
-        let ends = [&container["state"]["terminated"], &container["lastState"]["terminated"]];
-        match (ends.into_iter().find(|end| end.is_object()), waiting["reason"].as_str()) {
-            (Some(end), None | Some("CrashLoopBackOff")) if end["reason"] == "OOMKilled" => {
-                Some(format!("{name} ran out of memory"))
-            }
-            (Some(end), None | Some("CrashLoopBackOff")) => Some(format!("{name} exited with {}", end["exitCode"])),
-            (_, Some(reason)) => Some(match waiting["message"].as_str() {
-                Some(message) => format!("{name} waits, {reason}: {message}"),
-                None => format!("{name} waits, {reason}"),
-            }),
-            (None, None) => None,
-        }
-    });
-    let unready = || all().find(|container| container["ready"] != true).map(|container| text(&container["name"]));
-    stopped.or_else(|| unready().map(|name| format!("{name} runs, but is not ready"))).unwrap_or("not ready".into())
 }
 
-/// The reason for an exit in the last lines of a log: the message and error of the last line that tells of a failure.
-pub fn last_words(log: &str) -> Option<String> {
-    let lines = || log.lines().rev().map(str::trim).filter(|line| !line.is_empty());
-    let has_level = |line: &str, level| {
-        [format!("level={level}"), format!("\"level\":\"{level}\"")].iter().any(|mark| line.contains(mark))
-    };
-    let line = ["fatal", "error"].into_iter().find_map(|level| lines().find(|line| has_level(line, level)));
-    let line = line.or_else(|| lines().next())?;
-    let json = serde_json::from_str::<Value>(line).ok();
-    let field = |name: &str| {
-        if let Some(json) = &json {
-            return json[name].as_str().map(String::from);
+impl Obstacle {
+    /// A sidecar that has failed is blamed first, because many apps exit without it.
+    fn of(status: &Value) -> Self {
+        if let Some(scheduled) = condition(status, "PodScheduled").filter(|scheduled| scheduled["status"] == "False") {
+            return Self::NoNode(quote(text(&scheduled["message"])));
         }
-        let quoted = &line[line.find(&format!(" {name}=\""))? + name.len() + 2..];
-        serde_json::Deserializer::from_str(quoted).into_iter::<String>().next()?.ok()
-    };
-    let parts: Vec<String> = ["msg", "error"].into_iter().filter_map(field).collect();
-    let words = if parts.is_empty() { line.to_owned() } else { parts.join(": ") };
-    Some(words.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(500).collect())
+        let all = items(&status["initContainerStatuses"]).iter().chain(items(&status["containerStatuses"]));
+        let unready: Vec<_> = all.filter(|container| container["ready"] != true).collect();
+        let stopped =
+            unready.iter().filter_map(|container| Self::of_container(container)).min_by_key(|one| match one {
+                Self::Exited { container, exit, is_running: false, .. } if container == SIDECAR && exit.code != 0 => 0,
+                Self::Waits { reason, .. } if reason == "PodInitializing" => 3,
+                Self::Exited { is_running: true, container, .. } if container != SIDECAR => 2,
+                _ => 1,
+            });
+        stopped.unwrap_or_else(|| Self::NotReady(unready.first().map(|container| text(&container["name"]).into())))
+    }
+
+    fn of_container(status: &Value) -> Option<Self> {
+        let (container, waiting) = (text(&status["name"]).to_owned(), &status["state"]["waiting"]);
+        match (Exit::of(status), waiting["reason"].as_str()) {
+            (Some(exit), None | Some("CrashLoopBackOff" | "RunContainerError")) => {
+                let restarts = status["restartCount"].as_u64().and_then(|number| number.try_into().ok()).unwrap_or(0);
+                Some(Self::Exited { container, exit, restarts, is_running: status["state"]["running"].is_object() })
+            }
+            (_, reason) => {
+                Some(Self::Waits { container, reason: reason?.into(), message: waiting["message"].as_str().map(quote) })
+            }
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoNode(message) => write!(out, "has no node: {message}"),
+            Self::Exited { container, exit, .. } if exit.is_out_of_memory => {
+                write!(out, "{container} ran out of memory")
+            }
+            Self::Exited { container, exit: Exit { start_error: Some(error), .. }, .. } => {
+                write!(out, "{container} cannot be started: {error}")
+            }
+            Self::Exited { container, exit, .. } => write!(out, "{container} exited with {}", exit.code),
+            Self::Waits { container, reason, message: Some(message) } => {
+                write!(out, "{container} waits, {reason}: {message}")
+            }
+            Self::Waits { container, reason, message: None } => write!(out, "{container} waits, {reason}"),
+            Self::NotReady(Some(container)) => write!(out, "{container} runs, but is not ready"),
+            Self::NotReady(None) => out.write_str("not ready"),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -227,15 +328,6 @@ mod tests {
             {"name": "daprd", "ready": false, "state": {"waiting": {"reason": "CrashLoopBackOff"}},
              "lastState": {"terminated": {"exitCode": 1}}},
         ]});
-        assert_eq!(trouble(&status), "daprd exited with 1");
-    }
-
-    #[test]
-    fn the_last_words_are_those_of_the_failure_in_both_formats() {
-        let plain = "time=\"t\" level=fatal msg=\"no \\\"store\\\"\" error=\"refused\" a=b\nlevel=info msg=\"bye\"\n";
-        assert_eq!(last_words(plain).unwrap(), "no \"store\": refused");
-        assert_eq!(last_words("{\"level\":\"fatal\",\"msg\":\"a\\nb\"}\n").unwrap(), "a b");
-        assert_eq!(last_words("one\npanic: two\n\n").unwrap(), "panic: two");
-        assert_eq!(last_words("\n"), None);
+        assert_eq!(Obstacle::of(&status).to_string(), "daprd exited with 1");
     }
 }

@@ -10,6 +10,7 @@ use super::pod::Pod;
 use super::seen::{Seen, Unseen};
 use super::view::{Block, Cell, Tone};
 use super::words::{count, items, some, text};
+use super::workload::Workload;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -41,6 +42,7 @@ pub struct Topic {
 #[derive(Debug, Default)]
 pub struct Survey {
     pub pods: Vec<Pod>,
+    pub workloads: Vec<Workload>,
     pub resources: Vec<Resource>,
     pub findings: Vec<Finding>,
     pub gaps: Vec<Gap>,
@@ -55,6 +57,10 @@ pub struct Gap {
 }
 
 impl Gap {
+    pub fn is_of_dapr(&self) -> bool {
+        rules::DaprKind::ALL.iter().any(|kind| kind.plural() == self.plural)
+    }
+
     pub fn is_forbidden(&self) -> bool {
         matches!(self.reason, Unseen::Forbidden(_))
     }
@@ -71,6 +77,11 @@ pub fn incomplete(gaps: &[Gap]) -> Option<Block> {
     let first = gaps.first()?;
     let kinds = some(gaps.iter().map(|gap| gap.plural));
     Some(Block::warning(format!("Incomplete, without {kinds}: {}.", first.reason)))
+}
+
+/// What to say of an empty list: `none`, unless it may be empty because of a gap.
+pub fn none_unless<'a>(gaps: &[Gap], none: &'a str) -> &'a str {
+    if gaps.is_empty() { none } else { "Not known." }
 }
 
 impl Resource {
@@ -115,7 +126,15 @@ impl Survey {
         pods.sort_by_cached_key(|pod| (pod.namespace.clone(), pod.app_id.clone(), pod.name.clone()));
         let mut resources: Vec<_> = inventory.objects().filter_map(Resource::read).collect();
         resources.sort();
-        Self { pods, resources, findings: rules::analyze(&inventory), gaps, inventory }
+        let findings = rules::analyze(&inventory);
+        let errors: Vec<_> = findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
+        let workloads = inventory.objects().filter_map(|object| Workload::read(object, &errors)).collect();
+        Self { pods, workloads, resources, findings, gaps, inventory }
+    }
+
+    /// Why the objects of a kind could not be read.
+    pub fn gap(&self, plural: &str) -> Option<&Unseen> {
+        self.gaps.iter().find(|gap| gap.plural == plural).map(|gap| &gap.reason)
     }
 
     /// Judges anew with what only the app's sidecars know.
@@ -144,34 +163,8 @@ impl Survey {
         self.gaps.first().filter(|_| objects.is_empty()).map_or(Ok(objects), |gap| Err(gap.reason.clone()))
     }
 
-    pub fn listed_pods(self) -> Seen<Vec<Pod>> {
-        self.gaps.into_iter().find(|gap| gap.plural == "pods").map_or(Ok(self.pods), |gap| Err(gap.reason))
-    }
-
-    pub fn apps_view(&self) -> Vec<Block> {
-        let mut by_namespace = HashMap::<&str, Vec<&Finding>>::new();
-        for finding in &self.findings {
-            by_namespace.entry(&finding.object.namespace).or_default().push(finding);
-        }
-        let rows = self.apps().into_iter().map(|((namespace, app_id), pods)| {
-            let ready = pods.iter().filter(|pod| pod.is_ready && pod.container.is_some()).count();
-            let tone = if ready == pods.len() { Tone::Good } else { Tone::Bad };
-            let mut versions: Vec<_> = pods.iter().filter_map(|pod| pod.version()).collect();
-            versions.sort_unstable();
-            versions.dedup();
-            let findings = by_namespace.get(namespace).into_iter().flatten().copied();
-            vec![
-                namespace.into(),
-                Cell::app(namespace, app_id),
-                Cell::toned(format!("{ready} of {}", pods.len()), tone),
-                if versions.is_empty() { Cell::none() } else { versions.join(", ").into() },
-                tally(findings.filter(|finding| finding.concerns(namespace, app_id))),
-                Cell::or_none(pods.iter().find_map(|pod| pod.skipped.clone().or_else(|| pod.trouble.clone()))),
-            ]
-        });
-        let table =
-            Block::table(&["namespace", "app", "ready", "daprd", "findings", "problem"], rows, "No pod uses Dapr.");
-        incomplete(&self.gaps).into_iter().chain([table]).collect()
+    pub fn listed_pods(&self) -> Seen<Vec<Pod>> {
+        self.gap("pods").map_or_else(|| Ok(self.pods.clone()), |reason| Err(reason.clone()))
     }
 
     pub fn resources_view(&self) -> Vec<Block> {
@@ -193,9 +186,9 @@ impl Survey {
         let columns = &["namespace", "kind", "name", "type or topic", "apps", "findings"];
         let blocks = [
             Block::Heading("Findings".into()),
-            findings_table(&self.findings),
+            findings_table(&self.findings, &self.gaps),
             Block::Heading("All resources".into()),
-            Block::table(columns, rows, "There are no resources of Dapr."),
+            Block::table(columns, rows, none_unless(&self.gaps, "There are no resources of Dapr.")),
         ];
         incomplete(&self.gaps).into_iter().chain(blocks).collect()
     }
@@ -219,7 +212,7 @@ fn tally<'a>(findings: impl Iterator<Item = &'a Finding>) -> Cell {
 }
 
 /// The worst come first.
-pub fn findings_table(findings: &[Finding]) -> Block {
+pub fn findings_table(findings: &[Finding], gaps: &[Gap]) -> Block {
     let mut findings: Vec<_> = findings.iter().collect();
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let rows = findings.into_iter().map(|finding| {
@@ -232,5 +225,5 @@ pub fn findings_table(findings: &[Finding]) -> Block {
             (&finding.fix).into(),
         ]
     });
-    Block::table(&["severity", "code", "object", "problem", "effect", "fix"], rows, "None.")
+    Block::table(&["severity", "code", "object", "problem", "effect", "fix"], rows, none_unless(gaps, "None."))
 }

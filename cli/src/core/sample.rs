@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use rules::{Inventory, Object};
 use serde_json::{Value, json};
 
+use super::health::{Apps, Evidence};
+use super::jobs::Jobs;
 use super::pod::Pod;
 use super::resource::Survey;
 use super::seen::Seen;
@@ -56,6 +58,16 @@ pub fn survey(objects: impl IntoIterator<Item = Value>) -> Survey {
         inventory.add(Object::new(object, "shop").unwrap());
     }
     Survey::new(inventory, Vec::new())
+}
+
+/// No sidecar has answered, and there are no Events, Services or jobs.
+pub fn evidence() -> Evidence {
+    let (answers, events, services, stopped) = Default::default();
+    Evidence { now: now(), answers, events: Ok(events), services: Ok(services), jobs: Ok(Jobs::default()), stopped }
+}
+
+pub fn apps(survey: &Survey) -> Apps {
+    Apps::judge(survey, &evidence())
 }
 
 /// The apps `cart` and `billing` with their resources.

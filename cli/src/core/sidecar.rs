@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::certificate::{Certificate, Trust};
+use super::jobs::INTERNAL;
 use super::pod::Pod;
 use super::resource::Resource;
 use super::seen::{self, Seen};
@@ -83,6 +84,13 @@ pub struct Sidecar {
     pub reported: Seen<Metadata>,
 }
 
+impl ActiveActors {
+    /// Whether it is one of the types that run an app's workflows.
+    pub fn is_internal(&self) -> bool {
+        self.actor_type.starts_with(INTERNAL)
+    }
+}
+
 impl Metadata {
     /// Whether it lists the resource; `None` if its release does not list this kind.
     pub fn has(&self, resource: &Resource) -> Option<bool> {
@@ -102,13 +110,18 @@ impl Metadata {
     }
 
     /// A build without a number is taken for a new one.
-    fn is_since_1_18(&self) -> bool {
+    pub fn is_since_1_18(&self) -> bool {
         minor_version(&self.runtime_version).is_none_or(|version| version >= (1, 18))
     }
 
     /// Whether it loads resources that are created after its start. The list includes features that are on by default.
     pub fn reloads(&self) -> bool {
         self.enabled_features.iter().any(|feature| feature == "HotReload")
+    }
+
+    /// Whether the app has not yet opened its port and passed its first health check.
+    pub fn awaits_app(&self) -> bool {
+        self.actor_runtime.runtime_status == "INITIALIZING"
     }
 
     pub fn is_placed(&self) -> bool {

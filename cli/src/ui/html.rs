@@ -167,7 +167,8 @@ mod tests {
     #[test]
     fn a_thousand_apps_are_filtered_and_come_in_pages() {
         let survey = sample::survey((0..1000).map(|at| sample::pod(&format!("pod-{at}"), &format!("app-{at:03}"))));
-        let page = |q: &str, page| blocks(&survey.apps_view(), Some(&Filter { q: q.into(), page }), "/").into_string();
+        let table = sample::apps(&survey).wide_view(sample::now());
+        let page = |q: &str, page| blocks(&table, Some(&Filter { q: q.into(), page }), "/").into_string();
         let second = page("", 1);
         assert!(second.contains("201 to 400 of 1000") && second.contains(">app-200<") && !second.contains(">app-400<"));
         assert!(page("", usize::MAX).contains("801 to 1000 of 1000"));

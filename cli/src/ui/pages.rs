@@ -16,16 +16,19 @@ use super::html::{self, Filter, Frame};
 use super::picture;
 use crate::cluster::Cluster;
 use crate::commands::{CHECK_TIME, TIME};
-use crate::core::check::Report;
 use crate::core::graph::Graph;
 use crate::core::resource::{findings_table, incomplete};
 use crate::core::view::Block;
 use crate::core::{self, certificate};
-use crate::{apps, args, check, control_plane, inventory, jobs};
+use crate::{apps, args, check, control_plane, health, inventory, jobs};
 
 /// Apps in the picture of a namespace, and pictures on a page.
 const DRAWN_APPS: usize = 40;
 const PICTURES: usize = 10;
+/// Broken apps on the overview.
+const BROKEN_APPS: usize = 50;
+/// The time for which a page with all apps asks sidecars. The health of the remaining ones is not known.
+const ASKING_TIME: Duration = Duration::from_millis(1500);
 
 pub struct Site {
     pub cluster: Cluster,
@@ -40,6 +43,10 @@ type Shared = State<Arc<Site>>;
 impl Site {
     fn cluster(&self) -> Cluster {
         self.cluster.within(self.timeout.unwrap_or(TIME))
+    }
+
+    fn asking(&self) -> Cluster {
+        self.cluster.within(self.timeout.unwrap_or(ASKING_TIME))
     }
 
     /// `filter`: `None` for a page without one.
@@ -76,34 +83,38 @@ async fn overview(State(site): Shared) -> Response {
     let mut cluster = site.cluster.within(site.timeout.unwrap_or(CHECK_TIME));
     let content = async {
         let kubernetes = cluster.greet().await?;
-        let report = Report::health(&check::facts(&cluster, kubernetes, site.scope.as_deref()).await);
-        Ok(html::blocks(&report.view(), None, &site.base))
+        let (report, apps) = Box::pin(check::health(&cluster, &site.asking(), kubernetes, site.scope.as_deref())).await;
+        Ok(html::blocks(&report.view(apps.broken_view(BROKEN_APPS, Timestamp::now())), None, &site.base))
     };
     site.page("Overview", None, content.await)
 }
 
 async fn app_list(State(site): Shared, Query(filter): Query<Filter>) -> Response {
     let survey = inventory::survey(&site.cluster(), site.scope.as_deref()).await;
-    site.list("Apps", &filter, Ok(survey.apps_view()))
+    let apps = health::apps(&site.asking(), &survey, site.scope.as_deref()).await;
+    site.list("Apps", &filter, Ok(apps.wide_view(Timestamp::now())))
 }
 
 async fn app(State(site): Shared, Path((namespace, app_id)): Path<(String, String)>) -> Response {
     if args::name(&namespace).is_err() || site.scope.as_ref().is_some_and(|scope| *scope != namespace) {
         return (StatusCode::NOT_FOUND, "These pages do not show this namespace.\n").into_response();
     }
-    let cluster = site.cluster();
-    let mut survey = inventory::survey(&cluster.within_part(0.5), Some(&namespace)).await;
     let title = format!("{namespace} / {app_id}");
-    if let Some(reason) = core::app::unknown(&survey, &namespace, &app_id) {
-        return (StatusCode::NOT_FOUND, site.page(&title, None, Ok(html! { p { (reason) } }))).into_response();
-    }
-    let content = apps::describe(&cluster, &mut survey, (&namespace, &app_id)).await.map(|app| {
-        let graph = Graph::new(&survey, &namespace, |other| other == app_id, 1);
-        let mut blocks = vec![Block::Heading("Findings".into()), findings_table(&app.findings)];
-        blocks.extend(app.view(Timestamp::now()));
-        html! { (picture::draw(&graph, &namespace, &site.base)) (html::blocks(&blocks, None, &site.base)) }
-    });
-    site.page(&title, None, content)
+    let (app, survey) = match apps::describe(&site.cluster(), (&namespace, &app_id)).await {
+        Ok(described) => described,
+        Err(reason) => {
+            return (StatusCode::NOT_FOUND, site.page(&title, None, Ok(html! { p { (reason) } }))).into_response();
+        }
+    };
+    let graph = Graph::new(&survey, &namespace, |other| other == app_id, 1);
+    let mut blocks = app.view(Timestamp::now());
+    blocks.extend([Block::Heading("Findings".into()), findings_table(&app.findings, &survey.gaps)]);
+    let content = html! {
+        (html::blocks(&blocks, None, &site.base))
+        h2 { "Map" }
+        (picture::draw(&graph, &namespace, &site.base))
+    };
+    site.page(&title, None, Ok(content))
 }
 
 async fn resources(State(site): Shared, Query(filter): Query<Filter>) -> Response {

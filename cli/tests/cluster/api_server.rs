@@ -25,6 +25,8 @@ pub struct World {
     pub objects: Vec<Value>,
     /// By `POD:PORT/PATH?QUERY`. A request for another page ends the connection.
     pub pages: HashMap<String, Value>,
+    /// By pod. The others have an empty one.
+    pub logs: HashMap<String, String>,
     /// Method, path and authorization of each request.
     pub asked: Arc<Mutex<Vec<String>>>,
     /// Requests whose path contains one of these are refused.
@@ -91,7 +93,8 @@ async fn answer(State(world): State<Arc<World>>, query: Query<HashMap<String, St
         [plural, rest @ ..] => (None, *plural, rest),
     };
     if world.forbidden.iter().any(|part| path.contains(part)) {
-        let message = format!("User \"test\" cannot list resource \"{plural}\" in API group \"\"");
+        let group = path.strip_prefix("/apis/").and_then(|rest| rest.split('/').next()).unwrap_or_default();
+        let message = format!("User \"test\" cannot list resource \"{plural}\" in API group \"{group}\"");
         return failure(StatusCode::FORBIDDEN, &message);
     }
     let kind =
@@ -111,6 +114,7 @@ async fn answer(State(world): State<Arc<World>>, query: Query<HashMap<String, St
             Json(json!({"metadata": {"continue": next}, "items": items})).into_response()
         }
         [pod, "portforward"] => forward(world.clone(), (*pod).to_owned(), query["ports"].parse().unwrap(), request),
+        [pod, "log"] => world.logs.get(*pod).cloned().unwrap_or_default().into_response(),
         [name, ..] => match objects.find(|object| object["metadata"]["name"] == *name) {
             Some(object) => Json(object).into_response(),
             None => failure(StatusCode::NOT_FOUND, "not found"),

@@ -62,7 +62,7 @@ fn each_page_is_reached_by_its_link_is_readable_in_both_themes_and_loads_nothing
     browser.open(&ui.address);
     for (link, status, part) in [
         ("Overview", 200, "Kubernetes v1.34.3 answers"),
-        ("Apps", 200, "shop cart 2 of 2 1.18.3"),
+        ("Apps", 200, "shop cart degraded 2 of 2 1.18.3"),
         ("cart", 200, "withheld from cart-0, cart-1"),
         ("Resources", 200, "shop Component orders state.in-memory billing"),
         ("Map", 200, "pubsub.in-memory"),
@@ -97,7 +97,8 @@ fn the_text_of_users_stays_text() {
     }
     browser.follow("Apps");
     browser.enter(text);
-    assert_eq!((browser.count("img"), browser.count("tbody tr")), (0, 1));
+    // The cause of `billing` quotes it too.
+    assert_eq!((browser.count("img"), browser.count("tbody tr")), (0, 2));
     assert_eq!(browser.evaluate("document.querySelector('input').value"), text);
 }
 

@@ -48,7 +48,8 @@ fn the_timeout_also_ends_the_wait_for_credentials() {
 #[test]
 fn every_command_ends_if_the_api_server_hangs() {
     let server = ApiServer::start(World { hanging: vec!["/"], ..World::default() });
-    for command in ["check", "check --pre", "analyze", "describe app cart", "sidecars", "actors", "jobs", "ui"] {
+    for command in ["check", "check --pre", "analyze", "apps", "describe app cart", "sidecars", "actors", "jobs", "ui"]
+    {
         let ended = run(&mut server.dapr(&format!("{command} --timeout 50ms")));
         assert_ends(ended, 2, &["cannot use the API server at http://127.0.0.1:", "no answer within the --timeout"]);
     }
@@ -57,7 +58,7 @@ fn every_command_ends_if_the_api_server_hangs() {
 #[test]
 fn without_rights_no_command_reports_that_all_is_well() {
     let server = ApiServer::start(World { forbidden: vec!["/api"], ..shop::world() });
-    for command in ["check", "analyze", "describe app cart", "sidecars", "actors", "jobs"] {
+    for command in ["check", "analyze", "apps", "describe app cart", "sidecars", "actors", "jobs"] {
         assert_ends(run(&mut server.dapr(&format!("{command} --timeout 10m"))), 2, &["you may not list "]);
     }
 }
@@ -65,7 +66,7 @@ fn without_rights_no_command_reports_that_all_is_well() {
 #[test]
 fn an_empty_answer_names_the_namespace_that_was_read() {
     let server = ApiServer::start(shop::world());
-    for command in ["analyze", "sidecars", "actors"] {
+    for command in ["analyze", "apps", "sidecars", "actors"] {
         let ended = run(&mut server.dapr(&format!("{command} --namespace shpo --timeout 10m")));
         assert_ends(ended, 0, &["only the namespace shpo was read"]);
     }

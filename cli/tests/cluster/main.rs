@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "helpers of tests")]
 
 mod api_server;
+mod apps;
 mod backup;
 mod browser;
 mod chromium;

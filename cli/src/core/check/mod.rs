@@ -1,6 +1,7 @@
 //! `check`: one row for each thing that must hold, with the cause and the fix if it does not.
 
 mod actors;
+mod apps;
 mod certificates;
 mod cluster;
 mod crds;
@@ -19,6 +20,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::certificate::Certificate;
+use super::health::Apps;
 use super::pod::Pod;
 use super::seen::Seen;
 use super::service::{Role, Service};
@@ -156,6 +158,13 @@ impl Report {
         report
     }
 
+    /// Adds a row about all apps, and one for each that is broken.
+    pub fn with_apps(mut self, apps: &Apps, now: Timestamp) -> Self {
+        self.add(apps::ALL, apps::all(apps));
+        apps::broken(apps, now).for_each(|(id, verdict)| self.add(&id, verdict));
+        self
+    }
+
     /// Whether this release can be installed, or replace the installed one.
     pub fn readiness(facts: &Facts, prerequisites: &Prerequisites) -> Self {
         let mut report = Self::default();
@@ -218,6 +227,12 @@ impl Report {
         self.checks.iter().any(|row| row.id == Role::Operator.name() && row.verdict.status == Status::Unknown)
     }
 
+    /// The apps need more rights and time than the other checks, and do not fail a setup that has passed without them.
+    pub fn passes_strictly(&self) -> bool {
+        let is_excused = |row: &Row| row.id == apps::ALL && row.verdict.status == Status::Unknown;
+        self.checks.iter().all(|row| row.verdict.status == Status::Ok || is_excused(row))
+    }
+
     pub fn count(&self, status: Status) -> usize {
         self.checks.iter().filter(|row| row.verdict.status == status).count()
     }
@@ -236,12 +251,12 @@ impl Report {
     }
 
     pub fn text(&self, colours: Colours) -> String {
-        let width = self.checks.iter().map(|row| row.id.len()).max().unwrap_or_default();
+        let width = self.general().map(|row| row.id.len()).max().unwrap_or_default();
         let mut out = String::new();
         for Row { id, verdict } in &self.checks {
             let status = verdict.status.cell();
             let status = colours.paint(&format!("{:4}", status.text), status.tone);
-            let _ = writeln!(out, "{status}  {id:width$}  {}", printable(&verdict.message));
+            let _ = writeln!(out, "{status}  {:width$}  {}", printable(id), printable(&verdict.message));
             for (word, advice) in [("fix", verdict.fix.as_deref()), ("see", verdict.link)] {
                 if let Some(advice) = advice {
                     let _ = writeln!(out, "      {:width$}  {word}: {}", "", printable(advice));
@@ -252,20 +267,25 @@ impl Report {
         out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
     }
 
-    /// What needs attention comes first.
-    pub fn view(&self) -> Vec<Block> {
-        let (good, others): (Vec<_>, Vec<_>) = self.checks.iter().partition(|row| row.verdict.status == Status::Ok);
+    /// The rows that are not about a single app.
+    fn general(&self) -> impl Iterator<Item = &Row> {
+        self.checks.iter().filter(|row| !row.id.starts_with(apps::ONE))
+    }
+
+    /// What needs attention comes first. `apps`: the blocks that replace the rows about single apps.
+    pub fn view(&self, apps: Vec<Block>) -> Vec<Block> {
+        let (good, others): (Vec<_>, Vec<_>) = self.general().partition(|row| row.verdict.status == Status::Ok);
         let cells = |row: &Row| vec![row.verdict.status.cell(), (&row.id).into(), (&row.verdict.message).into()];
         let advised = others.into_iter().map(|row| {
             let advice = row.verdict.fix.as_ref().zip(row.verdict.link).map(|(fix, link)| format!("{fix} ({link})"));
             [cells(row), vec![Cell::or_none(advice)]].concat()
         });
-        vec![
-            Block::Note(self.summary()),
+        let checks = vec![
             Block::Heading("Needs attention".into()),
             Block::table(&["status", "check", "cause", "fix"], advised, "Nothing."),
             Block::Heading("Passed".into()),
             Block::table(&["status", "check", "result"], good.into_iter().map(cells), "Nothing."),
-        ]
+        ];
+        [vec![Block::Note(self.summary())], apps, checks].concat()
     }
 }

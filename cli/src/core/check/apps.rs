@@ -1,0 +1,41 @@
+//! The verdict about the apps, as rows.
+
+use jiff::Timestamp;
+
+use super::{Status, Verdict};
+use crate::core::health::{AppHealth, Apps};
+use crate::core::words::{count, some};
+
+/// The row about all apps. That of a broken one is `app/NAMESPACE/ID`.
+pub const ALL: &str = "apps";
+pub const ONE: &str = "app/";
+/// Broken apps with a row of their own.
+const ROWS: usize = 20;
+const LIST: &str = "kubectl dapr apps --all-namespaces";
+
+pub fn all(apps: &Apps) -> Verdict {
+    if let Some(reason) = apps.blindness() {
+        return Verdict::unknown(reason);
+    }
+    let summary = apps.summary();
+    if apps.broken().next().is_some() {
+        return Verdict::warning(summary, format!("`{LIST}` has all causes"), "docs/apps.md");
+    }
+    let noted: Vec<_> = apps.apps.iter().filter(|app| !app.causes.is_empty()).map(AppHealth::path).collect();
+    let notes = format!("; note: `{LIST}` has notes on {} ({})", count(noted.len(), "app"), some(&noted));
+    let summary = if noted.is_empty() { summary } else { summary + &notes };
+    match apps.gaps.first().map(ToString::to_string).or(apps.first_not_known().cloned()) {
+        Some(gap) => Verdict { status: Status::Unknown, ..Verdict::ok(format!("{summary}; not checked: {gap}")) },
+        None => Verdict::ok(summary),
+    }
+}
+
+pub fn broken(apps: &Apps, now: Timestamp) -> impl Iterator<Item = (String, Verdict)> {
+    apps.broken().take(ROWS).filter_map(move |app| {
+        let cause = app.causes.first()?;
+        let pods = if cause.pods.is_empty() { String::new() } else { format!(" (in {})", some(&cause.pods)) };
+        let message = format!("{}: {}{pods}", app.state(now).text, cause.message);
+        let verdict = Verdict { status: Status::Warning, message, fix: Some(cause.fix.clone()), link: None };
+        Some((format!("{ONE}{}", app.path()), verdict))
+    })
+}

@@ -1,0 +1,85 @@
+//! Why calls do not reach an app whose pods are ready.
+
+use rules::Kind;
+use serde_json::Value;
+
+use super::cause::Cause;
+use super::subject::{GRACE, Running, Subject};
+use crate::core::mask::quote;
+use crate::core::pod::Pod;
+use crate::core::service::Role;
+
+pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
+    let of = |sidecar: Running<'_>, cause: Option<Cause>| Some(cause?.of(sidecar.pod));
+    let unhealthy: Vec<_> = app.serving().filter_map(|one| of(one, failing_health_check(app, one))).collect();
+    // An app may take some of its pods out of service in this way.
+    let are_all = unhealthy.len() == app.ready();
+    let unhealthy = unhealthy.into_iter().map(|cause| cause.only_if(are_all));
+    unhealthy.chain(app.serving().filter_map(|one| of(one, wrong_protocol(one)))).chain(service(app)).collect()
+}
+
+/// daprd logs no failure of a check that has never succeeded.
+pub fn failing_health_check(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
+    let daprd = Some(sidecar.daprd).filter(|daprd| daprd.has_switch("--enable-app-health-check"))?;
+    let line = sidecar.standing(&["App entered un-healthy", "App health probes starting"], &["App entered healthy"]);
+    if line.is_none() && !(daprd.is_ready && sidecar.reported()?.awaits_app()) {
+        return None;
+    }
+    let since = line.and_then(|line| line.time).or(daprd.started);
+    let check = match daprd.flag("--app-protocol") {
+        Some("grpc" | "grpcs") => "the gRPC method HealthCheck".into(),
+        _ => format!("GET {}", daprd.flag("--app-health-check-path").unwrap_or("/healthz")),
+    };
+    let told =
+        line.filter(|line| line.has("status: ")).map(|line| format!(" ({})", line.quote_after("healthy status: ")));
+    let message = format!(
+        "the app fails the sidecar's health check, {check}{}, so it gets no calls, messages or jobs",
+        told.unwrap_or_default()
+    );
+    let fix = "let the app answer it with success, or correct dapr.io/app-health-check-path";
+    Some(Cause::fault("AppUnhealthy", message, fix).since(since).only_if(app.has_lasted(since, GRACE)))
+}
+
+/// Shows when daprd asks the app for its subscriptions, which it does only if it has a pub/sub.
+pub fn wrong_protocol(sidecar: Running<'_>) -> Option<Cause> {
+    let line = sidecar.logged(&["error getting topic list from app", "failed to subscribe to topics"])?;
+    let (used, spoken) = match () {
+        () if line.has("frame too large") => ("gRPC", "http"),
+        () if line.has("malformed HTTP response") => ("HTTP/1", "grpc"),
+        () => return None,
+    };
+    let message = format!("daprd speaks {used} to the app, which answers in another protocol");
+    Some(Cause::fault("WrongProtocol", message, format!("set dapr.io/app-protocol: {spoken}")).since(line.time))
+}
+
+/// Other sidecars find the app by its Service. An app without a port is not called, and one with a port need not be.
+fn service(app: &Subject<'_>) -> Option<Cause> {
+    let called = |sidecar: &Running<'_>| sidecar.daprd.app_port().is_some() && app.has_lasted(sidecar.pod.since, GRACE);
+    let pods: Vec<&Pod> = app.serving().filter(called).map(|sidecar| sidecar.pod).collect();
+    let services = app.evidence.services.as_ref().ok().filter(|_| !pods.is_empty())?;
+    let name = format!("{}-dapr", app.id);
+    let refusal =
+        app.workloads.iter().find_map(|one| app.event(&one.name, |event| event.reason.starts_with("DaprService")));
+    if let Some(spec) = services.get(&format!("{}/{name}", app.namespace)) {
+        let selector = spec["selector"].as_object()?;
+        let selects = |pod: &&Pod| selector.iter().all(|(label, value): (_, &Value)| pod.labels[label] == *value);
+        let message = format!("other apps cannot call it, because the Service {name} selects none of its pods");
+        let fix = "correct the Service's selector, or delete the Service, so that the operator creates it anew";
+        return (!app.pods.iter().any(selects)).then(|| Cause::fault("ServiceSelectsNoPod", message, fix));
+    }
+    let message = format!("other apps cannot call it by Kubernetes' DNS, because there is no Service {name}");
+    let is_served = app.workloads.iter().any(|one| matches!(one.kind, Kind::Deployment | Kind::StatefulSet));
+    Some(match refusal {
+        Some(event) => {
+            Cause::fault("NoService", format!("{message}: {}", quote(&event.message)), "remove that obstacle")
+        }
+        None if is_served && app.evidence.stopped.contains(&Role::Operator) => {
+            Cause::fault("NoService", message, app.way_to(Role::Operator))
+        }
+        None => {
+            let fix = "if it is to be called, create a headless Service with that name and the port 50002; the operator \
+                       does so only for Deployments and StatefulSets";
+            Cause::note("NoService", message, fix)
+        }
+    })
+}

@@ -1,0 +1,82 @@
+//! What the verdict needs besides the objects of the survey.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::core::jobs::Jobs;
+use crate::core::log::Log;
+use crate::core::metrics::Metrics;
+use crate::core::resource::Gap;
+use crate::core::seen::{Seen, Unseen};
+use crate::core::service::Role;
+use crate::core::sidecar::Metadata;
+use crate::core::words::{text, time};
+
+#[derive(Debug)]
+pub struct Evidence {
+    pub now: Timestamp,
+    /// By "namespace/pod". A pod that is missing was not asked in time.
+    pub answers: HashMap<String, Answers>,
+    /// The warnings.
+    pub events: Seen<Vec<Event>>,
+    /// The `spec` of each Service whose name ends in `-dapr`, by "namespace/name".
+    pub services: Seen<HashMap<String, Value>>,
+    pub jobs: Seen<Jobs>,
+    /// The services of the control plane that are known to have no ready replica.
+    pub stopped: Vec<Role>,
+}
+
+/// What a sidecar tells.
+#[derive(Clone, Debug)]
+pub struct Answers {
+    pub reported: Seen<Metadata>,
+    pub log: Seen<Log>,
+    /// That of the run before, if it runs again after an exit and is not ready.
+    pub former_log: Option<Seen<Log>>,
+    /// Read only if its log tells of messages that have failed.
+    pub metrics: Option<Metrics>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Event {
+    pub namespace: String,
+    /// Of the object.
+    pub kind: String,
+    pub name: String,
+    pub reason: String,
+    /// It may have credentials.
+    pub message: String,
+    pub first: Option<Timestamp>,
+    pub last: Option<Timestamp>,
+}
+
+impl Event {
+    /// Reads the fields of both APIs for Events.
+    pub fn read(event: &Value) -> Self {
+        let first = time(&event["firstTimestamp"]).or(time(&event["eventTime"]));
+        Self {
+            namespace: text(&event["metadata"]["namespace"]).into(),
+            kind: text(&event["involvedObject"]["kind"]).into(),
+            name: text(&event["involvedObject"]["name"]).into(),
+            reason: text(&event["reason"]).into(),
+            message: text(&event["message"]).into(),
+            first,
+            last: time(&event["series"]["lastObservedTime"]).or(time(&event["lastTimestamp"])).or(first),
+        }
+    }
+}
+
+impl Evidence {
+    pub(super) fn gaps(&self) -> impl Iterator<Item = Gap> {
+        let part = self.jobs.as_ref().ok().filter(|jobs| jobs.jobs.len() < jobs.total);
+        let part = part.map(|jobs| Unseen::Failed(format!("only {} of {} were read", jobs.jobs.len(), jobs.total)));
+        let reasons = [
+            ("events", self.events.as_ref().err().cloned()),
+            ("services", self.services.as_ref().err().cloned()),
+            ("Dapr's jobs", self.jobs.as_ref().err().cloned().or(part)),
+        ];
+        reasons.into_iter().filter_map(|(plural, reason)| Some(Gap { plural, reason: reason? }))
+    }
+}

@@ -1,0 +1,90 @@
+//! Why jobs and reminders do not reach an app.
+
+use super::cause::Cause;
+use super::subject::{GRACE, Running, Subject};
+use crate::core::jobs::Job;
+use crate::core::service::Role;
+use crate::core::words::some;
+
+/// By default a tick is given up after three retries, so a job with more has a policy that insists on it.
+const ATTEMPTS: u32 = 5;
+
+pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
+    let logged: Vec<_> = app.serving().filter_map(|sidecar| Some(refused(app, sidecar)?.of(sidecar.pod))).collect();
+    if logged.iter().any(|cause| cause.is_fault) {
+        return logged;
+    }
+    failing(app).or_else(|| late(app)).into_iter().chain(logged).collect()
+}
+
+fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
+    if sidecar.daprd.app_port().is_none() {
+        let names: Vec<_> = app.jobs.iter().filter(|job| job.actor.is_none()).map(|job| &job.name).collect();
+        let line =
+            sidecar.logged(&["received job, but app channel not initialized"]).filter(|line| app.is_recent(line));
+        let which = if names.is_empty() { String::new() } else { format!(" ({})", some(&names)) };
+        let message = format!("its jobs{which} cannot be delivered, because it has no dapr.io/app-port");
+        let fix = "add dapr.io/app-port to the app's pods, and let the app answer POST /job/NAME";
+        return (!names.is_empty() || line.is_some()).then(|| Cause::fault("NoAppPort", message, fix));
+    }
+    let recent = |parts: &[&str]| sidecar.logged(parts).filter(|line| app.is_recent(line));
+    if let Some(line) = recent(&["non-retriable error returned from app while processing triggered job"]) {
+        let name = line.quote_after("triggered job ");
+        let name = name.split(". status code").next().unwrap_or_default();
+        let message = format!("the app has no handler for the job {name}, so daprd drops it");
+        return Some(Cause::fault(
+            "JobsRefused",
+            message,
+            format!("let the app answer POST /job/{name}, or delete the job"),
+        ));
+    }
+    let line = recent(&["failed to invoke schedule app job", "failed to invoke scheduled actor reminder"])?;
+    Some(Cause::note("JobsFail", line.quote(), "the app's log tells why").since(line.time))
+}
+
+fn list(app: &Subject<'_>) -> String {
+    format!("kubectl dapr jobs --namespace {} --app {}", app.namespace, app.id)
+}
+
+/// One actor or workflow that fails says little about the app.
+fn failing(app: &Subject<'_>) -> Option<Cause> {
+    let jobs: Vec<&&Job> = app.jobs.iter().filter(|job| job.failed_attempts >= ATTEMPTS && app.ready() > 0).collect();
+    let job = jobs.iter().find(|job| job.actor.is_none()).or(jobs.first())?;
+    let others = if jobs.len() > 1 { format!(", as do {} more", jobs.len() - 1) } else { String::new() };
+    let message = format!("{} has failed {} times in a row{others}", job.title(), job.failed_attempts);
+    let cause = Cause::fault("JobsFail", message, format!("the app's log tells why; `{}` lists them", list(app)));
+    let since = job.due.filter(|_| job.workflow_app().is_none());
+    Some(cause.since(since).only_if(job.actor.is_none() && app.has_lasted(since, GRACE)))
+}
+
+/// A job is also late while the app works on it, and jobs outlive the apps that have scheduled them.
+fn late(app: &Subject<'_>) -> Option<Cause> {
+    let are_all_known = app.running().all(|sidecar| sidecar.reported().is_some());
+    let is_hosted = |name: &str| app.running().flat_map(Running::actor_types).any(|hosted| hosted == name);
+    let has_no_host = |job: &Job| are_all_known && job.actor_type().is_some_and(|name| !is_hosted(name));
+    // The steps of a workflow are dated back to its start.
+    let is_late = |job: &&&Job| app.has_lasted(job.due, GRACE) && (job.workflow_app().is_none() || has_no_host(job));
+    let late: Vec<_> = app.jobs.iter().filter(is_late).collect();
+    let job = late.first()?;
+    let others = if late.len() > 1 { format!(", as are {} more", late.len() - 1) } else { String::new() };
+    let (reason, why, fix) = if app.evidence.stopped.contains(&Role::Scheduler) {
+        ("JobsLate", String::new(), app.way_to(Role::Scheduler))
+    } else if app.ready() == 0 {
+        (
+            "JobsWait",
+            "; no pod is ready".into(),
+            format!("start the app, or delete its jobs; `{}` lists them", list(app)),
+        )
+    } else if has_no_host(job) {
+        let (what, fix) = match job.workflow_app() {
+            Some(_) => ("workflow worker".into(), "let the app start its workflow worker"),
+            None => {
+                (format!("host of {}", job.actor_type()?), "start the app that hosts the type, or delete the reminders")
+            }
+        };
+        ("JobsWait", format!("; the app has no {what}"), fix.into())
+    } else {
+        ("JobsLate", "; the app may still be at work".into(), list(app))
+    };
+    Some(Cause::note(reason, format!("{} is overdue{others}{why}", job.title()), fix).since(job.due))
+}

@@ -1,0 +1,147 @@
+//! Why an app whose pods are ready lacks a Component, or does not get its messages.
+
+use std::collections::BTreeMap;
+
+use rules::{nearest, rule};
+
+use super::cause::Cause;
+use super::subject::{Running, Subject};
+use super::{calls, sidecar};
+use crate::core::log::Log;
+use crate::core::metrics::label;
+use crate::core::sidecar::Metadata;
+use crate::core::words::some;
+
+const DELIVERY_FAILED: &str = "error returned from app while processing pub/sub event";
+const RECEIVED: &str = "dapr_component_pubsub_ingress_count";
+/// So many failures without any success are no accident.
+const FAILURES: f64 = 3.0;
+
+/// Whether the sidecar's metrics are needed to tell if all messages fail.
+pub fn has_failed_deliveries(log: &Log) -> bool {
+    log.last(&[DELIVERY_FAILED]).is_some()
+}
+
+pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
+    let of_pods = app.serving().flat_map(|sidecar| {
+        let single = [no_port(app, sidecar), not_subscribed(app, sidecar), failing(app, sidecar)];
+        let all = missing_components(app, sidecar).into_iter().chain(single.into_iter().flatten());
+        all.map(move |cause| cause.of(sidecar.pod))
+    });
+    of_pods.collect()
+}
+
+fn has_loaded(reported: &Metadata, name: &str) -> bool {
+    reported.components.iter().any(|component| component.name == name)
+}
+
+/// A sidecar is ready without a Component that has `ignoreErrors`, and without the pub/sub that the app's code names.
+fn missing_components(app: &Subject<'_>, sidecar: Running<'_>) -> Vec<Cause> {
+    let Some(reported) = sidecar.reported() else { return Vec::new() };
+    let mut failed = BTreeMap::new();
+    for line in sidecar.log().into_iter().flat_map(|log| log.with(&[sidecar::COMPONENT_FAILED])) {
+        failed.entry(sidecar::failed_component(line)).or_insert(line);
+    }
+    failed.retain(|name, _| !has_loaded(reported, name) && app.resources().any(|one| one.name == *name));
+    let ignored = failed.iter().map(|(name, line)| {
+        let cause = sidecar::component(app, line).since(line.time);
+        let is_needed = reported.subscriptions.iter().any(|one| one.pubsubname == *name);
+        let (message, fix) =
+            (format!("daprd runs on, but {}", cause.message), format!("{}; then restart the pod", cause.fix));
+        Cause { message, fix, ..cause }.only_if(is_needed)
+    });
+    let unserved = reported.subscriptions.iter().filter(|one| one.origin == "PROGRAMMATIC");
+    let mut unserved =
+        unserved.filter(|one| !has_loaded(reported, &one.pubsubname) && !failed.contains_key(&*one.pubsubname));
+    let unserved = unserved.next().map(|one| {
+        let name = &one.pubsubname;
+        let message =
+            format!("the app subscribes to {} of the pub/sub {name}, which its sidecar does not have", one.topic);
+        let fix = match nearest(name, reported.components.iter().map(|component| component.name.as_str())) {
+            Some(near) => format!("let the app name {near}, or rename that Component"),
+            None => format!("create the Component {name} in this namespace, with the app in its scopes"),
+        };
+        Cause::fault("NoPubSub", message, fix)
+    });
+    ignored.chain(unserved).collect()
+}
+
+/// A Subscription without scopes also reaches the apps for which it is not meant.
+fn no_port(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
+    let is_reported =
+        sidecar.daprd.app_port().is_none() && app.findings().any(|found| found.rule == &rule::NO_APP_PORT);
+    let topics =
+        app.resources().filter(|one| is_reported && !one.scopes.is_empty()).filter_map(|one| one.topic.as_ref());
+    let streams = |topic: &String| {
+        let subscriptions = sidecar.reported().into_iter().flat_map(|reported| &reported.subscriptions);
+        subscriptions.into_iter().any(|one| one.origin == "STREAMING" && one.topic == *topic)
+    };
+    let topics: Vec<_> = topics.map(|topic| &topic.topic).filter(|topic| !streams(topic)).collect();
+    let message = format!("it gets no messages of {}, because it has no dapr.io/app-port", some(&topics));
+    let fix = "add dapr.io/app-port to the app's pods, or take the app out of the Subscription's scopes";
+    (!topics.is_empty()).then(|| Cause::fault("NoAppPort", message, fix))
+}
+
+/// An app without subscriptions may answer `/dapr/subscribe` as it likes, for example with a login page.
+fn not_subscribed(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
+    const FAILED: [&str; 2] = ["failed to subscribe to topics", "error getting topic list from app"];
+    if let Some(line) = sidecar.logged(&["Retry failed for subscription"]).filter(|line| app.is_recent(line)) {
+        let stands = sidecar.standing(&["Retry failed for subscription"], &["Successfully started subscription"]);
+        let message = format!("daprd cannot subscribe to the {}", line.quote_after("Retry failed for subscription "));
+        return stands
+            .map(|_| Cause::fault("SubscriptionFailed", message, "create the topic, or allow the app to read it"));
+    }
+    let subscriptions = &sidecar.reported()?.subscriptions;
+    if subscriptions.iter().any(|one| one.origin == "PROGRAMMATIC") || calls::wrong_protocol(sidecar).is_some() {
+        return None;
+    }
+    let fix = "let the app answer GET /dapr/subscribe with its subscriptions or with 404, without a login or a \
+               redirect; then restart the pod";
+    if let Some(line) = sidecar.logged(&FAILED[..1]).filter(|line| line.has("error getting topics from app")) {
+        let stands = sidecar.standing(&FAILED, &["App entered healthy", "app is subscribed to"]).is_some();
+        let is_named = |topic: &String| {
+            let named = app.resources().filter(|one| !one.scopes.is_empty());
+            named.filter_map(|one| one.topic.as_ref()).any(|one| one.topic == *topic)
+        };
+        let error = line.quote_after("from app: ");
+        let message = format!("daprd starts no subscription, because it cannot read the app's list of them: {error}");
+        let is_missed = subscriptions.iter().any(|one| one.origin == "DECLARATIVE" && is_named(&one.topic));
+        return Some(
+            Cause::fault("SubscriptionsUnreadable", message, fix).since(line.time).only_if(stands && is_missed),
+        );
+    }
+    let line = sidecar.logged(&["from subscription endpoint", FAILED[1]])?;
+    let message = format!("if the app subscribes in its code, it gets no messages: {}", line.quote());
+    Some(Cause::note("SubscriptionsUnreadable", message, fix).since(line.time))
+}
+
+/// The lines also have the app's answer, which may be private. Only its status is shown.
+fn failing(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
+    let line = sidecar.logged(&[DELIVERY_FAILED]).filter(|line| app.is_recent(line))?;
+    let status =
+        line.message.rsplit_once("status code returned: ").and_then(|(_, code)| code.get(..3)?.parse::<u16>().ok());
+    let mut topics = BTreeMap::<_, (f64, f64)>::new();
+    for (labels, count) in sidecar.answers?.metrics.iter().flat_map(|metrics| metrics.series(RECEIVED)) {
+        let (good, bad) = topics.entry(label(labels, "topic").unwrap_or_default()).or_default();
+        *(if label(labels, "process_status") == Some("success") { good } else { bad }) += count;
+    }
+    let lost: Vec<_> =
+        topics.iter().filter(|(_, (good, bad))| *good == 0.0 && *bad >= FAILURES).map(|(topic, _)| topic).collect();
+    let which = if lost.is_empty() { "some messages".into() } else { format!("every message of {}", some(&lost)) };
+    let answer = status.map_or_else(|| "an error".into(), |status| status.to_string());
+    let (effect, fix) = match status {
+        Some(404) => (", so daprd drops them", "correct the route of the subscription, or add it to the app"),
+        Some(300..=403 | 405 | 415) => {
+            ("", "let the route accept a POST of a CloudEvent, without a login or a redirect")
+        }
+        _ => ("", "the app's log tells why"),
+    };
+    let message = format!("the app answers {which} with {answer}{effect}");
+    // A Subscription without scopes also reaches apps that lack its route.
+    let is_for_all = |topic: &str| {
+        app.resources().any(|one| one.scopes.is_empty() && one.topic.as_ref().is_some_and(|one| one.topic == topic))
+    };
+    let is_missed = lost.iter().any(|topic| status != Some(404) || !is_for_all(topic));
+    let first = sidecar.log()?.with(&[DELIVERY_FAILED]).last().and_then(|line| line.time);
+    Some(Cause::fault("MessagesRefused", message, fix).since(first).only_if(is_missed))
+}

@@ -1,0 +1,173 @@
+//! Whether each app works, and if not, why. `check`, `apps`, `describe app` and the pages all show this one verdict.
+//!
+//! A cause is a *fault* only if the app certainly cannot start, be called, or get its messages or jobs. What a working
+//! app may also show is a *note*, because a fault changes the exit code of `check --strict`.
+
+mod actors;
+mod calls;
+mod cause;
+mod evidence;
+mod jobs;
+mod messages;
+mod pods;
+mod sidecar;
+mod subject;
+#[cfg(test)]
+mod tests;
+mod view;
+
+use jiff::Timestamp;
+use rules::{Severity, rule};
+use serde::Serialize;
+
+use super::resource::{Gap, Survey};
+use super::seen::Unseen;
+pub use cause::Cause;
+pub use evidence::{Answers, Event, Evidence};
+pub use messages::has_failed_deliveries;
+use subject::Subject;
+
+/// Ordered from the worst to the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Health {
+    /// It has a fault, and no ready pod.
+    Down,
+    /// It has a fault, although a pod is ready.
+    Degraded,
+    /// No pod is ready yet.
+    Starting,
+    /// No fault was found, but not everything about its pods could be read.
+    Unknown,
+    Healthy,
+    /// It is meant to have no pod now.
+    Idle,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AppHealth {
+    pub namespace: String,
+    pub app_id: String,
+    pub health: Health,
+    /// The beginning of its oldest fault, if that is known.
+    pub since: Option<Timestamp>,
+    pub ready_pods: usize,
+    /// Those that exist or are wanted.
+    pub pods: usize,
+    pub workloads: Vec<String>,
+    pub sidecar_versions: Vec<String>,
+    /// The faults come first, and among them the one that may explain the others.
+    pub causes: Vec<Cause>,
+    /// What could not be read about its pods.
+    pub not_known: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Apps {
+    /// The worst come first.
+    pub apps: Vec<AppHealth>,
+    /// What could not be read about any of them.
+    pub gaps: Vec<Gap>,
+}
+
+impl Health {
+    pub fn is_broken(self) -> bool {
+        self <= Self::Degraded
+    }
+}
+
+impl AppHealth {
+    /// For an ID that only a resource names.
+    pub fn absent(namespace: &str, app_id: &str) -> Self {
+        let cause = Cause::note(
+            "NoWorkload",
+            "no workload or pod has this ID",
+            "deploy it, or correct the resource that names it",
+        );
+        let (namespace, app_id) = (namespace.into(), app_id.into());
+        let (since, ready_pods, pods, workloads, sidecar_versions, not_known) = Default::default();
+        let (health, causes) = (Health::Idle, vec![cause]);
+        Self { namespace, app_id, health, since, ready_pods, pods, workloads, sidecar_versions, causes, not_known }
+    }
+}
+
+impl Apps {
+    pub fn judge(survey: &Survey, evidence: &Evidence) -> Self {
+        let subjects = Subject::all(survey, evidence);
+        let hosts = actors::Hosts::of(&subjects);
+        let mut apps: Vec<_> = subjects.iter().map(|app| judge(app, &hosts)).collect();
+        apps.sort_by_key(|app| (app.health, app.causes.is_empty()));
+        // The rules alone need the other kinds, and `analyze` tells of them.
+        let matters = |gap: &&Gap| !["secrets", "serviceaccounts", "horizontalpodautoscalers"].contains(&gap.plural);
+        Self { apps, gaps: survey.gaps.iter().filter(matters).cloned().chain(evidence.gaps()).collect() }
+    }
+
+    pub fn get(&self, namespace: &str, app_id: &str) -> Option<&AppHealth> {
+        self.apps.iter().find(|app| app.namespace == namespace && app.app_id == app_id)
+    }
+
+    /// Why not even the pods are known.
+    pub fn blindness(&self) -> Option<&Unseen> {
+        self.gaps.iter().find(|gap| gap.plural == "pods").map(|gap| &gap.reason)
+    }
+
+    pub fn broken(&self) -> impl Iterator<Item = &AppHealth> {
+        self.apps.iter().filter(|app| app.health.is_broken())
+    }
+}
+
+fn judge(app: &Subject<'_>, hosts: &actors::Hosts<'_>) -> AppHealth {
+    let found = [
+        pods::causes(app),
+        calls::causes(app),
+        messages::causes(app),
+        actors::causes(app, hosts),
+        jobs::causes(app),
+        mistakes(app),
+    ];
+    let mut causes = Cause::merged(found.into_iter().flatten());
+    let (ready, not_known) = (app.ready(), app.not_known());
+    let pods = app.pods.iter().filter(|pod| !pod.has_done_its_work).count();
+    let is_idle = app.pods.is_empty() && app.wanted() == 0;
+    for cause in causes.iter_mut().filter(|_| is_idle) {
+        cause.is_fault = false;
+    }
+    causes.sort_by_key(|cause| !cause.is_fault);
+    let faults = || causes.iter().filter(|cause| cause.is_fault);
+    let health = match (faults().next(), ready) {
+        (Some(_), 0) => Health::Down,
+        (Some(_), _) => Health::Degraded,
+        _ if app.survey.gap("pods").is_some() => Health::Unknown,
+        _ if is_idle || (pods == 0 && !app.pods.is_empty()) => Health::Idle,
+        (None, 0) => Health::Starting,
+        _ if !not_known.is_empty() => Health::Unknown,
+        _ => Health::Healthy,
+    };
+    let mut versions: Vec<String> = app.pods.iter().filter_map(|pod| Some(pod.version()?.into())).collect();
+    versions.sort();
+    versions.dedup();
+    AppHealth {
+        namespace: app.namespace.into(),
+        app_id: app.id.into(),
+        health,
+        since: faults().filter_map(|cause| cause.since).min(),
+        ready_pods: ready,
+        pods: app.pods.len().max(app.wanted()),
+        workloads: app.workloads.iter().map(|workload| workload.title()).collect(),
+        sidecar_versions: versions,
+        causes,
+        not_known,
+    }
+}
+
+/// The errors of `analyze`, of which `check` warns anyway. Two rules are left to the causes that know more.
+fn mistakes(app: &Subject<'_>) -> Vec<Cause> {
+    let is_left = |rule| [&rule::NO_SIDECAR, &rule::NO_ACTOR_STORE].contains(&rule);
+    let errors = app.findings().filter(|finding| finding.severity == Severity::Error && !is_left(finding.rule));
+    let causes = errors.map(|finding| {
+        let message = format!("{} {}: {}", finding.object.kind_name, finding.object.name, finding.problem);
+        Cause::fault(finding.rule.code, format!("{message}, so {}", finding.effect), &finding.fix)
+    });
+    causes.collect()
+}

@@ -1,0 +1,141 @@
+//! Why pods are not created, or not ready.
+
+use jiff::{SignedDuration, Timestamp};
+use rules::Kind;
+
+use super::cause::Cause;
+use super::sidecar;
+use super::subject::{GRACE, RECENT, Subject};
+use crate::core::mask::quote;
+use crate::core::pod::{Obstacle, Pod, SIDECAR};
+use crate::core::words::count;
+use crate::core::workload::Workload;
+
+/// The time that a sidecar gets for its start while other pods serve. It is the default deadline of a rollout.
+const ROLLOUT: SignedDuration = SignedDuration::from_mins(10);
+
+pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
+    let of_pods = app.pods.iter().filter_map(|pod| Some(of_pod(app, pod)?.of(pod).since(pod.since)));
+    app.workloads.iter().filter_map(|workload| of_workload(app, workload)).chain(of_pods).collect()
+}
+
+fn of_workload(app: &Subject<'_>, workload: &Workload) -> Option<Cause> {
+    let event = app.event(&workload.name, |event| event.reason == "FailedCreate" && workload.lacks_pods);
+    let told = workload.refusal.as_ref().map(|(message, since)| (message, *since));
+    if let Some((message, since)) = told.or(event.map(|event| (&event.message, event.first))) {
+        // An autoscaler or a queue of Jobs may use a quota up on purpose.
+        let is_meant = message.contains("exceeded quota") && (app.ready() > 0 || workload.kind == Kind::Job);
+        return Some(refusal(workload, message, since).only_if(!is_meant));
+    }
+    let is_known = app.survey.gap("pods").is_none() && !workload.is_bare;
+    (workload.wanted > 0 && app.pods.is_empty() && is_known).then(|| {
+        let fix = format!("if it stays so: kubectl describe --namespace {} {}", app.namespace, workload.title());
+        Cause::note("NoPod", format!("{} has no pod yet", workload.title()), fix)
+    })
+}
+
+fn refusal(workload: &Workload, message: &str, since: Option<Timestamp>) -> Cause {
+    let has = |part| message.contains(part);
+    let fix = if has("PodSecurity") && has("\"daprd\"") && has("capabilities") {
+        "set the Helm value dapr_sidecar_injector.sidecarDropALLCapabilities=true, and restart the workload"
+    } else if has("PodSecurity") && has("\"daprd\"") && has("seccompProfile") {
+        "add the annotation dapr.io/sidecar-seccomp-profile-type: RuntimeDefault to the pods"
+    } else if has("PodSecurity") {
+        "give the pods the securityContext that the message asks for"
+    } else if has("must specify") && has(SIDECAR) {
+        "give the sidecar what the quota asks for, with the annotations dapr.io/sidecar-cpu-request, \
+         dapr.io/sidecar-cpu-limit, dapr.io/sidecar-memory-request and dapr.io/sidecar-memory-limit"
+    } else if has("exceeded quota") {
+        "raise the ResourceQuota, or ask for less; the sidecar counts too"
+    } else if has("failed calling webhook") {
+        "make that webhook answer; `kubectl dapr check` tests the injector's"
+    } else {
+        "correct what the message names in the workload's pod template"
+    };
+    let answer = quote(message.split_once("is forbidden: ").map_or(message, |(_, answer)| answer));
+    Cause::fault("PodsRefused", format!("the pods of {} are refused: {answer}", workload.title()), fix).since(since)
+}
+
+fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
+    let Some(daprd) = &pod.container else {
+        let reason = pod.skipped.as_deref().unwrap_or("the injector was not asked, or did not answer");
+        let fix = "remove the cause, and delete the pod; `kubectl dapr check` tests the injector";
+        return Some(Cause::fault("NoSidecar", format!("the pod has no sidecar: {}", quote(reason)), fix));
+    };
+    let Some(obstacle) = &pod.obstacle else {
+        let exit = daprd.exit.as_ref().filter(|exit| !app.has_lasted(exit.at, RECENT))?;
+        let cause = sidecar::exit(app, pod, exit);
+        return Some(Cause { message: format!("it is ready again, but {}", cause.message), ..cause.only_if(false) });
+    };
+    let is_stuck = app.ready() == 0 && app.has_lasted(pod.since, GRACE);
+    // The pods of a Job may queue for a node.
+    let is_missed = is_stuck && pod.job.is_none();
+    let waiting_sidecar = || {
+        let running = app.sidecar(pod).filter(|sidecar| !sidecar.daprd.is_ready)?;
+        Some(sidecar::wait(app, running).only_if(is_stuck || app.has_lasted(pod.since, ROLLOUT)))
+    };
+    let describe = format!("kubectl describe pod --namespace {} {}", app.namespace, pod.name);
+    match obstacle {
+        _ if pod.has_done_its_work => endless_job(app, pod),
+        Obstacle::NoNode(_) => {
+            let fix = "add a node that fits, or lower the requests of the app and its sidecar";
+            Some(Cause::fault("NoNode", format!("the pod {obstacle}"), fix).only_if(is_missed))
+        }
+        // Another container is still at work.
+        Obstacle::Exited { exit, .. } if exit.code == 0 && pod.job.is_some() => None,
+        Obstacle::Exited { container, exit, .. } if container == SIDECAR => {
+            let has_run_on = daprd.is_running && app.has_lasted(daprd.started, GRACE);
+            if has_run_on { waiting_sidecar() } else { Some(sidecar::exit(app, pod, exit)) }
+        }
+        Obstacle::Exited { container, exit, restarts, is_running } => {
+            let message = format!("the container {obstacle}, after {}", count(*restarts, "restart"));
+            let fix = match (exit.is_out_of_memory, restarts) {
+                (true, _) => "raise its memory limit".into(),
+                _ if exit.start_error.is_some() => "correct its command or its image".into(),
+                (_, 0) => format!("its log tells why: {}", app.logs(pod, container)),
+                _ => format!("its log tells why: {} --previous", app.logs(pod, container)),
+            };
+            // Many apps exit once or twice because their sidecar is not up yet.
+            let is_down = !is_running && (*restarts > 2 || app.has_lasted(pod.since, GRACE));
+            Some(Cause::fault("AppExited", message, fix).only_if(is_stuck || is_down))
+        }
+        Obstacle::Waits { container, reason, .. } if !["ContainerCreating", "PodInitializing"].contains(&&**reason) => {
+            Some(cannot_run(obstacle, container == SIDECAR, &describe))
+        }
+        _ => waiting_sidecar().or_else(|| {
+            let event = app.event(&pod.name, |event| event.reason != "FailedScheduling");
+            let told = event.map(|event| format!(": {}", quote(&event.message))).unwrap_or_default();
+            Some(Cause::fault("PodNotReady", format!("{obstacle}{told}"), describe).only_if(is_missed))
+        }),
+    }
+}
+
+fn cannot_run(obstacle: &Obstacle, is_sidecar: bool, describe: &str) -> Cause {
+    let message = obstacle.to_string();
+    let (reason, fix) = match (message.contains("Image"), is_sidecar) {
+        (true, true) => (
+            "ImageNotPulled",
+            "correct dapr.io/sidecar-image or the Helm values global.registry and global.tag, or give the pod a \
+             pull secret; then restart the workload",
+        ),
+        (true, false) => ("ImageNotPulled", "correct the image's name, or give the pod a pull secret"),
+        _ if message.contains("not found") || message.contains("couldn't find key") => {
+            ("ContainerNotCreated", "create what the message names in the pod's namespace")
+        }
+        _ => ("ContainerNotCreated", describe),
+    };
+    Cause::fault(reason, message, fix)
+}
+
+/// The work is done, so it is a fault only if it keeps a CronJob from starting again.
+fn endless_job(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
+    let named =
+        |name: Option<&String>, kind| app.workloads.iter().find(|one| one.kind == kind && Some(&one.name) == name);
+    let cron_job = named(pod.job.as_ref(), Kind::Job).and_then(|job| named(job.owner.as_ref(), Kind::CronJob));
+    let blocks = cron_job.is_some_and(|cron_job| cron_job.is_exclusive);
+    let effect = if blocks { ", and its CronJob starts no other" } else { "" };
+    let message = format!("the app has ended, but its sidecar runs on, so the Job never completes{effect}");
+    let fix = "add the annotation dapr.io/enable-native-sidecar: \"true\" to the pods, or let the app call \
+               /v1.0/shutdown; then delete the Job";
+    app.has_lasted(pod.since, GRACE).then(|| Cause::fault("JobNeverEnds", message, fix).only_if(blocks))
+}

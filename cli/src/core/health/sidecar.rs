@@ -1,0 +1,190 @@
+//! Why a sidecar has exited, or is not ready. The texts that are sought are in the logs of daprd 1.16 to 1.19.
+
+use rules::{Severity, rule};
+
+use super::calls;
+use super::cause::Cause;
+use super::subject::{Running, Subject};
+use crate::core::log::{Line, Log};
+use crate::core::pod::{Exit, Pod, SIDECAR};
+use crate::core::service::Role;
+use crate::core::sidecar::Metadata;
+use crate::core::words::some;
+
+pub const COMPONENT_FAILED: &str = "Failed to init component ";
+/// Parts of errors that name a service of the control plane.
+const SERVICES: [(Role, &[&str]); 4] = [
+    (Role::Sentry, &["sentry", "identity certificate"]),
+    (Role::Operator, &["operator", "dapr-api"]),
+    (Role::Scheduler, &["scheduler", "Scheduler"]),
+    (Role::Placement, &["placement"]),
+];
+const UNREACHABLE: [&str; 7] = [
+    "connection refused",
+    "no such host",
+    "i/o timeout",
+    "deadline exceeded",
+    "init timeout",
+    "available brokers",
+    "produced zero addresses",
+];
+const UNAUTHORIZED: [&str; 7] =
+    ["WRONGPASS", "NOAUTH", "uthenticat", "nauthorized", "denied", "orbidden", "credential"];
+
+fn has_any(line: &Line, parts: &[&str]) -> bool {
+    parts.iter().any(|part| line.has(part))
+}
+
+pub fn exit(app: &Subject<'_>, pod: &Pod, exit: &Exit) -> Cause {
+    let daprd = pod.container.as_ref();
+    if exit.is_out_of_memory {
+        let limit = daprd.and_then(|daprd| daprd.memory_limit.as_deref()).unwrap_or("the node's memory");
+        let fix = "raise dapr.io/sidecar-memory-limit; if the memory grows with the number of paths, set \
+                   spec.metrics.http.increasedCardinality: false in the app's Configuration";
+        return Cause::fault("SidecarOutOfMemory", format!("daprd ran out of memory at its limit of {limit}"), fix);
+    }
+    if let Some(error) = &exit.start_error {
+        let fix = "use an image of daprd that fits the node, in dapr.io/sidecar-image or the Helm values";
+        return Cause::fault("SidecarNotStarted", format!("daprd cannot be started: {error}"), fix);
+    }
+    let is_running = pod.running().is_some();
+    let log =
+        app.answers(pod).and_then(|answers| if is_running { answers.former_log.as_ref() } else { Some(&answers.log) });
+    let previous = if daprd.is_some_and(|daprd| daprd.restarts > 0) { " --previous" } else { "" };
+    let read = format!("its log tells more: {}{previous}", app.logs(pod, SIDECAR));
+    let exited = format!("daprd exited with {}", exit.code);
+    let log = match log {
+        Some(Ok(log)) => log,
+        Some(Err(reason)) => {
+            return Cause::fault("SidecarExited", format!("{exited}; why is not known: {reason}"), read);
+        }
+        None => return Cause::fault("SidecarExited", exited, read),
+    };
+    let is_killed = app.event(&pod.name, |event| event.message.starts_with("Liveness probe failed")).is_some();
+    let fatal = log.last(&["Fatal error from runtime: process component ", "daprd will exit gracefully"]);
+    if let Some(line) = fatal.and(log.last(&[COMPONENT_FAILED])) {
+        let cause = component(app, line);
+        return Cause { message: format!("daprd exits because {}", cause.message), since: None, ..cause };
+    }
+    if is_killed && exit.code != 1 {
+        let fix = "find out what delays it, or raise dapr.io/sidecar-liveness-probe-delay-seconds or the CPU limit";
+        let killed = || Cause::fault("SidecarKilled", "daprd is restarted because its liveness probe fails", fix);
+        return loading(app, log).unwrap_or_else(killed);
+    }
+    let Some(line) = log.last_words() else { return Cause::fault("SidecarExited", exited, read) };
+    let (reason, fix) = known(app, line).unwrap_or(("SidecarExited", read));
+    Cause::fault(reason, format!("{exited}: {}", line.quote_after("Fatal error from runtime: ")), fix)
+}
+
+/// The reason and the fix for an error at the start.
+fn known(app: &Subject<'_>, line: &Line) -> Option<(&'static str, String)> {
+    let (reason, fix) = if line.has("address already in use") {
+        let fix = "move the app off this port, or the sidecar with dapr.io/metrics-port, dapr.io/grpc-port or \
+                   dapr.io/internal-grpc-port; with hostNetwork, all pods of a node share their ports";
+        ("PortInUse", fix)
+    } else if line.has("unknown flag: --listen") {
+        ("UnknownFlag", "remove dapr.io/enable-debug, which needs an image with a debugger")
+    } else if has_any(line, &["unknown flag", "flag provided but not defined"]) {
+        ("UnknownFlag", "remove the annotation that sets this flag, or use a newer sidecar")
+    } else if line.has("unknown authority") {
+        ("ForeignRoot", "restart the workload, so that its sidecars get the current trust anchors")
+    } else if line.has("onfiguration")
+        && has_any(line, &["not found", "does not exist", "not assigned", "failed to get"])
+    {
+        ("NoConfiguration", "create the Configuration in the pod's namespace, or correct dapr.io/config")
+    } else if line.has("PermissionDenied") {
+        ("SidecarRefused", "the log of sentry or of the operator tells why")
+    } else {
+        let (role, _) = SERVICES.iter().find(|(_, names)| has_any(line, names))?;
+        return Some(("ControlPlaneUnreachable", app.way_to(*role)));
+    };
+    Some((reason, fix.into()))
+}
+
+/// The name in `Failed to init component NAME (TYPE/VERSION): …`.
+pub fn failed_component(line: &Line) -> &str {
+    line.message.trim_start_matches(COMPONENT_FAILED).split(' ').next().unwrap_or_default()
+}
+
+/// `line` has [`COMPONENT_FAILED`].
+pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
+    let name = failed_component(line);
+    let error = line.quote_after(&format!("initialization error occurred for {name} ("));
+    let error = error.split_once("): ").map_or(&*error, |(_, error)| error);
+    let is_its = |finding: &&rules::Finding| finding.severity == Severity::Error && finding.object.name == name;
+    let fix = if let Some(finding) = app.findings().find(is_its) {
+        &finding.fix
+    } else if name == "kubernetes" {
+        rule::NO_TOKEN.fix
+    } else if has_any(line, &["couldn't find", "has not been registered"]) {
+        "correct its type and version, or use a sidecar that has this component"
+    } else if has_any(line, &UNREACHABLE) {
+        "start its server, or correct the address in the Component"
+    } else if has_any(line, &UNAUTHORIZED) {
+        "correct the credentials in the Component or its Secret"
+    } else {
+        "correct the Component"
+    };
+    let is_for_all = app.resources().any(|one| one.kind == "Component" && one.name == name && one.scopes.is_empty());
+    let scopes = if is_for_all { "; if this app does not need it, give it scopes" } else { "" };
+    Cause::fault("ComponentFailed", format!("the Component {name} fails to start: {error}"), format!("{fix}{scopes}"))
+}
+
+/// daprd loads one Component after the other, and names each only afterwards.
+fn loading(app: &Subject<'_>, log: &Log) -> Option<Cause> {
+    log.standing(&["Loading components"], &["All outstanding components processed"])?;
+    let is_loaded = |name: &&String| log.last(&[&format!("Component loaded: {name} (")]).is_some();
+    let components = app.resources().filter(|one| one.kind == "Component").map(|one| &one.name);
+    let missing: Vec<_> = components.filter(|name| !is_loaded(name)).collect();
+    let message = format!("daprd hangs while it loads its Components; not loaded yet: {}", some(&missing));
+    let fix = "let the pod reach the server of that Component, or correct its address";
+    (!missing.is_empty()).then(|| Cause::fault("ComponentHangs", message, fix))
+}
+
+/// For a sidecar that runs, but is not ready.
+pub fn wait(app: &Subject<'_>, sidecar: Running<'_>) -> Cause {
+    let failure = sidecar.log().and_then(Log::failure).filter(|line| app.is_recent(line));
+    let failing = || {
+        let (reason, fix) = known(app, failure?)?;
+        Some(Cause::fault(reason, format!("daprd is not ready: {}", failure?.quote()), fix))
+    };
+    let uncertified = || {
+        let line = sidecar.standing(&["Fetching initial identity certificate"], &["Security is initialized"])?;
+        let cause =
+            Cause::fault("ControlPlaneUnreachable", "daprd waits for its certificate", app.way_to(Role::Sentry));
+        Some(cause.since(line.time))
+    };
+    let found = calls::failing_health_check(app, sidecar)
+        .or_else(|| closed_port(sidecar))
+        .or_else(|| loading(app, sidecar.log()?))
+        .or_else(failing)
+        .or_else(uncertified);
+    found.unwrap_or_else(|| {
+        let words = match sidecar.answers.map(|answers| &answers.log) {
+            Some(Ok(log)) => log.last_words().map(|line| format!(": {}", line.quote())).unwrap_or_default(),
+            Some(Err(reason)) => format!("; why is not known: {reason}"),
+            None => String::new(),
+        };
+        let fix = format!("its log tells more: {}", app.logs(sidecar.pod, SIDECAR));
+        Cause::fault("SidecarNotReady", format!("daprd runs, but is not ready{words}"), fix)
+    })
+}
+
+/// The actor runtime is initializing until the app answers, which also shows without the log.
+fn closed_port(sidecar: Running<'_>) -> Option<Cause> {
+    let port = sidecar.daprd.app_port()?;
+    let logged =
+        sidecar.standing(&["waiting on port", "waiting for application to listen"], &["application discovered"]);
+    let is_initializing = sidecar.reported().is_some_and(Metadata::awaits_app);
+    if logged.is_none() && (!is_initializing || sidecar.logged(&["application discovered"]).is_some()) {
+        return None;
+    }
+    let address = sidecar.daprd.flag("--app-channel-address").unwrap_or("127.0.0.1");
+    let (with, or) = match sidecar.daprd.flag("--app-protocol") {
+        Some("https" | "grpcs") => (" with TLS", "; if the app has no TLS, correct dapr.io/app-protocol"),
+        _ => ("", "; if the app has no server, remove it"),
+    };
+    let message = format!("daprd waits for the app, but nothing listens{with} on {address}:{port}");
+    let fix = format!("set dapr.io/app-port to the port on which the app listens in its container{or}");
+    Some(Cause::fault("AppPortClosed", message, fix))
+}

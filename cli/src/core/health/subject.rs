@@ -1,0 +1,190 @@
+//! The evidence about one app. An app exists if a workload, a pod, a job or the actor type of a workflow names it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use jiff::{SignedDuration, Timestamp};
+use rules::Finding;
+
+use super::evidence::{Answers, Event, Evidence};
+use crate::core::jobs::Job;
+use crate::core::log::{Line, Log};
+use crate::core::pod::{Container, Pod};
+use crate::core::resource::{Resource, Survey};
+use crate::core::seen::Unseen;
+use crate::core::service::Role;
+use crate::core::sidecar::Metadata;
+use crate::core::words::some;
+use crate::core::workload::Workload;
+
+/// The time that a pod gets for its start.
+pub const GRACE: SignedDuration = SignedDuration::from_mins(1);
+/// A failure in a log counts for this long.
+pub const RECENT: SignedDuration = SignedDuration::from_mins(5);
+
+pub struct Subject<'a> {
+    pub namespace: &'a str,
+    pub id: &'a str,
+    pub pods: Vec<&'a Pod>,
+    pub workloads: Vec<&'a Workload>,
+    /// Its jobs, and the reminders of its actor types.
+    pub jobs: Vec<&'a Job>,
+    /// The warnings about its pods and workloads.
+    events: Vec<&'a Event>,
+    pub survey: &'a Survey,
+    pub evidence: &'a Evidence,
+}
+
+/// A pod whose sidecar runs.
+#[derive(Clone, Copy)]
+pub struct Running<'a> {
+    pub pod: &'a Pod,
+    pub daprd: &'a Container,
+    pub answers: Option<&'a Answers>,
+}
+
+impl<'a> Running<'a> {
+    pub fn reported(self) -> Option<&'a Metadata> {
+        self.answers?.reported.as_ref().ok()
+    }
+
+    pub fn log(self) -> Option<&'a Log> {
+        self.answers?.log.as_ref().ok()
+    }
+
+    /// The last line with one of the parts.
+    pub fn logged(self, parts: &[&str]) -> Option<&'a Line> {
+        self.log()?.last(parts)
+    }
+
+    /// Like [`Log::standing`], for cures that are logged at the level `info`.
+    pub fn standing(self, faults: &[&str], cures: &[&str]) -> Option<&'a Line> {
+        let tells_cures = matches!(self.daprd.flag("--log-level"), None | Some("info" | "debug"));
+        self.log().filter(|_| tells_cures)?.standing(faults, cures)
+    }
+
+    pub fn actor_types(self) -> impl Iterator<Item = &'a str> {
+        let types = self.reported().into_iter().flat_map(|reported| &reported.actor_runtime.active_actors);
+        types.map(|actors| actors.actor_type.as_str())
+    }
+}
+
+impl<'a> Subject<'a> {
+    /// By namespace and ID.
+    pub fn all(survey: &'a Survey, evidence: &'a Evidence) -> Vec<Self> {
+        let new = |(namespace, id): (&'a str, &'a str)| {
+            let (pods, workloads, jobs, events) = Default::default();
+            Self { namespace, id, pods, workloads, jobs, events, survey, evidence }
+        };
+        let mut apps = BTreeMap::new();
+        let mut owners = HashMap::new();
+        for (key, pods) in survey.apps() {
+            owners.extend(pods.iter().map(|pod| ((key.0, "Pod", pod.name.as_str()), key)));
+            apps.insert(key, Self { pods, ..new(key) });
+        }
+        for workload in &survey.workloads {
+            let key = (workload.namespace.as_str(), workload.app_id.as_str());
+            owners.insert((key.0, workload.kind.name(), &workload.name), key);
+            apps.entry(key).or_insert_with(|| new(key)).workloads.push(workload);
+        }
+        for event in evidence.events.iter().flatten() {
+            let owner = owners.get(&(event.namespace.as_str(), event.kind.as_str(), event.name.as_str()));
+            if let Some(app) = owner.and_then(|key| apps.get_mut(key)) {
+                app.events.push(event);
+            }
+        }
+        let mut hosts = HashMap::new();
+        for app in apps.values() {
+            hosts.extend(app.running().flat_map(Running::actor_types).map(|name| ((app.namespace, name), app.id)));
+        }
+        for job in evidence.jobs.iter().flat_map(|jobs| &jobs.jobs) {
+            let namespace = job.namespace.as_str();
+            let host = job.actor_type().and_then(|name| hosts.get(&(namespace, name)).copied());
+            let key = (namespace, job.workflow_app().or(host).unwrap_or(&job.app_id));
+            apps.entry(key).or_insert_with(|| new(key)).jobs.push(job);
+        }
+        apps.into_values().collect()
+    }
+
+    pub fn wanted(&self) -> usize {
+        self.workloads.iter().map(|workload| workload.wanted).sum()
+    }
+
+    pub fn ready(&self) -> usize {
+        self.pods.iter().filter(|pod| pod.is_ready && pod.container.is_some()).count()
+    }
+
+    pub fn answers(&self, pod: &Pod) -> Option<&'a Answers> {
+        self.evidence.answers.get(&pod.path())
+    }
+
+    pub fn sidecar(&self, pod: &'a Pod) -> Option<Running<'a>> {
+        Some(Running { pod, daprd: pod.running()?, answers: self.answers(pod) })
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = Running<'a>> {
+        self.pods.iter().filter_map(|pod| self.sidecar(pod))
+    }
+
+    /// Those of ready pods.
+    pub fn serving(&self) -> impl Iterator<Item = Running<'a>> {
+        self.running().filter(|sidecar| sidecar.pod.is_ready)
+    }
+
+    /// The last warning about a pod or workload that is wanted.
+    pub fn event(&self, name: &str, is_wanted: impl Fn(&Event) -> bool) -> Option<&'a Event> {
+        self.events
+            .iter()
+            .copied()
+            .filter(|event| event.name == name && is_wanted(event))
+            .max_by_key(|event| event.last)
+    }
+
+    /// The resources that are meant for it.
+    pub fn resources(&self) -> impl Iterator<Item = &'a Resource> {
+        self.survey.resources.iter().filter(|resource| resource.namespace == self.namespace && resource.allows(self.id))
+    }
+
+    pub fn findings(&self) -> impl Iterator<Item = &'a Finding> {
+        self.survey.findings.iter().filter(|finding| {
+            finding.concerns(self.namespace, self.id) || self.workloads.iter().any(|one| one.has_error(finding))
+        })
+    }
+
+    /// Whether this much time has passed. It has not if the beginning is not known.
+    pub fn has_lasted(&self, since: Option<Timestamp>, time: SignedDuration) -> bool {
+        since.is_some_and(|since| self.evidence.now.duration_since(since) >= time)
+    }
+
+    pub fn is_recent(&self, line: &Line) -> bool {
+        !self.has_lasted(line.time, RECENT)
+    }
+
+    /// What to do for a sidecar that does not reach a service of the control plane.
+    pub fn way_to(&self, role: Role) -> String {
+        let name = role.name();
+        if self.evidence.stopped.contains(&role) {
+            return format!("{name} has no ready replica; `kubectl dapr check` tells why");
+        }
+        format!(
+            "let the pod reach {name}, which a NetworkPolicy or its DNS may prevent; `kubectl dapr check` tests {name}"
+        )
+    }
+
+    /// The command that shows a container's log.
+    pub fn logs(&self, pod: &Pod, container: &str) -> String {
+        format!("kubectl logs --namespace {} {} --container {container}", self.namespace, pod.name)
+    }
+
+    /// One sentence for what the sidecars did not report, and one for their logs.
+    pub fn not_known(&self) -> Vec<String> {
+        let sentence = |what: &str, reason: fn(&Answers) -> Option<&Unseen>| {
+            let silent = self.running().filter(|sidecar| sidecar.daprd.is_ready);
+            let silent =
+                silent.filter_map(|one| Some((&one.pod.name, one.answers.map_or(Some(&Unseen::Late), reason)?)));
+            let (pods, reasons): (Vec<_>, Vec<_>) = silent.unzip();
+            reasons.first().map(|reason| format!("{what} of {}: {reason}", some(pods)))
+        };
+        let report = sentence("the sidecar's report", |answers| answers.reported.as_ref().err());
+        report.into_iter().chain(sentence("the sidecar's log", |answers| answers.log.as_ref().err())).collect()
+    }
+}

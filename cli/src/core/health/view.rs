@@ -1,0 +1,129 @@
+//! The verdict as tables and sentences.
+
+use jiff::Timestamp;
+
+use super::{AppHealth, Apps, Cause, Health};
+use crate::core::resource::incomplete;
+use crate::core::view::{Block, Cell, Tone};
+use crate::core::words::{count, some, span};
+
+impl Health {
+    const ALL: [Self; 6] = [Self::Down, Self::Degraded, Self::Starting, Self::Unknown, Self::Healthy, Self::Idle];
+
+    pub fn cell(self) -> Cell {
+        let (word, tone) = match self {
+            Self::Down => ("down", Tone::Bad),
+            Self::Degraded => ("degraded", Tone::Warning),
+            Self::Starting => ("starting", Tone::Plain),
+            Self::Unknown => ("not known", Tone::Muted),
+            Self::Healthy => ("healthy", Tone::Good),
+            Self::Idle => ("idle", Tone::Muted),
+        };
+        Cell::toned(word, tone)
+    }
+}
+
+impl Cause {
+    fn blocks(&self) -> [Block; 2] {
+        let (word, tone) = if self.is_fault { ("cause", Tone::Bad) } else { ("note", Tone::Plain) };
+        let pods = if self.pods.is_empty() { String::new() } else { format!(" (in {})", some(&self.pods)) };
+        let cause = Cell::toned(format!("{word}: {}{pods}", self.message), tone);
+        [Block::Note(cause), Block::Note(format!("fix: {}", self.fix).into())]
+    }
+}
+
+impl AppHealth {
+    /// "namespace/ID".
+    pub fn path(&self) -> String {
+        format!("{}/{}", self.namespace, self.app_id)
+    }
+
+    /// "down for 5m".
+    pub fn state(&self, now: Timestamp) -> Cell {
+        let Cell { text, tone, .. } = self.health.cell();
+        let since = self.since.map(|since| format!(" for {}", span(now.duration_since(since))));
+        Cell::toned(text + &since.unwrap_or_default(), tone)
+    }
+
+    fn cells(&self, now: Timestamp) -> Vec<Cell> {
+        let ready = format!("{} of {}", self.ready_pods, self.pods);
+        vec![(&self.namespace).into(), Cell::app(&self.namespace, &self.app_id), self.state(now), ready.into()]
+    }
+
+    /// The first cause and its fix.
+    fn advice(&self) -> [Cell; 2] {
+        match (self.causes.first(), self.not_known.first()) {
+            (Some(cause), _) if cause.is_fault => [(&cause.message).into(), (&cause.fix).into()],
+            (Some(note), _) => {
+                [format!("note: {}", note.message), note.fix.clone()].map(|text| Cell::toned(text, Tone::Muted))
+            }
+            (None, gap) => [gap.map_or_else(Cell::none, |gap| Cell::toned(gap, Tone::Muted)), Cell::none()],
+        }
+    }
+
+    pub fn view(&self, now: Timestamp) -> Vec<Block> {
+        let Cell { text, tone, .. } = self.state(now);
+        let of = if self.workloads.is_empty() { String::new() } else { format!(" ({})", some(&self.workloads)) };
+        let state = format!("{text}, {} of {} ready{of}", self.ready_pods, count(self.pods, "pod"));
+        let mut blocks = vec![Block::Heading("Health".into()), Block::Note(Cell::toned(state, tone))];
+        blocks.extend(self.causes.iter().flat_map(Cause::blocks));
+        blocks.extend(self.not_known.iter().map(|gap| Block::warning(format!("Not known: {gap}."))));
+        blocks
+    }
+}
+
+impl Apps {
+    /// "1 down, 20 healthy".
+    pub fn summary(&self) -> String {
+        let counted = Health::ALL.map(|health| (self.apps.iter().filter(|app| app.health == health).count(), health));
+        let parts = counted.iter().filter(|(number, _)| *number > 0);
+        let parts: Vec<_> = parts.map(|(number, health)| format!("{number} {}", health.cell().text)).collect();
+        if parts.is_empty() { "no app is found".into() } else { parts.join(", ") }
+    }
+
+    /// The first thing that could not be read about the pods of an app.
+    pub fn first_not_known(&self) -> Option<&String> {
+        self.apps.iter().find_map(|app| app.not_known.first())
+    }
+
+    fn table(&self, columns: &'static [&'static str], row: impl Fn(&AppHealth) -> Vec<Cell>) -> Vec<Block> {
+        let empty = if self.gaps.is_empty() { "No app uses Dapr." } else { "No app is found in what could be read." };
+        let mut blocks = Vec::from_iter(incomplete(&self.gaps));
+        blocks.extend(self.first_not_known().map(|gap| Block::warning(format!("Not known: {gap}."))));
+        blocks.push(Block::table(columns, self.apps.iter().map(row), empty));
+        blocks
+    }
+
+    /// A narrow table, and below it all causes of each app.
+    pub fn view(&self, now: Timestamp) -> Vec<Block> {
+        let mut blocks = self.table(&["namespace", "app", "health", "ready", "reason"], |app| {
+            let reason =
+                |cause: &Cause| Cell::toned(cause.reason, if cause.is_fault { Tone::Plain } else { Tone::Muted });
+            [app.cells(now), vec![app.causes.first().map_or_else(Cell::none, reason)]].concat()
+        });
+        for app in self.apps.iter().filter(|app| !app.causes.is_empty()) {
+            blocks.push(Block::Heading(app.path()));
+            blocks.extend(app.causes.iter().flat_map(Cause::blocks));
+        }
+        blocks
+    }
+
+    /// One row for each app, with its first cause.
+    pub fn wide_view(&self, now: Timestamp) -> Vec<Block> {
+        self.table(&["namespace", "app", "health", "ready", "daprd", "cause", "fix"], |app| {
+            let versions = Cell::or_none((!app.sidecar_versions.is_empty()).then(|| app.sidecar_versions.join(", ")));
+            [app.cells(now), vec![versions], app.advice().into()].concat()
+        })
+    }
+
+    /// At most `most` of the broken apps.
+    pub fn broken_view(&self, most: usize, now: Timestamp) -> Vec<Block> {
+        let rows = self.broken().take(most).map(|app| [app.cells(now), app.advice().into()].concat());
+        let is_known = self.gaps.is_empty() && self.first_not_known().is_none();
+        let empty = if is_known { "None." } else { "None is found, but not everything could be read." };
+        let table = Block::table(&["namespace", "app", "health", "ready", "cause", "fix"], rows, empty);
+        let more = self.broken().count().checked_sub(most).filter(|more| *more > 0);
+        let more = more.map(|more| Block::warning(format!("The page Apps has {more} more.")));
+        [Block::Heading("Broken apps".into()), table].into_iter().chain(more).collect()
+    }
+}

@@ -1,0 +1,116 @@
+//! Gathers the evidence for the verdict about apps. It only reads, and asks no workflow store.
+
+use std::collections::HashMap;
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use serde_json::Value;
+
+use crate::cluster::{Cluster, Run, collection};
+use crate::core::health::{Answers, Apps, Event, Evidence, has_failed_deliveries};
+use crate::core::jobs::Jobs;
+use crate::core::pod::Pod;
+use crate::core::resource::Survey;
+use crate::core::seen::Seen;
+use crate::core::service::Role;
+use crate::core::words::text;
+use crate::forward::Port;
+use crate::{control_plane, jobs};
+
+/// Pods that are asked at a time.
+const CONCURRENT: usize = 32;
+/// Jobs that are read, and as many reminders. Upstream's scheduler sends each with its data.
+const JOBS: u32 = 2_000;
+/// The part of the time that one pod may take, so that a dead node leaves time for the others.
+const PATIENCE: f32 = 0.5;
+
+async fn ask(cluster: &Cluster, pod: &Pod) -> Answers {
+    let cluster = &cluster.within_part(PATIENCE);
+    let daprd = pod.container.clone().unwrap_or_default();
+    let former = async {
+        let is_needed = daprd.is_running && daprd.exit.is_some();
+        if is_needed { Some(cluster.log(pod, Run::Former).await) } else { None }
+    };
+    let metadata = Port { pod, number: daprd.public_port() }.json(cluster, "/v1.0/metadata");
+    let (reported, log, former_log) = tokio::join!(metadata, cluster.log(pod, Run::Last), former);
+    let needs_metrics = log.as_ref().is_ok_and(has_failed_deliveries);
+    let metrics = if needs_metrics { control_plane::metrics(cluster, pod).await.ok() } else { None };
+    Answers { reported, log, former_log, metrics }
+}
+
+/// If time runs out, the pods that are not ready and one pod of each app have come first.
+async fn ask_all(cluster: &Cluster, survey: &Survey, is_wanted: impl Fn(&str) -> bool) -> HashMap<String, Answers> {
+    let mut pods = Vec::new();
+    for (_, mut of_app) in survey.apps().into_iter().filter(|((_, app_id), _)| is_wanted(app_id)) {
+        of_app.retain(|pod| pod.container.as_ref().is_some_and(|daprd| daprd.is_running || daprd.exit.is_some()));
+        of_app.sort_by_key(|pod| pod.is_ready);
+        pods.extend(of_app.into_iter().enumerate().map(|(at, pod)| ((at, pod.is_ready), pod)));
+    }
+    pods.sort_by_key(|(rank, _)| *rank);
+    let asking: Vec<_> = pods.into_iter().map(|(_, pod)| ask_in_time(cluster, pod)).collect();
+    let answers: Vec<_> = futures::stream::iter(asking).buffer_unordered(CONCURRENT).collect().await;
+    answers.into_iter().flatten().collect()
+}
+
+async fn ask_in_time(cluster: &Cluster, pod: &Pod) -> Option<(String, Answers)> {
+    if cluster.is_late() { None } else { Some((pod.path(), Box::pin(ask(cluster, pod)).await)) }
+}
+
+/// The same for one app. The others are asked only if they may host one of its actor types.
+async fn ask_about(cluster: &Cluster, survey: &Survey, app_id: &str) -> HashMap<String, Answers> {
+    let mut answers = ask_all(cluster, survey, |other| other == app_id).await;
+    let reports = answers.values().filter_map(|answers| answers.reported.as_ref().ok());
+    if reports.flat_map(|reported| &reported.actor_runtime.active_actors).any(|actors| !actors.is_internal()) {
+        answers.extend(ask_all(cluster, survey, |other| other != app_id).await);
+    }
+    answers
+}
+
+async fn services(cluster: &Cluster, scope: Option<&str>) -> Seen<HashMap<String, Value>> {
+    let of_app = |mut service: Value| {
+        let path = format!("{}/{}", text(&service["metadata"]["namespace"]), text(&service["metadata"]["name"]));
+        path.ends_with("-dapr").then(|| (path, service["spec"].take()))
+    };
+    Ok(cluster.list(&collection("v1", "services", scope), of_app).await?.into_iter().collect())
+}
+
+pub async fn warnings(cluster: &Cluster, scope: Option<&str>) -> Seen<Vec<Event>> {
+    let path = collection("v1", "events", scope) + "?fieldSelector=type%3DWarning";
+    cluster.list(&path, |event| Some(Event::read(&event))).await
+}
+
+/// The services without a ready replica, and the jobs. An installation without a scheduler has none.
+async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Seen<Jobs>) {
+    let pods = join_all(Role::ALL.map(|role| control_plane::pods(cluster, role))).await;
+    let of = |test: fn(&Vec<Pod>) -> bool| -> Vec<Role> {
+        Role::ALL
+            .into_iter()
+            .zip(&pods)
+            .filter(|(_, pods)| pods.as_ref().is_ok_and(test))
+            .map(|(role, _)| role)
+            .collect()
+    };
+    let stopped = of(|pods| !pods.iter().any(|pod| pod.is_ready));
+    if of(Vec::is_empty).contains(&Role::Scheduler) {
+        return (stopped, Ok(Jobs::default()));
+    }
+    (stopped, jobs::read(cluster, &crate::core::jobs::in_namespace(scope), JOBS).await)
+}
+
+/// `scope`: the namespace of the survey. With `app_id`, the verdict holds only for that app.
+pub async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, app_id: Option<&str>) -> Evidence {
+    let answers = async {
+        match app_id {
+            Some(app_id) => ask_about(cluster, survey, app_id).await,
+            None => ask_all(cluster, survey, |_| true).await,
+        }
+    };
+    let (now, brief) = (jiff::Timestamp::now(), cluster.within_part(PATIENCE));
+    let (answers, events, services, (stopped, jobs)) =
+        tokio::join!(answers, warnings(cluster, scope), services(cluster, scope), control_plane(&brief, scope));
+    Evidence { now, answers, events, services, jobs, stopped }
+}
+
+pub async fn apps(cluster: &Cluster, survey: &Survey, scope: Option<&str>) -> Apps {
+    Apps::judge(survey, &Box::pin(evidence(cluster, survey, scope, None)).await)
+}
