@@ -72,6 +72,7 @@ pub struct Args {
 enum Format {
     Text,
     Json,
+    Yaml,
     Sarif,
 }
 
@@ -83,7 +84,7 @@ enum Threshold {
 }
 
 /// Parses the code or reason of a rule.
-pub fn rule(code: &str) -> Result<&'static Rule, &'static str> {
+fn rule(code: &str) -> Result<&'static Rule, &'static str> {
     Rule::find(code.trim()).ok_or("no rule has this code; a code looks like DAPR1008")
 }
 
@@ -134,6 +135,10 @@ fn write(args: &Args, findings: &[Finding], objects: usize, out: &mut impl Write
             text::write_summary(findings, objects, out)?;
         }
         Format::Json => writeln!(out, "{:#}", json!({"objects": objects, "findings": findings}))?,
+        Format::Yaml => {
+            let all = json!({"objects": objects, "findings": findings});
+            out.write_all(serde_yaml::to_string(&all).map_err(io::Error::other)?.as_bytes())?;
+        }
         Format::Sarif => writeln!(out, "{:#}", sarif::log(findings))?,
     }
     out.flush()

@@ -98,11 +98,12 @@ pub enum Command {
     },
     /// Find mistakes in manifests, or in the cluster.
     Analyze(analyze::Args),
-    /// Explain a rule of analyze, with an example.
+    /// Explain a rule of analyze with an example, or show a part of the manual.
     Explain {
-        /// A code such as DAPR1003, or a reason such as UnknownType. Without one, all rules are listed.
-        #[arg(value_name = "CODE", value_parser = analyze::rule)]
-        rule: Option<&'static rules::Rule>,
+        /// A code such as DAPR1003, a reason such as UnknownType, or a page such as apps or apps/health. Without one, all
+        /// rules are listed.
+        #[arg(id = "topic", value_name = "TOPIC", value_parser = crate::core::explain::topic)]
+        text: Option<String>,
     },
     /// List the apps with their health, and say why one is broken and what to do.
     Apps(Output),
@@ -158,6 +159,18 @@ pub enum Command {
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         port: u16,
     },
+    /// Show the versions of this plugin, the control plane and the sidecars.
+    Version {
+        /// Only that of the plugin, without asking the cluster.
+        #[arg(long)]
+        client: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Print the script for kubectl's completion. Save it as the executable file kubectl_complete-dapr in your PATH.
+    Completion,
+    #[command(name = "__complete", hide = true)]
+    Complete { words: Vec<String> },
 }
 
 #[derive(Subcommand)]
@@ -173,7 +186,7 @@ pub enum Described {
 
 #[derive(clap::Args, Clone, Copy)]
 pub struct Output {
-    /// Tables for people, or the same facts as JSON.
+    /// Tables for people, with more columns if wide, or the same facts as JSON or YAML.
     #[arg(short = 'o', long = "output", default_value = "text")]
     pub format: Format,
 }
@@ -181,7 +194,9 @@ pub struct Output {
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     Text,
+    Wide,
     Json,
+    Yaml,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use futures::future::join_all;
 use jiff::Timestamp;
 use rules::{Kind, Object};
 use serde::Serialize;
@@ -13,10 +14,12 @@ use crate::cluster::Cluster;
 use crate::core::actors::REPLICATION_FACTOR;
 use crate::core::check::{Report, Status};
 use crate::core::resource::{Gap, none_unless};
+use crate::core::service::Role;
+use crate::core::version::{Program, Versions};
 use crate::core::view::{self, Block, Colours};
 use crate::core::words::printable;
 use crate::core::{self, explain, sidecar};
-use crate::{analyze, apps, backup, check, health, inventory, jobs, ui};
+use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, ui};
 
 /// Leaves a second of five for the start and the output.
 pub const CHECK_TIME: Duration = Duration::from_secs(4);
@@ -28,7 +31,11 @@ fn colours() -> Colours {
 }
 
 fn print(output: Output, result: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
-    write(&if output.format == Format::Json { serde_json::to_string_pretty(result)? + "\n" } else { text() })
+    write(&match output.format {
+        Format::Text | Format::Wide => text(),
+        Format::Json => serde_json::to_string_pretty(result)? + "\n",
+        Format::Yaml => serde_yaml::to_string(result)?,
+    })
 }
 
 fn write(text: &str) -> Result<()> {
@@ -66,8 +73,8 @@ async fn connect_to_namespace(flags: &Connection, what: &str) -> Result<Cluster>
     connect(flags).await
 }
 
-/// Returns the exit code.
-pub async fn run(Args { command, connection: mut flags }: Args) -> Result<u8> {
+/// Returns the exit code. `plugin`: its version.
+pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) -> Result<u8> {
     match command {
         Command::Check { pre, strict, output } => {
             let report = Box::pin(check(&flags, pre)).await?;
@@ -77,15 +84,10 @@ pub async fn run(Args { command, connection: mut flags }: Args) -> Result<u8> {
             Ok(u8::from(!passed))
         }
         Command::Analyze(args) => analyze(&flags, &args).await,
-        Command::Explain { rule } => write(&rule.map_or_else(explain::all, explain::one)).map(|()| 0),
+        Command::Explain { text } => write(&text.unwrap_or_else(explain::all)).map(|()| 0),
         Command::Describe(Described::App { app_id, output }) => describe(&flags, &app_id, output).await,
         Command::Apps(output) => list_apps(&flags, output).await,
-        Command::Sidecars(output) => {
-            let cluster = connect(&flags).await?;
-            let sidecars = apps::sidecars(&cluster, scope(&flags, &cluster)).await?;
-            explain_emptiness(&flags, &cluster, sidecars.is_empty());
-            show(output, &serde_json::json!({ "sidecars": sidecars }), &sidecar::view(&sidecars))
-        }
+        Command::Sidecars(output) => list_sidecars(&flags, output).await,
         Command::Actors { owner: Some((kind, id)), output } => owner(&flags, (&kind, &id), output).await,
         Command::Actors { owner: None, output } => {
             let cluster = connect(&flags).await?;
@@ -111,6 +113,9 @@ pub async fn run(Args { command, connection: mut flags }: Args) -> Result<u8> {
             backup.restore(&connect(&flags).await?, replace_ca, dry_run).await.map(|()| 0)
         }
         Command::Ui { port } => ui::serve(connect(&flags).await?, &flags, port).await.map(|()| 0),
+        Command::Version { client, output } => version((!client).then_some(&flags), plugin, output).await,
+        Command::Completion => write(complete::SCRIPT).map(|()| 0),
+        Command::Complete { words } => write(&complete::answer(&words).await).map(|()| 0),
     }
 }
 
@@ -180,7 +185,30 @@ async fn list_apps(flags: &Connection, output: Output) -> Result<u8> {
         bail!("cannot list the pods: {reason}");
     }
     explain_emptiness(flags, &cluster, apps.apps.is_empty());
-    show(output, &apps, &apps.view(Timestamp::now()))
+    let now = Timestamp::now();
+    show(output, &apps, &if output.format == Format::Wide { apps.wide_view(now) } else { apps.view(now) })
+}
+
+async fn list_sidecars(flags: &Connection, output: Output) -> Result<u8> {
+    let cluster = connect(flags).await?;
+    let sidecars = apps::sidecars(&cluster, scope(flags, &cluster)).await?;
+    explain_emptiness(flags, &cluster, sidecars.is_empty());
+    let view = if output.format == Format::Wide { sidecar::wide_view } else { sidecar::view };
+    show(output, &serde_json::json!({ "sidecars": sidecars }), &view(&sidecars))
+}
+
+/// Counts the sidecars of all namespaces, unless the flag names one.
+async fn version(flags: Option<&Connection>, plugin: String, output: Output) -> Result<u8> {
+    let mut versions = Versions { plugin, kubernetes: None, programs: Vec::new() };
+    if let Some(flags) = flags {
+        let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(TIME)).await?;
+        versions.kubernetes = Some(cluster.greet().await?);
+        let service = async |role: Role| Program::new(role.name(), control_plane::pods(&cluster, role).await);
+        versions.programs = join_all(Role::ALL.map(service)).await;
+        let scope = flags.namespace.as_deref().filter(|_| !flags.all_namespaces);
+        versions.programs.push(Program::new("daprd", cluster.app_pods(scope).await));
+    }
+    show(output, &versions, &versions.view())
 }
 
 async fn describe(flags: &Connection, app_id: &str, output: Output) -> Result<u8> {

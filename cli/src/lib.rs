@@ -10,6 +10,7 @@ mod backup;
 mod check;
 mod cluster;
 mod commands;
+mod complete;
 mod control_plane;
 mod core;
 mod forward;
@@ -30,10 +31,10 @@ const ERROR: u8 = 2;
 pub fn run(commit: Option<&str>) -> ExitCode {
     let commit = commit.filter(|commit| !commit.is_empty()).unwrap_or("unknown");
     let version = format!("{} (commit {commit})", env!("CARGO_PKG_VERSION"));
-    let matches = args::Args::command().version(version).get_matches();
+    let matches = args::Args::command().version(&version).get_matches();
     let args = args::Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let outcome = tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| {
-        let outcome = runtime.block_on(commands::run(args));
+        let outcome = runtime.block_on(commands::run(args, version));
         // A look-up of a name may outlast the deadline.
         runtime.shutdown_background();
         outcome

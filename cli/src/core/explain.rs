@@ -1,14 +1,24 @@
-//! The rules of `analyze`, told without the manual.
+//! `explain`: the rules of `analyze`, and the pages of the manual.
 
 use rules::Rule;
 use rules::rule::ALL;
+
+use super::manual;
+
+/// The text about a rule, a page or a section.
+pub fn topic(topic: &str) -> Result<String, String> {
+    Rule::find(topic.trim()).map(one).or_else(|| manual::find(topic)).ok_or_else(|| {
+        let pages: Vec<_> = manual::PAGES.iter().map(|(name, _)| *name).collect();
+        format!("no rule has this code; a code looks like DAPR1008. The pages of the manual are {}", pages.join(", "))
+    })
+}
 
 /// One line for each rule.
 pub fn all() -> String {
     ALL.iter().map(|rule| format!("{}  {:7}  {}", rule.code, rule.severity, rule.title) + "\n").collect()
 }
 
-pub fn one(rule: &Rule) -> String {
+fn one(rule: &Rule) -> String {
     let Rule { code, severity, title, effect, fix, .. } = rule;
     let remarks: String = rule.remarks().flat_map(|line| [line, "\n"]).collect();
     let gap = if remarks.is_empty() { "" } else { "\n" };

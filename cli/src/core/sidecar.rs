@@ -203,9 +203,16 @@ impl Sidecar {
     }
 }
 
-pub fn view(sidecars: &[Sidecar]) -> Vec<Block> {
+const COLUMNS: [&str; 13] = [
+    "namespace", "app", "pod", "daprd", "ready", "roots", "components", "placement", "schedulers", "problem",
+    "restarts", "address", "configuration",
+];
+/// The others are only in the wide table.
+const NARROW: usize = 10;
+
+fn table(sidecars: &[Sidecar], columns: &'static [&'static str]) -> Vec<Block> {
     let rows = sidecars.iter().map(|sidecar| {
-        vec![
+        let cells = [
             (&sidecar.namespace).into(),
             Cell::app(&sidecar.namespace, &sidecar.app_id),
             (&sidecar.pod).into(),
@@ -216,9 +223,19 @@ pub fn view(sidecars: &[Sidecar]) -> Vec<Block> {
             sidecar.placement(),
             sidecar.schedulers(),
             sidecar.complaint().unwrap_or_else(Cell::none),
-        ]
+            sidecar.restarts.to_string().into(),
+            Cell::or_none(sidecar.host.as_ref()),
+            Cell::or_none(sidecar.configuration.as_ref()),
+        ];
+        cells.into_iter().take(columns.len()).collect()
     });
-    let columns =
-        &["namespace", "app", "pod", "daprd", "ready", "roots", "components", "placement", "schedulers", "problem"];
     vec![Block::table(columns, rows, "No pod uses Dapr.")]
+}
+
+pub fn view(sidecars: &[Sidecar]) -> Vec<Block> {
+    table(sidecars, &COLUMNS[..NARROW])
+}
+
+pub fn wide_view(sidecars: &[Sidecar]) -> Vec<Block> {
+    table(sidecars, &COLUMNS)
 }

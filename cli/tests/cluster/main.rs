@@ -10,6 +10,7 @@ mod chromium;
 mod connection;
 mod describe;
 mod errors;
+mod habits;
 mod shop;
 
 use std::process::Command;

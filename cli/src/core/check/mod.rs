@@ -21,6 +21,7 @@ use serde_json::Value;
 
 use super::certificate::Certificate;
 use super::health::Apps;
+use super::manual;
 use super::pod::Pod;
 use super::seen::Seen;
 use super::service::{Role, Service};
@@ -257,7 +258,7 @@ impl Report {
             let status = verdict.status.cell();
             let status = colours.paint(&format!("{:4}", status.text), status.tone);
             let _ = writeln!(out, "{status}  {:width$}  {}", printable(id), printable(&verdict.message));
-            for (word, advice) in [("fix", verdict.fix.as_deref()), ("see", verdict.link)] {
+            for (word, advice) in [("fix", &verdict.fix), ("see", &verdict.link.map(manual::command))] {
                 if let Some(advice) = advice {
                     let _ = writeln!(out, "      {:width$}  {word}: {}", "", printable(advice));
                 }
@@ -277,7 +278,7 @@ impl Report {
         let (good, others): (Vec<_>, Vec<_>) = self.general().partition(|row| row.verdict.status == Status::Ok);
         let cells = |row: &Row| vec![row.verdict.status.cell(), (&row.id).into(), (&row.verdict.message).into()];
         let advised = others.into_iter().map(|row| {
-            let advice = row.verdict.fix.as_ref().zip(row.verdict.link).map(|(fix, link)| format!("{fix} ({link})"));
+            let advice = row.verdict.fix.as_ref().zip(row.verdict.link).map(|(fix, link)| format!("{fix}; see `{}`", manual::command(link)));
             [cells(row), vec![Cell::or_none(advice)]].concat()
         });
         let checks = vec![

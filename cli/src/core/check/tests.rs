@@ -1,7 +1,5 @@
 //! Each fault is caused in the facts of a healthy cluster.
 
-use std::path::Path;
-
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::json;
@@ -87,13 +85,7 @@ fn crd(facts: &mut Facts) -> &mut Value {
 }
 
 fn assert_link_exists(link: &str) {
-    let (page, anchor) = link.split_once('#').unwrap_or((link, ""));
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).expect(link);
-    let slug = |title: &str| {
-        title.trim().to_lowercase().replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && c != '-', "")
-    };
-    let mut titles = page.lines().filter(|line| line.starts_with('#')).map(|line| slug(line.trim_start_matches('#')));
-    assert!(anchor.is_empty() || titles.any(|title| title == anchor), "{link}");
+    assert!(manual::find(manual::command(link).rsplit(' ').next().unwrap()).is_some(), "{link}");
 }
 
 /// Exactly these rows are not ok. Each is "id: status: a part of its message".

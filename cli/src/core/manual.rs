@@ -1,0 +1,50 @@
+//! The pages of the manual to which advice points. A release has no other copy of them.
+
+macro_rules! pages {
+    ($($name:literal)*) => { &[$(($name, include_str!(concat!("../../../docs/", $name, ".md")))),*] };
+}
+
+pub const PAGES: &[(&str, &str)] = pages! {
+    "analyze" "apps" "backup" "differences" "injector" "install" "kubectl-dapr" "limits" "operator" "placement"
+    "production" "scheduler" "security" "sentry" "support" "troubleshooting" "upgrade"
+};
+
+/// The command that shows what a link such as `docs/apps.md#health` leads to.
+pub fn command(link: &str) -> String {
+    format!("kubectl dapr explain {}", link.trim_start_matches("docs/").replace(".md", "").replace('#', "/"))
+}
+
+fn anchor(title: &str) -> String {
+    title.trim().to_lowercase().replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && c != '-', "")
+}
+
+/// `PAGE`, or `PAGE/ANCHOR` for a section with those below it.
+pub fn find(topic: &str) -> Option<String> {
+    let (name, wanted) = topic.split_once('/').map_or((topic, None), |(name, anchor)| (name, Some(anchor)));
+    let (_, page) = PAGES.iter().find(|(other, _)| *other == name)?;
+    let (mut section, mut level, mut is_code) = (String::new(), wanted.is_none().then_some(0), false);
+    for line in page.lines().filter(|line| !line.starts_with("<!--")) {
+        is_code ^= line.starts_with("```");
+        let heading = line.split_once("# ").filter(|(marks, _)| !is_code && marks.bytes().all(|mark| mark == b'#'));
+        match (heading, level) {
+            (Some((marks, title)), None) if Some(&*anchor(title)) == wanted => level = Some(marks.len() + 1),
+            (Some((marks, _)), Some(level)) if marks.len() < level => break,
+            _ => {}
+        }
+        section.extend(level.iter().flat_map(|_| [line, "\n"]));
+    }
+    level.map(|_| section.trim_end().to_owned() + "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_section_ends_before_the_next_one_of_its_level() {
+        let section = find("apps/health").unwrap();
+        assert!(section.starts_with("## Health\n") && section.contains("`idle`") && !section.contains("## Causes"));
+        assert!(find("apps").unwrap().contains("## Causes"));
+        assert_eq!([find("apps/none"), find("none")], [None, None]);
+    }
+}
