@@ -131,6 +131,17 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
+    /// Show the rate, errors and latency of calls, Components and topics, and the memory of the sidecars.
+    Stat {
+        /// Only the sidecars of this app.
+        #[arg(long, value_name = "APP_ID")]
+        app: Option<String>,
+        /// The time over which to measure.
+        #[arg(long, value_name = "TIME", default_value = "10s", value_parser = interval)]
+        interval: Duration,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Save all jobs and the certificate authority, with its private key.
     Backup {
         /// A folder that does not exist yet.
@@ -219,6 +230,11 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
     }
     let allowed = parsed.filter(|time| time.is_positive() && time.as_hours() < 24);
     allowed.map(jiff::SignedDuration::unsigned_abs).ok_or("allowed is 0 or a time below 24h, such as 30s or 2m")
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let allowed = Duration::from_secs(1)..=Duration::from_hours(1);
+    duration(text).ok().filter(|time| allowed.contains(time)).ok_or("allowed is a time from 1s to 1h")
 }
 
 fn actor(text: &str) -> Result<(String, String), &'static str> {

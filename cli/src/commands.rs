@@ -19,7 +19,7 @@ use crate::core::version::{Program, Versions};
 use crate::core::view::{self, Block, Colours};
 use crate::core::words::printable;
 use crate::core::{self, explain, sidecar};
-use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, ui};
+use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, traffic, ui};
 
 /// Leaves a second of five for the start and the output.
 pub const CHECK_TIME: Duration = Duration::from_secs(4);
@@ -96,6 +96,7 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
             show(output, &actors, &actors.view())
         }
         Command::Jobs { app, limit, output } => list_jobs(&flags, app.as_deref(), limit, output).await,
+        Command::Stat { app, interval, output } => stat(&flags, app.as_deref(), interval, output).await,
         Command::Backup { folder, only } => {
             let cluster = connect(&flags).await?;
             // Dropping the work removes the unfinished folder, which has the CA's key.
@@ -247,4 +248,23 @@ async fn list_jobs(flags: &Connection, app_id: Option<&str>, limit: u32, output:
     let jobs = jobs::read(&cluster, &prefixes, limit).await.context("cannot read the jobs")?;
     explain_emptiness(flags, &cluster, app_id.is_none() && jobs.total == 0);
     show(output, &jobs, &jobs.view(usize::MAX, Timestamp::now()))
+}
+
+async fn stat(flags: &Connection, app_id: Option<&str>, interval: Duration, output: Output) -> Result<u8> {
+    let cluster = if app_id.is_some() { connect_to_namespace(flags, "an app").await? } else { connect(flags).await? };
+    let all = cluster.app_pods(scope(flags, &cluster)).await.context("cannot list the pods")?;
+    let wanted = all.iter().filter(|pod| app_id.is_none_or(|app_id| pod.app_id.as_deref() == Some(app_id)));
+    let pods: Vec<_> = wanted.filter(|pod| pod.running().is_some()).collect();
+    if let Some(app_id) = app_id.filter(|_| pods.is_empty()) {
+        bail!("no sidecar of {app_id} runs in the namespace {}; `kubectl dapr apps` lists the apps", cluster.namespace);
+    }
+    explain_emptiness(flags, &cluster, pods.is_empty());
+    if io::stderr().is_terminal() && !pods.is_empty() {
+        eprintln!("measuring for {interval:?}");
+    }
+    let traffic = traffic::measure(&cluster, &pods, interval, flags.timeout.unwrap_or(TIME)).await;
+    if let Some(reason) = traffic.not_known.values().next().filter(|_| traffic.sidecars.is_empty()) {
+        bail!("the metrics of no sidecar could be read: {reason}");
+    }
+    show(output, &traffic, &traffic.view())
 }

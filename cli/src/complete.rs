@@ -38,7 +38,8 @@ fn walk<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option<
 /// The names of the namespaces, or the IDs of the apps in one.
 async fn from_cluster(words: &[String], wants_apps: bool) -> Option<Vec<String>> {
     let words = std::iter::once("kubectl-dapr").chain(words.iter().map(String::as_str));
-    let flags = Connection::from_arg_matches(&Args::command().ignore_errors(true).try_get_matches_from(words).ok()?).ok()?;
+    let flags =
+        Connection::from_arg_matches(&Args::command().ignore_errors(true).try_get_matches_from(words).ok()?).ok()?;
     let cluster = Cluster::new(&Connection { timeout: Some(TIME), ..flags }, TIME).await.ok()?;
     if !wants_apps {
         return cluster.list("/api/v1/namespaces", |one| Some(text(&one["metadata"]["name"]).into())).await.ok();

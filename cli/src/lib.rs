@@ -18,6 +18,7 @@ mod health;
 mod inventory;
 mod jobs;
 mod kubeconfig;
+mod traffic;
 mod ui;
 
 use std::process::ExitCode;

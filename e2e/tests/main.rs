@@ -42,6 +42,7 @@ mod compat_scheduler_rollouts;
 mod compat_sidecars;
 mod compat_signed_workflows;
 mod compat_standalone;
+mod compat_stat;
 mod compat_upgrade;
 mod compat_upstream_suites;
 mod compat_workloads;
@@ -102,6 +103,7 @@ fn main() -> std::process::ExitCode {
         compat_sidecars::TESTS,
         compat_signed_workflows::TESTS,
         compat_standalone::TESTS,
+        compat_stat::TESTS,
         compat_upgrade::TESTS,
         compat_upstream_suites::TESTS,
         compat_workloads::TESTS,

@@ -23,6 +23,7 @@ pub mod sample;
 pub mod seen;
 pub mod service;
 pub mod sidecar;
+pub mod traffic;
 pub mod version;
 pub mod view;
 pub mod words;

@@ -153,6 +153,7 @@ impl Container {
         let anchors = named(container, ["env"], "DAPR_TRUST_ANCHORS").map(|variable| text(&variable["value"]));
         let port = |field: &Value| u16::try_from(field.as_u64()?).ok();
         let exit = Exit::of(status);
+        let metrics = named(container, ["ports"], if name == SIDECAR { "dapr-metrics" } else { "metrics" });
         Self {
             name: name.into(),
             version: tag(text(&container["image"])).map(Into::into),
@@ -170,7 +171,7 @@ impl Container {
             exit,
             memory_limit: container["resources"]["limits"]["memory"].as_str().map(Into::into),
             health_port: port(&container["readinessProbe"]["httpGet"]["port"]).unwrap_or(8080),
-            metrics_port: named(container, ["ports"], "metrics").and_then(|named| port(&named["containerPort"])),
+            metrics_port: metrics.and_then(|named| port(&named["containerPort"])),
         }
     }
 

@@ -204,8 +204,19 @@ impl Sidecar {
 }
 
 const COLUMNS: [&str; 13] = [
-    "namespace", "app", "pod", "daprd", "ready", "roots", "components", "placement", "schedulers", "problem",
-    "restarts", "address", "configuration",
+    "namespace",
+    "app",
+    "pod",
+    "daprd",
+    "ready",
+    "roots",
+    "components",
+    "placement",
+    "schedulers",
+    "problem",
+    "restarts",
+    "address",
+    "configuration",
 ];
 /// The others are only in the wide table.
 const NARROW: usize = 10;

@@ -45,7 +45,8 @@ impl Program {
             Err(reason) => Cell::toned(format!("not known: {reason}"), Tone::Warning),
             Ok(tags) if tags.is_empty() => Cell::toned("no pod", Tone::Muted),
             Ok(tags) => {
-                let parts: Vec<_> = tags.iter().map(|(tag, pods)| format!("{tag} in {}", count(*pods, "pod"))).collect();
+                let parts: Vec<_> =
+                    tags.iter().map(|(tag, pods)| format!("{tag} in {}", count(*pods, "pod"))).collect();
                 parts.join(", ").into()
             }
         }

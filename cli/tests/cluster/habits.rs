@@ -28,7 +28,10 @@ fn version_names_each_program_and_what_it_may_not_see() {
     let (code, text) = run(&mut ApiServer::start(shop::world()).dapr("version --timeout 10m"));
     assert_eq!(code, 0, "{text}");
     let plugin = concat!("kubectl dapr ", env!("CARGO_PKG_VERSION"));
-    assert_has(&text, &[plugin, "kubernetes v1.34.3", "operator 1.18.3 in 2 pods", "sentry no pod", "daprd 1.18.3 in 3 pods"]);
+    assert_has(
+        &text,
+        &[plugin, "kubernetes v1.34.3", "operator 1.18.3 in 2 pods", "sentry no pod", "daprd 1.18.3 in 3 pods"],
+    );
     let blind = ApiServer::start(World { forbidden: vec!["dapr-system"], ..shop::world() });
     assert_has(&run(&mut blind.dapr("version --timeout 10m")).1, &["operator not known: you may not list pods"]);
     assert_has(&run(crate::dapr().args(["version", "--client"])).1, &[plugin]);
@@ -41,7 +44,10 @@ fn yaml_has_the_facts_of_json_and_wide_has_more_columns() {
     for command in ["apps", "sidecars", "analyze"] {
         let json: serde_json::Value = serde_json::from_slice(&output(&format!("{command} -o json"))).unwrap();
         let yaml = output(&format!("{command} -o yaml"));
-        assert!(!yaml.starts_with(b"{") && serde_yaml::from_slice::<serde_json::Value>(&yaml).unwrap() == json, "{command}");
+        assert!(
+            !yaml.starts_with(b"{") && serde_yaml::from_slice::<serde_json::Value>(&yaml).unwrap() == json,
+            "{command}"
+        );
     }
     assert_has(&String::from_utf8(output("sidecars -o wide")).unwrap(), &["ADDRESS", "10.0.0.1:50002"]);
     assert_has(&String::from_utf8(output("apps -o wide")).unwrap(), &["CAUSE", "FIX"]);

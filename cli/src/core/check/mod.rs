@@ -278,7 +278,12 @@ impl Report {
         let (good, others): (Vec<_>, Vec<_>) = self.general().partition(|row| row.verdict.status == Status::Ok);
         let cells = |row: &Row| vec![row.verdict.status.cell(), (&row.id).into(), (&row.verdict.message).into()];
         let advised = others.into_iter().map(|row| {
-            let advice = row.verdict.fix.as_ref().zip(row.verdict.link).map(|(fix, link)| format!("{fix}; see `{}`", manual::command(link)));
+            let advice = row
+                .verdict
+                .fix
+                .as_ref()
+                .zip(row.verdict.link)
+                .map(|(fix, link)| format!("{fix}; see `{}`", manual::command(link)));
             [cells(row), vec![Cell::or_none(advice)]].concat()
         });
         let checks = vec![

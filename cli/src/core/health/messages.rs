@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rules::{nearest, rule};
 
 use super::cause::Cause;
-use super::subject::{Running, Subject};
+use super::subject::{GRACE, Running, Subject};
 use super::{calls, sidecar};
 use crate::core::log::Log;
 use crate::core::metrics::label;
@@ -123,7 +123,7 @@ fn failing(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let mut topics = BTreeMap::<_, (f64, f64)>::new();
     for (labels, count) in sidecar.answers?.metrics.iter().flat_map(|metrics| metrics.series(RECEIVED)) {
         let (good, bad) = topics.entry(label(labels, "topic").unwrap_or_default()).or_default();
-        *(if label(labels, "process_status") == Some("success") { good } else { bad }) += count;
+        *(if label(labels, "status") == Some("success") { good } else { bad }) += count;
     }
     let lost: Vec<_> =
         topics.iter().filter(|(_, (good, bad))| *good == 0.0 && *bad >= FAILURES).map(|(topic, _)| topic).collect();
@@ -143,5 +143,9 @@ fn failing(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     };
     let is_missed = lost.iter().any(|topic| status != Some(404) || !is_for_all(topic));
     let first = sidecar.log()?.with(&[DELIVERY_FAILED]).last().and_then(|line| line.time);
-    Some(Cause::fault("MessagesRefused", message, fix).since(first).only_if(is_missed))
+    Some(
+        Cause::fault("MessagesRefused", message, fix)
+            .since(first)
+            .only_if(is_missed && (status == Some(404) || app.has_lasted(first, GRACE))),
+    )
 }

@@ -267,7 +267,7 @@ fn an_unreadable_list_of_subscriptions_is_a_fault_only_if_a_subscription_names_t
 fn failed_messages_are_a_fault_only_if_none_has_succeeded_and_the_answer_stays_private() {
     let counted = |scopes: &[&str], good: u8, seconds_ago| {
         let series = |status, count| {
-            format!("dapr_component_pubsub_ingress_count{{process_status=\"{status}\",topic=\"paid\"}} {count}\n")
+            format!("dapr_component_pubsub_ingress_count{{status=\"{status}\",topic=\"paid\"}} {count}\n")
         };
         let metrics = Metrics(series("drop", 3) + &series("success", good));
         subscriber(scopes).logs(seconds_ago, &[DROPPED]).with(|shop| shop.answers().metrics = Some(metrics))

@@ -1,0 +1,149 @@
+//! `stat`: the traffic of the apps, from two scrapes of their sidecars.
+
+mod scrape;
+#[cfg(test)]
+mod tests;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::pod::Pod;
+use super::seen::{Seen, Unseen};
+use scrape::Counts;
+pub use scrape::{Kind, Peer, Scrape};
+
+/// An API with so many paths has IDs in them.
+const PATHS: usize = 200;
+
+/// What a sidecar has counted in a time.
+pub struct Interval<'a> {
+    pub pod: &'a Pod,
+    pub seconds: f64,
+    pub counted: Seen<Scrape>,
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Traffic {
+    pub apps: Vec<AppTraffic>,
+    pub flows: Vec<Flow>,
+    pub sidecars: Vec<Sidecar>,
+    /// Why a sidecar is left out, by "namespace/pod".
+    pub not_known: BTreeMap<String, Unseen>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AppTraffic {
+    pub namespace: String,
+    pub app_id: String,
+    /// Calls, messages and events of bindings. The latency of calls is the one that the callers have measured.
+    pub inbound: Figures,
+    pub outbound: Figures,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Flow {
+    pub namespace: String,
+    pub app_id: String,
+    #[serde(flatten)]
+    pub peer: Peer,
+    #[serde(flatten)]
+    pub figures: Figures,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Figures {
+    pub requests_per_second: f64,
+    /// From 0 to 1. `None` without requests.
+    pub error_ratio: Option<f64>,
+    pub p50_ms: Option<f64>,
+    pub p95_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Sidecar {
+    pub namespace: String,
+    pub app_id: String,
+    pub pod: String,
+    /// Resident memory, with the pages of the program, which the kernel can drop.
+    pub memory_bytes: Option<f64>,
+    pub memory_limit: Option<String>,
+    pub open_breakers: BTreeSet<String>,
+    pub metrics_bytes: usize,
+    pub paths: usize,
+}
+
+impl Figures {
+    /// `rates`: the counts for each second.
+    fn of(rates: &Counts) -> Self {
+        let [p50_ms, p95_ms, p99_ms] = [0.5, 0.95, 0.99].map(|part| rates.quantile(part));
+        let error_ratio = (rates.requests > 0.0).then(|| rates.errors / rates.requests);
+        Self { requests_per_second: rates.requests, error_ratio, p50_ms, p95_ms, p99_ms }
+    }
+}
+
+impl Sidecar {
+    fn new(pod: &Pod, scrape: &Scrape) -> Self {
+        Self {
+            namespace: pod.namespace.clone(),
+            app_id: pod.app_id.clone().unwrap_or_default(),
+            pod: pod.name.clone(),
+            memory_bytes: scrape.memory,
+            memory_limit: pod.container.as_ref().and_then(|daprd| daprd.memory_limit.clone()),
+            open_breakers: scrape.open_breakers.clone(),
+            metrics_bytes: scrape.bytes,
+            paths: scrape.paths,
+        }
+    }
+
+    fn grows_with_paths(&self) -> bool {
+        self.paths >= PATHS
+    }
+}
+
+impl Traffic {
+    pub fn new(intervals: &[Interval<'_>]) -> Self {
+        let mut traffic = Self::default();
+        let mut apps = BTreeMap::<_, [Counts; 2]>::new();
+        let mut flows = BTreeMap::<_, Counts>::new();
+        for Interval { pod, seconds, counted } in intervals {
+            let app = (pod.namespace.as_str(), pod.app_id.as_deref().unwrap_or_default());
+            match counted {
+                Err(reason) => drop(traffic.not_known.insert(pod.path(), reason.clone())),
+                Ok(scrape) => {
+                    traffic.sidecars.push(Sidecar::new(pod, scrape));
+                    let sums = apps.entry(app).or_default();
+                    for (peer, counts) in scrape.peers.iter().filter(|(_, counts)| counts.requests > 0.0) {
+                        flows.entry((app, peer)).or_default().add(counts, seconds.recip());
+                        sums[usize::from(!peer.kind.is_inbound())].add(counts, seconds.recip());
+                    }
+                }
+            }
+        }
+        for (((namespace, _), callee), rates) in flows.iter().filter(|((_, peer), _)| peer.kind == Kind::Call) {
+            if let Some([inbound, _]) = apps.get_mut(&(*namespace, callee.name.as_str())) {
+                inbound.add_latencies(rates, 1.0);
+            }
+        }
+        traffic.apps.extend(apps.iter().map(|((namespace, app_id), [inbound, outbound])| AppTraffic {
+            namespace: (*namespace).into(),
+            app_id: (*app_id).into(),
+            inbound: Figures::of(inbound),
+            outbound: Figures::of(outbound),
+        }));
+        traffic.flows.extend(flows.iter().map(|(((namespace, app_id), peer), rates)| Flow {
+            namespace: (*namespace).into(),
+            app_id: (*app_id).into(),
+            peer: (*peer).clone(),
+            figures: Figures::of(rates),
+        }));
+        traffic
+    }
+}
