@@ -39,7 +39,7 @@ async fn sidecar(cluster: &Cluster, mut pod: Pod, anchors: &[Certificate]) -> Si
     Sidecar::new(&pod, reported, anchors)
 }
 
-async fn ask_all(cluster: &Cluster, pods: Vec<Pod>) -> Vec<Sidecar> {
+pub async fn ask_all(cluster: &Cluster, pods: Vec<Pod>) -> Vec<Sidecar> {
     let anchors = control_plane::anchors(cluster).await.unwrap_or_default();
     futures::stream::iter(pods).map(|pod| sidecar(cluster, pod, &anchors)).buffered(CONCURRENT).collect().await
 }

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use jiff::SignedDuration;
 
 use crate::analyze;
+use crate::core::workflow::Status;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -107,7 +109,7 @@ pub enum Command {
     },
     /// List the apps with their health, and say why one is broken and what to do.
     Apps(Output),
-    /// Show an app: its health, what it gets, what it does not get, and why.
+    /// Show an app or a workflow in detail.
     #[command(subcommand)]
     Describe(Described),
     /// List the sidecars, and what they are connected to.
@@ -131,6 +133,8 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
+    /// List the workflows, and say why each unfinished one stands still. This reads the stores of the apps.
+    Workflows(Workflows),
     /// Show the rate, errors and latency of calls, Components and topics, and the memory of the sidecars.
     Stat {
         /// Only the sidecars of this app.
@@ -186,13 +190,50 @@ pub enum Command {
 
 #[derive(Subcommand)]
 pub enum Described {
-    /// Show its pods, what they were sent and have loaded, its actor types, jobs and findings.
+    /// Show its health and pods, what they were sent and have loaded, its actor types, jobs and findings.
     App {
         /// As in the annotation dapr.io/app-id.
         app_id: String,
         #[command(flatten)]
         output: Output,
     },
+    /// Show its history, why it stands still, and the commands that steer it.
+    Workflow {
+        /// The ID of the instance.
+        id: String,
+        /// Its app; by default all apps with workflows are asked.
+        #[arg(long, value_name = "APP_ID")]
+        app: Option<String>,
+        /// Also show inputs and outputs, which may be private.
+        #[arg(long)]
+        payloads: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+}
+
+#[derive(clap::Args)]
+pub struct Workflows {
+    /// Only those of this app.
+    #[arg(long, value_name = "APP_ID")]
+    pub app: Option<String>,
+    /// Only those with one of these statuses, separated by commas.
+    #[arg(long, value_delimiter = ',', ignore_case = true)]
+    pub status: Vec<Status>,
+    /// Only the instances of the workflow with this name.
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Only those that were created at least this long ago, such as 90m or 48h.
+    #[arg(long, value_name = "TIME", value_parser = age)]
+    pub older_than: Option<SignedDuration>,
+    /// Only those that a fault keeps from going on.
+    #[arg(long)]
+    pub stuck: bool,
+    /// Read the status of at most this many instances of each app, before the filters apply.
+    #[arg(long, value_name = "NUMBER", default_value_t = crate::workflows::LIMIT, value_parser = clap::value_parser!(u32).range(1..))]
+    pub limit: u32,
+    #[command(flatten)]
+    pub output: Output,
 }
 
 #[derive(clap::Args, Clone, Copy)]
@@ -224,17 +265,21 @@ pub fn name(text: &str) -> Result<String, &'static str> {
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
-    let parsed = text.parse::<jiff::SignedDuration>().or_else(|_| format!("{text}s").parse()).ok();
+    let parsed = text.parse::<SignedDuration>().or_else(|_| format!("{text}s").parse()).ok();
     if parsed.is_some_and(|time| time.is_zero()) {
         return Ok(Duration::from_hours(24));
     }
     let allowed = parsed.filter(|time| time.is_positive() && time.as_hours() < 24);
-    allowed.map(jiff::SignedDuration::unsigned_abs).ok_or("allowed is 0 or a time below 24h, such as 30s or 2m")
+    allowed.map(SignedDuration::unsigned_abs).ok_or("allowed is 0 or a time below 24h, such as 30s or 2m")
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
     let allowed = Duration::from_secs(1)..=Duration::from_hours(1);
     duration(text).ok().filter(|time| allowed.contains(time)).ok_or("allowed is a time from 1s to 1h")
+}
+
+fn age(text: &str) -> Result<SignedDuration, &'static str> {
+    text.parse().ok().filter(|age: &SignedDuration| !age.is_negative()).ok_or("allowed is a time such as 90m or 48h")
 }
 
 fn actor(text: &str) -> Result<(String, String), &'static str> {

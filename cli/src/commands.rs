@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use rules::{Kind, Object};
 use serde::Serialize;
 
-use crate::args::{Args, Command, Connection, Described, Format, Output};
+use crate::args::{Args, Command, Connection, Described, Format, Output, Workflows};
 use crate::cluster::Cluster;
 use crate::core::actors::REPLICATION_FACTOR;
 use crate::core::check::{Report, Status};
@@ -18,8 +18,9 @@ use crate::core::service::Role;
 use crate::core::version::{Program, Versions};
 use crate::core::view::{self, Block, Colours};
 use crate::core::words::printable;
+use crate::core::workflow::Filter;
 use crate::core::{self, explain, sidecar};
-use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, traffic, ui};
+use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, traffic, ui, workflows};
 
 /// Leaves a second of five for the start and the output.
 pub const CHECK_TIME: Duration = Duration::from_secs(4);
@@ -86,6 +87,10 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
         Command::Analyze(args) => analyze(&flags, &args).await,
         Command::Explain { text } => write(&text.unwrap_or_else(explain::all)).map(|()| 0),
         Command::Describe(Described::App { app_id, output }) => describe(&flags, &app_id, output).await,
+        Command::Describe(Described::Workflow { id, app, payloads, output }) => {
+            describe_workflow(&flags, (app.as_deref(), &id), payloads, output).await
+        }
+        Command::Workflows(args) => list_workflows(&flags, args).await,
         Command::Apps(output) => list_apps(&flags, output).await,
         Command::Sidecars(output) => list_sidecars(&flags, output).await,
         Command::Actors { owner: Some((kind, id)), output } => owner(&flags, (&kind, &id), output).await,
@@ -267,4 +272,31 @@ async fn stat(flags: &Connection, app_id: Option<&str>, interval: Duration, outp
         bail!("the metrics of no sidecar could be read: {reason}");
     }
     show(output, &traffic, &traffic.view())
+}
+
+async fn list_workflows(flags: &Connection, args: Workflows) -> Result<u8> {
+    let Workflows { app, status: statuses, name, older_than, stuck, limit, output } = args;
+    let cluster = if app.is_some() { connect_to_namespace(flags, "an app").await? } else { connect(flags).await? };
+    let filter = &Filter { statuses, name, older_than: older_than.unwrap_or_default(), is_stuck: stuck };
+    let query = workflows::Query { scope: scope(flags, &cluster), app_id: app.as_deref(), id: None, filter, limit };
+    let found = workflows::read(&cluster, query).await?;
+    explain_emptiness(flags, &cluster, app.is_none() && found.instances.is_empty());
+    show(output, &found, &if output.format == Format::Wide { found.wide_view() } else { found.view() })
+}
+
+async fn describe_workflow(
+    flags: &Connection,
+    (app_id, id): (Option<&str>, &str),
+    payloads: bool,
+    output: Output,
+) -> Result<u8> {
+    let cluster = connect_to_namespace(flags, "a workflow").await?;
+    let mut found = workflows::read_one(&cluster, &cluster.namespace, app_id, id).await?;
+    let mut instance = found.instances.remove(0);
+    if !payloads {
+        instance.drop_payloads();
+    }
+    let mut json = serde_json::to_value(&instance)?;
+    json["notKnown"] = found.not_known.clone().into();
+    show(output, &json, &[found.gaps_view(), instance.view(found.read_at)].concat())
 }

@@ -20,6 +20,7 @@ mod jobs;
 mod kubeconfig;
 mod traffic;
 mod ui;
+mod workflows;
 
 use std::process::ExitCode;
 

@@ -43,6 +43,7 @@ mod compat_sidecars;
 mod compat_signed_workflows;
 mod compat_standalone;
 mod compat_stat;
+mod compat_stuck_workflows;
 mod compat_upgrade;
 mod compat_upstream_suites;
 mod compat_workloads;
@@ -104,6 +105,7 @@ fn main() -> std::process::ExitCode {
         compat_signed_workflows::TESTS,
         compat_standalone::TESTS,
         compat_stat::TESTS,
+        compat_stuck_workflows::TESTS,
         compat_upgrade::TESTS,
         compat_upstream_suites::TESTS,
         compat_workloads::TESTS,

@@ -27,4 +27,5 @@ pub mod traffic;
 pub mod version;
 pub mod view;
 pub mod words;
+pub mod workflow;
 pub mod workload;

@@ -54,6 +54,8 @@ pub struct Container {
     /// The end of the last run that has ended.
     pub exit: Option<Exit>,
     pub memory_limit: Option<String>,
+    /// The name and the key of the Secret with the token that its API asks for.
+    pub api_token: Option<(String, String)>,
     /// Whether it is not ready and has exited, so that its log tells why.
     pub has_exited: bool,
     pub health_port: u16,
@@ -153,6 +155,8 @@ impl Container {
         let anchors = named(container, ["env"], "DAPR_TRUST_ANCHORS").map(|variable| text(&variable["value"]));
         let port = |field: &Value| u16::try_from(field.as_u64()?).ok();
         let exit = Exit::of(status);
+        let token =
+            named(container, ["env"], "DAPR_API_TOKEN").and_then(|variable| variable["valueFrom"].get("secretKeyRef"));
         let metrics = named(container, ["ports"], if name == SIDECAR { "dapr-metrics" } else { "metrics" });
         Self {
             name: name.into(),
@@ -169,6 +173,7 @@ impl Container {
             started: time(&status["state"]["running"]["startedAt"]),
             has_exited: status["ready"] != true && exit.is_some(),
             exit,
+            api_token: token.map(|secret| (text(&secret["name"]).into(), text(&secret["key"]).into())),
             memory_limit: container["resources"]["limits"]["memory"].as_str().map(Into::into),
             health_port: port(&container["readinessProbe"]["httpGet"]["port"]).unwrap_or(8080),
             metrics_port: metrics.and_then(|named| port(&named["containerPort"])),

@@ -1,0 +1,146 @@
+//! The history of a workflow as steps, each with its beginning and its end.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::Status;
+use super::wire::{Event, Failure, What};
+use crate::core::mask::quote;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Kind {
+    Start,
+    Activity,
+    Child,
+    Timer,
+    /// The wait for an event.
+    Wait,
+    Event,
+    Suspension,
+    Stall,
+    End,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Step {
+    pub kind: Kind,
+    pub name: String,
+    /// The app that runs it, if the workflow names one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app_id: Option<String>,
+    /// The instance of a child.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
+    pub began: Option<Timestamp>,
+    /// `None` while it is open.
+    pub ended: Option<Timestamp>,
+    /// Of a timer, and of a wait with a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub due: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub input: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub output: Option<String>,
+}
+
+/// `None` for what SDKs write instead of no time: zero, and the end of the year 9999.
+pub fn time(time: Option<prost_types::Timestamp>) -> Option<Timestamp> {
+    time.filter(|time| time.seconds > 0).and_then(|time| Timestamp::new(time.seconds, time.nanos).ok())
+}
+
+pub fn error(failure: Option<&Failure>) -> String {
+    let Some(Failure { kind, message }) = failure else { return "no reason is given".into() };
+    quote(&if kind.is_empty() || message.contains(kind) { message.clone() } else { format!("{kind}: {message}") })
+}
+
+#[derive(Default)]
+struct Reader {
+    steps: Vec<Step>,
+    /// The positions of the steps, by the ID of the event that began them.
+    positions: HashMap<i32, usize>,
+}
+
+impl Reader {
+    fn begin(&mut self, kind: Kind, name: String, event: &Event) -> &mut Step {
+        let began = time(event.time);
+        let lasts = !matches!(kind, Kind::Start | Kind::Event | Kind::Stall | Kind::End);
+        if lasts {
+            self.positions.insert(event.id, self.steps.len());
+        }
+        let app_id = event.router.as_ref().and_then(|router| router.target_app.clone()).filter(|_| lasts);
+        let (instance, due, error, input, output) = Default::default();
+        let ended = began.filter(|_| !lasts);
+        self.steps.push(Step { kind, name, app_id, instance, began, ended, due, error, input, output });
+        self.steps.last_mut().expect("it was just added")
+    }
+
+    fn end(&mut self, of: i32, event: &Event, (output, error): (Option<String>, Option<String>)) {
+        let step = self.positions.get(&of).and_then(|at| self.steps.get_mut(*at));
+        if let Some(step) = step.filter(|step| step.ended.is_none()) {
+            (step.ended, step.output, step.error) = (time(event.time), output, error);
+        }
+    }
+
+    /// Ends the first open step that matches.
+    fn end_first(&mut self, event: &Event, is_it: impl Fn(&Step) -> bool) {
+        if let Some(step) = self.steps.iter_mut().find(|step| step.ended.is_none() && is_it(step)) {
+            step.ended = time(event.time);
+        }
+    }
+
+    fn read(&mut self, what: What, event: &Event) {
+        match what {
+            What::Started(call) => self.begin(Kind::Start, call.name, event).input = call.input,
+            What::ActivityScheduled(call) => self.begin(Kind::Activity, call.name, event).input = call.input,
+            What::ChildCreated(child) => {
+                let step = self.begin(Kind::Child, child.name, event);
+                (step.instance, step.input) = (Some(child.instance), child.input);
+            }
+            What::ActivityCompleted(done) | What::ChildCompleted(done) => self.end(done.of, event, (done.output, None)),
+            What::ActivityFailed(failed) | What::ChildFailed(failed) => {
+                self.end(failed.of, event, (None, Some(error(failed.failure.as_ref()))));
+            }
+            What::TimerCreated(timer) => {
+                let kind = if timer.event.is_some() { Kind::Wait } else { Kind::Timer };
+                let name = timer.event.map(|awaited| awaited.name).or(timer.name).unwrap_or_default();
+                self.begin(kind, name, event).due = time(timer.fires);
+            }
+            What::TimerFired(fired) => self.end(fired.of, event, (None, None)),
+            What::Raised(raised) => {
+                // The timer of a wait stays in the history. Older SDKs give it the event's name.
+                let is_timer = |step: &Step| matches!(step.kind, Kind::Wait | Kind::Timer);
+                self.end_first(event, |step| is_timer(step) && step.name.to_lowercase() == raised.name.to_lowercase());
+                self.begin(Kind::Event, raised.name, event).input = raised.input;
+            }
+            What::Suspended(()) => _ = self.begin(Kind::Suspension, String::new(), event),
+            What::Resumed(()) => self.end_first(event, |step| step.kind == Kind::Suspension),
+            What::Stalled(stall) => {
+                let names = ["its code has other patches", "its version is missing", "a payload is too large"];
+                let name = usize::try_from(stall.reason).ok().and_then(|at| names.get(at)).unwrap_or(&"");
+                self.begin(Kind::Stall, (*name).into(), event).error = Some(quote(&stall.description));
+            }
+            What::Terminated(()) => _ = self.begin(Kind::Event, "terminate".into(), event),
+            What::Ended(end) => {
+                let step = self.begin(Kind::End, Status::of(end.status).word().into(), event);
+                (step.output, step.error) = (end.output, end.failure.map(|failure| error(Some(&failure))));
+            }
+        }
+    }
+}
+
+/// With the payloads.
+pub fn steps(events: Vec<Event>) -> Vec<Step> {
+    let mut reader = Reader::default();
+    for mut event in events {
+        if let Some(what) = event.what.take() {
+            reader.read(what, &event);
+        }
+    }
+    reader.steps
+}

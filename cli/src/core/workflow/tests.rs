@@ -1,0 +1,124 @@
+//! Why an instance of the app `cart` stands still. `e2e/tests/compat_stuck_workflows.rs` reads real histories.
+
+use serde_json::{Value, json};
+
+use super::wire::{Call, Child, Completed, Event, Failed, Failure, Fired, Raised, Router, State, Timer, What};
+use super::*;
+use crate::core::jobs::Job;
+use crate::core::log::Log;
+use crate::core::sample::{self, now};
+
+fn at(seconds: i64) -> prost_types::Timestamp {
+    prost_types::Timestamp { seconds: now().as_second() + seconds, nanos: 0 }
+}
+
+fn activity(name: &str) -> What {
+    What::ActivityScheduled(Call { name: name.into(), input: Some("private".into()) })
+}
+
+fn failure(of: i32) -> What {
+    let failure = Failure { kind: "IOError".into(), message: "no bank at https://a:hunter2@bank".into() };
+    What::ActivityFailed(Failed { of, failure: Some(failure) })
+}
+
+fn timer(event: Option<&str>) -> What {
+    What::TimerCreated(Timer { fires: Some(at(600)), name: None, event: event.map(raised) })
+}
+
+fn raised(name: &str) -> Raised {
+    Raised { name: name.into(), input: None }
+}
+
+fn reminder(actor: &str, failed_attempts: u32) -> Job {
+    let (namespace, app_id, name) = ("shop".into(), "cart".into(), "new-event".into());
+    let (actor, due, schedule) = (Some(format!("dapr.internal.shop.cart.{actor}")), Some(now()), None);
+    Job { namespace, app_id, actor, name, schedule, due, late: false, finished_ticks: 0, failed_attempts }
+}
+
+#[derive(Default)]
+struct Case {
+    /// The ID of each is its position.
+    events: Vec<What>,
+    target_app: Option<&'static str>,
+    jobs: Vec<Job>,
+    limits: Value,
+    log: &'static str,
+    lacks_worker: bool,
+}
+
+impl Case {
+    fn of(events: impl Into<Vec<What>>) -> Self {
+        Self { events: events.into(), ..Self::default() }
+    }
+
+    /// Returns the message and the fix.
+    #[track_caller]
+    fn is(self, reason: &str, is_stuck: bool) -> String {
+        let types = Vec::from_iter((!self.lacks_worker).then(|| json!({"type": "dapr.internal.shop.cart.workflow"})));
+        let mut sidecar = sample::sidecar("cart-0", "cart", Ok(json!({"actorRuntime": {"activeActors": types}})));
+        sidecar.configuration = Some("limits".into());
+        let configuration =
+            json!({"metadata": {"namespace": "shop", "name": "limits"}, "spec": {"workflow": self.limits}});
+        let hosts = Hosts::new(&[sidecar], self.jobs, &[configuration]);
+        let mut instance = Instance::new(hosts.get("shop", "cart").unwrap(), "o::1", Some(State::default()));
+        let router = Some(Router { target_app: self.target_app.map(Into::into) });
+        let event = |(id, what)| Event { id, time: Some(at(-300)), router: router.clone(), what: Some(what) };
+        instance.history = Some(history::steps((0..).zip(self.events).map(event).collect()));
+        instance.explain(&hosts, &[Log::read(self.log, None)], now());
+        instance.drop_payloads();
+        assert!(!["private", "hunter2"].iter().any(|secret| json!(instance).to_string().contains(secret)));
+        let standstill = instance.standstill.unwrap();
+        assert_eq!((standstill.reason, standstill.is_stuck), (reason, is_stuck), "{standstill:?}");
+        format!("{}; {}", standstill.message, standstill.fix.unwrap_or_default())
+    }
+}
+
+#[test]
+fn waiting_for_an_event_a_timer_a_child_or_an_activity_is_not_being_stuck() {
+    let words = Case::of([timer(Some("paid in full"))]).is("Event", false);
+    assert!(words.ends_with("dapr workflow raise-event -k -n shop -a cart 'o::1/paid in full'"), "{words}");
+    Case::of([timer(Some("paid")), What::Raised(raised("PAID")), timer(None)]).is("Timer", false);
+    assert!(
+        Case::of([timer(None), What::TimerFired(Fired { of: 0 })]).is("Event", false).contains("only its code knows")
+    );
+    let child = What::ChildCreated(Child { instance: "o-2".into(), name: "ship".into(), input: None });
+    assert!(Case::of([child]).is("Child", false).contains("describe workflow o-2"));
+    assert!(Case::of([activity("charge")]).is("Activity", false).contains("charge has been running for 5m"));
+}
+
+#[test]
+fn an_activity_that_has_failed_three_times_is_stuck_unless_the_workflow_has_gone_on() {
+    let failures =
+        |times: i32| -> Vec<What> { (0..times).flat_map(|at| [activity("charge"), failure(2 * at)]).collect() };
+    let words = Case::of([failures(3), vec![timer(None)]].concat()).is("ActivityFails", true);
+    assert!(
+        words.contains("charge has failed 3 times: IOError: no bank at https://a:***@bank; the next attempt is in 10m"),
+        "{words}"
+    );
+    Case::of([failures(2), vec![activity("charge")]].concat()).is("ActivityFails", false);
+    Case::of([failures(3), vec![timer(Some("decision"))]].concat()).is("Event", false);
+    let done = What::ActivityCompleted(Completed { of: 6, output: Some("private".into()) });
+    Case::of([failures(3), vec![activity("charge"), done, timer(None)]].concat()).is("Timer", false);
+}
+
+#[test]
+fn a_missing_worker_is_named_also_if_it_is_that_of_another_app() {
+    assert!(Case { lacks_worker: true, ..Case::of([timer(None)]) }.is("NoWorker", true).contains("no workflow worker"));
+    let words = Case { target_app: Some("bank"), ..Case::of([activity("charge")]) }.is("AppUnreachable", true);
+    assert!(words.contains("charge needs the app bank, which has no running sidecar"), "{words}");
+    let log = "Workflow actor 'o::1': execution failed with a recoverable error and will be retried later: \
+               'did not find address for actor 'dapr.internal.shop.bank.activity/o::1::0::1''";
+    Case { jobs: vec![reminder("workflow/o::1", 1)], log, ..Case::default() }.is("AppUnreachable", true);
+    Case { jobs: vec![reminder("workflow/o::1", 3)], ..Case::default() }.is("TurnFails", true);
+}
+
+#[test]
+fn a_limit_is_named_only_if_more_activities_are_due_than_it_allows() {
+    let case = |limit: u8| Case {
+        jobs: vec![reminder("activity/o::1::0::1", 0), reminder("activity/other::0::1", 0)],
+        limits: json!({"maxConcurrentActivityInvocations": limit}),
+        ..Case::of([activity("charge")])
+    };
+    assert!(case(1).is("Limit", false).contains("raise spec.workflow.maxConcurrentActivityInvocations"));
+    case(2).is("Activity", false);
+}
