@@ -12,13 +12,14 @@ use crate::core::actors::{Actors, REPLICATION_FACTOR};
 use crate::core::app::{self, App, AppPod};
 use crate::core::certificate::Certificate;
 use crate::core::delivery::{Delivery, Page};
-use crate::core::health::{AppHealth, Apps};
+use crate::core::health::AppHealth;
 use crate::core::pod::{Container, Pod};
 use crate::core::resource::Survey;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::service::Role;
 use crate::core::sidecar::Sidecar;
 use crate::forward::Port;
+use crate::health::Asked;
 use crate::{control_plane, health, inventory, jobs};
 
 /// Pods that are asked at a time.
@@ -111,8 +112,7 @@ async fn details(cluster: &Cluster, survey: &mut Survey, health: &AppHealth) -> 
 /// Returns the survey of the app's namespace too. The error says why there is nothing to describe.
 pub async fn describe(cluster: &Cluster, name: (&str, &str)) -> Result<(App, Survey), String> {
     let mut survey = inventory::survey(&cluster.within_part(0.5), Some(name.0)).await;
-    let evidence = Box::pin(health::evidence(&cluster.within_part(0.4), &survey, Some(name.0), Some(name.1))).await;
-    let mut apps = Apps::judge(&survey, &evidence);
+    let mut apps = health::apps(&cluster.within_part(0.4), &survey, Some(name.0), Asked::About(name.1)).await;
     let health = app::find(&survey, &apps, name)?;
     let mut app = Box::pin(details(cluster, &mut survey, &health)).await;
     // The part about jobs tells why they are not known.

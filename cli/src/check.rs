@@ -15,6 +15,7 @@ use crate::core::resource::Survey;
 use crate::core::seen::{Seen, Unseen, optional};
 use crate::core::service::Role;
 use crate::core::words::text;
+use crate::health::Asked;
 use crate::{control_plane, health, inventory};
 
 const REQUESTS: &str = "dapr_injector_sidecar_injection_requests_total";
@@ -99,11 +100,11 @@ async fn conversion(cluster: &Cluster) -> Seen<()> {
     dry_run(cluster, "subscriptions", &subscription).await
 }
 
-/// `scope`: the namespace of the apps; `None` for all. The sidecars get the time that `asking` leaves.
-pub async fn health(cluster: &Cluster, asking: &Cluster, kubernetes: String, scope: Option<&str>) -> (Report, Apps) {
+/// `scope`: the namespace of the apps; `None` for all.
+pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>, asked: Asked<'_>) -> (Report, Apps) {
     let survey = inventory::survey(cluster, scope).map(Arc::new).boxed().shared();
     let facts = facts(cluster, kubernetes, survey.clone());
-    let (facts, apps) = tokio::join!(facts, async { health::apps(asking, &*survey.await, scope).await });
+    let (facts, apps) = tokio::join!(facts, async { health::apps(cluster, &*survey.await, scope, asked).await });
     (Report::health(&facts).with_apps(&apps, facts.now), apps)
 }
 

@@ -120,6 +120,12 @@ impl Cluster {
         self.within(self.deadline.saturating_duration_since(Instant::now()).mul_f32(part))
     }
 
+    /// The same, but with no less than `least`, as far as that remains.
+    pub fn within_part_or(&self, part: f32, least: Duration) -> Self {
+        let deadline = self.within_part(part).deadline.max(self.deadline.min(Instant::now() + least));
+        Self { deadline, ..self.clone() }
+    }
+
     pub fn is_late(&self) -> bool {
         Instant::now() >= self.deadline
     }

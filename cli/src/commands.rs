@@ -20,6 +20,7 @@ use crate::core::view::{self, Block, Colours};
 use crate::core::words::printable;
 use crate::core::workflow::Filter;
 use crate::core::{self, explain, sidecar};
+use crate::health::Asked;
 use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, traffic, ui, workflows};
 
 /// Leaves a second of five for the start and the output.
@@ -150,7 +151,7 @@ async fn check(flags: &Connection, is_pre: bool) -> Result<Report> {
     if is_pre {
         return Ok(Box::pin(check::readiness(&cluster, kubernetes, scope)).await);
     }
-    Ok(check::health(&cluster, &cluster, kubernetes, scope).await.0)
+    Ok(check::health(&cluster, kubernetes, scope, Asked::All).await.0)
 }
 
 async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
@@ -186,7 +187,8 @@ async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
 async fn list_apps(flags: &Connection, output: Output) -> Result<u8> {
     let cluster = connect(flags).await?;
     let scope = scope(flags, &cluster);
-    let apps = health::apps(&cluster, &inventory::survey(&cluster.within_part(0.5), scope).await, scope).await;
+    let apps =
+        health::apps(&cluster, &inventory::survey(&cluster.within_part(0.5), scope).await, scope, Asked::All).await;
     if let Some(reason) = apps.blindness() {
         bail!("cannot list the pods: {reason}");
     }

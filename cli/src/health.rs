@@ -1,13 +1,15 @@
 //! Gathers the evidence for the verdict about apps. It only reads, and asks no workflow store.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Run, collection};
-use crate::core::health::{Answers, Apps, Event, Evidence, has_failed_deliveries};
+use crate::core::event::Event;
+use crate::core::health::{Answers, Apps, Evidence, has_failed_deliveries};
 use crate::core::jobs::Jobs;
 use crate::core::pod::Pod;
 use crate::core::resource::Survey;
@@ -22,10 +24,22 @@ const CONCURRENT: usize = 32;
 /// Jobs that are read, and as many reminders. Upstream's scheduler sends each with its data.
 const JOBS: u32 = 2_000;
 /// The part of the time that one pod may take, so that a dead node leaves time for the others.
-const PATIENCE: f32 = 0.5;
+const PATIENCE: f32 = 0.3;
+/// Forwarding a port can take that long on a busy node.
+const LEAST: Duration = Duration::from_secs(4);
+
+/// Which sidecars to ask.
+#[derive(Clone, Copy)]
+pub enum Asked<'a> {
+    All,
+    /// As many as get their turn within this time.
+    For(Duration),
+    /// Those that matter for this app. The verdict holds for no other.
+    About(&'a str),
+}
 
 async fn ask(cluster: &Cluster, pod: &Pod) -> Answers {
-    let cluster = &cluster.within_part(PATIENCE);
+    let cluster = &cluster.within_part_or(PATIENCE, LEAST);
     let daprd = pod.container.clone().unwrap_or_default();
     let former = async {
         let is_needed = daprd.is_running && daprd.exit.is_some();
@@ -38,8 +52,14 @@ async fn ask(cluster: &Cluster, pod: &Pod) -> Answers {
     Answers { reported, log, former_log, metrics }
 }
 
-/// If time runs out, the pods that are not ready and one pod of each app have come first.
-async fn ask_all(cluster: &Cluster, survey: &Survey, is_wanted: impl Fn(&str) -> bool) -> HashMap<String, Answers> {
+/// None is asked after the deadline of `turns`. If time runs out,
+/// the pods that are not ready and one pod of each app have come first.
+async fn ask_all(
+    cluster: &Cluster,
+    turns: &Cluster,
+    survey: &Survey,
+    is_wanted: impl Fn(&str) -> bool,
+) -> HashMap<String, Answers> {
     let mut pods = Vec::new();
     for (_, mut of_app) in survey.apps().into_iter().filter(|((_, app_id), _)| is_wanted(app_id)) {
         of_app.retain(|pod| pod.container.as_ref().is_some_and(|daprd| daprd.is_running || daprd.exit.is_some()));
@@ -47,21 +67,21 @@ async fn ask_all(cluster: &Cluster, survey: &Survey, is_wanted: impl Fn(&str) ->
         pods.extend(of_app.into_iter().enumerate().map(|(at, pod)| ((at, pod.is_ready), pod)));
     }
     pods.sort_by_key(|(rank, _)| *rank);
-    let asking: Vec<_> = pods.into_iter().map(|(_, pod)| ask_in_time(cluster, pod)).collect();
+    let asking: Vec<_> = pods.into_iter().map(|(_, pod)| ask_in_time(cluster, turns, pod)).collect();
     let answers: Vec<_> = futures::stream::iter(asking).buffer_unordered(CONCURRENT).collect().await;
     answers.into_iter().flatten().collect()
 }
 
-async fn ask_in_time(cluster: &Cluster, pod: &Pod) -> Option<(String, Answers)> {
-    if cluster.is_late() { None } else { Some((pod.path(), Box::pin(ask(cluster, pod)).await)) }
+async fn ask_in_time(cluster: &Cluster, turns: &Cluster, pod: &Pod) -> Option<(String, Answers)> {
+    if cluster.is_late() || turns.is_late() { None } else { Some((pod.path(), Box::pin(ask(cluster, pod)).await)) }
 }
 
 /// The same for one app. The others are asked only if they may host one of its actor types.
 async fn ask_about(cluster: &Cluster, survey: &Survey, app_id: &str) -> HashMap<String, Answers> {
-    let mut answers = ask_all(cluster, survey, |other| other == app_id).await;
+    let mut answers = ask_all(cluster, cluster, survey, |other| other == app_id).await;
     let reports = answers.values().filter_map(|answers| answers.reported.as_ref().ok());
     if reports.flat_map(|reported| &reported.actor_runtime.active_actors).any(|actors| !actors.is_internal()) {
-        answers.extend(ask_all(cluster, survey, |other| other != app_id).await);
+        answers.extend(ask_all(cluster, cluster, survey, |other| other != app_id).await);
     }
     answers
 }
@@ -97,20 +117,21 @@ async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Se
     (stopped, jobs::read(cluster, &crate::core::jobs::in_namespace(scope), JOBS).await)
 }
 
-/// `scope`: the namespace of the survey. With `app_id`, the verdict holds only for that app.
-pub async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, app_id: Option<&str>) -> Evidence {
+/// `scope`: the namespace of the survey.
+async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Evidence {
     let answers = async {
-        match app_id {
-            Some(app_id) => ask_about(cluster, survey, app_id).await,
-            None => ask_all(cluster, survey, |_| true).await,
+        match asked {
+            Asked::All => ask_all(cluster, cluster, survey, |_| true).await,
+            Asked::For(time) => ask_all(cluster, &cluster.within(time), survey, |_| true).await,
+            Asked::About(app_id) => ask_about(cluster, survey, app_id).await,
         }
     };
-    let (now, brief) = (jiff::Timestamp::now(), cluster.within_part(PATIENCE));
+    let (now, brief) = (jiff::Timestamp::now(), cluster.within_part_or(PATIENCE, LEAST));
     let (answers, events, services, (stopped, jobs)) =
         tokio::join!(answers, warnings(cluster, scope), services(cluster, scope), control_plane(&brief, scope));
     Evidence { now, answers, events, services, jobs, stopped }
 }
 
-pub async fn apps(cluster: &Cluster, survey: &Survey, scope: Option<&str>) -> Apps {
-    Apps::judge(survey, &Box::pin(evidence(cluster, survey, scope, None)).await)
+pub async fn apps(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Apps {
+    Apps::judge(survey, &Box::pin(evidence(cluster, survey, scope, asked)).await)
 }

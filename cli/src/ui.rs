@@ -1,8 +1,13 @@
 //! `ui`: read-only pages on loopback, made with the rights of the user who runs it.
 
 mod html;
+mod options;
 mod pages;
 mod picture;
+mod site;
+mod snapshots;
+mod table;
+mod timeline;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -62,7 +67,7 @@ pub async fn serve(cluster: Cluster, flags: &Connection, port: u16) -> Result<()
     println!("http://{}{base}", listener.local_addr()?);
     eprintln!("Open this address in a browser; whoever has it sees what you may see. Ctrl-C ends it.");
     let scope = is_narrow.then(|| cluster.namespace.clone());
-    let site = pages::Site { cluster, scope, base: base.clone(), timeout: flags.timeout };
+    let site = site::Site { cluster, scope, base: base.clone(), timeout: flags.timeout };
     Ok(axum::serve(listener, guarded(pages::router(site), &base)).await?)
 }
 

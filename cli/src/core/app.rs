@@ -238,7 +238,7 @@ impl App {
 
     fn resources_view(&self, now: Timestamp) -> Vec<Block> {
         let row = |resource: &Resource, rest: &[Cell]| {
-            [&[resource.kind.into(), (&resource.name).into(), resource.detail()], rest].concat()
+            [&[resource.kind.into(), resource.cell(), resource.detail()], rest].concat()
         };
         let pods = self.pods.len();
         let gets = self

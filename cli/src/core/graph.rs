@@ -1,15 +1,20 @@
-//! Which app of a namespace may use which Component, and subscribes to which topic, as the resources declare it.
+//! Which app of a namespace may use which Component, and subscribes to which topic, as the resources declare it;
+//! and which of these ways, and which calls between apps, the sidecars have counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rules::Severity;
 
+use super::health::{AppHealth, Health};
 use super::resource::{Resource, Survey};
+use super::traffic::{Kind, Scrape};
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Graph {
     pub components: Vec<Node>,
-    pub apps: Vec<String>,
+    pub apps: Vec<(String, Health)>,
+    /// Requests and errors, by the positions of the caller and the callee.
+    pub calls: BTreeMap<(usize, usize), (f64, f64)>,
     pub topics: Vec<Node>,
     /// Apps that are left out.
     pub more_apps: usize,
@@ -25,14 +30,20 @@ pub struct Node {
     pub is_for_all: bool,
     /// Positions in [`Graph::apps`].
     pub apps: BTreeSet<usize>,
+    /// Those of them that have used it.
+    pub users: BTreeSet<usize>,
 }
 
 impl Graph {
     /// Of the first `most` apps that are wanted. What none of them uses is shown only if no app is left out.
-    pub fn new(survey: &Survey, namespace: &str, is_wanted: impl Fn(&str) -> bool, most: usize) -> Self {
-        let all: Vec<_> = survey.apps().into_keys().filter(|(of, _)| *of == namespace).map(|(_, app)| app).collect();
-        let wanted: Vec<_> = all.iter().filter(|app| is_wanted(app)).collect();
-        let apps: Vec<String> = wanted.iter().take(most).map(ToString::to_string).collect();
+    pub fn new(survey: &Survey, namespace: &str, wanted: &[&AppHealth], most: usize) -> Self {
+        let drawn = &wanted[..wanted.len().min(most)];
+        let mut apps: Vec<_> = drawn.iter().map(|app| (app.app_id.clone(), app.health)).collect();
+        apps.sort();
+        let is_drawn = |app_id: &&str| apps.iter().any(|(other, _)| other == app_id);
+        let is_part = survey.apps().keys().any(|(of, app_id)| *of == namespace && !is_drawn(app_id));
+        let failed: BTreeSet<_> =
+            drawn.iter().flat_map(|app| &app.causes).filter_map(|cause| cause.component.as_ref()).collect();
         let errors: Vec<_> = survey.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
         let (mut components, mut topics) = (BTreeMap::new(), BTreeMap::new());
         for resource in survey.resources.iter().filter(|resource| resource.namespace == namespace) {
@@ -41,13 +52,14 @@ impl Graph {
                 Resource { topic: Some(topic), .. } => (&mut topics, (&topic.topic, &topic.pubsub)),
                 _ => continue,
             };
-            let users: Vec<_> = (0..apps.len()).filter(|at| resource.allows(&apps[*at])).collect();
-            if users.is_empty() && apps.len() < all.len() {
+            let users: Vec<_> = (0..apps.len()).filter(|at| resource.allows(&apps[*at].0)).collect();
+            if users.is_empty() && is_part {
                 continue;
             }
             let node: &mut Node = nodes.entry(key).or_default();
             (node.name, node.detail) = (key.0.clone(), key.1.clone());
             node.has_error |= errors.iter().any(|finding| resource.is_subject_of(finding));
+            node.has_error |= resource.component_type.is_some() && failed.contains(&resource.name);
             node.is_for_all |= resource.scopes.is_empty();
             node.apps.extend(users);
         }
@@ -59,13 +71,41 @@ impl Graph {
             });
             nodes
         });
-        Self { components, more_apps: wanted.len() - apps.len(), apps, topics }
+        Self { components, more_apps: wanted.len() - apps.len(), apps, topics, calls: BTreeMap::new() }
+    }
+
+    pub fn position(&self, app_id: &str) -> Option<usize> {
+        self.apps.iter().position(|(other, _)| other == app_id)
+    }
+
+    /// `scrape`: of a sidecar of the app.
+    pub fn add_traffic(&mut self, app_id: &str, scrape: &Scrape) {
+        let Some(at) = self.position(app_id) else { return };
+        for (peer, counts) in
+            scrape.peers.iter().filter(|(peer, counts)| counts.requests > 0.0 && peer.kind != Kind::Serve)
+        {
+            if peer.kind != Kind::Call {
+                let is_topic = |node: &&mut Node| {
+                    peer.kind == Kind::Consume && peer.topic.as_ref() == Some(&node.name) && node.detail == peer.name
+                };
+                let used = self
+                    .components
+                    .iter_mut()
+                    .filter(|node| node.name == peer.name)
+                    .chain(self.topics.iter_mut().filter(is_topic));
+                used.for_each(|node| _ = node.users.insert(at));
+            } else if let Some(callee) = self.position(&peer.name).filter(|callee| *callee != at) {
+                let (requests, errors) = self.calls.entry((at, callee)).or_default();
+                (*requests, *errors) = (*requests + counts.requests, *errors + counts.errors);
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::metrics::Metrics;
     use crate::core::sample;
 
     fn edges(nodes: &[Node]) -> Vec<String> {
@@ -77,11 +117,17 @@ mod tests {
 
     #[test]
     fn scopes_are_the_edges_and_a_part_shows_only_what_it_uses() {
-        let whole = Graph::new(&sample::shop(), "shop", |_| true, 10);
-        assert_eq!(whole.apps, ["billing", "cart"]);
+        let apps = sample::apps(&sample::shop());
+        let apps = ["billing", "cart"].map(|app_id| apps.get("shop", app_id).unwrap());
+        let mut whole = Graph::new(&sample::shop(), "shop", &apps, 10);
+        assert_eq!(whole.apps, [("billing".into(), Health::Unknown), ("cart".into(), Health::Degraded)]);
+        let page = "dapr_runtime_service_invocation_req_sent_total{dst_app_id=\"billing\"} 4\n\
+                    dapr_component_state_count{component=\"carts\"} 1\n";
+        whole.add_traffic("cart", &Scrape::read(&Metrics(page.into())));
+        assert_eq!((&whole.calls, &whole.components[2].users), (&[((1, 0), (4.0, 4.0))].into(), &[1].into()));
         assert_eq!(edges(&whole.components), ["orders {0}", "events {0, 1}", "carts {1}", "typo! {1}", "near {}"]);
         assert_eq!(edges(&whole.topics), ["paid {0}"]);
-        let part = Graph::new(&sample::shop(), "shop", |_| true, 1);
+        let part = Graph::new(&sample::shop(), "shop", &apps, 1);
         assert_eq!((edges(&part.components), part.more_apps), (vec!["events {0}".into(), "orders {0}".into()], 1));
     }
 }

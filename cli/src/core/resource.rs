@@ -113,6 +113,11 @@ impl Resource {
         object.kind.name() == self.kind && object.namespace == self.namespace && object.name == self.name
     }
 
+    /// Its name.
+    pub fn cell(&self) -> Cell {
+        Cell::from(&self.name).linked(&["resources", &self.namespace, self.kind, &self.name])
+    }
+
     pub fn detail(&self) -> Cell {
         let topic = self.topic.as_ref().map(|Topic { pubsub, topic }| format!("{topic} of {pubsub}"));
         Cell::or_none(self.component_type.clone().or(topic))
@@ -181,7 +186,7 @@ impl Survey {
                 (_, false) => some(scopes).into(),
             };
             let findings = by_object.get(&(*kind, namespace.as_str(), name.as_str())).into_iter().flatten().copied();
-            vec![namespace.into(), (*kind).into(), name.into(), resource.detail(), apps, tally(findings)]
+            vec![namespace.into(), (*kind).into(), resource.cell(), resource.detail(), apps, tally(findings)]
         });
         let columns = &["namespace", "kind", "name", "type or topic", "apps", "findings"];
         let blocks = [
@@ -211,6 +216,16 @@ fn tally<'a>(findings: impl Iterator<Item = &'a Finding>) -> Cell {
     })
 }
 
+/// The object of a finding, which leads to its own page or to that of its app.
+fn subject(finding: &Finding) -> Cell {
+    let (object, cell) = (&finding.object, Cell::from(finding.object.to_string()));
+    match finding.apps.first() {
+        _ if object.kind.is_dapr() => cell.linked(&["resources", &object.namespace, object.kind.name(), &object.name]),
+        Some(app_id) => cell.linked(&["apps", &object.namespace, app_id]),
+        None => cell,
+    }
+}
+
 /// The worst come first.
 pub fn findings_table(findings: &[Finding], gaps: &[Gap]) -> Block {
     let mut findings: Vec<_> = findings.iter().collect();
@@ -219,7 +234,7 @@ pub fn findings_table(findings: &[Finding], gaps: &[Gap]) -> Block {
         vec![
             Cell::toned(finding.severity.to_string(), tone(finding.severity)),
             finding.rule.code.into(),
-            finding.object.to_string().into(),
+            subject(finding),
             (&finding.problem).into(),
             (&finding.effect).into(),
             (&finding.fix).into(),

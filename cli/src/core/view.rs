@@ -24,8 +24,8 @@ pub enum Colours {
 pub struct Cell {
     pub text: String,
     pub tone: Tone,
-    /// The text is the ID of an app in this namespace.
-    pub app_in: Option<String>,
+    /// The parts of the path of a page that tells more; empty if there is none.
+    pub link: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl<T: Into<String>> From<T> for Cell {
 
 impl Cell {
     pub fn toned(text: impl Into<String>, tone: Tone) -> Self {
-        Self { text: text.into(), tone, app_in: None }
+        Self { text: text.into(), tone, link: Vec::new() }
     }
 
     /// Nothing applies, or nothing is known.
@@ -56,7 +56,11 @@ impl Cell {
     }
 
     pub fn app(namespace: &str, app_id: &str) -> Self {
-        Self { app_in: Some(namespace.into()), ..app_id.into() }
+        Self::from(app_id).linked(&["apps", namespace, app_id])
+    }
+
+    pub fn linked(self, path: &[&str]) -> Self {
+        Self { link: path.iter().map(|part| (*part).into()).collect(), ..self }
     }
 }
 

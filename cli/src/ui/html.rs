@@ -2,58 +2,76 @@
 
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, html};
-use serde::Deserialize;
 
+use super::options::Options;
+use super::table::table;
 use crate::cluster::escaped;
-use crate::core::view::{Block, Cell, Tone};
+use crate::core::view::{Block, Tone};
 use crate::core::words::printable;
 
-/// Rows of a table on one page.
-const ROWS: usize = 200;
+/// Seconds after which a page loads itself again.
+const REFRESH: u8 = 30;
 /// The pages in the header, each with its path below the secret address.
-const MENU: [(&str, &str); 7] = [
+const MENU: [(&str, &str); 9] = [
     ("", "Overview"),
     ("apps", "Apps"),
+    ("workflows", "Workflows"),
     ("resources", "Resources"),
     ("map", "Map"),
     ("actors", "Actors"),
     ("jobs", "Jobs"),
+    ("events", "Events"),
     ("certificates", "Certificates"),
 ];
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct Filter {
-    /// Words that a row must contain.
-    q: String,
-    /// Begins at 0.
-    page: usize,
-}
 
 pub struct Frame<'a> {
     pub base: &'a str,
     pub server: &'a str,
+    /// The only namespace that the pages may show.
     pub scope: Option<&'a str>,
     pub title: &'a str,
-    pub filter: Option<&'a Filter>,
-}
-
-impl Filter {
-    pub fn accepts(&self, texts: &[&str]) -> bool {
-        self.q
-            .split_whitespace()
-            .all(|word| texts.iter().any(|text| text.to_lowercase().contains(&word.to_lowercase())))
-    }
+    pub options: &'a Options,
+    /// The time of the snapshot that the page shows. Other pages refresh themselves.
+    pub snapshot: Option<Timestamp>,
 }
 
 impl Frame<'_> {
+    /// The filters, and the time of what is shown.
+    fn tools(&self, now: Timestamp) -> Markup {
+        let options = self.options;
+        let toggled = Options { paused: !options.paused, ..options.clone() }.query();
+        html! {
+            @if MENU.iter().any(|(_, title)| *title == self.title) {
+                form role="search" {
+                    input type="search" name="q" value=(options.q) placeholder="Filter" aria-label="Filter";
+                    @if self.scope.is_none() {
+                        input type="search" name="namespace" value=(options.namespace) placeholder="All namespaces" aria-label="Namespace";
+                    }
+                    @if options.paused { input type="hidden" name="paused" value="true"; }
+                    button { "Show" }
+                }
+            }
+            span.muted {
+                @if let Some(time) = self.snapshot {
+                    "Snapshot of " (time.strftime("%Y-%m-%d %H:%M:%S UTC")) " · "
+                    a href={ (options.query()) "&again=true" } { "Read again" }
+                } @else {
+                    "Read at " (now.strftime("%H:%M:%S UTC")) " · "
+                    a href=(toggled) { @if options.paused { "Resume refresh" } @else { "Pause refresh" } }
+                }
+            }
+        }
+    }
+
     pub fn around(&self, content: &Markup, now: Timestamp) -> Markup {
+        let lasting = self.options.lasting().query();
         html! {
             (DOCTYPE)
             html lang="en" {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
+                    @if !self.options.paused && self.snapshot.is_none() { meta http-equiv="refresh" content=(REFRESH); }
                     title { (self.title) " · Dapr" }
                     link rel="stylesheet" href={ (self.base) "style.css" };
                     link rel="icon" href="data:,";
@@ -62,30 +80,21 @@ impl Frame<'_> {
                     header {
                         strong { "Dapr" }
                         nav { @for (path, title) in MENU {
-                            a href={ (self.base) (path) } aria-current=[(title == self.title).then_some("page")] { (title) }
+                            a href={ (self.base) (path) (lasting) } aria-current=[(title == self.title).then_some("page")] { (title) }
                         } }
                     }
                     main {
-                        div.title {
-                            h1 { (self.title) }
-                            @if let Some(filter) = self.filter {
-                                form role="search" {
-                                    input type="search" name="q" value=(filter.q) placeholder="Filter" aria-label="Filter";
-                                }
-                            }
-                        }
+                        div.title { h1 { (printable(self.title)) } (self.tools(now)) }
                         (content)
                     }
-                    footer.muted {
-                        (self.server) " · " (self.scope.unwrap_or("all namespaces")) " · read at " (now.strftime("%H:%M:%S UTC"))
-                    }
+                    footer.muted { (self.server) @if let Some(scope) = self.scope { " · " (scope) } }
                 }
             }
         }
     }
 }
 
-fn class(tone: Tone) -> Option<&'static str> {
+pub fn class(tone: Tone) -> Option<&'static str> {
     match tone {
         Tone::Plain => None,
         Tone::Good => Some("good"),
@@ -96,55 +105,15 @@ fn class(tone: Tone) -> Option<&'static str> {
 }
 
 /// `root`: the path of the overview.
-pub fn app_link(root: &str, namespace: &str, app_id: &str) -> String {
-    format!("{root}apps/{}/{}", escaped(namespace), escaped(app_id))
+pub fn link(root: &str, parts: &[impl AsRef<str>]) -> String {
+    root.to_owned() + &parts.iter().map(|part| escaped(part.as_ref())).collect::<Vec<_>>().join("/")
 }
 
-fn cell(cell: &Cell, root: &str) -> Markup {
-    let text = printable(&cell.text);
-    html! {
-        td class=[class(cell.tone)] {
-            @if let Some(namespace) = &cell.app_in { a href=(app_link(root, namespace, &cell.text)) { (text) } }
-            @else if text.len() > 40 || (text.len() > 24 && text.contains(' ')) { span.long { (text) } }
-            @else { (text) }
-        }
-    }
-}
-
-fn table(columns: &[&str], rows: &[Vec<Cell>], filter: Option<&Filter>, root: &str) -> Markup {
-    let is_shown = |row: &'_ Vec<Cell>| {
-        filter.is_none_or(|filter| filter.accepts(&row.iter().map(|cell| &*cell.text).collect::<Vec<_>>()))
-    };
-    let rows: Vec<_> = rows.iter().filter(|row| is_shown(row)).collect();
-    let size = if filter.is_some() { ROWS } else { rows.len().max(1) };
-    let last = rows.len().saturating_sub(1) / size;
-    let page = filter.map_or(0, |filter| filter.page.min(last));
-    let link = |page: usize| format!("?q={}&page={page}", escaped(filter.map_or("", |filter| &filter.q)));
-    html! {
-        @if let Some(shown) = rows.chunks(size).nth(page) {
-            div.scroll { table {
-                thead { tr { @for column in columns { th scope="col" { (column) } } } }
-                tbody { @for row in shown { tr { @for one in *row { (cell(one, root)) } } } }
-            } }
-            @if last > 0 {
-                p.pages {
-                    (page * size + 1) " to " (page * size + shown.len()) " of " (rows.len())
-                    @if page > 0 { a href=(link(page - 1)) { "Previous" } }
-                    @if page < last { a href=(link(page + 1)) { "Next" } }
-                }
-            }
-        } @else {
-            p.muted { "No row matches the filter." }
-        }
-    }
-}
-
-/// With a filter, long tables have pages.
-pub fn blocks(blocks: &[Block], filter: Option<&Filter>, root: &str) -> Markup {
+pub fn blocks(blocks: &[Block], options: &Options, root: &str) -> Markup {
     html! { @for block in blocks { @match block {
         Block::Heading(title) => { h2 { (title) } }
         Block::Note(note) => { p class=[class(note.tone)] { (printable(&note.text)) } }
-        Block::Table { columns, rows } => { (table(columns, rows, filter, root)) }
+        Block::Table { columns, rows } => { (table(columns, rows, options, root)) }
     } } }
 }
 
@@ -152,14 +121,15 @@ pub fn blocks(blocks: &[Block], filter: Option<&Filter>, root: &str) -> Markup {
 mod tests {
     use super::*;
     use crate::core::sample;
+    use crate::core::view::Cell;
 
     #[test]
     fn text_of_users_stays_text_also_in_links() {
         let text = "\"><script>&/";
         let rows = vec![vec![Cell::app("shop", text)]];
-        let filter = Filter { q: text.into(), page: 0 };
-        let content = blocks(&[Block::note(text), Block::Table { columns: &["app"], rows }], Some(&filter), "/s/");
-        let frame = Frame { base: "/s/", server: "", scope: None, title: text, filter: Some(&filter) };
+        let filter = Options { q: text.into(), namespace: text.into(), sort: text.into(), ..Options::default() };
+        let content = blocks(&[Block::note(text), Block::Table { columns: &["app"], rows }], &filter, "/s/");
+        let frame = Frame { base: "/s/", server: "", scope: None, title: text, options: &filter, snapshot: None };
         let page = frame.around(&content, sample::now()).into_string();
         assert!(!page.contains("<script") && page.contains("href=\"/s/apps/shop/%22%3E%3Cscript%3E%26%2F\""), "{page}");
     }
@@ -168,11 +138,12 @@ mod tests {
     fn a_thousand_apps_are_filtered_and_come_in_pages() {
         let survey = sample::survey((0..1000).map(|at| sample::pod(&format!("pod-{at}"), &format!("app-{at:03}"))));
         let table = sample::apps(&survey).wide_view(sample::now());
-        let page = |q: &str, page| blocks(&table, Some(&Filter { q: q.into(), page }), "/").into_string();
+        let page =
+            |q: &str, page| blocks(&table, &Options { q: q.into(), page, ..Options::default() }, "/").into_string();
         let second = page("", 1);
         assert!(second.contains("201 to 400 of 1000") && second.contains(">app-200<") && !second.contains(">app-400<"));
         assert!(page("", usize::MAX).contains("801 to 1000 of 1000"));
-        assert_eq!(page("SHOP app-77", 0).matches("<a ").count(), 10);
+        assert_eq!(page("SHOP app-77", 0).matches("href=\"/apps/").count(), 10);
         assert!(page("nothing", 0).contains("No row matches"));
     }
 }

@@ -1,164 +1,206 @@
-//! The routes. Each request reads the cluster anew.
+//! The routes. Each request reads the cluster anew, except for workflows.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Context as _;
 use axum::Router;
-use axum::extract::{Path, Query, State};
-use axum::response::{Html, IntoResponse as _, Response};
+use axum::extract::{Path, Query, Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
 use axum::routing::get;
-use http::{StatusCode, header};
+use http::header;
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::html;
 
-use super::html::{self, Filter, Frame};
-use super::picture;
-use crate::cluster::Cluster;
-use crate::commands::{CHECK_TIME, TIME};
+use super::options::Options;
+use super::site::{Site, respond};
+use super::{picture, snapshots};
+use crate::core::event::{self, Event};
 use crate::core::graph::Graph;
 use crate::core::resource::{findings_table, incomplete};
 use crate::core::view::Block;
-use crate::core::{self, certificate};
-use crate::{apps, args, check, control_plane, health, inventory, jobs};
+use crate::core::{self, certificate, usage};
+use crate::{apps, args, check, control_plane, health, inventory, jobs, traffic};
 
 /// Apps in the picture of a namespace, and pictures on a page.
 const DRAWN_APPS: usize = 40;
 const PICTURES: usize = 10;
+/// Sidecars whose traffic the map shows.
+const SCRAPED: usize = 100;
 /// Broken apps on the overview.
 const BROKEN_APPS: usize = 50;
-/// The time for which a page with all apps asks sidecars. The health of the remaining ones is not known.
-const ASKING_TIME: Duration = Duration::from_millis(1500);
-
-pub struct Site {
-    pub cluster: Cluster,
-    /// `None` for all namespaces.
-    pub scope: Option<String>,
-    pub base: String,
-    pub timeout: Option<Duration>,
-}
+const OTHER_NAMESPACE: &str = "These pages do not show this namespace.";
 
 type Shared = State<Arc<Site>>;
 
-impl Site {
-    fn cluster(&self) -> Cluster {
-        self.cluster.within(self.timeout.unwrap_or(TIME))
-    }
-
-    fn asking(&self) -> Cluster {
-        self.cluster.within(self.timeout.unwrap_or(ASKING_TIME))
-    }
-
-    /// `filter`: `None` for a page without one.
-    fn page(&self, title: &str, filter: Option<&Filter>, content: Result<Markup>) -> Response {
-        let frame =
-            Frame { base: &self.base, server: &self.cluster.server, scope: self.scope.as_deref(), title, filter };
-        let (status, content) = match content {
-            Ok(content) => (StatusCode::OK, content),
-            Err(error) => (StatusCode::BAD_GATEWAY, html! { p.bad { (format!("{error:#}")) } }),
-        };
-        (status, Html(frame.around(&content, Timestamp::now()).into_string())).into_response()
-    }
-
-    fn list(&self, title: &str, filter: &Filter, blocks: Result<Vec<Block>>) -> Response {
-        self.page(title, Some(filter), blocks.map(|blocks| html::blocks(&blocks, Some(filter), &self.base)))
-    }
-}
-
 pub fn router(site: Site) -> Router {
+    let site = Arc::new(site);
     Router::new()
         .route("/", get(overview))
         .route("/apps", get(app_list))
         .route("/apps/{namespace}/{app_id}", get(app))
         .route("/resources", get(resources))
+        .route("/resources/{namespace}/{kind}/{name}", get(resource))
         .route("/map", get(map))
         .route("/actors", get(actors))
         .route("/jobs", get(job_list))
+        .route("/events", get(events))
         .route("/certificates", get(certificates))
         .route("/style.css", get(async || ([(header::CONTENT_TYPE, "text/css")], include_str!("style.css"))))
-        .with_state(Arc::new(site))
+        .fallback(async |State(site): Shared| site.not_found("There is no such page."))
+        .with_state(site.clone())
+        .merge(snapshots::router(site.clone()))
+        .layer(from_fn_with_state(site, valid_namespace))
 }
 
-async fn overview(State(site): Shared) -> Response {
-    let mut cluster = site.cluster.within(site.timeout.unwrap_or(CHECK_TIME));
-    let content = async {
-        let kubernetes = cluster.greet().await?;
-        let (report, apps) = Box::pin(check::health(&cluster, &site.asking(), kubernetes, site.scope.as_deref())).await;
-        Ok(html::blocks(&report.view(apps.broken_view(BROKEN_APPS, Timestamp::now())), None, &site.base))
-    };
-    site.page("Overview", None, content.await)
-}
-
-async fn app_list(State(site): Shared, Query(filter): Query<Filter>) -> Response {
-    let survey = inventory::survey(&site.cluster(), site.scope.as_deref()).await;
-    let apps = health::apps(&site.asking(), &survey, site.scope.as_deref()).await;
-    site.list("Apps", &filter, Ok(apps.wide_view(Timestamp::now())))
-}
-
-async fn app(State(site): Shared, Path((namespace, app_id)): Path<(String, String)>) -> Response {
-    if args::name(&namespace).is_err() || site.scope.as_ref().is_some_and(|scope| *scope != namespace) {
-        return (StatusCode::NOT_FOUND, "These pages do not show this namespace.\n").into_response();
+/// The namespace of the query becomes a part of paths.
+async fn valid_namespace(
+    State(site): Shared,
+    Query(options): Query<Options>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match site.scope(&options).map(args::name) {
+        Some(Err(allowed)) => site.not_found(&format!("That is not the name of a namespace: {allowed}.")),
+        _ => next.run(request).await,
     }
-    let title = format!("{namespace} / {app_id}");
-    let (app, survey) = match apps::describe(&site.cluster(), (&namespace, &app_id)).await {
-        Ok(described) => described,
-        Err(reason) => {
-            return (StatusCode::NOT_FOUND, site.page(&title, None, Ok(html! { p { (reason) } }))).into_response();
-        }
+}
+
+async fn overview(State(site): Shared, Query(options): Query<Options>) -> Response {
+    let mut cluster = site.briefly();
+    let blocks = async {
+        let kubernetes = cluster.greet().await?;
+        let (report, apps) = Box::pin(check::health(&cluster, kubernetes, site.scope(&options), site.asked())).await;
+        Ok(report.view(apps.broken_view(BROKEN_APPS, Timestamp::now())))
     };
-    let graph = Graph::new(&survey, &namespace, |other| other == app_id, 1);
+    site.list("Overview", &options, blocks.await)
+}
+
+async fn app_list(State(site): Shared, Query(options): Query<Options>) -> Response {
+    let scope = site.scope(&options);
+    let apps = site.apps(&inventory::survey(&site.cluster(), scope).await, scope).await;
+    site.list("Apps", &options, Ok(apps.wide_view(Timestamp::now())))
+}
+
+async fn app(
+    State(site): Shared,
+    Path((namespace, app_id)): Path<(String, String)>,
+    Query(options): Query<Options>,
+) -> Response {
+    if !site.shows(&namespace) {
+        return site.not_found(OTHER_NAMESPACE);
+    }
+    let cluster = site.cluster();
+    let (described, warnings) =
+        tokio::join!(apps::describe(&cluster, (&namespace, &app_id)), health::warnings(&cluster, Some(&namespace)));
+    let (app, survey) = match described {
+        Ok(described) => described,
+        Err(reason) => return site.not_found(&reason),
+    };
+    let is_its = |event: &Event| {
+        app.pods.iter().any(|pod| pod.sidecar.pod == event.name)
+            || app.health.workloads.contains(&format!("{}/{}", event.kind, event.name))
+    };
     let mut blocks = app.view(Timestamp::now());
     blocks.extend([Block::Heading("Findings".into()), findings_table(&app.findings, &survey.gaps)]);
+    blocks.extend([Block::Heading("Events".into()), event::view(&warnings, &survey, is_its, Timestamp::now())]);
     let content = html! {
-        (html::blocks(&blocks, None, &site.base))
+        (site.blocks(&blocks, &options))
         h2 { "Map" }
-        (picture::draw(&graph, &namespace, &site.base))
+        (picture::draw(&Graph::new(&survey, &namespace, &[&app.health], 1), &namespace, &site.base))
     };
-    site.page(&title, None, Ok(content))
+    respond(&site.frame(&format!("{namespace} / {app_id}"), &options), Ok(content))
 }
 
-async fn resources(State(site): Shared, Query(filter): Query<Filter>) -> Response {
-    let survey = inventory::survey(&site.cluster(), site.scope.as_deref()).await;
-    site.list("Resources", &filter, Ok(survey.resources_view()))
+async fn resources(State(site): Shared, Query(options): Query<Options>) -> Response {
+    let survey = inventory::survey(&site.cluster(), site.scope(&options)).await;
+    site.list("Resources", &options, Ok(survey.resources_view()))
 }
 
-async fn map(State(site): Shared, Query(filter): Query<Filter>) -> Response {
-    let survey = inventory::survey(&site.cluster(), site.scope.as_deref()).await;
-    let wanted = survey.apps().into_keys().filter(|(namespace, app_id)| filter.accepts(&[namespace, app_id]));
-    let mut namespaces: Vec<_> = wanted.map(|(namespace, _)| namespace).collect();
-    namespaces.dedup();
+async fn resource(
+    State(site): Shared,
+    Path((namespace, kind, name)): Path<(String, String, String)>,
+    Query(options): Query<Options>,
+) -> Response {
+    if !site.shows(&namespace) {
+        return site.not_found(OTHER_NAMESPACE);
+    }
+    let (cluster, scope) = (site.cluster(), Some(&*namespace));
+    let survey = inventory::survey(&cluster, scope).await;
+    let Some(resource) = survey.resources.iter().find(|one| one.kind == kind && one.name == name) else {
+        let gap = survey.gaps.iter().find(|gap| gap.is_of_dapr());
+        return site
+            .not_found(&gap.map_or_else(|| format!("There is no {kind} {name}."), |gap| format!("Not known: {gap}.")));
+    };
+    let (apps, warnings) = tokio::join!(site.apps(&survey, scope), health::warnings(&cluster, scope));
+    let mut blocks = usage::view(resource, &survey, &apps, Timestamp::now());
+    let is_its = |event: &Event| event.kind == kind && event.name == name;
+    blocks.extend([Block::Heading("Events".into()), event::view(&warnings, &survey, is_its, Timestamp::now())]);
+    site.list(&format!("{namespace} / {kind} {name}"), &options, Ok(blocks))
+}
+
+async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
+    let scope = site.scope(&options);
+    let survey = inventory::survey(&site.cluster(), scope).await;
+    let apps = site.apps(&survey, scope).await;
+    let mut wanted = BTreeMap::<_, Vec<_>>::new();
+    for app in apps.apps.iter().filter(|app| options.accepts(&[&app.namespace, &app.app_id])) {
+        wanted.entry(app.namespace.as_str()).or_default().push(app);
+    }
+    let drawn = wanted
+        .iter()
+        .take(PICTURES)
+        .map(|(namespace, apps)| (*namespace, Graph::new(&survey, namespace, apps, DRAWN_APPS)));
+    let mut graphs: BTreeMap<_, _> = drawn.collect();
+    let position = |pod: &core::pod::Pod| graphs.get(&*pod.namespace)?.position(pod.app_id.as_ref()?);
+    let pods: Vec<_> = survey.pods.iter().filter(|pod| pod.running().is_some() && position(pod).is_some()).collect();
+    let scrapes = traffic::scrape_all(&site.briefly(), &pods[..pods.len().min(SCRAPED)]).await;
+    let mut unread = pods.len();
+    for (pod, (scrape, _)) in pods.iter().zip(scrapes) {
+        if let (Some(graph), Some(app_id), Ok(scrape)) = (graphs.get_mut(&*pod.namespace), &pod.app_id, scrape) {
+            graph.add_traffic(app_id, &scrape);
+            unread -= 1;
+        }
+    }
     let content = html! {
-        (html::blocks(incomplete(&survey.gaps).as_slice(), None, &site.base))
-        p.muted { "What the resources declare, not what is called. A dashed line: the resource has no scopes." }
-        @for namespace in namespaces.iter().take(PICTURES) {
-            h2 { (namespace) }
-            (picture::draw(&Graph::new(&survey, namespace, |app_id| filter.accepts(&[namespace, app_id]), DRAWN_APPS), namespace, &site.base))
+        (site.blocks(incomplete(&survey.gaps).as_slice(), &options))
+        p.muted {
+            "Arrows are calls, and thick lines have had traffic, since the sidecars started. A thin line is only "
+            "declared, and a dashed one by a resource without scopes."
         }
-        @if namespaces.is_empty() { p.muted { "No app is found." } }
-        @if namespaces.len() > PICTURES {
-            p.warning { (namespaces.len() - PICTURES) " more namespaces are not drawn: use the filter." }
-        }
+        @if unread > 0 { p.warning { "The traffic of " (core::words::count(unread, "sidecar")) " is not known." } }
+        @for (namespace, graph) in &graphs { h2 { (namespace) } (picture::draw(graph, namespace, &site.base)) }
+        @if wanted.is_empty() { p.muted { "No app is found." } }
+        @if wanted.len() > PICTURES { p.warning { (wanted.len() - PICTURES) " more namespaces are not drawn: use the filter." } }
     };
-    site.page("Map", Some(&filter), Ok(content))
+    respond(&site.frame("Map", &options), Ok(content))
 }
 
-async fn actors(State(site): Shared, Query(filter): Query<Filter>) -> Response {
-    let actors = apps::actors(&site.cluster(), site.scope.as_deref()).await;
-    site.list("Actors", &filter, actors.map(|(actors, _)| actors.view()))
+async fn actors(State(site): Shared, Query(options): Query<Options>) -> Response {
+    let actors = apps::actors(&site.cluster(), site.scope(&options)).await;
+    site.list("Actors", &options, actors.map(|(actors, _)| actors.view()))
 }
 
-async fn job_list(State(site): Shared, Query(filter): Query<Filter>) -> Response {
-    let jobs = jobs::read(&site.cluster(), &core::jobs::in_namespace(site.scope.as_deref()), jobs::LIMIT).await;
+async fn job_list(State(site): Shared, Query(options): Query<Options>) -> Response {
+    let jobs = jobs::read(&site.cluster(), &core::jobs::in_namespace(site.scope(&options)), jobs::LIMIT).await;
     let blocks = jobs.map(|jobs| jobs.view(usize::MAX, Timestamp::now()));
-    site.list("Jobs", &filter, blocks.context("cannot read the jobs"))
+    site.list("Jobs", &options, blocks.context("cannot read the jobs"))
 }
 
-async fn certificates(State(site): Shared, Query(filter): Query<Filter>) -> Response {
+async fn events(State(site): Shared, Query(options): Query<Options>) -> Response {
+    let (cluster, scope) = (site.cluster(), site.scope(&options));
+    let (survey, warnings) = tokio::join!(inventory::survey(&cluster, scope), health::warnings(&cluster, scope));
+    let table = event::view(&warnings, &survey, |_| true, Timestamp::now());
+    site.list("Events", &options, Ok(incomplete(&survey.gaps).into_iter().chain([table]).collect()))
+}
+
+async fn certificates(State(site): Shared, Query(options): Query<Options>) -> Response {
     let cluster = site.cluster();
     let (anchors, chain, pods) = tokio::join!(
         control_plane::anchors(&cluster),
         control_plane::issuer_chain(&cluster),
-        cluster.app_pods(site.scope.as_deref()),
+        cluster.app_pods(site.scope(&options)),
     );
-    site.list("Certificates", &filter, Ok(certificate::view(&anchors, &chain, &pods, Timestamp::now())))
+    site.list("Certificates", &options, Ok(certificate::view(&anchors, &chain, &pods, Timestamp::now())))
 }

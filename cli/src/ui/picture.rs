@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::html::app_link;
+use super::html::{class, link};
 use crate::core::graph::{Graph, Node};
 use crate::core::words::{count, printable};
 
@@ -28,17 +28,18 @@ impl Column {
     }
 
     /// `detail` is the second line.
-    fn node(self, at: usize, name: &str, detail: Option<&str>) -> Markup {
+    fn node(self, at: usize, name: &str, detail: &str) -> Markup {
         let (x, y) = (self.left + 12, self.middle(at));
         html! {
             title { (printable(name)) }
             rect x=(self.left) y=(y - HEIGHT / 2) width=(WIDTH) height=(HEIGHT) rx="7" {}
-            text x=(x) y=(if detail.is_some() { y - 3 } else { y + 5 }) { (short(name)) }
-            @if let Some(detail) = detail { text.detail x=(x) y=(y + 13) { (short(detail)) } }
+            text x=(x) y=(y - 3) { (short(name)) }
+            text.detail x=(x) y=(y + 13) { (short(detail)) }
         }
     }
 
-    fn resources(self, nodes: &[Node], apps: Self) -> Markup {
+    /// `page`: the link of a node.
+    fn resources(self, nodes: &[Node], apps: Self, page: impl Fn(&Node) -> String) -> Markup {
         let (from, to) =
             if self.left < apps.left { (self.left + WIDTH, apps.left) } else { (self.left, apps.left + WIDTH) };
         let bend = from.midpoint(to);
@@ -46,14 +47,27 @@ impl Column {
         html! { @for (at, node) in nodes.iter().enumerate() {
             @let detail = if node.has_error { format!("error · {}", node.detail) } else { node.detail.clone() };
             g.resource.faulty[node.has_error].shared[node.is_for_all] {
-                (self.node(at, &node.name, Some(&detail)))
-                @for app in &node.apps { path d=(line(self.middle(at), apps.middle(*app))) {} }
+                a href=(page(node)) { (self.node(at, &node.name, &detail)) }
+                @for app in &node.apps { path.used[node.users.contains(app)] d=(line(self.middle(at), apps.middle(*app))) {} }
             }
         } }
     }
+
+    /// An arc at the right side, from the caller to the callee.
+    fn call(self, (from, to): (usize, usize), title: &str, has_failed: bool) -> Markup {
+        let (x, a, b) = (self.left + WIDTH, self.middle(from) + 12, self.middle(to) - 12);
+        let bend = x + (40 + 12 * from.abs_diff(to)).min(GAP);
+        html! {
+            g.call.faulty[has_failed] {
+                title { (title) }
+                path d={ "M" (x) " " (a) "C" (bend) " " (a) " " (bend) " " (b) " " (x + 8) " " (b) } {}
+                polygon points={ (x) "," (b) " " (x + 9) "," (b - 4) " " (x + 9) "," (b + 4) } {}
+            }
+        }
+    }
 }
 
-fn short(text: &str) -> String {
+pub fn short(text: &str) -> String {
     let text = printable(text);
     if text.chars().count() > LETTERS { text.chars().take(LETTERS - 1).chain(['…']).collect() } else { text.into() }
 }
@@ -65,17 +79,25 @@ pub fn draw(graph: &Graph, namespace: &str, root: &str) -> Markup {
     let [components, apps, topics] =
         [0, 1, 2].map(|at| Column { left: 1 + at * (WIDTH + GAP), nodes: sizes[at], height });
     let width = topics.left + WIDTH + 1;
+    let component = |name: &str| link(root, &["resources", namespace, "Component", name]);
     html! {
-        svg viewBox={ "0 0 " (width) " " (TOP + height) } width=(width) aria-label="Components, apps and topics" {
+        div.picture { svg viewBox={ "0 0 " (width) " " (TOP + height) } width=(width) aria-label="Components, apps and topics" {
             @for (column, title) in [(components, "Components"), (apps, "Apps"), (topics, "Subscribed topics")] {
                 @if column.nodes > 0 { text.detail x=(column.left) y="16" { (title) } }
             }
-            (components.resources(&graph.components, apps))
-            (topics.resources(&graph.topics, apps))
-            @for (at, app_id) in graph.apps.iter().enumerate() {
-                a href=(app_link(root, namespace, app_id)) { (apps.node(at, app_id, None)) }
+            (components.resources(&graph.components, apps, |node| component(&node.name)))
+            (topics.resources(&graph.topics, apps, |node| component(&node.detail)))
+            @for ((from, to), (requests, errors)) in &graph.calls {
+                @let title = format!("{} to {}: {requests} calls, {errors} errors", graph.apps[*from].0, graph.apps[*to].0);
+                (apps.call((*from, *to), &printable(&title), 2.0 * errors > *requests))
             }
-        }
+            @for (at, (app_id, health)) in graph.apps.iter().enumerate() {
+                @let health = health.cell();
+                a class={ "app " (class(health.tone).unwrap_or_default()) } href=(link(root, &["apps", namespace, app_id])) {
+                    (apps.node(at, app_id, &health.text))
+                }
+            }
+        } }
         @if graph.more_apps > 0 { p.warning { "Not drawn: " (count(graph.more_apps, "more app")) ". Use the filter." } }
     }
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::api_server::{ApiServer, World};
 use crate::chromium::{Chromium, REBOUND};
-use crate::{assert_has, shop};
+use crate::{apps, assert_has, shop};
 
 /// The brightness of the background from 0 to 1, and the lowest contrast of a text to it, as WCAG defines both.
 const COLOURS: &str = r"{
@@ -65,10 +65,13 @@ fn each_page_is_reached_by_its_link_is_readable_in_both_themes_and_loads_nothing
         ("Apps", 200, "shop cart degraded 2 of 2 1.18.3"),
         ("cart", 200, "withheld from cart-0, cart-1"),
         ("Resources", 200, "shop Component orders state.in-memory billing"),
+        ("orders", 200, "Apps that get it"),
         ("Map", 200, "pubsub.in-memory"),
         ("billing", 200, "its scopes are cart"),
         ("Actors", 200, "no actor state store"),
         ("Jobs", 502, "no scheduler runs"),
+        ("Workflows", 200, "Snapshot of"),
+        ("Events", 200, "No warnings."),
         ("Certificates", 200, "Sidecars"),
     ] {
         assert_eq!(browser.follow(link), status, "{link}");
@@ -142,5 +145,51 @@ fn one_of_a_thousand_apps_is_found_by_pages_and_by_the_filter() {
     assert_has(&browser.text(), &["Not drawn: 960 more apps"]);
     browser.screenshot("thousand-map");
     browser.enter("app-99");
-    assert_eq!((browser.count("svg a"), browser.count("svg .resource")), (10, 11));
+    assert_eq!((browser.count("svg a.app"), browser.count("svg .resource")), (10, 11));
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn the_overview_leads_to_a_broken_app_and_its_component_and_a_phone_shows_the_fix() {
+    let (ui, mut browser) = (Ui::serve(apps::broken()), Chromium::start());
+    browser.open(&ui.address);
+    assert_has(&browser.text(), &["Broken apps", "shop billing down 0 of 1 daprd exits because the Component orders"]);
+    browser.resize(400);
+    let fix = "document.querySelector('[data-column=fix]').getBoundingClientRect().right <= innerWidth";
+    assert_eq!(browser.evaluate(fix), true);
+    browser.screenshot("broken-phone");
+    browser.resize(1280);
+    assert_eq!([browser.follow("billing"), browser.follow("orders")], [200; 2]);
+    assert_has(&browser.text(), &["billing down daprd exits because"]);
+    browser.follow("Map");
+    assert_eq!([browser.count("svg .app.bad"), browser.count("svg .resource.faulty")], [1, 1]);
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn sorting_the_namespace_and_the_pause_are_kept_and_only_a_request_reads_workflows_again() {
+    let mut world = apps::broken();
+    let mut other = shop::app_pod("mail-0", "mail", "");
+    other["metadata"]["namespace"] = json!("office");
+    world.objects.push(other);
+    let asked = world.asked.clone();
+    let (ui, mut browser) = (Ui::serve(world), Chromium::start());
+    browser.open(&format!("{}apps", ui.address));
+    assert_eq!([browser.count("tbody tr"), browser.count("meta[http-equiv]")], [4, 1]);
+    for link in ["Pause refresh", "shop", "Overview", "Apps", "app", "app"] {
+        browser.follow(link);
+    }
+    let column = browser.evaluate("[...document.querySelectorAll('[data-column=app]')].map(cell => cell.textContent)");
+    assert_eq!((column, browser.count("meta[http-equiv]")), (json!(["cart", "billing", "archive"]), 0));
+
+    let mut reads = |link| {
+        asked.lock().unwrap().clear();
+        browser.follow(link);
+        !asked.lock().unwrap().is_empty()
+    };
+    assert_eq!(["Workflows", "Workflows", "Read again", "Workflows"].map(&mut reads), [true, false, true, false]);
+    for path in ["none", "apps?namespace=a/b"] {
+        assert_eq!(browser.open(&format!("{}{path}", ui.address)), 404);
+        assert_has(&browser.text(), &["Not found"]);
+    }
 }

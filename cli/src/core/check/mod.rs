@@ -132,6 +132,21 @@ impl Facts {
     }
 }
 
+impl Row {
+    /// Its ID, which leads to the page about its subject.
+    fn cell(&self) -> Cell {
+        let page: &[&str] = match self.id.as_str() {
+            "apps" | "sidecars-injected" | "sidecars-running" | "sidecar-versions" => &["apps"],
+            "root" | "issuer" | "sidecar-roots" => &["certificates"],
+            "resources" => &["resources"],
+            "placement-quorum" | "sidecars-stranded" | "actor-lease" => &["actors"],
+            "scheduler-quorum" | "room-for-jobs" => &["jobs"],
+            _ => &["events"],
+        };
+        Cell::from(&self.id).linked(page)
+    }
+}
+
 impl Status {
     fn cell(self) -> Cell {
         match self {
@@ -276,7 +291,7 @@ impl Report {
     /// What needs attention comes first. `apps`: the blocks that replace the rows about single apps.
     pub fn view(&self, apps: Vec<Block>) -> Vec<Block> {
         let (good, others): (Vec<_>, Vec<_>) = self.general().partition(|row| row.verdict.status == Status::Ok);
-        let cells = |row: &Row| vec![row.verdict.status.cell(), (&row.id).into(), (&row.verdict.message).into()];
+        let cells = |row: &Row| vec![row.verdict.status.cell(), row.cell(), (&row.verdict.message).into()];
         let advised = others.into_iter().map(|row| {
             let advice = row
                 .verdict

@@ -17,11 +17,15 @@ pub struct Cause {
     pub since: Option<Timestamp>,
     /// Empty if it concerns the whole app.
     pub pods: Vec<String>,
+    /// The Component that has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub component: Option<String>,
 }
 
 impl Cause {
     pub(super) fn fault(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { reason, is_fault: true, message: message.into(), fix: fix.into(), since: None, pods: Vec::new() }
+        let (message, fix) = (message.into(), fix.into());
+        Self { reason, is_fault: true, message, fix, since: None, pods: Vec::new(), component: None }
     }
 
     pub(super) fn note(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use serde_json::Value;
 
+use crate::core::event::Event;
 use crate::core::jobs::Jobs;
 use crate::core::log::Log;
 use crate::core::metrics::Metrics;
@@ -12,7 +13,6 @@ use crate::core::resource::Gap;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::service::Role;
 use crate::core::sidecar::Metadata;
-use crate::core::words::{text, time};
 
 #[derive(Debug)]
 pub struct Evidence {
@@ -37,35 +37,6 @@ pub struct Answers {
     pub former_log: Option<Seen<Log>>,
     /// Read only if its log tells of messages that have failed.
     pub metrics: Option<Metrics>,
-}
-
-#[derive(Clone, Debug)]
-pub struct Event {
-    pub namespace: String,
-    /// Of the object.
-    pub kind: String,
-    pub name: String,
-    pub reason: String,
-    /// It may have credentials.
-    pub message: String,
-    pub first: Option<Timestamp>,
-    pub last: Option<Timestamp>,
-}
-
-impl Event {
-    /// Reads the fields of both APIs for Events.
-    pub fn read(event: &Value) -> Self {
-        let first = time(&event["firstTimestamp"]).or(time(&event["eventTime"]));
-        Self {
-            namespace: text(&event["metadata"]["namespace"]).into(),
-            kind: text(&event["involvedObject"]["kind"]).into(),
-            name: text(&event["involvedObject"]["name"]).into(),
-            reason: text(&event["reason"]).into(),
-            message: text(&event["message"]).into(),
-            first,
-            last: time(&event["series"]["lastObservedTime"]).or(time(&event["lastTimestamp"])).or(first),
-        }
-    }
 }
 
 impl Evidence {

@@ -23,7 +23,7 @@ use serde::Serialize;
 use super::resource::{Gap, Survey};
 use super::seen::Unseen;
 pub use cause::Cause;
-pub use evidence::{Answers, Event, Evidence};
+pub use evidence::{Answers, Evidence};
 pub use messages::has_failed_deliveries;
 use subject::Subject;
 

@@ -127,7 +127,8 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
     };
     let is_for_all = app.resources().any(|one| one.kind == "Component" && one.name == name && one.scopes.is_empty());
     let scopes = if is_for_all { "; if this app does not need it, give it scopes" } else { "" };
-    Cause::fault("ComponentFailed", format!("the Component {name} fails to start: {error}"), format!("{fix}{scopes}"))
+    let message = format!("the Component {name} fails to start: {error}");
+    Cause { component: Some(name.into()), ..Cause::fault("ComponentFailed", message, format!("{fix}{scopes}")) }
 }
 
 /// daprd loads one Component after the other, and names each only afterwards.

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use jiff::{SignedDuration, Timestamp};
 use rules::Finding;
 
-use super::evidence::{Answers, Event, Evidence};
+use super::evidence::{Answers, Evidence};
+use crate::core::event::Event;
 use crate::core::jobs::Job;
 use crate::core::log::{Line, Log};
 use crate::core::pod::{Container, Pod};

@@ -81,7 +81,7 @@ impl Instance {
         vec![
             (&self.namespace).into(),
             Cell::app(&self.namespace, &self.app_id),
-            (&self.id).into(),
+            Cell::from(&self.id).linked(&["workflows", &self.namespace, &self.app_id, &self.id]),
             Cell::or_none(self.name.as_ref()),
             self.status(),
             Cell::or_none(self.created.map(|created| span(now.duration_since(created)))),

@@ -1,0 +1,85 @@
+//! What all pages share.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use axum::response::{Html, IntoResponse as _, Response};
+use http::StatusCode;
+use jiff::Timestamp;
+use maud::{Markup, html};
+
+use super::html::{self, Frame};
+use super::options::Options;
+use crate::args;
+use crate::cluster::Cluster;
+use crate::commands::{CHECK_TIME, TIME};
+use crate::core::health::Apps;
+use crate::core::resource::Survey;
+use crate::core::view::Block;
+use crate::health::{self, Asked};
+
+/// The time for which a page with many apps begins to ask further sidecars. The health of the rest is not known.
+const ASKING_TIME: Duration = Duration::from_secs(1);
+
+pub struct Site {
+    pub cluster: Cluster,
+    /// `None` for all namespaces.
+    pub scope: Option<String>,
+    pub base: String,
+    pub timeout: Option<Duration>,
+}
+
+impl Site {
+    pub fn cluster(&self) -> Cluster {
+        self.cluster.within(self.timeout.unwrap_or(TIME))
+    }
+
+    /// For what a page can do without.
+    pub fn briefly(&self) -> Cluster {
+        self.cluster.within(self.timeout.unwrap_or(CHECK_TIME))
+    }
+
+    pub fn asked(&self) -> Asked<'static> {
+        Asked::For(self.timeout.unwrap_or(ASKING_TIME))
+    }
+
+    pub async fn apps(&self, survey: &Survey, scope: Option<&str>) -> Apps {
+        health::apps(&self.briefly(), survey, scope, self.asked()).await
+    }
+
+    /// The namespace of a list; `None` for all.
+    pub fn scope<'a>(&'a self, options: &'a Options) -> Option<&'a str> {
+        self.scope.as_deref().or(Some(&*options.namespace).filter(|namespace| !namespace.is_empty()))
+    }
+
+    /// Whether it is a name, which may become a part of paths, and the pages may show that namespace.
+    pub fn shows(&self, namespace: &str) -> bool {
+        args::name(namespace).is_ok() && self.scope.as_ref().is_none_or(|scope| scope == namespace)
+    }
+
+    pub fn frame<'a>(&'a self, title: &'a str, options: &'a Options) -> Frame<'a> {
+        let (base, server, scope) = (&self.base, &self.cluster.server, self.scope.as_deref());
+        Frame { base, server, scope, title, options, snapshot: None }
+    }
+
+    pub fn blocks(&self, blocks: &[Block], options: &Options) -> Markup {
+        html::blocks(blocks, options, &self.base)
+    }
+
+    pub fn list(&self, title: &str, options: &Options, blocks: Result<Vec<Block>>) -> Response {
+        respond(&self.frame(title, options), blocks.map(|blocks| self.blocks(&blocks, options)))
+    }
+
+    pub fn not_found(&self, reason: &str) -> Response {
+        let options = Options { paused: true, ..Options::default() };
+        (StatusCode::NOT_FOUND, self.list("Not found", &options, Ok(vec![Block::Note(reason.into())]))).into_response()
+    }
+}
+
+pub fn respond(frame: &Frame<'_>, content: Result<Markup>) -> Response {
+    let (status, content) = match content {
+        Ok(content) => (StatusCode::OK, content),
+        Err(error) => (StatusCode::BAD_GATEWAY, html! { p.bad { (format!("{error:#}")) } }),
+    };
+    (status, Html(frame.around(&content, Timestamp::now()).into_string())).into_response()
+}

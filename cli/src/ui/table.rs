@@ -1,0 +1,96 @@
+//! Tables as HTML, filtered, sorted and in pages.
+
+use maud::{Markup, html};
+
+use super::html::{class, link};
+use super::options::Options;
+use crate::core::view::Cell;
+use crate::core::words::printable;
+
+/// Rows of a table on one page.
+const ROWS: usize = 200;
+/// The units of times, in milliseconds.
+const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+
+/// Orders the numbers and times in a text by their values.
+fn order(text: &str) -> Vec<(String, u64)> {
+    let (mut key, mut rest) = (Vec::new(), text);
+    while !rest.is_empty() {
+        let (words, tail) = rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
+        let (digits, tail) = tail.split_at(tail.find(|c: char| !c.is_ascii_digit()).unwrap_or(tail.len()));
+        let unit = UNITS.into_iter().find(|(unit, _)| tail.split(' ').next() == Some(unit));
+        let (unit, length) = unit.unwrap_or(("", 1));
+        key.push((words.to_lowercase(), digits.parse::<u64>().unwrap_or_default().saturating_mul(length)));
+        rest = &tail[unit.len()..];
+    }
+    key
+}
+
+/// A phone shows the column's name beside each cell.
+fn cell(cell: &Cell, column: &str, options: &Options, root: &str) -> Markup {
+    let text = printable(&cell.text);
+    let is_long = text.len() > 40 || (text.len() > 24 && text.contains(' '));
+    let narrowed = || Options { namespace: cell.text.clone(), page: 0, ..options.clone() }.query();
+    let page =
+        (!cell.link.is_empty()).then(|| link(root, &cell.link)).or_else(|| (column == "namespace").then(narrowed));
+    html! {
+        td class=[class(cell.tone)] data-column=(column) {
+            @if let Some(page) = page { a.long[is_long] href=(page) { (text) } }
+            @else if is_long { span.long { (text) } }
+            @else { (text) }
+        }
+    }
+}
+
+fn head(column: &str, options: &Options) -> Markup {
+    let is_sorted = options.sort == column;
+    let sorted =
+        Options { sort: column.into(), descending: is_sorted && !options.descending, page: 0, ..options.clone() };
+    let direction = is_sorted.then_some(if options.descending { "descending" } else { "ascending" });
+    html! { th scope="col" aria-sort=[direction] { a href=(sorted.query()) { (column) } } }
+}
+
+pub fn table(columns: &[&str], rows: &[Vec<Cell>], options: &Options, root: &str) -> Markup {
+    let is_shown = |row: &'_ Vec<Cell>| options.accepts(&row.iter().map(|cell| &*cell.text).collect::<Vec<_>>());
+    let mut rows: Vec<_> = rows.iter().filter(|row| is_shown(row)).collect();
+    if let Some(column) = columns.iter().position(|column| *column == options.sort) {
+        rows.sort_by_cached_key(|row| order(&row[column].text));
+        if options.descending {
+            rows.reverse();
+        }
+    }
+    let last = rows.len().saturating_sub(1) / ROWS;
+    let page = options.page.min(last);
+    let turned = |page: usize| Options { page, ..options.clone() }.query();
+    html! {
+        @if let Some(shown) = rows.chunks(ROWS).nth(page) {
+            div.scroll { table {
+                thead { tr { @for column in columns { (head(column, options)) } } }
+                tbody { @for row in shown { tr { @for (one, column) in row.iter().zip(columns) { (cell(one, column, options, root)) } } } }
+            } }
+            @if last > 0 {
+                p.pages {
+                    (page * ROWS + 1) " to " (page * ROWS + shown.len()) " of " (rows.len())
+                    @if page > 0 { a href=(turned(page - 1)) { "Previous" } }
+                    @if page < last { a href=(turned(page + 1)) { "Next" } }
+                }
+            }
+        } @else {
+            p.muted { "No row matches the filter." }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_times_are_sorted_by_their_values() {
+        for texts in
+            [["app-2", "App-10", "b"], ["119s ago", "2m ago", "2d ago"], ["down for 900ms", "down for 5s", "healthy"]]
+        {
+            assert!(texts.map(order).is_sorted_by(|a, b| a < b), "{texts:?}");
+        }
+    }
+}
