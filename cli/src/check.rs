@@ -103,8 +103,13 @@ async fn conversion(cluster: &Cluster) -> Seen<()> {
 /// `scope`: the namespace of the apps; `None` for all.
 pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>, asked: Asked<'_>) -> (Report, Apps) {
     let survey = inventory::survey(cluster, scope).map(Arc::new).boxed().shared();
-    let facts = facts(cluster, kubernetes, survey.clone());
-    let (facts, apps) = tokio::join!(facts, async { health::apps(cluster, &*survey.await, scope, asked).await });
+    let facts = facts(cluster, kubernetes, survey.clone()).boxed().shared();
+    let apps = async {
+        // On a busy cluster, the requests to many sidecars must not make the other checks late.
+        let _ = cluster.within_part(0.5).in_time(facts.clone().map(Ok)).await;
+        health::apps(cluster, &*survey.await, scope, asked).await
+    };
+    let (facts, apps) = tokio::join!(facts.clone(), apps);
     (Report::health(&facts).with_apps(&apps, facts.now), apps)
 }
 
