@@ -5,8 +5,8 @@ macro_rules! pages {
 }
 
 pub const PAGES: &[(&str, &str)] = pages! {
-    "analyze" "apps" "backup" "differences" "injector" "install" "kubectl-dapr" "limits" "operator" "placement"
-    "production" "scheduler" "security" "sentry" "support" "troubleshooting" "upgrade" "workflows"
+    "analyze" "apps" "backup" "differences" "external-issuer" "injector" "install" "kubectl-dapr" "limits" "operator"
+    "placement" "production" "scheduler" "security" "sentry" "support" "troubleshooting" "upgrade" "workflows"
 };
 
 /// The command that shows what a link such as `docs/apps.md#health` leads to.
