@@ -75,9 +75,11 @@ pub fn portable(secret: &Value) -> Value {
 
 pub fn ca_step(saved: &Value, stored: Option<&Value>, now: Timestamp) -> Result<CaStep, Refusal> {
     let end = issuer_end(saved).ok_or(Refusal::NoIssuer)?;
+    // Sentry has an expired issuer replaced by the authority that signed it.
+    let is_renewed = saved["data"]["external-issuer.json"].is_string();
     match stored.map(|secret| &secret["data"]) {
         Some(data) if *data == saved["data"] => Ok(CaStep::Keep),
-        _ if end <= now => Err(Refusal::Expired(when(end, now))),
+        _ if end <= now && !is_renewed => Err(Refusal::Expired(when(end, now))),
         None => Ok(CaStep::Create),
         Some(data) if data.as_object().is_none_or(serde_json::Map::is_empty) => Ok(CaStep::Fill),
         Some(_) => Ok(CaStep::Replace),
@@ -105,6 +107,13 @@ mod tests {
         let steps = steps.map(|stored| ca_step(&saved, stored, now()).unwrap());
         assert_eq!(steps, [CaStep::Keep, CaStep::Create, CaStep::Fill, CaStep::Replace, CaStep::Replace]);
         assert_eq!(ca_step(&secret(-3), None, now()), Err(Refusal::Expired("3d ago".into())));
+    }
+
+    #[test]
+    fn an_expired_issuer_of_an_external_authority_is_restored() {
+        let mut saved = secret(-3);
+        saved["data"]["external-issuer.json"] = "e30=".into();
+        assert_eq!(ca_step(&saved, None, now()), Ok(CaStep::Create));
     }
 
     #[test]
