@@ -388,11 +388,11 @@ impl RaftNetworkV2<Types> for Peer {
         })
     }
 
-    fn stream_append<'s, S>(
-        &'s mut self,
+    fn stream_append<S>(
+        &mut self,
         appends: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, Failure>>, Failure>>
+    ) -> BoxFuture<'_, Result<BoxStream<'_, Result<AppendResult<Types>, Failure>>, Failure>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
