@@ -72,7 +72,10 @@ impl SuccessionTask {
         if liveness.leader_lost_for(DELAY_PER_MEMBER * u32::try_from(earlier.len())?) {
             return Ok(true);
         }
-        let own = self.node.store().clone().get_log_state().await?.last_log_id;
+        // A log that cannot be read only costs the head start.
+        let Ok(own) = self.node.store().clone().get_log_state().await.map(|log| log.last_log_id) else {
+            return Ok(false);
+        };
         let theirs = try_join_all(earlier.iter().map(|member| self.node.peers().last_entry_of(member)));
         Ok(matches!(timeout(CHECK_INTERVAL, theirs).await, Ok(Ok(theirs)) if theirs.iter().all(|last| *last < own)))
     }

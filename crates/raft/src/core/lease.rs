@@ -55,7 +55,8 @@ impl Acknowledgements {
     /// with the same entries only one is spare.
     pub fn is_spare(&self, term: u64, configs: &[BTreeSet<NodeId>], leader: NodeId, spare: NodeId) -> bool {
         let was_first = |voter: &&NodeId| **voter == leader || self.matched.get(voter) > self.matched.get(&spare);
-        let has_majority = |voters: &BTreeSet<NodeId>| voters.iter().filter(was_first).count() > voters.len() / 2;
+        let has_majority =
+            |voters: &BTreeSet<NodeId>| voters.iter().filter(was_first).count() >= super::majority(voters.len());
         term == self.term && !configs.is_empty() && configs.iter().all(has_majority)
     }
 
