@@ -286,6 +286,13 @@ dapr_sentry:
       permittedDNSDomains: []
       # NetworkPolicy peers at which sentry may reach it; empty: any address.
       networkPeers: []
+    # An issuer of cert-manager, instead of OpenBao.
+    certManager:
+      issuerRef:
+        # Empty: not used.
+        name: ""
+        kind: Issuer
+        group: cert-manager.io
   jwt:
     enabled: false
     keyFilename: ""

@@ -81,6 +81,21 @@ pub struct ExternalArgs {
     pub external_allow_outage: bool,
     #[command(flatten)]
     pub openbao: OpenBaoArgs,
+    #[command(flatten)]
+    pub cert_manager: CertManagerArgs,
+}
+
+#[derive(Debug, Clone, clap::Args)]
+pub struct CertManagerArgs {
+    /// Name of the issuer of cert-manager that signs sentry's issuer; empty means none.
+    #[arg(long = "cert-manager-issuer-name", default_value = "")]
+    pub name: String,
+    /// Its kind, such as Issuer or ClusterIssuer.
+    #[arg(long = "cert-manager-issuer-kind", default_value = "Issuer")]
+    pub kind: String,
+    /// Its API group.
+    #[arg(long = "cert-manager-issuer-group", default_value = "cert-manager.io")]
+    pub group: String,
 }
 
 #[derive(Debug, Clone, clap::Args)]

@@ -3,6 +3,7 @@
 //! This task only writes the store. [`crate::bundle_reconciler`] then adopts the bundle like any other, so a slow or
 //! broken authority never delays a signature.
 
+mod cert_manager;
 pub mod config;
 mod openbao;
 
@@ -11,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use kube::Client;
 use parking_lot::Mutex;
 use runtime::events::Severity;
 use runtime::{Backoff, BoxError, CancellationToken};
@@ -22,7 +24,7 @@ use crate::clock::ApiClock;
 use crate::core::bundle::{StoredX509, X509Bundle};
 use crate::core::dns_names::{ClusterNames, all_dns_names};
 use crate::core::external::{self, Adoption, Cause, Failure, Record};
-use crate::core::keys::{KeyType, PrivateKey};
+use crate::core::keys::{KeyType, PrivateKey, PublicKey};
 use crate::core::lineage::Lineage;
 use crate::core::profile::issuer_request;
 use crate::core::rotation::{self, RENEW, Successor, Trigger};
@@ -33,6 +35,7 @@ use crate::issuer::sign_and_verify_with;
 use crate::metrics::Metrics;
 use crate::new_ca::bridged;
 use crate::store::{Read, Store, StoreError};
+use cert_manager::CertManager;
 use config::{ExternalConfig, Provider};
 use openbao::OpenBao;
 
@@ -46,23 +49,42 @@ const WRITES: u32 = 5;
 /// A certificate authority outside of sentry.
 #[tonic::async_trait]
 pub trait Authority: Send + Sync {
-    /// Returns the PEM of a CA certificate for the request, and of the certificates above it. After a failure, the next
-    /// call has a request for the same key, unless the user has asked for a renewal. The failure must contain no secret.
-    async fn sign(&self, request: &Request) -> Result<String, Failure>;
+    /// Has a CA certificate signed. Until a call returns a chain, the next one has a request for the same key, unless the
+    /// user asks for a renewal. A failure must contain no secret.
+    async fn sign(&self, request: &Request) -> Result<Answer, Failure>;
+}
+
+#[derive(Debug)]
+pub enum Answer {
+    /// The PEM of the certificate, and of those above it.
+    Chain(String),
+    /// The certificate begins after [`Request::valid_since`]. The authority keeps it for a later call.
+    TooFresh { by_secs: i64 },
 }
 
 #[derive(Debug)]
 pub struct Request {
     /// In PEM.
     pub csr: String,
+    pub key: PublicKey,
+    /// When the certificate should have begun, so that peers whose clocks are behind accept it.
+    pub valid_since: i64,
     /// As the user wrote it, because a policy may compare the text.
     pub lifetime: String,
 }
 
-/// `skew`: the allowed clock skew. The error names the flag that is wrong.
-pub fn authority(provider: &Provider, skew: Duration) -> Result<Box<dyn Authority>, String> {
+/// `skew`: the allowed clock skew. `cluster`: a client and sentry's namespace. The error names the flag that is wrong.
+pub fn authority(
+    provider: &Provider,
+    skew: Duration,
+    cluster: Option<(&Client, &str)>,
+) -> Result<Box<dyn Authority>, String> {
     match provider {
         Provider::OpenBao(config) => Ok(Box::new(OpenBao::new(config.clone(), skew)?)),
+        Provider::CertManager(issuer) => {
+            let (client, namespace) = cluster.ok_or("--cert-manager-issuer-name needs --mode=kubernetes")?;
+            Ok(Box::new(CertManager::new(client.clone(), namespace, issuer.clone())))
+        }
     }
 }
 
@@ -72,6 +94,8 @@ pub struct ExternalOptions {
     /// The names that an issuer must be able to sign.
     pub names: Arc<ArcSwap<ClusterNames>>,
     pub clock: ApiClock,
+    /// The allowed clock skew.
+    pub skew: Duration,
 }
 
 pub struct ExternalIssuer {
@@ -89,6 +113,14 @@ impl std::fmt::Debug for ExternalIssuer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ExternalIssuer").finish_non_exhaustive()
     }
+}
+
+enum Obtained {
+    /// The control plane accepts it.
+    Bundle(Box<X509Bundle>),
+    Later {
+        secs: i64,
+    },
 }
 
 /// What a stored answer has changed.
@@ -159,28 +191,40 @@ impl ExternalIssuer {
             written => written?,
         }
         self.has_asked.store(true, Ordering::Relaxed);
-        let answer = self.ask(&key).await;
+        let outcome = self.ask(&key, &claim).await;
         let mut writes = 1;
         loop {
-            match self.finish(&claim.rotation.requested_key, &answer).await {
+            match self.finish(&claim.rotation.requested_key, &outcome).await {
                 Err(StoreError::Conflict { .. }) if writes < WRITES => writes += 1,
                 finished => return finished,
             }
         }
     }
 
-    /// Returns a bundle that the control plane accepts.
-    async fn ask(&self, key: &PrivateKey) -> Result<X509Bundle, Failure> {
-        let config = &self.options.config;
-        let csr = issuer_request(key).map_err(|error| Failure::new(Cause::Failed, error))?;
-        let request = Request { csr, lifetime: config.lifetime_text.clone() };
+    async fn ask(&self, key: &PrivateKey, stored: &Snapshot) -> Result<Obtained, Failure> {
+        let ExternalOptions { config, authority, clock, skew, .. } = &self.options;
+        let request = Request {
+            csr: issuer_request(key).map_err(|error| Failure::new(Cause::Failed, error))?,
+            key: key.public().clone(),
+            valid_since: external::valid_since(stored, i64::try_from(skew.as_secs()).unwrap_or_default(), clock.now()),
+            lifetime: config.lifetime_text.clone(),
+        };
         let silent =
             |_| Failure::new(Cause::Unavailable, format!("the authority did not answer within {ANSWER_LIMIT:?}"));
-        let answer = timeout(ANSWER_LIMIT, self.options.authority.sign(&request)).await.map_err(silent)??;
-        let new = config.policy.roots.read_answer(&answer, key, self.options.clock.now())?;
-        let unusable = |why| Failure::new(Cause::WrongChain, format!("the authority's answer cannot be used: {why}"));
-        self.verify(&new).map_err(unusable)?;
-        Ok(new)
+        let chain = match timeout(ANSWER_LIMIT, authority.sign(&request)).await.map_err(silent)?? {
+            Answer::Chain(chain) => chain,
+            Answer::TooFresh { by_secs }
+                if by_secs <= i64::try_from(2 * skew.as_secs()).unwrap_or_default() + CLAIM_SECS =>
+            {
+                return Ok(Obtained::Later { secs: by_secs });
+            }
+            Answer::TooFresh { by_secs } => {
+                return Err(Failure::unusable(format!("it is not valid for another {by_secs}s")));
+            }
+        };
+        let new = config.policy.roots.read_answer(&chain, key, clock.now())?;
+        self.verify(&new).map_err(Failure::unusable)?;
+        Ok(Obtained::Bundle(Box::new(new)))
     }
 
     /// Name constraints may exclude a DNS name of a service, which could then not be reached.
@@ -194,13 +238,22 @@ impl ExternalIssuer {
     }
 
     /// Stores the answer to the request for `key`, or its failure.
-    async fn finish(&self, key: &[u8], answer: &Result<X509Bundle, Failure>) -> Result<(), StoreError> {
+    async fn finish(&self, key: &[u8], answer: &Result<Obtained, Failure>) -> Result<(), StoreError> {
         let Read { snapshot, revision } = self.store.read().await?;
         if snapshot.rotation.requested_key != key {
             return Ok(());
         }
         let now = self.options.clock.now();
-        let adopted = answer.as_ref().map_err(Failure::clone).and_then(|new| self.adopt(&snapshot, new, now));
+        let adopted = match answer {
+            Ok(Obtained::Bundle(new)) => self.adopt(&snapshot, new, now),
+            Ok(Obtained::Later { secs }) => {
+                let mut next = snapshot.clone();
+                Record::of(&snapshot).waiting(now + secs).put(&mut next);
+                tracing::info!(seconds = secs, "new issuer is signed, waiting until it is valid by every clock");
+                return self.store.write(&next, revision).await;
+            }
+            Err(failure) => Err(failure.clone()),
+        };
         let (next, outcome) = match adopted {
             Ok(None) => return Ok(()),
             Ok(Some((next, stored))) => (next, Ok(stored)),

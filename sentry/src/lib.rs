@@ -106,7 +106,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let events = start_events(&config, client.clone(), &mut tasks);
     let cluster_names = cluster_names(&config, &mut tasks).await;
     let store = store(&config, client.as_ref());
-    let external = external_options(&config, &settings, &cluster_names, &api_clock)?
+    let external = external_options(&config, &settings, client.as_ref(), &cluster_names, &api_clock)?
         .map(|options| Arc::new(ExternalIssuer::new(options, store.clone(), metrics.clone(), events.clone())));
     if let Some(external) = external.clone() {
         tasks.spawn("sentry.external", |stop| external.run(stop));
@@ -234,12 +234,14 @@ fn reconciler_options(config: &Config, settings: &Settings, clock: ApiClock) -> 
 fn external_options(
     config: &Config,
     settings: &Settings,
+    client: Option<&Client>,
     names: &Arc<ArcSwap<ClusterNames>>,
     clock: &ApiClock,
 ) -> Result<Option<ExternalOptions>, BoxError> {
-    let Some(config) = config.external.clone() else { return Ok(None) };
-    let authority = external::authority(&config.provider, settings.lifetimes.skew())?;
-    Ok(Some(ExternalOptions { config, authority, names: Arc::clone(names), clock: clock.clone() }))
+    let cluster = client.map(|client| (client, config.sentry.namespace().as_str()));
+    let (Some(config), skew) = (config.external.clone(), settings.lifetimes.skew()) else { return Ok(None) };
+    let authority = external::authority(&config.provider, skew, cluster)?;
+    Ok(Some(ExternalOptions { config, authority, names: Arc::clone(names), clock: clock.clone(), skew }))
 }
 
 fn rotation_options(

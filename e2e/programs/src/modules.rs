@@ -51,6 +51,17 @@ pub fn kstatus(cache: &Cache) -> Result<PathBuf> {
     tool(cache, "kstatus", "1.2.3", ".")
 }
 
+/// The same for a program that runs the controllers of cert-manager that its arguments name.
+pub fn cert_manager(cache: &Cache) -> Result<PathBuf> {
+    tool(cache, "cert-manager", "1.21.3", ".")
+}
+
+/// Returns the folder of cert-manager's module, which has its CRDs.
+pub fn cert_manager_sources() -> Result<PathBuf> {
+    let package = "github.com/cert-manager/cert-manager/pkg/controller";
+    sources_of(package, Command::new("go").arg("list").current_dir(e2e_folder().join("modules/cert-manager")))
+}
+
 fn tool(cache: &Cache, name: &str, version: &str, package: &str) -> Result<PathBuf> {
     let module = e2e_folder().join("modules").join(name);
     let mut recipe = fs::read(module.join("go.sum")).with_context(|| format!("read the pinned version of {name}"))?;

@@ -38,7 +38,7 @@ pub enum Program {
     PolicyController,
     /// Delays the calls of fsync in another program.
     SlowSync,
-    /// OpenBao, and an API server as a plain process.
+    /// OpenBao, cert-manager and an API server as plain programs.
     ExternalAuthorities,
     Helm4,
     /// The library by which Flux decides whether a resource is ready.
@@ -83,6 +83,7 @@ impl Program {
             Self::ExternalAuthorities => {
                 ApiArtifacts::install(cache)?;
                 HELM.install(cache)?;
+                modules::cert_manager(cache)?;
                 backend_images::bao(cache).map(drop)
             }
             Self::Helm4 => HELM_4.install(cache).map(drop),

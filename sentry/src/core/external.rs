@@ -24,6 +24,9 @@ use super::lineage::Lineage;
 use super::rotation::{self, Phase, RENEW};
 use super::snapshot::{Snapshot, StoredRotation};
 
+/// Seconds by which the clocks of the replicas and the API server differ even if all is well.
+const LEAST_AGE: i64 = 3;
+
 #[derive(Debug)]
 pub struct Policy {
     pub roots: PinnedRoots,
@@ -65,6 +68,13 @@ fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Fail
         Ok(_) => Err(Failure::unbridgeable("a path length leaves no room for two more authorities below the issuer")),
         Err(_) => Err(Failure::unbridgeable("the issuer has expired")),
     }
+}
+
+/// The latest NotBefore of an issuer that may sign now, because a peer whose clock is behind would refuse a later one.
+/// The wait for that takes at most a tenth of the time that the stored issuer has left.
+pub fn valid_since(snapshot: &Snapshot, skew: i64, now: i64) -> i64 {
+    let left = Lineage::of(&snapshot.x509()).map_or(0, |lineage| lineage.end().saturating_sub(now));
+    now - skew.min(left / 10).max(LEAST_AGE)
 }
 
 /// What to do with a new issuer.

@@ -7,6 +7,7 @@ pub mod bundle;
 pub mod bundle_error;
 pub mod ca_certificate;
 pub mod certificate_id;
+pub mod certificate_request;
 pub mod csr;
 pub mod dns_names;
 pub mod external;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{HeaderValue, Uri};
 use runtime::duration::GoDuration;
 
-use crate::args::{ExternalArgs, OpenBaoArgs};
+use crate::args::{CertManagerArgs, ExternalArgs, OpenBaoArgs};
 use crate::core::external::{PinnedRoots, Policy};
 
 /// An issuer signs nothing in its last two minutes, and is renewed after a third of its life.
@@ -23,6 +23,8 @@ pub enum ExternalError {
     Anchors(String),
     #[error("--external-trust-anchors is set, but no authority is named")]
     NoAuthority,
+    #[error("--openbao-address and --cert-manager-issuer-name are both set, allowed is one of them")]
+    TwoAuthorities,
 }
 
 #[derive(Debug)]
@@ -36,6 +38,15 @@ pub struct ExternalConfig {
 #[derive(Debug, Clone)]
 pub enum Provider {
     OpenBao(OpenBaoConfig),
+    CertManager(IssuerRef),
+}
+
+/// An issuer of cert-manager.
+#[derive(Debug, Clone)]
+pub struct IssuerRef {
+    pub name: String,
+    pub kind: String,
+    pub group: String,
 }
 
 #[derive(Debug, Clone)]
@@ -56,10 +67,13 @@ pub struct OpenBaoConfig {
 impl ExternalArgs {
     /// `None` if no authority is named. `settle`: seconds for which a new root is announced.
     pub fn into_config(self, settle: i64) -> Result<Option<ExternalConfig>, ExternalError> {
-        let provider = match self.openbao.into_config()? {
-            Some(config) => Provider::OpenBao(config),
-            None if self.external_trust_anchors.is_empty() => return Ok(None),
-            None => return Err(ExternalError::NoAuthority),
+        let CertManagerArgs { name, kind, group } = self.cert_manager;
+        let provider = match (self.openbao.into_config()?, name.is_empty()) {
+            (Some(config), true) => Provider::OpenBao(config),
+            (None, false) => Provider::CertManager(IssuerRef { name, kind, group }),
+            (Some(_), false) => return Err(ExternalError::TwoAuthorities),
+            (None, true) if self.external_trust_anchors.is_empty() => return Ok(None),
+            (None, true) => return Err(ExternalError::NoAuthority),
         };
         let roots = PinnedRoots::parse(&self.external_trust_anchors);
         let roots = roots.map_err(|error| ExternalError::Anchors(error.to_string()))?;

@@ -12,7 +12,7 @@ use runtime::{BoxError, error_chain};
 use serde_json::{Value, json};
 
 use super::config::OpenBaoConfig;
-use super::{Authority, Request};
+use super::{Answer, Authority, Request};
 use crate::core::external::{Cause, Failure};
 use crate::core::profile::ISSUER_NAME;
 use crate::https;
@@ -88,7 +88,7 @@ impl OpenBao {
 
 #[tonic::async_trait]
 impl Authority for OpenBao {
-    async fn sign(&self, request: &Request) -> Result<String, Failure> {
+    async fn sign(&self, request: &Request) -> Result<Answer, Failure> {
         let OpenBaoConfig { token_file, role, auth_mount, pki_mount, address, .. } = &self.config;
         // The kubelet replaces the file before its token expires.
         let account = tokio::fs::read_to_string(token_file).await;
@@ -106,7 +106,7 @@ impl Authority for OpenBao {
         }
         let data = &signed["data"];
         let certificates = ["certificate", "issuing_ca"].into_iter().filter_map(|name| data[name].as_str());
-        Ok(certificates.chain(texts(&data["ca_chain"])).flat_map(|pem| [pem, "\n"]).collect())
+        Ok(Answer::Chain(certificates.chain(texts(&data["ca_chain"])).flat_map(|pem| [pem, "\n"]).collect()))
     }
 }
 

@@ -5,7 +5,7 @@ mod site;
 
 use rcgen::{BasicConstraints, CertificateParams, GeneralSubtree, IsCa, NameConstraints};
 use sentry::args::Args;
-use sentry::core::external::Record;
+use sentry::core::external::{Record, valid_since};
 use sentry::core::rotation::{self, Blocked, Change, Phase, Settings, Step, Trigger};
 
 use crate::support::{Ca, certificates};
@@ -112,6 +112,25 @@ async fn an_authority_that_is_slow_or_down_is_asked_again_after_a_pause() {
     site.pass(60);
     replica.issuer.check().await;
     assert_eq!((pki.requests(), replica.problem()), (4, None));
+}
+
+#[tokio::test]
+async fn an_issuer_that_is_not_dated_back_waits_for_the_allowed_clock_skew() {
+    let (site, pki, replica) = Site::external().await;
+    let (stored, now) = (site.stored().await, site.now());
+    let end = Record::renewal_in(&stored).unwrap().end;
+    assert_eq!([now, end - 600, end + 1].map(|now| now - valid_since(&stored, 900, now)), [900, 60, 3]);
+    *pki.answer.lock() = Answer::TooFresh(900);
+    site.pass(31 * DAY);
+    replica.issuer.check().await;
+    site.pass(800);
+    replica.issuer.check().await;
+    assert_eq!((pki.requests(), replica.problem()), (2, None));
+    assert!(Record::renewal_in(&site.stored().await).unwrap().due > site.now(), "the renewal counts as overdue");
+    *pki.answer.lock() = Answer::TooFresh(DAY);
+    site.pass(200);
+    replica.issuer.check().await;
+    assert_eq!(replica.problem().as_deref(), Some("wrong_chain"), "the authority's clock is wrong");
 }
 
 #[tokio::test]
@@ -281,6 +300,7 @@ fn wrong_flags_are_refused_by_name() {
         ("--openbao-address=", "no authority is named"),
         ("--openbao-address=bao:8200", "--openbao-address is invalid"),
         ("--openbao-address=https://me:secret@bao", "--openbao-address is invalid"),
+        ("--cert-manager-issuer-name=root", "allowed is one of them"),
         ("--external-trust-anchors=", "no certificates found"),
         (&format!("--external-trust-anchors={}", ca.chain_pem), "not self-signed"),
         ("--external-issuer-lifetime=90d", "--external-issuer-lifetime is \"90d\""),

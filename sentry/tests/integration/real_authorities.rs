@@ -1,5 +1,6 @@
 //! Sentry with real authorities, a real API server and real sidecars, all as plain processes on loopback.
 
+mod cert_manager;
 mod installation;
 mod openbao;
 mod sidecars;

@@ -27,6 +27,16 @@ rules:
 - apiGroups: [""]
   resources: ["events"]
   verbs: ["create"]
+{{- if $.V.dapr_sentry.externalIssuer.certManager.issuerRef.name }}
+# Sentry asks cert-manager for its issuer. It may not approve the request.
+- apiGroups: ["cert-manager.io"]
+  resources: ["certificaterequests"]
+  verbs: ["create"]
+- apiGroups: ["cert-manager.io"]
+  resources: ["certificaterequests"]
+  verbs: ["get", "delete"]
+  resourceNames: ["dapr-sentry-issuer"]
+{{- end }}
 {{- if .Values.global.rbac.namespaced }}
 {{ include "dapr.sentryCallerRules" . }}
 {{- end }}

@@ -18,6 +18,9 @@ upstream's image would refuse unknown flags.
   "OPENBAO_PATH_LENGTH" (include "dapr.text" .pathLength)
   "OPENBAO_PERMITTED_DNS_DOMAINS" (join "," .permittedDNSDomains)) -}}
 {{- end }}{{ end -}}
+{{- with .certManager.issuerRef }}{{ if .name -}}
+{{- $settings = merge $settings (dict "CERT_MANAGER_ISSUER_NAME" .name "CERT_MANAGER_ISSUER_KIND" .kind "CERT_MANAGER_ISSUER_GROUP" .group) -}}
+{{- end }}{{ end -}}
 {{- range $name, $value := $settings }}{{ if $value }}
 - name: DAPRCP_SENTRY_{{ $name }}
   value: {{ toJson $value }}
@@ -41,12 +44,15 @@ the port of its Service is.
 {{/* Takes dapr_sentry. */}}
 {{- define "dapr.refusePartialIssuer" -}}
 {{- $external := .externalIssuer -}}
-{{- $isNamed := $external.openbao.address -}}
+{{- $isNamed := or $external.openbao.address $external.certManager.issuerRef.name -}}
+{{- if and $external.openbao.address $external.certManager.issuerRef.name -}}
+{{- fail "dapr_sentry.externalIssuer has openbao.address and certManager.issuerRef.name: set one of them" -}}
+{{- end -}}
 {{- if and $isNamed (not (contains "-----BEGIN CERTIFICATE-----" $external.trustAnchors)) -}}
 {{- fail "dapr_sentry.externalIssuer names an authority, so dapr_sentry.externalIssuer.trustAnchors must have the PEM of its root" -}}
 {{- end -}}
 {{- if and $external.trustAnchors (not $isNamed) -}}
-{{- fail "dapr_sentry.externalIssuer has trustAnchors, but names no authority: set openbao.address, or remove trustAnchors too to move back to sentry's own root" -}}
+{{- fail "dapr_sentry.externalIssuer has trustAnchors, but names no authority: set openbao.address or certManager.issuerRef.name, or remove trustAnchors too to move back to sentry's own root" -}}
 {{- end -}}
 {{- if and $isNamed .tls.root.certPEM -}}
 {{- fail "dapr_sentry.externalIssuer names an authority, but each upgrade would restore the certificate authority in dapr_sentry.tls: remove its root.certPEM, issuer.certPEM and issuer.keyPEM. The running sentry keeps that authority, and moves from it" -}}

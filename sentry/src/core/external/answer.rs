@@ -1,6 +1,6 @@
 //! Makes a bundle of an authority's answer. Only the pinned roots are trusted, whichever root the answer contains.
 
-use super::failure::{Cause, Failure};
+use super::failure::Failure;
 use crate::core::bundle::{StoredX509, X509Bundle};
 use crate::core::bundle_error::{BundleError, BundlePart};
 use crate::core::ca_certificate::CaCertificate;
@@ -26,8 +26,7 @@ impl PinnedRoots {
     /// Returns a bundle with the issuer for `key`, its intermediates, and one pinned root. `answer`: certificates in
     /// any order, also repeated ones.
     pub fn read_answer(&self, answer: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, Failure> {
-        self.bundle(answer, key, now)
-            .map_err(|why| Failure::new(Cause::WrongChain, format!("the authority's answer cannot be used: {why}")))
+        self.bundle(answer, key, now).map_err(Failure::unusable)
     }
 
     fn bundle(&self, answer: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, String> {

@@ -12,6 +12,10 @@ pub enum Cause {
     Unavailable,
     /// It does not let sentry log in, or does not sign what sentry asks for.
     Refused,
+    /// Nobody has approved the CertificateRequest yet.
+    Unapproved,
+    /// An approver has denied it.
+    Denied,
     /// Its answer is no usable issuer below a pinned root.
     WrongChain,
     /// Sidecars with the old root would not accept certificates below the new one.
@@ -23,9 +27,11 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Unavailable,
         Self::Refused,
+        Self::Unapproved,
+        Self::Denied,
         Self::WrongChain,
         Self::Unbridgeable,
         Self::RotationInProgress,
@@ -37,6 +43,8 @@ impl Cause {
         match self {
             Self::Unavailable => "unavailable",
             Self::Refused => "refused",
+            Self::Unapproved => "unapproved",
+            Self::Denied => "denied",
             Self::WrongChain => "wrong_chain",
             Self::Unbridgeable => "unbridgeable",
             Self::RotationInProgress => "rotation_in_progress",
@@ -59,6 +67,10 @@ impl Failure {
         let words = message.split(|letter: char| letter.is_whitespace() || letter.is_control());
         let line = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
         Self { cause, message: line.chars().take(MAX_CHARS).collect() }
+    }
+
+    pub fn unusable(why: impl std::fmt::Display) -> Self {
+        Self::new(Cause::WrongChain, format!("the authority's answer cannot be used: {why}"))
     }
 
     pub fn unbridgeable(why: impl std::fmt::Display) -> Self {

@@ -18,8 +18,10 @@ const LIFE_PART: i64 = 3;
 pub struct Record {
     /// The newest issuer from an authority, and the one before it, which signs until a move reaches the phase Sign.
     issuers: Vec<Obtained>,
-    /// Until then, a replica is asking.
+    /// Until then, a replica is asking, or an answer is too fresh.
     pub claimed_until: i64,
+    /// When a signed issuer that is too fresh can be used. The renewal is not overdue before.
+    usable_at: i64,
     /// The end of the pause after a failure.
     pub retry_at: i64,
     /// Failed attempts in a row.
@@ -59,7 +61,8 @@ impl Record {
     pub(super) fn renewal(&self, lineage: &Lineage) -> Option<Renewal> {
         let obtained = self.issuers.iter().find(|issuer| issuer.id == lineage.issuer_id())?.at;
         let end = lineage.end();
-        Some(Renewal { obtained, due: obtained.saturating_add(end.saturating_sub(obtained) / LIFE_PART), end })
+        let due = obtained.saturating_add(end.saturating_sub(obtained) / LIFE_PART);
+        Some(Renewal { obtained, due: due.max(self.usable_at), end })
     }
 
     /// The record after a success, which ends the request. `before`: the snapshot that did not have the issuer `new`.
@@ -69,6 +72,12 @@ impl Record {
         issuers.retain(|issuer| Some(issuer.id) == signing);
         issuers.push(Obtained { id: new, at: now });
         Self { issuers, ..Self::default() }
+    }
+
+    /// The authority has signed, and its answer is fetched again at this time.
+    #[must_use]
+    pub fn waiting(self, until: i64) -> Self {
+        Self { issuers: self.issuers, claimed_until: until, usable_at: until, ..Self::default() }
     }
 
     #[must_use]

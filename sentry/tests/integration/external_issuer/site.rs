@@ -23,7 +23,7 @@ use sentry::core::rotation::{self, Plan, PodCount, Settings, Step, View};
 use sentry::core::snapshot::Snapshot;
 use sentry::core::validity::{Lifetimes, Validity};
 use sentry::events::Events;
-use sentry::external::{Authority, ExternalIssuer, ExternalOptions, Request};
+use sentry::external::{self, Authority, ExternalIssuer, ExternalOptions, Request};
 use sentry::issuer::sign_leaf;
 use sentry::metrics::Metrics;
 use sentry::new_ca::{generate_ca, generate_successor};
@@ -50,6 +50,8 @@ pub enum Answer {
     /// An issuer of 90 days with a path length of 3, which this function changes.
     Signed(fn(&mut CertificateParams)),
     Text(String),
+    /// By this number of seconds.
+    TooFresh(i64),
     Down,
     Silence,
 }
@@ -73,12 +75,13 @@ struct Client(Arc<Pki>);
 
 #[tonic::async_trait]
 impl Authority for Client {
-    async fn sign(&self, request: &Request) -> Result<String, Failure> {
+    async fn sign(&self, request: &Request) -> Result<external::Answer, Failure> {
         let pki = &self.0;
         pki.requests.fetch_add(1, Ordering::Relaxed);
         let adjust = match &*pki.answer.lock() {
             Answer::Signed(adjust) => Some(*adjust),
-            Answer::Text(text) => return Ok(text.clone()),
+            Answer::Text(text) => return Ok(external::Answer::Chain(text.clone())),
+            Answer::TooFresh(by_secs) => return Ok(external::Answer::TooFresh { by_secs: *by_secs }),
             Answer::Down => return Err(Failure::new(Cause::Unavailable, "it is down")),
             Answer::Silence => None,
         };
@@ -90,7 +93,8 @@ impl Authority for Client {
         adjust(&mut csr.params);
         let issuer = csr.signed_by(&pki.signer).unwrap().pem();
         // As from OpenBao, whose chain repeats the issuer and its signer.
-        Ok([&issuer, &pki.signer.pem(), &issuer, &pki.signer.pem(), &pki.root].map(String::as_str).concat())
+        let chain = [&issuer, &pki.signer.pem(), &issuer, &pki.signer.pem(), &pki.root].map(String::as_str).concat();
+        Ok(external::Answer::Chain(chain))
     }
 }
 
@@ -179,6 +183,7 @@ impl Site {
             authority: Box::new(Client(Arc::clone(pki))),
             names: Arc::new(ArcSwap::from_pointee(names)),
             clock: self.clock.clone(),
+            skew: Lifetimes::default().skew(),
         };
         let (mut registry, events) =
             (Registry::default(), Events::new(runtime::events::Events::nowhere(), "dapr-system"));

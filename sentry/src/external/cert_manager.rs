@@ -1,0 +1,119 @@
+//! cert-manager: has the issuer signed through a CertificateRequest, which sentry never approves itself.
+//!
+//! The request has a fixed name, so there is at most one. It stays while it is open or denied, and is deleted once it has
+//! been answered or has failed. Its spec cannot change, so a request for another key or other settings is replaced.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use kube::api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, PostParams};
+use kube::{Api, Client};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::config::IssuerRef;
+use super::{Answer, Authority, Request};
+use crate::core::bundle_error::BundlePart;
+use crate::core::ca_certificate::CaCertificate;
+use crate::core::certificate_request::{Progress, progress};
+use crate::core::external::{Cause, Failure};
+use crate::crypto::sha256;
+
+/// Name of the request. Sentry's role in the chart has it too.
+const NAME: &str = "dapr-sentry-issuer";
+/// Annotation with a digest of the key and the settings. The spec does not tell, because each CSR has another signature.
+const DIGEST: &str = "dapr.io/request-digest";
+/// How long one attempt waits for an open request.
+const PATIENCE: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_secs(1);
+
+pub struct CertManager {
+    requests: Api<DynamicObject>,
+    resource: ApiResource,
+    issuer: IssuerRef,
+}
+
+impl CertManager {
+    pub fn new(client: Client, namespace: &str, issuer: IssuerRef) -> Self {
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("cert-manager.io", "v1", "CertificateRequest"));
+        Self { requests: Api::namespaced_with(client, namespace, &resource), resource, issuer }
+    }
+
+    fn wanted(&self, request: &Request) -> DynamicObject {
+        let IssuerRef { name, kind, group } = &self.issuer;
+        let mut spec = json!({
+            "isCA": true,
+            "duration": request.lifetime,
+            "usages": ["cert sign", "crl sign", "digital signature"],
+            "issuerRef": {"name": name, "kind": kind, "group": group},
+        });
+        let digest = hex::encode(sha256(&[request.key.bits(), spec.to_string().as_bytes()].concat()));
+        spec["request"] = json!(BASE64_STANDARD.encode(&request.csr));
+        let mut wanted = DynamicObject::new(NAME, &self.resource).data(json!({"spec": spec}));
+        wanted.metadata.annotations = Some([(DIGEST.to_owned(), digest)].into());
+        wanted
+    }
+
+    /// Returns the status of the request, which is created if it does not exist.
+    async fn status(&self, wanted: &DynamicObject) -> Result<Value, Failure> {
+        let digest = |object: &DynamicObject| object.metadata.annotations.as_ref()?.get(DIGEST).cloned();
+        match self.requests.get_opt(NAME).await.map_err(failed("get"))? {
+            Some(found) if digest(&found) == digest(wanted) => return Ok(found.data["status"].clone()),
+            Some(_) => self.delete().await?,
+            None => {}
+        }
+        self.requests.create(&PostParams::default(), wanted).await.map_err(failed("create"))?;
+        Ok(Value::Null)
+    }
+
+    async fn delete(&self) -> Result<(), Failure> {
+        self.requests.delete(NAME, &DeleteParams::default()).await.map(drop).map_err(failed("delete"))
+    }
+}
+
+#[tonic::async_trait]
+impl Authority for CertManager {
+    async fn sign(&self, request: &Request) -> Result<Answer, Failure> {
+        let (wanted, began) = (self.wanted(request), Instant::now());
+        let failure = |cause, what: &str| Failure::new(cause, format!("CertificateRequest {NAME} {what}"));
+        loop {
+            let open = match progress(&self.status(&wanted).await?) {
+                Progress::Issued(chain) => {
+                    // cert-manager does not date certificates back.
+                    let issuer = CaCertificate::read_all(chain.as_bytes(), BundlePart::IssuerChain).ok();
+                    let valid_from = issuer.and_then(|chain| Some(chain.first()?.not_before)).unwrap_or_default();
+                    if valid_from > request.valid_since {
+                        return Ok(Answer::TooFresh { by_secs: valid_from - request.valid_since });
+                    }
+                    self.delete().await?;
+                    return Ok(Answer::Chain(chain));
+                }
+                Progress::Failed(why) => {
+                    self.delete().await?;
+                    return Err(failure(Cause::Refused, &format!("has failed: {why}")));
+                }
+                Progress::Denied(why) => {
+                    return Err(failure(Cause::Denied, &format!("was denied, and stays until you delete it: {why}")));
+                }
+                Progress::Unapproved => failure(Cause::Unapproved, "is not approved"),
+                Progress::Pending(why) => failure(Cause::Unavailable, &format!("is approved, but not signed: {why}")),
+            };
+            if began.elapsed() >= PATIENCE {
+                return Err(open);
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+fn failed(verb: &'static str) -> impl FnOnce(kube::Error) -> Failure {
+    move |error| {
+        let (cause, why) = match error {
+            kube::Error::Api(status) if status.code == 404 => (Cause::Unavailable, "is cert-manager installed?".into()),
+            kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => (Cause::Refused, status.message),
+            other => (Cause::Unavailable, runtime::error_chain(&other)),
+        };
+        Failure::new(cause, format!("cannot {verb} CertificateRequest {NAME}: {why}"))
+    }
+}
