@@ -3,9 +3,11 @@
 //! This task only writes the store. [`crate::bundle_reconciler`] then adopts the bundle like any other, so a slow or
 //! broken authority never delays a signature.
 
+pub mod authority;
 mod cert_manager;
 pub mod config;
 mod openbao;
+mod report;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,18 +16,16 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use kube::Client;
 use parking_lot::Mutex;
-use runtime::events::Severity;
 use runtime::{Backoff, BoxError, CancellationToken};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::time::{sleep, timeout};
 
 use crate::clock::ApiClock;
 use crate::core::bundle::{StoredX509, X509Bundle};
 use crate::core::dns_names::{ClusterNames, all_dns_names};
-use crate::core::external::{self, Adoption, Cause, Failure, Record};
-use crate::core::keys::{KeyType, PrivateKey, PublicKey};
-use crate::core::lineage::Lineage;
+use crate::core::external::{self, Adoption};
+use crate::core::issuer_failure::{Cause, Failure};
+use crate::core::issuer_record::Record;
+use crate::core::keys::{KeyType, PrivateKey};
 use crate::core::profile::issuer_request;
 use crate::core::rotation::{self, RENEW, Successor, Trigger};
 use crate::core::snapshot::Snapshot;
@@ -35,9 +35,11 @@ use crate::issuer::sign_and_verify_with;
 use crate::metrics::Metrics;
 use crate::new_ca::bridged;
 use crate::store::{Read, Store, StoreError};
+use authority::{Answer, Authority, Request};
 use cert_manager::CertManager;
 use config::{ExternalConfig, Provider};
 use openbao::OpenBao;
+use report::Stored;
 
 /// Time limit for the authority's answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
@@ -46,35 +48,8 @@ const CLAIM_SECS: i64 = 50;
 /// Attempts to store an answer, which another write of the Secret can delay.
 const WRITES: u32 = 5;
 
-/// A certificate authority outside of sentry.
-#[tonic::async_trait]
-pub trait Authority: Send + Sync {
-    /// Has a CA certificate signed. Until a call returns a chain, the next one has a request for the same key, unless the
-    /// user asks for a renewal. A failure must contain no secret.
-    async fn sign(&self, request: &Request) -> Result<Answer, Failure>;
-}
-
-#[derive(Debug)]
-pub enum Answer {
-    /// The PEM of the certificate, and of those above it.
-    Chain(String),
-    /// The certificate begins after [`Request::valid_since`]. The authority keeps it for a later call.
-    TooFresh { by_secs: i64 },
-}
-
-#[derive(Debug)]
-pub struct Request {
-    /// In PEM.
-    pub csr: String,
-    pub key: PublicKey,
-    /// When the certificate should have begun, so that peers whose clocks are behind accept it.
-    pub valid_since: i64,
-    /// As the user wrote it, because a policy may compare the text.
-    pub lifetime: String,
-}
-
 /// `skew`: the allowed clock skew. `cluster`: a client and sentry's namespace. The error names the flag that is wrong.
-pub fn authority(
+pub fn authority_of(
     provider: &Provider,
     skew: Duration,
     cluster: Option<(&Client, &str)>,
@@ -123,14 +98,6 @@ enum Obtained {
     },
 }
 
-/// What a stored answer has changed.
-#[derive(Debug, Clone, Copy)]
-enum Stored {
-    Issuer,
-    BridgedMove,
-    UnbridgedMove,
-}
-
 impl ExternalIssuer {
     pub fn new(options: ExternalOptions, store: Store, metrics: Metrics, events: Events) -> Self {
         Self { options, store, metrics, events, has_asked: AtomicBool::new(false), refused: Mutex::default() }
@@ -152,7 +119,8 @@ impl ExternalIssuer {
     pub async fn check(&self) {
         // The reconciler reports a store that cannot be read.
         let Ok(read) = self.store.read().await else { return };
-        let needs = external::needs_issuer(&read.snapshot, &self.options.config.policy, self.options.clock.now());
+        let now = self.options.clock.now();
+        let needs = external::needs_issuer(&read.snapshot, &self.options.config.policy, now);
         let refused = needs.clone().err();
         let is_news = std::mem::replace(&mut *self.refused.lock(), refused.clone()) != refused;
         self.show(&read.snapshot);
@@ -162,7 +130,7 @@ impl ExternalIssuer {
                     tracing::warn!(error = %runtime::error_chain(&error), "issuer cannot be stored, trying again");
                 }
             }
-            Err(failure) if is_news => self.report_failure(&failure, &read.snapshot),
+            Err(failure) if is_news => report::failure(&self.events, &failure, &read.snapshot, now),
             Ok(false) | Err(_) => {}
         }
     }
@@ -203,19 +171,19 @@ impl ExternalIssuer {
 
     async fn ask(&self, key: &PrivateKey, stored: &Snapshot) -> Result<Obtained, Failure> {
         let ExternalOptions { config, authority, clock, skew, .. } = &self.options;
+        let skew = i64::try_from(skew.as_secs()).unwrap_or_default();
         let request = Request {
             csr: issuer_request(key).map_err(|error| Failure::new(Cause::Failed, error))?,
             key: key.public().clone(),
-            valid_since: external::valid_since(stored, i64::try_from(skew.as_secs()).unwrap_or_default(), clock.now()),
+            valid_since: external::valid_since(stored, skew, clock.now()),
             lifetime: config.lifetime_text.clone(),
         };
         let silent =
             |_| Failure::new(Cause::Unavailable, format!("the authority did not answer within {ANSWER_LIMIT:?}"));
         let chain = match timeout(ANSWER_LIMIT, authority.sign(&request)).await.map_err(silent)?? {
             Answer::Chain(chain) => chain,
-            Answer::TooFresh { by_secs }
-                if by_secs <= i64::try_from(2 * skew.as_secs()).unwrap_or_default() + CLAIM_SECS =>
-            {
+            // The wait for the skew, and as much again for a clock that is ahead. Beyond that, a clock is wrong.
+            Answer::TooFresh { by_secs } if by_secs <= 2 * skew + CLAIM_SECS => {
                 return Ok(Obtained::Later { secs: by_secs });
             }
             Answer::TooFresh { by_secs } => {
@@ -267,8 +235,8 @@ impl ExternalIssuer {
         self.store.write(&next, revision).await?;
         self.show(&next);
         match outcome {
-            Ok(stored) => self.report(stored, &next),
-            Err(failure) => self.report_failure(&failure, &next),
+            Ok(stored) => report::success(&self.events, stored, &next),
+            Err(failure) => report::failure(&self.events, &failure, &next, now),
         }
         Ok(())
     }
@@ -313,39 +281,4 @@ impl ExternalIssuer {
         let failure = self.refused.lock().clone().or(Record::of(snapshot).failure);
         self.metrics.renewal.show(Record::renewal_in(snapshot), failure.map(|failure| failure.cause));
     }
-
-    fn report(&self, stored: Stored, snapshot: &Snapshot) {
-        let announced = "the external root is published beside the old one, and its issuer signs soon";
-        let (severity, reason, note) = match stored {
-            Stored::Issuer => {
-                let until = Record::renewal_in(snapshot).map_or_else(String::new, |renewal| {
-                    format!(": it is valid until {}, and is renewed on {}", date(renewal.end), date(renewal.due))
-                });
-                (Severity::Normal, "IssuerRenewed", format!("the external authority signed a new issuer{until}"))
-            }
-            Stored::BridgedMove => (Severity::Normal, "RootRotationAnnounced", announced.to_owned()),
-            Stored::UnbridgedMove => {
-                let note = format!("{announced}. That cuts off the pods that have only the old root: restart them now");
-                (Severity::Warning, "RootRotationAnnounced", note)
-            }
-        };
-        tracing::info!(reason, note, "issuer from the external authority stored");
-        self.events.report(severity, reason, note);
-    }
-
-    fn report_failure(&self, failure: &Failure, snapshot: &Snapshot) {
-        let lasts = match Lineage::of(&snapshot.x509()).map(|lineage| lineage.end()) {
-            Some(end) if end < self.options.clock.now() => format!("The stored issuer expired on {}", date(end)),
-            Some(end) => format!("The stored issuer signs until {}", date(end)),
-            None => "Sentry cannot start without one".into(),
-        };
-        let note = format!("no new issuer: {failure}. {lasts}");
-        tracing::warn!(reason = failure.cause.reason(), note, "no issuer from the external authority");
-        self.events.report(Severity::Warning, "IssuerNotRenewed", note);
-    }
-}
-
-fn date(unix: i64) -> String {
-    let date = OffsetDateTime::from_unix_timestamp(unix).ok().and_then(|date| date.format(&Rfc3339).ok());
-    date.unwrap_or_else(|| unix.to_string())
 }

@@ -240,7 +240,7 @@ fn external_options(
 ) -> Result<Option<ExternalOptions>, BoxError> {
     let cluster = client.map(|client| (client, config.sentry.namespace().as_str()));
     let (Some(config), skew) = (config.external.clone(), settings.lifetimes.skew()) else { return Ok(None) };
-    let authority = external::authority(&config.provider, skew, cluster)?;
+    let authority = external::authority_of(&config.provider, skew, cluster)?;
     Ok(Some(ExternalOptions { config, authority, names: Arc::clone(names), clock: clock.clone(), skew }))
 }
 

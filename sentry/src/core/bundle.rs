@@ -98,7 +98,7 @@ impl X509Bundle {
     }
 
     pub fn lineage(&self) -> Lineage {
-        Lineage::of(&self.stored).expect("an anchor signs the chain of a valid bundle")
+        Lineage::of(&self.stored.anchors, &self.stored.chain).expect("an anchor signs the chain of a valid bundle")
     }
 
     /// PEM of all trust anchors, without comments.

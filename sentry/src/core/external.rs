@@ -10,16 +10,14 @@
 //! undo each other's work during a rollout.
 
 mod answer;
-mod failure;
-mod record;
 
 pub use answer::PinnedRoots;
-pub use failure::{Cause, Failure};
-pub use record::{Record, Renewal};
 
 use super::bundle::X509Bundle;
 use super::bundle_error::BundleError;
 use super::certificate_id::CertificateId;
+use super::issuer_failure::{Cause, Failure};
+use super::issuer_record::Record;
 use super::lineage::Lineage;
 use super::rotation::{self, Phase, RENEW};
 use super::snapshot::{Snapshot, StoredRotation};
@@ -49,7 +47,7 @@ pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bo
 
 /// The lineage of a valid or expired bundle, unless its successor is announced already.
 fn replaceable(snapshot: &Snapshot, now: i64) -> Option<Lineage> {
-    let lineage = Lineage::of(&snapshot.x509())?;
+    let lineage = snapshot.lineage()?;
     match X509Bundle::load(snapshot.x509(), now) {
         Ok(_) if rotation::phase(snapshot) != Some(Phase::Announce) => Some(lineage),
         Err(BundleError::Expired) if lineage.end() < now => Some(lineage),
@@ -73,7 +71,7 @@ fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Fail
 /// The latest NotBefore of an issuer that may sign now, because a peer whose clock is behind would refuse a later one.
 /// The wait for that takes at most a tenth of the time that the stored issuer has left.
 pub fn valid_since(snapshot: &Snapshot, skew: i64, now: i64) -> i64 {
-    let left = Lineage::of(&snapshot.x509()).map_or(0, |lineage| lineage.end().saturating_sub(now));
+    let left = snapshot.lineage().map_or(0, |lineage| lineage.end().saturating_sub(now));
     now - skew.min(left / 10).max(LEAST_AGE)
 }
 

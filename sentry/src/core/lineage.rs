@@ -1,7 +1,6 @@
 //! The two parts of a stored issuer chain. Its own part leads from the issuer to its root. During a root rotation a
 //! bridge follows, which leads on to the old root. Unlike a bundle, a lineage can be read after it has expired.
 
-use super::bundle::StoredX509;
 use super::bundle_error::BundlePart;
 use super::ca_certificate::CaCertificate;
 use super::certificate_id::CertificateId;
@@ -17,9 +16,9 @@ pub struct Lineage {
 
 impl Lineage {
     /// `None` if no anchor signs the chain.
-    pub fn of(stored: &StoredX509) -> Option<Self> {
-        let mut roots = CaCertificate::read_all(&stored.anchors, BundlePart::Anchors).ok()?;
-        let mut own = CaCertificate::read_all(&stored.chain, BundlePart::IssuerChain).ok()?;
+    pub fn of(anchors: &[u8], chain: &[u8]) -> Option<Self> {
+        let mut roots = CaCertificate::read_all(anchors, BundlePart::Anchors).ok()?;
+        let mut own = CaCertificate::read_all(chain, BundlePart::IssuerChain).ok()?;
         let top = own.iter().position(|certificate| roots.iter().any(|root| certificate.is_issued_by(root)))?;
         let mut bridge = own.split_off(top + 1);
         bridge.retain(|certificate| !certificate.is_self_signed());

@@ -15,6 +15,8 @@ pub mod go_url;
 pub mod held_roots;
 pub mod identity_request;
 pub mod images;
+pub mod issuer_failure;
+pub mod issuer_record;
 pub mod jwks;
 pub mod jws;
 pub mod jwt;

@@ -25,7 +25,7 @@ use super::bundle::{StoredX509, X509Bundle};
 use super::bundle_error::BundlePart;
 use super::ca_certificate::CaCertificate;
 use super::certificate_id::{CertificateId, pem_without};
-use super::external::Record;
+use super::issuer_record::Record;
 use super::snapshot::{Snapshot, StoredRotation};
 
 /// The command that asks an external authority for a new issuer.

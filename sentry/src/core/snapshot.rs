@@ -1,6 +1,7 @@
 //! What the Secret and the ConfigMap, or the files of standalone mode, contain.
 
 use super::bundle::StoredX509;
+use super::lineage::Lineage;
 
 /// The stored material. An empty value means that it is missing.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -62,6 +63,11 @@ impl Snapshot {
 
     pub fn x509(&self) -> StoredX509 {
         StoredX509 { anchors: self.anchors.clone(), chain: self.chain.clone(), key: self.key.clone() }
+    }
+
+    /// `None` if no anchor signs the chain.
+    pub fn lineage(&self) -> Option<Lineage> {
+        Lineage::of(&self.anchors, &self.chain)
     }
 
     /// The ConfigMap that matches this material.

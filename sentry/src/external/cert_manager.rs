@@ -12,12 +12,12 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use super::authority::{Answer, Authority, Request};
 use super::config::IssuerRef;
-use super::{Answer, Authority, Request};
 use crate::core::bundle_error::BundlePart;
 use crate::core::ca_certificate::CaCertificate;
 use crate::core::certificate_request::{Progress, progress};
-use crate::core::external::{Cause, Failure};
+use crate::core::issuer_failure::{Cause, Failure};
 use crate::crypto::sha256;
 
 /// Name of the request. Sentry's role in the chart has it too.

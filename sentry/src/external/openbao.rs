@@ -11,9 +11,9 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use runtime::{BoxError, error_chain};
 use serde_json::{Value, json};
 
+use super::authority::{Answer, Authority, Request};
 use super::config::OpenBaoConfig;
-use super::{Answer, Authority, Request};
-use crate::core::external::{Cause, Failure};
+use crate::core::issuer_failure::{Cause, Failure};
 use crate::core::profile::ISSUER_NAME;
 use crate::https;
 

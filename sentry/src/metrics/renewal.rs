@@ -9,7 +9,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::clock::unix_now;
-use crate::core::external::{Cause, Renewal};
+use crate::core::issuer_failure::Cause;
+use crate::core::issuer_record::Renewal;
 
 /// Clones share the data.
 #[derive(Debug, Clone, Default)]

@@ -5,7 +5,8 @@ mod site;
 
 use rcgen::{BasicConstraints, CertificateParams, GeneralSubtree, IsCa, NameConstraints};
 use sentry::args::Args;
-use sentry::core::external::{Record, valid_since};
+use sentry::core::external::valid_since;
+use sentry::core::issuer_record::Record;
 use sentry::core::rotation::{self, Blocked, Change, Phase, Settings, Step, Trigger};
 
 use crate::support::{Ca, certificates};

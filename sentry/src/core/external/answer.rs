@@ -1,9 +1,9 @@
 //! Makes a bundle of an authority's answer. Only the pinned roots are trusted, whichever root the answer contains.
 
-use super::failure::Failure;
 use crate::core::bundle::{StoredX509, X509Bundle};
 use crate::core::bundle_error::{BundleError, BundlePart};
 use crate::core::ca_certificate::CaCertificate;
+use crate::core::issuer_failure::Failure;
 use crate::core::keys::PrivateKey;
 use crate::core::validity::MIN_REMAINING_SECS;
 

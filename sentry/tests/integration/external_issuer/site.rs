@@ -17,13 +17,14 @@ use sentry::args::Args;
 use sentry::clock::{ApiClock, unix_now};
 use sentry::core::bundle::{StoredX509, X509Bundle};
 use sentry::core::dns_names::ClusterNames;
-use sentry::core::external::{Cause, Failure};
+use sentry::core::issuer_failure::{Cause, Failure};
 use sentry::core::profile::Leaf;
 use sentry::core::rotation::{self, Plan, PodCount, Settings, Step, View};
 use sentry::core::snapshot::Snapshot;
 use sentry::core::validity::{Lifetimes, Validity};
 use sentry::events::Events;
-use sentry::external::{self, Authority, ExternalIssuer, ExternalOptions, Request};
+use sentry::external::authority::{Answer as Given, Authority, Request};
+use sentry::external::{ExternalIssuer, ExternalOptions};
 use sentry::issuer::sign_leaf;
 use sentry::metrics::Metrics;
 use sentry::new_ca::{generate_ca, generate_successor};
@@ -75,13 +76,13 @@ struct Client(Arc<Pki>);
 
 #[tonic::async_trait]
 impl Authority for Client {
-    async fn sign(&self, request: &Request) -> Result<external::Answer, Failure> {
+    async fn sign(&self, request: &Request) -> Result<Given, Failure> {
         let pki = &self.0;
         pki.requests.fetch_add(1, Ordering::Relaxed);
         let adjust = match &*pki.answer.lock() {
             Answer::Signed(adjust) => Some(*adjust),
-            Answer::Text(text) => return Ok(external::Answer::Chain(text.clone())),
-            Answer::TooFresh(by_secs) => return Ok(external::Answer::TooFresh { by_secs: *by_secs }),
+            Answer::Text(text) => return Ok(Given::Chain(text.clone())),
+            Answer::TooFresh(by_secs) => return Ok(Given::TooFresh { by_secs: *by_secs }),
             Answer::Down => return Err(Failure::new(Cause::Unavailable, "it is down")),
             Answer::Silence => None,
         };
@@ -94,7 +95,7 @@ impl Authority for Client {
         let issuer = csr.signed_by(&pki.signer).unwrap().pem();
         // As from OpenBao, whose chain repeats the issuer and its signer.
         let chain = [&issuer, &pki.signer.pem(), &issuer, &pki.signer.pem(), &pki.root].map(String::as_str).concat();
-        Ok(external::Answer::Chain(chain))
+        Ok(Given::Chain(chain))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Why sentry got no new issuer.
+//! Why sentry got no new issuer from an external authority.
 
 use serde::{Deserialize, Serialize};
 

@@ -5,10 +5,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::failure::Failure;
-use crate::core::certificate_id::CertificateId;
-use crate::core::lineage::Lineage;
-use crate::core::snapshot::Snapshot;
+use super::certificate_id::CertificateId;
+use super::issuer_failure::Failure;
+use super::lineage::Lineage;
+use super::snapshot::Snapshot;
 
 /// An issuer is renewed when this part of its time has passed.
 const LIFE_PART: i64 = 3;
@@ -55,10 +55,10 @@ impl Record {
     /// The times of the stored issuer; `None` if it is not from an external authority.
     pub fn renewal_in(snapshot: &Snapshot) -> Option<Renewal> {
         let record: Self = serde_json::from_slice(&snapshot.rotation.external).ok()?;
-        record.renewal(&Lineage::of(&snapshot.x509())?)
+        record.renewal(&snapshot.lineage()?)
     }
 
-    pub(super) fn renewal(&self, lineage: &Lineage) -> Option<Renewal> {
+    pub fn renewal(&self, lineage: &Lineage) -> Option<Renewal> {
         let obtained = self.issuers.iter().find(|issuer| issuer.id == lineage.issuer_id())?.at;
         let end = lineage.end();
         let due = obtained.saturating_add(end.saturating_sub(obtained) / LIFE_PART);
@@ -67,7 +67,7 @@ impl Record {
 
     /// The record after a success, which ends the request. `before`: the snapshot that did not have the issuer `new`.
     pub fn succeeded(before: &Snapshot, new: CertificateId, now: i64) -> Self {
-        let signing = Lineage::of(&before.x509()).map(|lineage| lineage.issuer_id());
+        let signing = before.lineage().map(|lineage| lineage.issuer_id());
         let mut issuers = Self::of(before).issuers;
         issuers.retain(|issuer| Some(issuer.id) == signing);
         issuers.push(Obtained { id: new, at: now });

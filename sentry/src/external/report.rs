@@ -1,0 +1,53 @@
+//! The Event and the log line for the result of an attempt.
+
+use runtime::events::Severity;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::core::issuer_failure::Failure;
+use crate::core::issuer_record::Record;
+use crate::core::snapshot::Snapshot;
+use crate::events::Events;
+
+/// What a stored answer has changed.
+#[derive(Debug, Clone, Copy)]
+pub enum Stored {
+    Issuer,
+    BridgedMove,
+    UnbridgedMove,
+}
+
+pub fn success(events: &Events, stored: Stored, snapshot: &Snapshot) {
+    let announced = "the external root is published beside the old one, and its issuer signs soon";
+    let (severity, reason, note) = match stored {
+        Stored::Issuer => {
+            let until = Record::renewal_in(snapshot).map_or_else(String::new, |renewal| {
+                format!(": it is valid until {}, and is renewed on {}", date(renewal.end), date(renewal.due))
+            });
+            (Severity::Normal, "IssuerRenewed", format!("the external authority signed a new issuer{until}"))
+        }
+        Stored::BridgedMove => (Severity::Normal, "RootRotationAnnounced", announced.to_owned()),
+        Stored::UnbridgedMove => {
+            let note = format!("{announced}. That cuts off the pods that have only the old root: restart them now");
+            (Severity::Warning, "RootRotationAnnounced", note)
+        }
+    };
+    tracing::info!(reason, note, "issuer from the external authority stored");
+    events.report(severity, reason, note);
+}
+
+pub fn failure(events: &Events, failure: &Failure, snapshot: &Snapshot, now: i64) {
+    let lasts = match snapshot.lineage().map(|lineage| lineage.end()) {
+        Some(end) if end < now => format!("The stored issuer expired on {}", date(end)),
+        Some(end) => format!("The stored issuer signs until {}", date(end)),
+        None => "Sentry cannot start without one".into(),
+    };
+    let note = format!("no new issuer: {failure}. {lasts}");
+    tracing::warn!(reason = failure.cause.reason(), note, "no issuer from the external authority");
+    events.report(Severity::Warning, "IssuerNotRenewed", note);
+}
+
+fn date(unix: i64) -> String {
+    let date = OffsetDateTime::from_unix_timestamp(unix).ok().and_then(|date| date.format(&Rfc3339).ok());
+    date.unwrap_or_else(|| unix.to_string())
+}
