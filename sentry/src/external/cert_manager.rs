@@ -68,7 +68,10 @@ impl CertManager {
     }
 
     async fn delete(&self) -> Result<(), Failure> {
-        self.requests.delete(NAME, &DeleteParams::default()).await.map(drop).map_err(failed("delete"))
+        match self.requests.delete(NAME, &DeleteParams::default()).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            deleted => deleted.map(drop).map_err(failed("delete")),
+        }
     }
 }
 
