@@ -1,13 +1,14 @@
 //! Compiles the `.proto` files without a system `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 14] = [
+    const FILES: [&str; 15] = [
         "proto/dapr/proto/operator/v1/operator.proto",
         "proto/dapr/proto/placement/v1/placement.proto",
         "proto/dapr/proto/scheduler/v1/scheduler.proto",
         "proto/dapr/proto/scheduler/v1/stored.proto",
         "proto/dapr/proto/sentry/v1/sentry.proto",
         "proto/daprcp/jobs/v1/backups.proto",
+        "proto/daprcp/jobs/v1/inspection.proto",
         "proto/daprcp/jobs/v1/jobs.proto",
         "proto/daprcp/jobs/v1/links.proto",
         "proto/daprcp/jobs/v1/upstream.proto",

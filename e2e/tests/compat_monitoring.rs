@@ -13,7 +13,7 @@ use cluster::access::Access;
 use cluster::helm::{RELEASE, acceptance_values};
 use cluster::{Cluster, control_plane, http, wait_for};
 use e2e::compat::restart_applications;
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
+use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, port_of};
 use e2e::traffic::calls::Caller;
 use programs::cache::Cache;
 use programs::command::output;
@@ -34,8 +34,9 @@ e2e::tests! {
 const LIMIT: Duration = Duration::from_secs(90);
 const VALUES: &str = r#"global.prometheus={"podMonitor":{"enabled":true},"dashboards":{"enabled":true},
     "alerts":{"enabled":true,"runbookBaseUrl":"https://git.example/dapr"}}"#;
-/// They have a series for each such pod, so a healthy cluster has only their descriptions.
-const WITHOUT_SERIES: [&str; 2] = ["dapr_operator_pods_without_sidecar", "dapr_operator_stranded_sidecars"];
+/// They have a series for each such pod or app, so a healthy cluster has only their descriptions.
+const WITHOUT_SERIES: [&str; 3] =
+    ["dapr_operator_pods_without_sidecar", "dapr_operator_stranded_sidecars", "dapr_scheduler_jobs_without_sidecar"];
 
 async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar() -> Result<()> {
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
@@ -46,10 +47,15 @@ async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar()
 
     // New pods give the injector, sentry and placement something to do.
     restart_applications(&access, &cluster).await?;
-    let load = Caller::of(access).await?;
+    let load = Caller::of(access.clone()).await?;
     load.start(5).await?;
     load.start_reminder().await?;
-    let shown = wait_for("every query has data", LIMIT, async || prometheus.shows(&objects).await.map(Some)).await;
+    let shown = wait_for("every query has data", LIMIT, async || {
+        // A rate needs a counter that rises between two scrapes.
+        run_workflow(&access).await?;
+        prometheus.shows(&objects).await.map(Some)
+    })
+    .await;
     let quiet = wait_for("no alert is due", LIMIT, async || prometheus.is_quiet().await.map(Some)).await;
     load.stop_reminder().await?;
     load.stop().await?;
@@ -66,6 +72,15 @@ async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar()
     .await?;
     let runbook = "https://git.example/dapr/docs/monitoring.md#daprpodswithoutsidecar";
     ensure!(alert["annotations"]["runbook_url"] == runbook, "{alert}");
+    Ok(())
+}
+
+async fn run_workflow(access: &Access) -> Result<()> {
+    let pod = access.pod_names(NAMESPACE, "payment-service").await?.pop().context("payment-service has no pod")?;
+    let id = format!("monitored-{}", rand::random::<u64>());
+    for step in ["start", "approve"] {
+        access.ask_json(port_of(&pod), "POST", &format!("/workflow/{id}/{step}"), None).await?;
+    }
     Ok(())
 }
 
@@ -208,8 +223,9 @@ impl Prometheus {
     async fn unknown(&self, query: &str) -> Result<Vec<String>> {
         let mut unknown = Vec::new();
         for selector in selectors(query) {
-            let exists = if WITHOUT_SERIES.contains(&selector) {
-                self.get(&format!("metadata?metric={selector}")).await?.get(selector).is_some()
+            let name = selector.split('{').next().unwrap_or_default();
+            let exists = if WITHOUT_SERIES.contains(&name) {
+                self.get(&format!("metadata?metric={name}")).await?.get(name).is_some()
             } else {
                 !self.query(selector).await?.is_empty()
             };

@@ -118,7 +118,7 @@ impl Hub {
     pub fn new(parts: HubParts) -> (Self, HubHandle) {
         let (inbox_tx, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (hosts, hosts_rx) = watch::channel(HostList::default());
-        let handle = HubHandle { inbox: inbox_tx, hosts: hosts_rx, relisted: Arc::default() };
+        let handle = HubHandle { inbox: inbox_tx, hosts: hosts_rx, relisted: Arc::default(), given_up: Arc::default() };
         let listed = Listed { generation: rand::random(), offer: parts.offer.borrow().clone() };
         let hub = Self {
             leadership: parts.replica.node.leadership(),

@@ -21,6 +21,7 @@
 //! | `scheduler.grpc` | the port for sidecars | sidecars | hub, the leader | stop, then at most 5 s |
 //! | `scheduler.namespaces` | clean-up of deleted namespaces, in Kubernetes | API server | hub | stop |
 //! | `scheduler.undelivered` | the count of due jobs without a stream | hub, time | metrics | stop |
+//! | `scheduler.arrivals` | when jobs were stored | time | `kubectl dapr` | stop |
 //! | `scheduler.placement-*`, `placement.*` | actor placement, see [`actors`] | sidecars, Raft, API server | sidecars, Raft, hub | stop |
 //! | `scheduler.cli` | the port for `dapr scheduler` and backups | the CLI | hub, the leader | stop |
 //! | `scheduler.health`, `scheduler.metrics` | their ports | probes, scrapes | | stop |
@@ -30,6 +31,7 @@
 pub mod actors;
 pub mod address;
 pub mod args;
+mod backlog;
 pub mod backup;
 mod ballast;
 mod caller;
@@ -39,6 +41,7 @@ pub mod core;
 pub mod format;
 pub mod grpc;
 pub mod hub;
+mod inspection;
 pub mod job_store;
 pub mod kv;
 pub mod limits;
@@ -72,6 +75,7 @@ use identity::PeerRule;
 use identity::server::Incoming;
 use raft::{Credentials, Faults, Node, PeerService, SuccessionTask};
 use runtime::health::{Health, Target};
+use runtime::metrics::Registry;
 use runtime::{BoxError, CancellationToken, TaskError, TaskSet, admin};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
@@ -79,9 +83,11 @@ use tonic::service::Routes;
 
 use crate::actors::{Actors, Surroundings};
 use crate::args::Config;
+use crate::backlog::Backlog;
 use crate::backup::BackupService;
 use crate::grpc::{LeaderClient, LeaderService, SidecarServer, SidecarService};
 use crate::hub::{Hub, HubHandle, HubParts, LinksService, UplinkTask};
+use crate::inspection::Inspector;
 use crate::job_store::JobStore;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
@@ -187,10 +193,7 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     registry.sub_registry_with_prefix("dapr_scheduler").register_collector(Box::new(admission.clone()));
     let targets = ["security-provider", "scheduler-etcd-embed"].map(|name| health.target(name));
     let serving = Arc::new(health.target("scheduler-server"));
-    if let Some(port) = config.listen.metrics_port() {
-        let listener = admin::listen(&config.listen.listen_address, port).await?;
-        tasks.spawn("scheduler.metrics", |stop| admin::serve_metrics(listener, Arc::new(registry), stop));
-    }
+    let backlog = spawn_metrics(&mut tasks, &config, registry).await?;
     let probes = &config.listen.health;
     let health_listener = admin::listen(&probes.healthz_listen_address, probes.healthz_port).await?;
     let health_address = health_listener.local_addr()?;
@@ -204,6 +207,7 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     let folder = UpstreamFolder::new(&config.store.folder.join(UPSTREAM_FOLDER), limits.takeover());
     let opening = Opening { config: &config, peers: &peers, limits: &limits };
     let Opened { replica, store, origin, tasks: raft_tasks } = opening.open().await?;
+    backlog.open(&replica);
     spawn_health(&mut tasks, health_listener, &health, replica.clone(), limits.clone());
     let (configured_replicas, offer) = (config.store.members.len(), actors.offer());
     let (own, at, shared) = (replica.clone(), advertised.clone(), limits.clone());
@@ -266,6 +270,16 @@ async fn serve_sidecars(
         grpc_server::serve(incoming, server, admission, stop.clone()).await
     };
     peers.clone().when_ready(stop.clone(), serve).await
+}
+
+async fn spawn_metrics(tasks: &mut TaskSet, config: &Config, registry: Registry) -> Result<Arc<Backlog>, BoxError> {
+    let backlog = Arc::<Backlog>::default();
+    if let Some(port) = config.listen.metrics_port() {
+        let (listener, routes) = (admin::listen(&config.listen.listen_address, port).await?, backlog.routes());
+        tasks
+            .spawn("scheduler.metrics", |stop| admin::serve_metrics_beside(listener, Arc::new(registry), routes, stop));
+    }
+    Ok(backlog)
 }
 
 fn spawn_upkeep(tasks: &mut TaskSet, replica: &Replica, jobs: &JobStore, hub: &HubHandle, metrics: &Metrics) {
@@ -340,6 +354,8 @@ async fn spawn_cli(
     let (repairs, calls) = RepairService::server();
     tasks.spawn("scheduler.verify", |stop| repair::verify::run(parts.replica.clone(), parts.store.clone(), stop));
     let RepairParts { replica, store, origin, hub } = parts;
+    let inspector = Inspector::new(replica.clone(), hub.clone());
+    tasks.spawn("scheduler.arrivals", |stop| inspector.clone().note_arrivals(stop));
     let (restart, is_automatic, limits) =
         (config.restart.clone(), config.store.auto_repair, leader.jobs().limits().clone());
     let task =
@@ -347,7 +363,7 @@ async fn spawn_cli(
     tasks.spawn("scheduler.repair", |stop| task.run(stop));
     let listener = admin::listen(&config.cli_address, config.cli_port).await?;
     let routes = Routes::new(kv::KvProxy::server(leader.clone())).add_service(repairs);
-    let routes = routes.add_service(BackupService::server(leader.clone()));
+    let routes = routes.add_service(BackupService::server(leader.clone())).add_service(inspector.server());
     tasks.spawn("scheduler.cli", |stop| raft::serve(routes, Incoming::new(listener, None), stop));
     Ok(())
 }

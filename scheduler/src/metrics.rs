@@ -3,6 +3,7 @@
 mod etcd;
 mod health;
 mod limits;
+mod without_sidecar;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::core::{Audience, Outcome, Recipients, Target};
 pub use etcd::Etcd;
 pub use health::Health;
 pub use limits::Limits;
+pub use without_sidecar::WithoutSidecar;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct Kind {
@@ -59,6 +61,8 @@ pub struct Metrics {
     triggered: Family<Kind, Counter>,
     failed: Family<Kind, Counter>,
     undelivered: Family<Kind, Counter>,
+    given_up: Family<Kind, Counter>,
+    pub without_sidecar: WithoutSidecar,
     latency: Family<Kind, Histogram>,
     errors: Family<OfReason, Counter>,
     /// Only the leader reports them.
@@ -88,6 +92,8 @@ impl Metrics {
             triggered: Family::default(),
             failed: Family::default(),
             undelivered: Family::default(),
+            given_up: Family::default(),
+            without_sidecar: WithoutSidecar::default(),
             latency: Family::new_with_constructor(latencies),
             errors: Family::default(),
             limits: Limits::default(),
@@ -110,11 +116,10 @@ impl Metrics {
         r.register("jobs_bulk_deleted", "Deletions of many jobs", metrics.bulk_deleted.clone());
         r.register("jobs_triggered", "Deliveries that succeeded", metrics.triggered.clone());
         r.register("jobs_failed", "Deliveries that failed", metrics.failed.clone());
-        r.register(
-            "jobs_undelivered",
-            "Due jobs without a stream, or whose stream ended or did not read",
-            metrics.undelivered.clone(),
-        );
+        let help = "Due jobs without a stream, or whose stream ended or did not read";
+        r.register("jobs_undelivered", help, metrics.undelivered.clone());
+        r.register("jobs_given_up", "Ticks whose last attempt failed", metrics.given_up.clone());
+        r.register_collector(Box::new(metrics.without_sidecar.clone()));
         r.register("trigger_latency", "Milliseconds from a delivery to its result", metrics.latency.clone());
         r.register("sidecar_errors", "Refused identities and broken streams", metrics.errors.clone());
         r.register_collector(Box::new(metrics.limits.clone()));
@@ -126,11 +131,8 @@ impl Metrics {
         r.register("takeover_blocked", help, metrics.takeover_blocked.clone());
         r.register("parked_jobs", "Jobs whose schedule cannot be read any more", metrics.parked.clone());
         r.register("store_format", "Format of the store, as this replica knows it", metrics.format.clone());
-        r.register(
-            "takeover_omitted_jobs",
-            "Jobs of upstream's scheduler that could not be used",
-            metrics.omitted.clone(),
-        );
+        let help = "Jobs of upstream's scheduler that could not be used";
+        r.register("takeover_omitted_jobs", help, metrics.omitted.clone());
         let help = "Apps and actor types that have used 80 % of their quota";
         r.register("app_quotas_almost_used", help, metrics.almost_full.clone());
         metrics.start_at_zero();
@@ -139,7 +141,8 @@ impl Metrics {
 
     /// `rate` would miss the jobs before the first sample of a series.
     fn start_at_zero(&self) {
-        for family in [&self.created, &self.not_created, &self.triggered, &self.failed, &self.undelivered] {
+        let Self { created, not_created, triggered, failed, undelivered, given_up, .. } = self;
+        for family in [created, not_created, triggered, failed, undelivered, given_up] {
             for r#type in ["job", "actor"] {
                 family.get_or_create(&Kind { r#type }).inc_by(0);
             }
@@ -150,6 +153,7 @@ impl Metrics {
         self.leader.set(leads.into());
         self.etcd.set_leader(leads);
         self.limits.set([]);
+        self.without_sidecar.set(Vec::new());
     }
 
     pub fn count_voters(&self, status: &raft::Status) {
@@ -198,6 +202,10 @@ impl Metrics {
 
     pub fn undelivered_by(&self, kind: Kind, count: usize) {
         self.undelivered.get_or_create(&kind).inc_by(count as u64);
+    }
+
+    pub fn gave_up(&self, kind: Kind) {
+        self.given_up.get_or_create(&kind).inc();
     }
 
     pub fn identity_refused(&self) {

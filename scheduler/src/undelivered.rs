@@ -19,6 +19,8 @@ pub async fn run(replica: Replica, hub: HubHandle, metrics: Metrics, stop: Cance
             // Nothing announces that a job on the disk has become due.
             tokio::time::sleep(INTERVAL).await;
             if !replica.leads() {
+                // The leadership may have ended during the last count.
+                metrics.without_sidecar.set(Vec::new());
                 continue;
             }
             let jobs = replica.machine.with(|state| state.jobs().apart());
@@ -30,6 +32,7 @@ pub async fn run(replica: Replica, hub: HubHandle, metrics: Metrics, stop: Cance
             for (audience, count) in added {
                 metrics.undelivered_by(Kind::of_audience(&audience), count);
             }
+            metrics.without_sidecar.set(known.waiting());
         }
     };
     stop.run_until_cancelled(work).await.unwrap_or(Ok(()))

@@ -34,6 +34,25 @@ rows:
     queries:
       '{{component}} {{operation}}': histogram_quantile(0.95, sum by (component, operation, le) (rate(dapr_component_state_latencies_bucket{$selected}[$__rate_interval])))
 
+  Workflows:
+  - title: Workflows that have ended
+    help: The status recoverable is a turn that has failed and is repeated.
+    unit: ops
+    queries:
+      '{{workflow_name}} {{status}}': sum by (workflow_name, status) (rate(dapr_runtime_workflow_execution_count{$selected}[$__rate_interval]))
+  - title: Activities
+    unit: ops
+    queries:
+      '{{activity_name}} {{status}}': sum by (activity_name, status) (rate(dapr_runtime_workflow_activity_execution_count{$selected}[$__rate_interval]))
+  - title: Duration of activities, p95
+    unit: ms
+    queries:
+      '{{activity_name}}': histogram_quantile(0.95, sum by (activity_name, le) (rate(dapr_runtime_workflow_activity_execution_latency_bucket{$selected}[$__rate_interval])))
+  - title: Due jobs without a sidecar
+    help: Steps of workflows, jobs and reminders of the selected namespaces. The command kubectl dapr apps names the apps.
+    queries:
+      due: sum(dapr_scheduler_jobs_without_sidecar{app_namespace=~"$namespace"}) or vector(0)
+
   Actors and injection:
   - title: Pending calls of actors
     help: Calls that run or wait for their turn. Sidecars have no metric of the number of active actors.

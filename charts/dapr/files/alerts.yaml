@@ -245,6 +245,13 @@ groups:
     annotations:
       summary: "The schedule of a stored job cannot be read, so it is not delivered any more. The log of {{ $labels.pod }} names it."
       runbook_url: docs/monitoring.md#daprschedulerjobsuspended
+  - alert: DaprJobsWithoutSidecar
+    expr: max by (app_namespace, app_id, actor_type) (dapr_scheduler_jobs_without_sidecar) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} jobs or reminders of {{ $labels.app_id }}{{ $labels.actor_type }} in the namespace {{ $labels.app_namespace }} are due, but no sidecar is there to take them."
+      runbook_url: docs/monitoring.md#daprjobswithoutsidecar
   - alert: DaprSchedulerStoreDamaged
     expr: dapr_scheduler_store_damaged == 1
     for: 10m

@@ -124,9 +124,19 @@ pub async fn serve_metrics(
     registry: Arc<Registry>,
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
+    serve_metrics_beside(listener, registry, Router::new(), stop).await
+}
+
+/// Like [`serve_metrics`], except on the paths of `routes`.
+pub async fn serve_metrics_beside(
+    listener: TcpListener,
+    registry: Arc<Registry>,
+    routes: Router,
+    stop: CancellationToken,
+) -> Result<(), BoxError> {
     // Upstream's tests wait for this text.
     tracing::info!("metrics server started on {}/", listener.local_addr()?);
-    serve_http(listener, metrics_router(registry), stop).await
+    serve_http(listener, routes.merge(metrics_router(registry)), stop).await
 }
 
 /// The router of [`serve_metrics`].

@@ -215,6 +215,14 @@ DaprSchedulerAppAlmostFull:
 DaprSchedulerJobSuspended:
 - {series: {'dapr_scheduler_parked_jobs_total{pod="a"}': 0x2 1x9}, fires: 3, labels: {pod: a}}
 - series: {dapr_scheduler_parked_jobs_total: 1x9 0x20}
+DaprJobsWithoutSidecar:
+# Another replica takes the lead in between.
+- series:
+    dapr_scheduler_jobs_without_sidecar{pod="a",app_namespace="shop",app_id="cart"}: _ 3x7 stale
+    dapr_scheduler_jobs_without_sidecar{pod="b",app_namespace="shop",app_id="cart"}: _x9 3x20
+  fires: 16
+  labels: {app_namespace: shop, app_id: cart}
+- series: {'dapr_scheduler_jobs_without_sidecar{app_namespace="shop",actor_type="Cart"}': _ 3x12 stale}
 DaprSchedulerStoreDamaged:
 - series: {'dapr_scheduler_store_damaged{pod="a"}': 0 1x20, 'dapr_scheduler_store_damaged{pod="b"}': 0x20}
   fires: 11

@@ -452,6 +452,9 @@ impl Dispatcher {
         let Some(job) = self.finish(trigger) else { return };
         let suspended = Progress::parked(job.progress.counter.next(job.progress.tick));
         let progress = job.spec.plan.settle(&job.progress, outcome, self.clock).unwrap_or(Some(suspended));
+        if outcome == Outcome::Failed && progress.is_none_or(|next| next.counter.attempts == 0) {
+            self.commands.push(Command::GaveUp { job: job.clone(), was_last: progress.is_none() });
+        }
         self.resting.insert(*trigger);
         let rewritten = if progress.is_some() { job.inline_size() } else { 0 };
         let record = Record::Settle { key: job.spec.key.clone(), trigger: *trigger, progress };

@@ -91,6 +91,12 @@ pub enum Command {
     /// Replicate a record. Repeat it until it is applied or the leadership ends: the job rests until then. With the
     /// bytes of the row that it writes again.
     Propose(Record, usize),
+    /// The last attempt at a tick has failed. The job may be a [stub](Job::stub).
+    GaveUp {
+        job: Arc<Job>,
+        /// No tick follows.
+        was_last: bool,
+    },
     /// The job is not delivered any more, because its schedule cannot be parsed.
     Parked { job: Arc<Job>, error: ScheduleError },
 }

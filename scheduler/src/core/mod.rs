@@ -4,12 +4,14 @@
 //! leader and decides which job is delivered when, and on which stream. [`DeliveryTracker`] records the deliveries on
 //! the streams of one replica. Start reading at [`Dispatcher::step`].
 
+mod arrivals;
 mod authority;
 mod delivery_tracker;
 mod dispatcher;
 pub mod encoding;
 mod event;
 mod fair_queue;
+mod given_up;
 mod hosts;
 mod idempotency;
 mod job;
@@ -21,7 +23,6 @@ pub mod layout;
 mod limiter;
 mod now;
 mod orphans;
-mod owners;
 mod plan;
 mod point_in_time;
 mod readable_rows;
@@ -40,11 +41,13 @@ mod timekeeper;
 mod undelivered;
 mod way_back;
 
+pub use arrivals::Arrivals;
 pub use authority::{Authority, GONE_AFTER, HostList, Offer, OfferState, Presence, Sighting};
 pub use delivery_tracker::{DeliveryTracker, UnknownId};
 pub use dispatcher::{Dispatcher, IMPORT_PAUSE, MAX_AT_ONCE, MOST_UNDER_WAY, SIZE_AT_ONCE, Violation, WINDOW};
 pub use event::{Command, Event};
 pub use fair_queue::FairQueue;
+pub use given_up::{GivenUp, GivenUpTick};
 pub use hosts::{Addresses, Hosts, Listed, SentHosts};
 pub use idempotency::{RecentRequests, RequestId, SIDECARS_REPEAT, may_repeat};
 pub use job::{Job, MAX_INLINE, PART, Spec, Trigger, Upload, UploadId, Version};
@@ -57,7 +60,7 @@ pub use orphans::{Fate, Orphans};
 pub use plan::{Begin, Counter, Outcome, Plan, Progress};
 pub use readable_rows::readable_rows;
 pub use request::{FailurePolicy, InvalidJob, MAX_TEXT_LENGTH, Request};
-pub use reserved_types::{ForeignType, is_activity_result};
+pub use reserved_types::{ForeignType, is_activity_result, workflow_audiences};
 pub use room::{Room, Space};
 pub use rows::{Bytes, DiskError, Row, RowChange, Rows, Table, TableRows};
 pub use schedule::{FieldError, MAX_MISSED, Schedule, ScheduleError};
@@ -66,5 +69,5 @@ pub use sizes::{NoRoom, Quotas, Sizes};
 pub use stall_detector::{QueueState, ReadState, StallDetector};
 pub use streams::{Limit, StreamId, Watch};
 pub use timekeeper::{ClockNews, TOLERANCE, Timekeeper};
-pub use undelivered::Undelivered;
+pub use undelivered::{Undelivered, Waiting};
 pub use way_back::WayBack;

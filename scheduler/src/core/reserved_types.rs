@@ -37,6 +37,20 @@ pub(super) fn is_of_workflows(audience: &Audience) -> bool {
     name.starts_with(RESERVED) && name.rsplit_once('.').is_some_and(|(_, kind)| OF_WORKFLOWS.contains(&kind))
 }
 
+/// The audiences of the turns and activities of an app's workflows. Their other reminders only clean up.
+pub fn workflow_audiences(namespace: &str, app_id: &str) -> [Audience; 2] {
+    ["workflow", "activity"].map(|kind| {
+        let recipients = Recipients::ActorType(format!("{RESERVED}{namespace}.{app_id}.{kind}").into());
+        Audience { namespace: namespace.into(), recipients }
+    })
+}
+
+/// The app that such a type belongs to, and its last part.
+pub(super) fn app_of_workflows(audience: &Audience) -> Option<(&str, &str)> {
+    let Recipients::ActorType(name) = &audience.recipients else { return None };
+    name.strip_prefix(RESERVED)?.strip_prefix(&*audience.namespace)?.strip_prefix('.')?.rsplit_once('.')
+}
+
 /// Whether every app of the namespace may create this reminder, unless it exists. An activity of one app leaves its
 /// result in this way for a workflow of another (docs/compatibility/scheduler.md#keys).
 pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str) -> bool {

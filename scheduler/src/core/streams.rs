@@ -5,10 +5,11 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_owner::{Actor, ActorHost, REPLICATION_FACTOR};
+
 use super::authority::{Authority, HostList};
 use super::job::Trigger;
 use super::key::{Audience, Recipients, Target};
-use super::owners::{Actor, ActorHost};
 
 /// With more hosts, finding the owner of an actor would delay other jobs for too long.
 const MOST_HOSTS: usize = 1024;
@@ -104,7 +105,10 @@ impl Streams {
         let stream = Stream { watch: watch.clone(), under_way: BTreeSet::new(), is_paused: true, lost_until: None };
         self.open.insert(id, stream);
         if let Some(address) = &watch.actor_address {
-            self.hosts.entry(address.clone()).or_insert_with(|| (ActorHost::new(address.clone()).into(), 0)).1 += 1;
+            self.hosts
+                .entry(address.clone())
+                .or_insert_with(|| (ActorHost::new(address.clone(), REPLICATION_FACTOR).into(), 0))
+                .1 += 1;
         }
         known
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
@@ -13,7 +14,7 @@ use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use crate::codec;
-use crate::core::{Audience, HostList, Outcome, Record, SIDECARS_REPEAT, Spec, StreamId, Watch};
+use crate::core::{Audience, GivenUp, GivenUpTick, HostList, Outcome, Record, SIDECARS_REPEAT, Spec, StreamId, Watch};
 use crate::outbox::Outbox;
 use crate::replicated_state::ApplyResult;
 use crate::status::Refusal;
@@ -130,6 +131,7 @@ pub struct HubHandle {
     pub(super) hosts: watch::Receiver<HostList>,
     /// When a list last replaced another one.
     pub(super) relisted: Arc<Mutex<Option<Instant>>>,
+    pub(super) given_up: Arc<Mutex<GivenUp>>,
 }
 
 impl HubHandle {
@@ -155,6 +157,11 @@ impl HubHandle {
     /// The list of replicas; empty until they are known.
     pub fn hosts(&self) -> watch::Receiver<HostList> {
         self.hosts.clone()
+    }
+
+    /// See [`GivenUp::list`]. Only the leader gives jobs up, but it remembers them after its leadership.
+    pub fn given_up(&self, prefixes: &[String], now: Timestamp) -> Vec<GivenUpTick> {
+        self.given_up.lock().list(prefixes, now)
     }
 
     /// Whether sidecars may be repeating calls that they cancelled for a new list.

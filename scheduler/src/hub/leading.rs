@@ -10,6 +10,7 @@ use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{Answered, Hello, Report, Stalled, UnderWay};
 use raft::Leadership;
+use runtime::log_limiter::{LogLimiter, cut};
 
 use super::Hub;
 use super::follower_queue::FollowerQueue;
@@ -17,9 +18,13 @@ use super::input::Write;
 use super::messages;
 use super::reads::Reads;
 use super::times::{FIRST_HOLD, HOLD, SURVEY_INTERVAL, SURVEY_LIMIT};
-use crate::clock;
 use crate::codec::{self, Unreadable};
-use crate::core::{Command, DiskError, Dispatcher, Event, HostList, Hosts, Now, Outcome, Portion, StreamId};
+use crate::core::{
+    Command, DiskError, Dispatcher, Event, GivenUpTick, HostList, Hosts, Job, Now, Outcome, Portion, Recipients,
+    StreamId,
+};
+use crate::metrics::Kind;
+use crate::{clock, wire};
 
 /// State that lasts as long as a leadership.
 pub struct Leader {
@@ -33,6 +38,8 @@ pub struct Leader {
     /// The uptime at which the followers are asked for their reports.
     next_survey: Duration,
     hosts: Hosts,
+    /// For jobs that are given up, by namespace.
+    log: LogLimiter<Arc<str>>,
 }
 
 impl Hub {
@@ -61,8 +68,8 @@ impl Hub {
         dispatcher.set_host_list(self.hosts.borrow().clone());
         let hosts = Hosts::new(self.hosts.borrow().replicas.clone(), self.parts.configured_replicas, now.uptime);
         self.leader_link.close();
-        let (reads, reported, announced, next_survey) = Default::default();
-        self.leader = Some(Leader { term, dispatcher, reads, reported, announced, next_survey, hosts });
+        let (reads, reported, announced, next_survey, log) = Default::default();
+        self.leader = Some(Leader { term, dispatcher, reads, reported, announced, next_survey, hosts, log });
         self.parts.metrics.set_leader(true);
         for event in self.tracker.report_all() {
             self.step(event);
@@ -123,11 +130,32 @@ impl Hub {
                 }
             }
             Command::Propose(record, rewritten) => self.writer.push(Write { rewritten, ..Write::new(&[record]) }),
+            Command::GaveUp { job, was_last } => self.gave_up(&job, was_last),
             Command::Parked { job, error } => {
                 self.parts.metrics.parked.inc();
                 tracing::warn!(key = %job.spec.key, %error, "job is not delivered any more: its schedule cannot be read");
             }
         }
+    }
+
+    fn gave_up(&self, job: &Job, was_last: bool) {
+        let jobs = self.parts.replica.machine.with(|state| state.jobs().view());
+        // The dispatcher may not know yet that the job was replaced or deleted.
+        let Some(stored) = jobs.get(&job.spec.key).filter(|stored| stored.trigger() == job.trigger()) else { return };
+        let audience = &job.spec.target.audience;
+        let app_id = match &audience.recipients {
+            Recipients::App(id) => id.to_string(),
+            Recipients::ActorType(_) => {
+                wire::metadata(&wire::content(&stored.spec).metadata).unwrap_or_default().app_id
+            }
+        };
+        let tick = GivenUpTick::new(job, cut(&app_id).into(), was_last, self.parts.replica.clock.read().clock);
+        self.parts.metrics.gave_up(Kind::of_audience(audience));
+        if let Some(left_out) = self.leader.as_ref().and_then(|leader| leader.log.next(audience.namespace.clone())) {
+            let GivenUpTick { key, attempts, .. } = &tick;
+            tracing::warn!(%key, attempts, was_last, left_out, "job is given up: its last attempt has failed");
+        }
+        self.handle.given_up.lock().add(tick);
     }
 
     /// Passes jobs that were read to the dispatcher.

@@ -5,6 +5,7 @@ mod backup;
 mod damage;
 mod dispatch;
 mod formats;
+mod inspection;
 mod ipv6;
 mod kv;
 mod members;

@@ -114,6 +114,8 @@ fn metrics_for_alerts_exist_from_the_start() {
         "dapr_scheduler_volume_short 0",
         "dapr_scheduler_clock_offset_seconds 0",
         "dapr_scheduler_parked_jobs_total 0",
+        r#"dapr_scheduler_jobs_given_up_total{type="job"} 0"#,
+        "# TYPE dapr_scheduler_jobs_without_sidecar gauge",
         r#"dapr_scheduler_jobs_undelivered_total{type="actor"} 0"#,
         "etcd_server_quota_backend_bytes 0",
     ] {

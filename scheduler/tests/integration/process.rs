@@ -10,7 +10,7 @@ use tonic::Code;
 
 use crate::ONE_CLUSTER;
 use crate::program::{Replica, run};
-use crate::sidecar::{DEADLINE, Sidecar, once};
+use crate::sidecar::{DEADLINE, once};
 
 #[tokio::test]
 async fn a_configuration_that_cannot_work_ends_with_code_one_and_upstreams_text() {
@@ -19,33 +19,6 @@ async fn a_configuration_that_cannot_work_ends_with_code_one_and_upstreams_text(
     assert_eq!(process.ends(DEADLINE).await.code(), Some(1));
     let log = process.log();
     assert!(log.contains("cannot use --etcd-client-endpoints with --etcd-embed"), "{log}");
-}
-
-#[tokio::test]
-async fn due_jobs_without_a_stream_are_counted_once_by_their_kind() {
-    let scheduler = Replica::alone();
-    let mut sidecar = scheduler.sidecar().await;
-    let (jobs, unserved, served) = (sidecar.jobs(), sidecar.reminders("a", "1"), sidecar.reminders("b", "1"));
-    let mut other = Sidecar { app_id: "other".into(), ..sidecar.clone() };
-    let _stream = other.watch(&["b"]).await;
-    let counts = async |jobs: u8, actors: u8| {
-        let line = |kind, count| format!("dapr_scheduler_jobs_undelivered_total{{type=\"{kind}\"}} {count}");
-        scheduler.until_metrics(&[&line("job", jobs), &line("actor", actors)]).await;
-    };
-    for (of, name, due) in
-        [(&jobs, "1", "0s"), (&jobs, "2", "0s"), (&jobs, "3", "1h"), (&unserved, "1", "0s"), (&served, "1", "0s")]
-    {
-        sidecar.schedule(of, name, once(due)).await.expect("it is stored");
-    }
-    counts(2, 1).await;
-    sidecar.schedule(&jobs, "4", once("0s")).await.expect("it is stored");
-    counts(3, 1).await;
-}
-
-/// Fails unless the process ends successfully within 15 s.
-async fn ends(process: &mut Process) {
-    let status = process.ends(Duration::from_secs(15)).await;
-    assert!(status.success(), "{status}: {}", process.log());
 }
 
 #[tokio::test]

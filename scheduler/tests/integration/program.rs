@@ -22,9 +22,9 @@ pub struct Replica {
     pub process: Process,
     port: u16,
     pub health: u16,
-    metrics: u16,
+    pub metrics: u16,
     /// The port for `dapr scheduler`.
-    cli: u16,
+    pub cli: u16,
     id: usize,
     flags: Vec<String>,
     folder: TempDir,

@@ -272,6 +272,7 @@ impl Model {
                         events.push_back(Event::Read(portion));
                     }
                     Command::Propose(record, _) => events.push_back(self.change(record).expect("nothing is put")),
+                    Command::GaveUp { .. } => {}
                     Command::Parked { job, .. } => self.parked.push(job.name().to_owned()),
                 }
             }

@@ -7,40 +7,47 @@ use std::sync::Arc;
 use xxhash_rust::xxh64::Xxh64;
 
 /// Places of a host on the ring: the default of placement's `--replicationFactor`.
-const PLACES: usize = 100;
+pub const REPLICATION_FACTOR: u32 = 100;
 
 /// An actor id, prepared for one of the hashes.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Actor<'a> {
+pub enum Actor<'a> {
+    /// Its place on the ring, which every sidecar uses with the protocol of the placement service.
     Ring(u64),
+    /// Sidecars of 1.19 use this hash if the scheduler places them.
     Rendezvous(&'a str),
 }
 
 impl Actor<'_> {
+    /// Hashes the id once for all hosts.
     pub fn on_ring(id: &str) -> Self {
         Self::Ring(place(id))
     }
 }
 
+/// A sidecar that hosts actors, prepared for both hashes.
 #[derive(Debug)]
-pub(super) struct ActorHost {
+pub struct ActorHost {
     address: Arc<str>,
     /// In ascending order.
-    places: [u64; PLACES],
+    places: Box<[u64]>,
 }
 
 impl ActorHost {
-    pub fn new(address: Arc<str>) -> Self {
-        let mut places = std::array::from_fn(|number| place(&format!("{address}{number}")));
+    /// `address` is the one that the sidecar reports to placement.
+    pub fn new(address: Arc<str>, replication_factor: u32) -> Self {
+        let mut places: Box<[u64]> =
+            (0..replication_factor.max(1)).map(|number| place(&format!("{address}{number}"))).collect();
         places.sort_unstable();
         Self { address, places }
     }
 
+    /// Of all hosts of the actor's type, the one with the lowest rank owns it.
     pub fn rank(&self, actor: Actor<'_>) -> u64 {
         match actor {
             // The distance to the host's next place.
             Actor::Ring(from) => {
-                self.places[self.places.partition_point(|place| *place < from) % PLACES].wrapping_sub(from)
+                self.places[self.places.partition_point(|place| *place < from) % self.places.len()].wrapping_sub(from)
             }
             Actor::Rendezvous(id) => {
                 let mut score = Xxh64::new(0);
@@ -64,7 +71,7 @@ mod tests {
     use super::*;
 
     fn hosts() -> [ActorHost; 3] {
-        [1, 2, 3].map(|number| ActorHost::new(format!("10.0.0.{number}:50002").into()))
+        [1, 2, 3].map(|number| ActorHost::new(format!("10.0.0.{number}:50002").into(), REPLICATION_FACTOR))
     }
 
     fn owner<'a>(hosts: &'a [ActorHost], actor: Actor<'_>) -> &'a Arc<str> {

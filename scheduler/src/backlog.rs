@@ -1,0 +1,107 @@
+//! `/backlog`: how many jobs of an app are due soon, for an autoscaler (`docs/scheduler.md#waking-an-app-for-its-jobs`).
+//!
+//! Every replica counts in its own store. A job stays due there until it is answered, so running jobs count too.
+
+use std::sync::{Arc, OnceLock};
+
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::routing::get;
+use axum::{Json, Router};
+use jiff::SignedDuration;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use crate::core::{Audience, DiskError, Recipients, workflow_audiences};
+use crate::replica::Replica;
+
+/// Counting stops here, because it reads the disk.
+const MOST: usize = 10_000;
+const MOST_TYPES: usize = 50;
+
+type Refusal = (StatusCode, String);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Question {
+    namespace: String,
+    app: String,
+    /// Separated by commas.
+    #[serde(default)]
+    actor_types: String,
+    #[serde(default = "a_minute")]
+    within_seconds: u32,
+}
+
+const fn a_minute() -> u32 {
+    60
+}
+
+#[derive(Serialize)]
+struct Answer {
+    jobs: usize,
+}
+
+/// The port is open before the store is.
+#[derive(Default)]
+pub struct Backlog {
+    replica: OnceLock<Replica>,
+    /// Anybody may ask, so only one count runs at a time.
+    turn: Arc<Mutex<()>>,
+}
+
+impl Backlog {
+    pub fn routes(self: &Arc<Self>) -> Router {
+        Router::new().route("/backlog", get(answer)).with_state(self.clone())
+    }
+
+    pub fn open(&self, replica: &Replica) {
+        self.replica.get_or_init(|| replica.clone());
+    }
+}
+
+impl Question {
+    fn audiences(&self) -> Result<Vec<Audience>, Refusal> {
+        let refuse = |text: String| Err((StatusCode::BAD_REQUEST, text));
+        let types: Vec<_> = self.actor_types.split(',').filter(|name| !name.is_empty()).collect();
+        if self.namespace.is_empty() || self.app.is_empty() {
+            return refuse("namespace and app must not be empty\n".into());
+        }
+        if types.len() > MOST_TYPES {
+            return refuse(format!("actorTypes has {} types; at most {MOST_TYPES} are allowed\n", types.len()));
+        }
+        let recipients = types.into_iter().map(|name| Recipients::ActorType(name.into()));
+        let recipients = recipients.chain([Recipients::App(self.app.as_str().into())]);
+        let named = recipients.map(|recipients| Audience { namespace: self.namespace.as_str().into(), recipients });
+        let mut all: Vec<_> = named.chain(workflow_audiences(&self.namespace, &self.app)).collect();
+        all.sort();
+        all.dedup();
+        Ok(all)
+    }
+}
+
+async fn answer(
+    State(backlog): State<Arc<Backlog>>,
+    Query(question): Query<Question>,
+) -> Result<Json<Answer>, Refusal> {
+    let audiences = question.audiences()?;
+    let unavailable = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, format!("this replica {why}\n"));
+    // An outdated zero would stop an app that has work.
+    let is_current = |replica: &&Replica| {
+        replica.node.status().quorum && replica.node.is_ready() && replica.machine.with(|state| state.is_complete())
+    };
+    let replica =
+        backlog.replica.get().filter(is_current).ok_or_else(|| unavailable("does not know the current jobs"))?;
+    // It goes with the count, which runs on if the client leaves.
+    let turn = backlog.turn.clone().lock_owned().await;
+    let (now, within) = (replica.clock.read().clock, SignedDuration::from_secs(question.within_seconds.into()));
+    let until = now.saturating_add(within).unwrap_or(now);
+    let jobs = replica.machine.with(|state| state.jobs().apart());
+    let count = move || -> Result<usize, DiskError> {
+        let _turn = turn;
+        let count = audiences.iter().flat_map(|audience| jobs.due(audience, until)).take(MOST).count();
+        jobs.check().map(|()| count)
+    };
+    let jobs = replica.compute(count).await.map_err(|_| unavailable("stops"))?;
+    Ok(Json(Answer { jobs: jobs.map_err(|_| unavailable("cannot read its store"))? }))
+}
