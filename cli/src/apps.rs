@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use actor_owner::REPLICATION_FACTOR;
 use anyhow::{Context as _, Result};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, escaped};
-use crate::core::actors::{Actors, REPLICATION_FACTOR};
+use crate::core::actors::{Actors, Hash};
 use crate::core::app::{self, App, AppPod};
 use crate::core::certificate::Certificate;
 use crate::core::delivery::{Delivery, Page};
@@ -18,6 +19,7 @@ use crate::core::resource::Survey;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::service::Role;
 use crate::core::sidecar::Sidecar;
+use crate::core::words::minor_version;
 use crate::forward::Port;
 use crate::health::Asked;
 use crate::{control_plane, health, inventory, jobs};
@@ -100,7 +102,7 @@ async fn details(cluster: &Cluster, survey: &mut Survey, health: &AppHealth) -> 
     let types = actor_types(&sidecars);
     survey.add_actor_types(namespace, app_id, types.iter().map(ToString::to_string).collect());
     let prefixes = crate::core::jobs::of_app(namespace, app_id, types.into_iter());
-    let jobs = jobs::read(&cluster.within_part(PATIENCE), &prefixes, jobs::LIMIT).await;
+    let jobs = jobs::read_with_errors(&cluster.within_part(PATIENCE), Some(namespace), &prefixes, jobs::LIMIT).await;
     let pods = pods.iter().zip(sidecars).zip(certificates).map(|((pod, sidecar), certificate)| {
         let replicas = replicas.as_ref().map_err(Clone::clone);
         let delivery = replicas.and_then(|replicas| Delivery::of(pod.address.as_deref(), replicas));
@@ -131,8 +133,33 @@ async fn tables(cluster: &Cluster, placement: &[Pod]) -> Option<Value> {
     join_all(placement.iter().map(ask)).await.into_iter().flatten().next()
 }
 
-/// With the number of virtual nodes of a host, which only the pods of placement tell.
-pub async fn actors(cluster: &Cluster, namespace: Option<&str>) -> Result<(Actors, Seen<u32>)> {
+/// The hash of a namespace's sidecars. Warns if it can only guess.
+pub async fn hash(cluster: &Cluster, namespace: &str) -> Hash {
+    let ring = Hash::Ring { replication_factor: REPLICATION_FACTOR };
+    let placement = match control_plane::pods(cluster, Role::Placement).await {
+        Ok(pods) => pods,
+        Err(reason) => {
+            eprintln!("warning: placement's replicationFactor is taken to be {REPLICATION_FACTOR}: {reason}");
+            return ring;
+        }
+    };
+    // The scheduler places no actors while a pod of placement exists.
+    if !placement.is_empty() {
+        let factor = |pod: &Pod| pod.container.as_ref()?.flag("--replicationFactor")?.parse().ok();
+        return placement.iter().find_map(factor).map_or(ring, |replication_factor| Hash::Ring { replication_factor });
+    }
+    let is_rendezvous = match jobs::is_rendezvous(cluster, namespace).await {
+        Ok(is_rendezvous) => is_rendezvous,
+        Err(reason) => {
+            eprintln!("warning: the hash of the actors is taken from the versions of the sidecars: {reason}");
+            let is_new = |pod: &Pod| pod.version().and_then(minor_version).is_none_or(|version| version >= (1, 19));
+            cluster.app_pods(Some(namespace)).await.is_ok_and(|pods| pods.iter().all(is_new))
+        }
+    };
+    if is_rendezvous { Hash::Rendezvous } else { ring }
+}
+
+pub async fn actors(cluster: &Cluster, namespace: Option<&str>) -> Result<Actors> {
     let placement = control_plane::pods(cluster, Role::Placement).await;
     let brief = cluster.within_part(PATIENCE);
     let (sidecars, tables, components) = tokio::join!(
@@ -141,10 +168,8 @@ pub async fn actors(cluster: &Cluster, namespace: Option<&str>) -> Result<(Actor
         inventory::components(&brief, namespace),
     );
     let (sidecars, components) = (sidecars?, components.as_deref().ok());
-    let actors = match tables {
+    Ok(match tables {
         Some(tables) => Actors::placed(&tables, namespace, &sidecars, components),
         None => Actors::reported_by(&sidecars, components),
-    };
-    let factor = |pod: &Pod| pod.container.as_ref()?.flag("--replicationFactor")?.parse().ok();
-    Ok((actors, placement.map(|pods| pods.iter().find_map(factor).unwrap_or(REPLICATION_FACTOR))))
+    })
 }

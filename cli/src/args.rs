@@ -122,7 +122,7 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
-    /// List jobs and reminders, and how late they are.
+    /// List jobs and reminders, how late they are, and those that were given up.
     Jobs {
         /// Only the jobs of this app, and the reminders of its actor types.
         #[arg(long, value_name = "APP_ID")]

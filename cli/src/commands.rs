@@ -11,7 +11,6 @@ use serde::Serialize;
 
 use crate::args::{Args, Command, Connection, Described, Format, Output, Workflows};
 use crate::cluster::Cluster;
-use crate::core::actors::REPLICATION_FACTOR;
 use crate::core::check::{Report, Status};
 use crate::core::resource::{Gap, none_unless};
 use crate::core::service::Role;
@@ -97,7 +96,7 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
         Command::Actors { owner: Some((kind, id)), output } => owner(&flags, (&kind, &id), output).await,
         Command::Actors { owner: None, output } => {
             let cluster = connect(&flags).await?;
-            let (actors, _) = apps::actors(&cluster, scope(&flags, &cluster)).await?;
+            let actors = apps::actors(&cluster, scope(&flags, &cluster)).await?;
             explain_emptiness(&flags, &cluster, actors.types.is_empty());
             show(output, &actors, &actors.view())
         }
@@ -237,12 +236,8 @@ async fn describe(flags: &Connection, app_id: &str, output: Output) -> Result<u8
 
 async fn owner(flags: &Connection, actor: (&str, &str), output: Output) -> Result<u8> {
     let cluster = connect_to_namespace(flags, "an actor").await?;
-    let (actors, factor) = apps::actors(&cluster, Some(&cluster.namespace)).await?;
-    let factor = factor.unwrap_or_else(|reason| {
-        eprintln!("warning: placement's replicationFactor is taken to be {REPLICATION_FACTOR}: {reason}");
-        REPLICATION_FACTOR
-    });
-    let host = actors.owner(actor, factor).map_err(anyhow::Error::msg)?;
+    let actors = apps::actors(&cluster, Some(&cluster.namespace)).await?;
+    let host = actors.owner(actor, apps::hash(&cluster, &cluster.namespace).await).map_err(anyhow::Error::msg)?;
     show(output, host, &host.view())
 }
 
@@ -252,8 +247,9 @@ async fn list_jobs(flags: &Connection, app_id: Option<&str>, limit: u32, output:
         Some(app_id) => apps::jobs_of(&cluster, app_id).await?,
         None => core::jobs::in_namespace(scope(flags, &cluster)),
     };
-    let jobs = jobs::read(&cluster, &prefixes, limit).await.context("cannot read the jobs")?;
-    explain_emptiness(flags, &cluster, app_id.is_none() && jobs.total == 0);
+    let jobs = jobs::read_with_errors(&cluster, scope(flags, &cluster), &prefixes, limit).await;
+    let jobs = jobs.context("cannot read the jobs")?;
+    explain_emptiness(flags, &cluster, app_id.is_none() && jobs.total == 0 && jobs.given_up.is_empty());
     show(output, &jobs, &jobs.view(usize::MAX, Timestamp::now()))
 }
 

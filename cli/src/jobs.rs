@@ -1,29 +1,41 @@
 //! Reads jobs from the scheduler's port for `dapr scheduler`, which listens on the pod's localhost.
 
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
 use proto::etcd::kv_client::KvClient;
 use proto::etcd::{RangeRequest, RangeResponse};
-use tonic::Status;
+use proto::jobs::v1::inspector_client::InspectorClient;
+use proto::jobs::v1::{InspectRequest, Inspection};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
-use crate::cluster::{Cluster, root_cause};
+use crate::cluster::{Cluster, Run, root_cause};
 use crate::control_plane;
-use crate::core::jobs::{COUNTERS, JOBS, Jobs};
+use crate::core::jobs::{COUNTERS, JOBS, Jobs, Records};
+use crate::core::log::Log;
+use crate::core::pod::Pod;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::service::Role;
 use crate::forward::Port;
 
 /// Jobs with one prefix that are read by default.
 pub const LIMIT: u32 = 10_000;
+/// The part of the remaining time that a replica may take beside the one that has sent the jobs.
+const PATIENCE: f32 = 0.3;
+/// Sidecars whose logs are searched for the errors of jobs.
+const LOGS: usize = 32;
+
+async fn channel(cluster: &Cluster, pod: &Pod) -> Seen<Channel> {
+    let container = pod.running().ok_or_else(|| Unseen::Failed(format!("{} does not run", pod.name)))?;
+    Port { pod, number: container.port("--etcd-client-port", 2379) }.channel(cluster).await
+}
 
 /// A connection to the first replica that can be reached. Each passes requests to the leader.
 pub async fn scheduler(cluster: &Cluster) -> Seen<Channel> {
     let mut failure = Unseen::Failed(format!("no scheduler runs in the namespace {}", cluster.dapr_namespace()));
-    for pod in control_plane::pods(cluster, Role::Scheduler).await? {
-        let Some(container) = pod.running() else { continue };
-        match (Port { pod: &pod, number: container.port("--etcd-client-port", 2379) })
-            .channel(&cluster.within_part(0.5))
-            .await
-        {
+    for pod in control_plane::pods(cluster, Role::Scheduler).await?.iter().filter(|pod| pod.running().is_some()) {
+        match channel(&cluster.within_part(0.5), pod).await {
             Ok(channel) => return Ok(channel),
             Err(reason) => failure = reason,
         }
@@ -48,19 +60,85 @@ async fn range(client: &mut KvClient<Channel>, prefix: String, limit: u32) -> Se
     client.range(request).await.map(tonic::Response::into_inner).map_err(|status| Unseen::Failed(explained(&status)))
 }
 
-/// At most `limit` jobs for each of the beginnings of keys.
-pub async fn read(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Jobs> {
+/// Connections to all ready replicas. Upstream's scheduler has nothing to inspect.
+async fn inspectors(cluster: &Cluster) -> Vec<Seen<Channel>> {
+    let pods = control_plane::pods(cluster, Role::Scheduler).await.unwrap_or_default();
+    let ready = pods.iter().filter(|pod| pod.is_ready && pod.is_ours);
+    join_all(ready.map(|pod| channel(cluster, pod))).await
+}
+
+/// The answers, and why one is missing.
+async fn inspect(
+    cluster: &Cluster,
+    replicas: Vec<Seen<Channel>>,
+    request: &InspectRequest,
+) -> (Vec<Inspection>, Option<String>) {
+    const TOO_OLD: &str = "this scheduler does not tell";
+    let ask = |replica: Seen<Channel>| {
+        cluster.in_time(async move {
+            let answer =
+                InspectorClient::new(replica?).max_decoding_message_size(usize::MAX).inspect(request.clone()).await;
+            answer.map(tonic::Response::into_inner).map_err(|status| {
+                Unseen::Failed(if status.code() == Code::Unimplemented { TOO_OLD.into() } else { explained(&status) })
+            })
+        })
+    };
+    let answers = join_all(replicas.into_iter().map(ask)).await;
+    let failure = answers.iter().find_map(|answer| answer.as_ref().err()).map(ToString::to_string);
+    let failure = failure.or_else(|| answers.is_empty().then(|| TOO_OLD.into()));
+    (answers.into_iter().flatten().collect(), failure)
+}
+
+/// Whether the scheduler makes the sidecars of the namespace use the rendezvous hash. The error says why it is not known.
+pub async fn is_rendezvous(cluster: &Cluster, namespace: &str) -> Result<bool, String> {
+    let (brief, request) =
+        (cluster.within_part(PATIENCE), InspectRequest { prefixes: Vec::new(), namespace: namespace.into() });
+    let (answers, failure) = inspect(cluster, inspectors(&brief).await, &request).await;
+    answers.first().map(|answer| answer.is_rendezvous).ok_or_else(|| failure.unwrap_or_default())
+}
+
+async fn records(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Vec<Records>> {
     let mut client = KvClient::new(scheduler(cluster).await?).max_decoding_message_size(usize::MAX);
     let ask = async {
-        let mut all = Jobs::default();
+        let mut all = Vec::new();
         for prefix in prefixes {
             // In the other order, a job that ends meanwhile would lack its counter, and seem late.
             let now = jiff::Timestamp::now();
-            let counters = range(&mut client, format!("{COUNTERS}{prefix}"), limit).await?;
+            let counters = range(&mut client, format!("{COUNTERS}{prefix}"), limit).await?.kvs;
             let jobs = range(&mut client, format!("{JOBS}{prefix}"), limit).await?;
-            all.add(&jobs.kvs, &counters.kvs, jobs.count.try_into().unwrap_or_default(), now);
+            all.push(Records { total: jobs.count.try_into().unwrap_or_default(), jobs: jobs.kvs, counters, now });
         }
         Ok(all)
     };
     cluster.in_time(ask).await
+}
+
+/// At most `limit` jobs for each of the beginnings of keys.
+pub async fn read(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Jobs> {
+    let brief = cluster.within_part(PATIENCE);
+    let (records, replicas) = tokio::join!(Box::pin(records(cluster, prefixes, limit)), Box::pin(inspectors(&brief)));
+    let (records, request) = (records?, InspectRequest { prefixes: prefixes.to_vec(), namespace: String::new() });
+    // Afterwards, so that the replicas know every tick that the records count.
+    let (inspections, given_up_not_known) = inspect(&cluster.within_part(PATIENCE), replicas, &request).await;
+    Ok(Jobs { given_up_not_known, ..Jobs::new(&records, &inspections) })
+}
+
+/// Like [`read`], with the errors of the jobs that were given up, as far as the logs of their sidecars still have them.
+pub async fn read_with_errors(cluster: &Cluster, scope: Option<&str>, prefixes: &[String], limit: u32) -> Seen<Jobs> {
+    let mut jobs = read(cluster, prefixes, limit).await?;
+    if jobs.given_up.is_empty() {
+        return Ok(jobs);
+    }
+    let cluster = &cluster.within_part(PATIENCE);
+    let apps: BTreeSet<_> = jobs.given_up.iter().map(|job| (job.namespace.clone(), Some(job.app_id.clone()))).collect();
+    let mut pods = cluster.app_pods(scope).await.unwrap_or_default();
+    pods.retain(|pod| pod.running().is_some() && apps.contains(&(pod.namespace.clone(), pod.app_id.clone())));
+    pods.truncate(LOGS);
+    let logs: Vec<Seen<Log>> = join_all(pods.iter().map(|pod| cluster.log(pod, Run::Last))).await;
+    for job in &mut jobs.given_up {
+        let is_its = |pod: &Pod| pod.namespace == job.namespace && pod.app_id.as_ref() == Some(&job.app_id);
+        let own = pods.iter().zip(&logs).filter(|(pod, _)| is_its(pod)).filter_map(|(_, log)| log.as_ref().ok());
+        job.error = job.error_in(own);
+    }
+    Ok(jobs)
 }

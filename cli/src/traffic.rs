@@ -30,6 +30,7 @@ pub async fn scrape_all(cluster: &Cluster, pods: &[&Pod]) -> Vec<(Seen<Scrape>, 
 pub async fn measure(cluster: &Cluster, pods: &[&Pod], interval: Duration, timeout: Duration) -> Traffic {
     let first = scrape_all(&cluster.within(timeout), pods).await;
     if first.iter().any(|(scrape, _)| scrape.is_ok()) {
+        // A rate is the difference of two scrapes over this time.
         sleep(interval).await;
     }
     let second = scrape_all(&cluster.within(timeout), pods).await;

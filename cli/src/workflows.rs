@@ -252,7 +252,7 @@ async fn hosts(cluster: &Cluster, pods: &[Pod], scope: Option<&str>) -> (Hosts, 
         brief.list(&path, Some)
     );
     let mut not_known = Vec::from_iter(match &jobs {
-        Ok(Jobs { total, jobs }) => (jobs.len() < *total)
+        Ok(Jobs { total, jobs, .. }) => (jobs.len() < *total)
             .then(|| format!("the scheduler's reminders: only {} of {total} were read", jobs.len())),
         Err(reason) => Some(format!("the scheduler's reminders: {reason}")),
     });

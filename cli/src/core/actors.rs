@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use actor_owner::{Actor, ActorHost};
 use rules::nearest;
 use serde::Serialize;
 use serde_json::Value;
@@ -11,8 +12,12 @@ use super::sidecar::Sidecar;
 use super::view::{Block, Cell};
 use super::words::{count, items, some, text};
 
-/// Default of placement's `--replicationFactor`.
-pub const REPLICATION_FACTOR: u32 = 100;
+/// How the sidecars of a namespace find the owner of an actor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hash {
+    Ring { replication_factor: u32 },
+    Rendezvous,
+}
 
 /// Who has named the hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -131,7 +136,7 @@ impl Actors {
     }
 
     /// The host at which an actor is or would be activated, in the only namespace that was read.
-    pub fn owner(&self, (actor_type, id): (&str, &str), replication_factor: u32) -> Result<&Host, String> {
+    pub fn owner(&self, (actor_type, id): (&str, &str), hash: Hash) -> Result<&Host, String> {
         if self.source == Source::Sidecars && !self.silent_pods.is_empty() {
             return Err(format!(
                 "the owner depends on all hosts, and these sidecars do not report: {}; `kubectl dapr sidecars` tells why",
@@ -141,20 +146,21 @@ impl Actors {
         let names = || self.types.iter().map(|one| one.name.as_str());
         let found = self.types.iter().find(|one| one.name == actor_type);
         let hosts = found.map_or(&[][..], |found| &found.hosts);
-        let actor = hash(id);
-        // The next virtual node on the ring, as daprd finds it (docs/compatibility/placement.md#the-hash-ring).
-        let distance = |host: &&Host| {
-            (0..replication_factor).map(|node| hash(&format!("{}{node}", host.address)).wrapping_sub(actor)).min()
+        let (actor, factor) = match hash {
+            Hash::Ring { replication_factor } => (Actor::on_ring(id), replication_factor),
+            Hash::Rendezvous => (Actor::Rendezvous(id), 1),
         };
-        hosts.iter().min_by_key(distance).ok_or_else(|| {
-            let hint = match nearest(actor_type, names()) {
-                Some(near) => format!("did you mean {near}?"),
-                None if !self.apps_without_store.is_empty() => self.lack_of_stores(),
-                None if self.types.is_empty() => "it has no actor types".into(),
-                None => format!("it has {}", some(names())),
-            };
-            format!("no sidecar of the namespace hosts the actor type {actor_type}; {hint}")
-        })
+        hosts.iter().min_by_key(|host| ActorHost::new(host.address.as_str().into(), factor).rank(actor)).ok_or_else(
+            || {
+                let hint = match nearest(actor_type, names()) {
+                    Some(near) => format!("did you mean {near}?"),
+                    None if !self.apps_without_store.is_empty() => self.lack_of_stores(),
+                    None if self.types.is_empty() => "it has no actor types".into(),
+                    None => format!("it has {}", some(names())),
+                };
+                format!("no sidecar of the namespace hosts the actor type {actor_type}; {hint}")
+            },
+        )
     }
 
     fn lack_of_stores(&self) -> String {
@@ -189,11 +195,6 @@ impl Host {
     }
 }
 
-fn hash(text: &str) -> u64 {
-    let digest = blake2b_simd::blake2b(text.as_bytes());
-    u64::from_le_bytes(*digest.as_array().first_chunk().expect("BLAKE2b has 64 bytes"))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -201,6 +202,8 @@ mod tests {
     use super::*;
     use crate::core::sample;
     use crate::core::seen::Unseen;
+
+    const RING: Hash = Hash::Ring { replication_factor: actor_owner::REPLICATION_FACTOR };
 
     fn tables() -> Value {
         let host = |last: u8| json!({"name": format!("10.244.0.{last}:50002"), "id": "cart", "entities": ["Cart"]});
@@ -211,9 +214,22 @@ mod tests {
     #[test]
     fn the_owner_is_the_one_that_daprd_finds() {
         let actors = Actors::placed(&tables(), Some("shop"), &[], None);
-        let owner = |id| actors.owner(("Cart", id), REPLICATION_FACTOR).unwrap().address.as_bytes()[9];
+        let owner = |id| actors.owner(("Cart", id), RING).unwrap().address.as_bytes()[9];
         assert_eq!(["1", "5", "17", "abc", "order-42", "low-773", "wrap-83"].map(owner), *b"6575677");
-        assert!(actors.owner(("cart", "1"), REPLICATION_FACTOR).unwrap_err().ends_with("did you mean Cart?"));
+        assert!(actors.owner(("cart", "1"), RING).unwrap_err().ends_with("did you mean Cart?"));
+    }
+
+    /// Results of Dapr 1.19's own hash.
+    #[test]
+    fn sidecars_that_the_scheduler_places_find_other_owners() {
+        let hosts = [1, 2, 3].map(|last| json!({"name": format!("10.0.0.{last}:50002"), "entities": ["Cart"]}));
+        let actors = Actors::placed(&json!({"shop": {"hosts": hosts}}), None, &[], None);
+        let owners = |hash| {
+            ["actor-1", "actor-2", "actor-3", "0"]
+                .map(|id| actors.owner(("Cart", id), hash).unwrap().address.as_bytes()[7])
+        };
+        assert_eq!(owners(Hash::Rendezvous), *b"2312");
+        assert_ne!(owners(RING), *b"2312");
     }
 
     #[test]
@@ -221,7 +237,7 @@ mod tests {
         let runtime = json!({"placement": "placement: connected", "activeActors": [{"type": "Cart", "count": 2}]});
         let told = sample::sidecar("cart-0", "cart", Ok(json!({"actorRuntime": runtime})));
         let sidecars = [told, sample::sidecar("cart-1", "cart", Err(Unseen::Late))];
-        let owner = |actors: Actors| actors.owner(("Cart", "1"), 1).map(|host| host.pod.clone());
+        let owner = |actors: Actors| actors.owner(("Cart", "1"), RING).map(|host| host.pod.clone());
         assert_eq!(owner(Actors::reported_by(&sidecars[..1], None)), Ok(Some("cart-0".into())));
         assert!(owner(Actors::reported_by(&sidecars, None)).unwrap_err().contains("do not report: cart-1"));
         assert!(owner(Actors::placed(&tables(), Some("shop"), &sidecars, None)).is_ok());

@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use jiff::{SignedDuration, Timestamp};
 use prost::Message as _;
 use proto::etcd::KeyValue;
+use proto::jobs::v1::Inspection;
 use proto::scheduler::v1::job_target_metadata::Type as Target;
 use proto::scheduler::v1::stored_job::Begin;
 use proto::scheduler::v1::{JobMetadata, StoredCounter, StoredJob};
 use schedule::Schedule;
 use serde::Serialize;
 
+use super::given_up::{self, GivenUp};
 use super::view::{Block, Cell, Tone};
 use super::words::{count, span, when};
 
@@ -33,6 +35,8 @@ pub struct Job {
     /// The first tick that is not finished. `None` if the schedule cannot be read.
     pub due: Option<Timestamp>,
     pub late: bool,
+    /// daprd has dated `due` back to the start of a workflow, and the scheduler does not tell when it was stored.
+    pub is_backdated: bool,
     pub finished_ticks: u32,
     pub failed_attempts: u32,
 }
@@ -44,6 +48,20 @@ pub struct Jobs {
     pub total: usize,
     /// The one that is due first comes first.
     pub jobs: Vec<Job>,
+    /// The latest comes first.
+    pub given_up: Vec<GivenUp>,
+    /// Why more jobs may have been given up.
+    pub given_up_not_known: Option<String>,
+}
+
+/// The scheduler's records of the jobs with one prefix.
+pub struct Records {
+    pub jobs: Vec<KeyValue>,
+    pub counters: Vec<KeyValue>,
+    /// The number of jobs, of which `jobs` may be a part.
+    pub total: usize,
+    /// A time before the counters were read.
+    pub now: Timestamp,
 }
 
 /// The beginnings of the keys of all jobs in one namespace, or in all.
@@ -66,8 +84,23 @@ fn time(time: prost_types::Timestamp) -> Timestamp {
     Timestamp::new(time.seconds, time.nanos).unwrap_or(Timestamp::MAX)
 }
 
+/// The time by which a job was certainly stored; `None` if no replica has answered.
+fn arrival(version: u64, inspections: &[Inspection], now: Timestamp) -> Option<Timestamp> {
+    let of_replica = |replica: &Inspection| {
+        let noted = replica.arrivals.get(replica.arrivals.partition_point(|arrival| arrival.version < version));
+        noted.and_then(|arrival| arrival.time).map_or(now, time).min(now)
+    };
+    inspections.iter().map(of_replica).min()
+}
+
 impl Job {
-    fn read(key: &str, record: &[u8], counter: Option<&[u8]>, now: Timestamp) -> Option<Self> {
+    fn read(
+        key: &str,
+        record: &[u8],
+        counter: Option<&[u8]>,
+        inspections: &[Inspection],
+        now: Timestamp,
+    ) -> Option<Self> {
         let stored = StoredJob::decode(record).ok()?;
         let request = stored.job?;
         let metadata = JobMetadata::decode(request.metadata?.value.as_slice()).ok()?;
@@ -85,14 +118,20 @@ impl Job {
             (Some(last), _) | (None, Begin::Start(last)) => after(time(last)),
             (None, Begin::DueTime(first)) => Some(time(first)),
         };
+        let name = key.strip_prefix(&prefix).unwrap_or(key);
+        let is_step = actor.as_ref().is_some_and(|actor| actor.starts_with(INTERNAL))
+            && (name == "run-activity" || name.starts_with("new-event"));
+        let arrived = is_step.then(|| arrival(stored.partition_id, inspections, now)).flatten();
+        let (due, is_backdated) = (due.max(arrived), is_step && arrived.is_none());
         Some(Self {
             namespace: metadata.namespace,
             app_id: metadata.app_id,
             actor,
-            name: key.strip_prefix(&prefix).unwrap_or(key).into(),
+            name: name.into(),
             schedule: request.schedule,
             due,
-            late: due.is_some_and(|due| now.duration_since(due) > LATE),
+            late: !is_backdated && due.is_some_and(|due| now.duration_since(due) > LATE),
+            is_backdated,
             finished_ticks: counter.count,
             failed_attempts: counter.attempts,
         })
@@ -107,6 +146,11 @@ impl Job {
         self.actor_type()?.strip_prefix(INTERNAL)?.split('.').nth(1)
     }
 
+    /// Since when it has been due, if that is known.
+    pub fn due_since(&self) -> Option<Timestamp> {
+        self.due.filter(|_| !self.is_backdated)
+    }
+
     pub fn title(&self) -> String {
         match &self.actor {
             Some(actor) => format!("the reminder {} of {actor}", self.name),
@@ -117,6 +161,7 @@ impl Job {
     fn cells(&self, now: Timestamp) -> Vec<Cell> {
         let due = match self.due {
             None => Cell::toned("never", Tone::Warning),
+            Some(_) if self.is_backdated => "due".into(),
             Some(due) if self.late => Cell::toned(format!("{} late", span(now.duration_since(due))), Tone::Bad),
             Some(due) if due <= now => "now".into(),
             Some(due) => when(due, now).into(),
@@ -136,17 +181,21 @@ impl Job {
 }
 
 impl Jobs {
-    /// `now`: a time before the counters were read. `total`: the number of jobs, of which `jobs` may be a part.
-    pub fn add(&mut self, jobs: &[KeyValue], counters: &[KeyValue], total: usize, now: Timestamp) {
-        let counters =
-            counters.iter().filter_map(|one| Some((one.key.strip_prefix(COUNTERS.as_bytes())?, &one.value[..])));
-        let counters: HashMap<&[u8], &[u8]> = counters.collect();
-        self.jobs.extend(jobs.iter().filter_map(|record| {
-            let key = record.key.strip_prefix(JOBS.as_bytes())?;
-            Job::read(&String::from_utf8_lossy(key), &record.value, counters.get(key).copied(), now)
-        }));
-        self.jobs.sort_by_key(|job| job.due);
-        self.total += total;
+    /// `inspections`: the answers of the replicas, if they tell more than their records.
+    pub fn new(records: &[Records], inspections: &[Inspection]) -> Self {
+        let mut all = Self { given_up: GivenUp::all(inspections), ..Self::default() };
+        for Records { jobs, counters, total, now } in records {
+            let counters =
+                counters.iter().filter_map(|one| Some((one.key.strip_prefix(COUNTERS.as_bytes())?, &one.value[..])));
+            let counters: HashMap<&[u8], &[u8]> = counters.collect();
+            all.jobs.extend(jobs.iter().filter_map(|record| {
+                let key = record.key.strip_prefix(JOBS.as_bytes())?;
+                Job::read(&String::from_utf8_lossy(key), &record.value, counters.get(key).copied(), inspections, *now)
+            }));
+            all.total += total;
+        }
+        all.jobs.sort_by_key(|job| job.due);
+        all
     }
 
     pub fn view(&self, most: usize, now: Timestamp) -> Vec<Block> {
@@ -162,12 +211,16 @@ impl Jobs {
             blocks
                 .push(Block::warning(format!("Incomplete: {read} of {total} were read, in the order of their names.")));
         }
+        blocks.extend(given_up::view(&self.given_up, most, now));
+        let not_known = self.given_up_not_known.as_ref();
+        blocks.extend(not_known.map(|why| Block::note(format!("Not known: the jobs that were given up; {why}."))));
         blocks
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proto::jobs::v1::Arrival;
     use proto::scheduler::v1::{JobTargetMetadata, StoredRequest, TargetActorReminder};
 
     use super::*;
@@ -177,12 +230,22 @@ mod tests {
         prost_types::Timestamp { seconds: now().as_second() - seconds, nanos: 0 }
     }
 
-    fn record(folder: &str, value: Vec<u8>) -> KeyValue {
-        KeyValue { key: format!("{folder}actorreminder||shop||Cart||a||b||c||d").into(), value, ..KeyValue::default() }
+    fn read(schedule: Option<&str>, begin: Begin, counter: Option<(u64, i64)>) -> Job {
+        read_reminder(("Cart", "c||d"), schedule, begin, counter, &[])
     }
 
-    fn read(schedule: Option<&str>, begin: Begin, counter: Option<(u64, i64)>) -> Job {
-        let actor = Target::Actor(TargetActorReminder { id: "a||b".into(), r#type: "Cart".into() });
+    fn read_reminder(
+        (actor_type, name): (&str, &str),
+        schedule: Option<&str>,
+        begin: Begin,
+        counter: Option<(u64, i64)>,
+        inspections: &[Inspection],
+    ) -> Job {
+        let record = |folder: &str, value: Vec<u8>| {
+            let key = format!("{folder}actorreminder||shop||{actor_type}||a||b||{name}").into();
+            KeyValue { key, value, ..KeyValue::default() }
+        };
+        let actor = Target::Actor(TargetActorReminder { id: "a||b".into(), r#type: actor_type.into() });
         let target = Some(JobTargetMetadata { r#type: Some(actor) });
         let metadata =
             JobMetadata { app_id: "cart".into(), namespace: "shop".into(), target, ..JobMetadata::default() };
@@ -193,9 +256,8 @@ mod tests {
             let counter = StoredCounter { job_partition_id, count: 3, last_trigger: Some(ago(last)), attempts: 0 };
             record(COUNTERS, counter.encode_to_vec())
         });
-        let mut jobs = Jobs::default();
-        jobs.add(&[record(JOBS, job.encode_to_vec())], counter.as_slice(), 1, now());
-        jobs.jobs.remove(0)
+        let (jobs, counters) = (vec![record(JOBS, job.encode_to_vec())], Vec::from_iter(counter));
+        Jobs::new(&[Records { jobs, counters, total: 1, now: now() }], inspections).jobs.remove(0)
     }
 
     fn due(schedule: Option<&str>, begin: Begin, counter: Option<(u64, i64)>) -> String {
@@ -210,6 +272,23 @@ mod tests {
         assert_eq!(due(Some("@every 1s"), Begin::Start(ago(9_000)), Some((7, 601))), "10m late");
         assert_eq!(due(Some("0 30 * * * *"), Begin::Start(ago(60)), None), "in 30m");
         assert_eq!(due(Some("nonsense"), Begin::Start(ago(60)), None), "never");
+    }
+
+    #[test]
+    fn a_step_of_an_old_workflow_is_late_only_since_it_was_stored_but_its_timer_since_it_was_due() {
+        let replica = |notes: &[(u64, i64)]| {
+            let arrivals = notes.iter().map(|&(version, seconds)| Arrival { version, time: Some(ago(seconds)) });
+            Inspection { arrivals: arrivals.collect(), ..Inspection::default() }
+        };
+        let due = |name, inspections: &[Inspection]| {
+            let reminder = ("dapr.internal.shop.cart.workflow", name);
+            read_reminder(reminder, None, Begin::DueTime(ago(1800)), None, inspections).cells(now())[5].text.clone()
+        };
+        let (running, restarted) = (replica(&[(6, 900), (7, 600), (9, 30)]), replica(&[(9, 10)]));
+        assert_eq!(due("new-event-x", &[restarted.clone(), running]), "10m late");
+        assert_eq!(due("run-activity", &[replica(&[(6, 900)])]), "now");
+        assert_eq!(due("run-activity", &[]), "due");
+        assert_eq!(due("timer-1", &[restarted]), "30m late");
     }
 
     #[test]

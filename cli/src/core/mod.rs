@@ -8,6 +8,7 @@ pub mod check;
 pub mod delivery;
 pub mod event;
 pub mod explain;
+pub mod given_up;
 pub mod graph;
 pub mod health;
 pub mod jobs;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::certificate::Certificate;
@@ -24,6 +24,8 @@ pub struct Pod {
     pub is_ready: bool,
     /// Since when it is ready, or is not.
     pub since: Option<Timestamp>,
+    /// The time that the probes of the app's containers allow for their start.
+    pub start_time: SignedDuration,
     pub labels: Value,
     /// The name of the Job that has made it.
     pub job: Option<String>,
@@ -118,6 +120,7 @@ impl Pod {
             address: status["podIP"].as_str().map(Into::into),
             is_ready,
             since: changed.or(time(&metadata["creationTimestamp"])),
+            start_time: start_time(&pod["spec"]),
             labels: metadata["labels"].clone(),
             job: job.map(|job| text(&job["name"]).into()),
             has_done_its_work: job.is_some() && has_app_succeeded(status),
@@ -217,6 +220,21 @@ fn named<'a, const N: usize>(parent: &'a Value, lists: [&str; N], name: &str) ->
 
 pub fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
     items(&status["conditions"]).iter().find(|condition| condition["type"] == kind)
+}
+
+/// A container that needs longer than its liveness or startup probe allows is restarted.
+fn start_time(spec: &Value) -> SignedDuration {
+    let of_container = |container: &Value| {
+        let field = |probe: &str, name: &str, default| container[probe][name].as_i64().unwrap_or(default);
+        let delay = |probe| field(probe, "initialDelaySeconds", 0);
+        let tries =
+            field("startupProbe", "failureThreshold", 3).saturating_mul(field("startupProbe", "periodSeconds", 10));
+        let startup =
+            if container["startupProbe"].is_object() { delay("startupProbe").saturating_add(tries) } else { 0 };
+        startup.max(delay("readinessProbe")).max(delay("livenessProbe"))
+    };
+    let of_app = items(&spec["containers"]).iter().filter(|container| container["name"] != SIDECAR);
+    SignedDuration::from_secs(of_app.map(of_container).max().unwrap_or_default())
 }
 
 fn has_app_succeeded(status: &Value) -> bool {

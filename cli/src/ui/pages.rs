@@ -179,11 +179,12 @@ async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
 
 async fn actors(State(site): Shared, Query(options): Query<Options>) -> Response {
     let actors = apps::actors(&site.cluster(), site.scope(&options)).await;
-    site.list("Actors", &options, actors.map(|(actors, _)| actors.view()))
+    site.list("Actors", &options, actors.map(|actors| actors.view()))
 }
 
 async fn job_list(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let jobs = jobs::read(&site.cluster(), &core::jobs::in_namespace(site.scope(&options)), jobs::LIMIT).await;
+    let scope = site.scope(&options);
+    let jobs = jobs::read_with_errors(&site.cluster(), scope, &core::jobs::in_namespace(scope), jobs::LIMIT).await;
     let blocks = jobs.map(|jobs| jobs.view(usize::MAX, Timestamp::now()));
     site.list("Jobs", &options, blocks.context("cannot read the jobs"))
 }

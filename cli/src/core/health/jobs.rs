@@ -1,20 +1,28 @@
 //! Why jobs and reminders do not reach an app.
 
+use jiff::SignedDuration;
+
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
+use crate::core::given_up::GivenUp;
 use crate::core::jobs::Job;
 use crate::core::service::Role;
-use crate::core::words::some;
+use crate::core::words::{count, some};
 
 /// By default a tick is given up after three retries, so a job with more has a policy that insists on it.
 const ATTEMPTS: u32 = 5;
+/// Ticks of a job that are given up in a row before that is a fault.
+const LOST_TICKS: u32 = 3;
+/// A job that was given up is noted for so long.
+const NOTED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     let logged: Vec<_> = app.serving().filter_map(|sidecar| Some(refused(app, sidecar)?.of(sidecar.pod))).collect();
     if logged.iter().any(|cause| cause.is_fault) {
         return logged;
     }
-    failing(app).or_else(|| late(app)).into_iter().chain(logged).collect()
+    let lost = given_up(app).map_or(logged, |cause| vec![cause]);
+    failing(app).or_else(|| late(app)).into_iter().chain(lost).collect()
 }
 
 fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
@@ -53,8 +61,36 @@ fn failing(app: &Subject<'_>) -> Option<Cause> {
     let others = if jobs.len() > 1 { format!(", as do {} more", jobs.len() - 1) } else { String::new() };
     let message = format!("{} has failed {} times in a row{others}", job.title(), job.failed_attempts);
     let cause = Cause::fault("JobsFail", message, format!("the app's log tells why; `{}` lists them", list(app)));
-    let since = job.due.filter(|_| job.workflow_app().is_none());
+    let since = job.due_since();
     Some(cause.since(since).only_if(job.actor.is_none() && app.has_lasted(since, GRACE)))
+}
+
+/// A fault only while a recurring job of the app has had no good tick since.
+fn given_up(app: &Subject<'_>) -> Option<Cause> {
+    let keeps_failing = |lost: &GivenUp| {
+        let is_it = |job: &&&Job| job.actor.is_none() && job.name == lost.name;
+        // A job that was scheduled again counts from zero. The jobs were read a moment before the failures.
+        let has_no_later_tick = |job: &&Job| matches!(lost.finished_ticks.checked_sub(job.finished_ticks), Some(0 | 1));
+        lost.actor.is_none()
+            && lost.ticks_in_a_row >= LOST_TICKS
+            && app.jobs.iter().find(is_it).is_some_and(has_no_later_tick)
+    };
+    let is_noted = |lost: &&GivenUp| keeps_failing(lost) || !app.has_lasted(Some(lost.last_failure), NOTED_FOR);
+    let noted: Vec<&GivenUp> = app.given_up.iter().copied().filter(is_noted).collect();
+    let lost = *noted.iter().find(|lost| keeps_failing(lost)).or(noted.first())?;
+    let title = match &lost.actor {
+        Some(actor) => format!("the reminder {} of {actor}", lost.name),
+        None => format!("the job {}", lost.name),
+    };
+    let what = if lost.is_gone { title } else { format!("{} of {title}", count(lost.ticks_in_a_row as usize, "tick")) };
+    let others = if noted.len() > 1 { format!(", and {} more", noted.len() - 1) } else { String::new() };
+    let error = lost.error_in(app.running().filter_map(Running::log)).map(|error| format!(": {error}"));
+    let message = format!("the scheduler has given up {what}{others}{}", error.unwrap_or_default());
+    let fix = format!(
+        "mend the app's handler, or give the job a failure policy with more retries; `{}` lists them",
+        list(app)
+    );
+    Some(Cause::fault("JobsGivenUp", message, fix).since(Some(lost.last_failure)).only_if(keeps_failing(lost)))
 }
 
 /// A job is also late while the app works on it, and jobs outlive the apps that have scheduled them.
@@ -62,7 +98,7 @@ fn late(app: &Subject<'_>) -> Option<Cause> {
     let are_all_known = app.running().all(|sidecar| sidecar.reported().is_some());
     let is_hosted = |name: &str| app.running().flat_map(Running::actor_types).any(|hosted| hosted == name);
     let has_no_host = |job: &Job| are_all_known && job.actor_type().is_some_and(|name| !is_hosted(name));
-    // The steps of a workflow are dated back to its start.
+    // An activity may run for hours.
     let is_late = |job: &&&Job| app.has_lasted(job.due, GRACE) && (job.workflow_app().is_none() || has_no_host(job));
     let late: Vec<_> = app.jobs.iter().filter(is_late).collect();
     let job = late.first()?;
@@ -86,5 +122,5 @@ fn late(app: &Subject<'_>) -> Option<Cause> {
     } else {
         ("JobsLate", "; the app may still be at work".into(), list(app))
     };
-    Some(Cause::note(reason, format!("{} is overdue{others}{why}", job.title()), fix).since(job.due))
+    Some(Cause::note(reason, format!("{} is overdue{others}{why}", job.title()), fix).since(job.due_since()))
 }

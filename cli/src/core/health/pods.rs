@@ -67,12 +67,17 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
         let cause = sidecar::exit(app, pod, exit);
         return Some(Cause { message: format!("it is ready again, but {}", cause.message), ..cause.only_if(false) });
     };
-    let is_stuck = app.ready() == 0 && app.has_lasted(pod.since, GRACE);
+    // Without a warning, the pod only pulls its images or runs its init containers.
+    let prepares = matches!(obstacle, Obstacle::Waits { .. })
+        && app.sidecar(pod).is_none_or(|sidecar| sidecar.daprd.is_ready)
+        && app.event(&pod.name, |event| event.reason != "FailedScheduling").is_none();
+    let time = if prepares { ROLLOUT } else { GRACE }.saturating_add(pod.start_time);
+    let is_stuck = app.ready() == 0 && app.has_lasted(pod.since, time);
     // The pods of a Job may queue for a node.
     let is_missed = is_stuck && pod.job.is_none();
     let waiting_sidecar = || {
         let running = app.sidecar(pod).filter(|sidecar| !sidecar.daprd.is_ready)?;
-        Some(sidecar::wait(app, running).only_if(is_stuck || app.has_lasted(pod.since, ROLLOUT)))
+        Some(sidecar::wait(app, running).only_if(is_stuck || app.has_lasted(pod.since, ROLLOUT.max(time))))
     };
     let describe = format!("kubectl describe pod --namespace {} {}", app.namespace, pod.name);
     match obstacle {

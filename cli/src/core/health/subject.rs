@@ -7,6 +7,7 @@ use rules::Finding;
 
 use super::evidence::{Answers, Evidence};
 use crate::core::event::Event;
+use crate::core::given_up::GivenUp;
 use crate::core::jobs::Job;
 use crate::core::log::{Line, Log};
 use crate::core::pod::{Container, Pod};
@@ -29,6 +30,8 @@ pub struct Subject<'a> {
     pub workloads: Vec<&'a Workload>,
     /// Its jobs, and the reminders of its actor types.
     pub jobs: Vec<&'a Job>,
+    /// The latest first.
+    pub given_up: Vec<&'a GivenUp>,
     /// The warnings about its pods and workloads.
     events: Vec<&'a Event>,
     pub survey: &'a Survey,
@@ -73,8 +76,8 @@ impl<'a> Subject<'a> {
     /// By namespace and ID.
     pub fn all(survey: &'a Survey, evidence: &'a Evidence) -> Vec<Self> {
         let new = |(namespace, id): (&'a str, &'a str)| {
-            let (pods, workloads, jobs, events) = Default::default();
-            Self { namespace, id, pods, workloads, jobs, events, survey, evidence }
+            let (pods, workloads, jobs, given_up, events) = Default::default();
+            Self { namespace, id, pods, workloads, jobs, given_up, events, survey, evidence }
         };
         let mut apps = BTreeMap::new();
         let mut owners = HashMap::new();
@@ -102,6 +105,13 @@ impl<'a> Subject<'a> {
             let host = job.actor_type().and_then(|name| hosts.get(&(namespace, name)).copied());
             let key = (namespace, job.workflow_app().or(host).unwrap_or(&job.app_id));
             apps.entry(key).or_insert_with(|| new(key)).jobs.push(job);
+        }
+        for job in evidence.jobs.iter().flat_map(|jobs| &jobs.given_up) {
+            let namespace = job.namespace.as_str();
+            let host = job.actor.as_ref().and_then(|actor| hosts.get(&(namespace, actor.split_once('/')?.0)).copied());
+            if let Some(app) = apps.get_mut(&(namespace, host.unwrap_or(&job.app_id))) {
+                app.given_up.push(job);
+            }
         }
         apps.into_values().collect()
     }

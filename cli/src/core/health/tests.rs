@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::core::check::{Report, Status};
+use crate::core::given_up::GivenUp;
 use crate::core::jobs::{Job, Jobs};
 use crate::core::log::Log;
 use crate::core::metrics::Metrics;
@@ -87,8 +88,19 @@ impl Shop {
     fn job(mut self, actor: Option<&str>, failed_attempts: u32) -> Self {
         let (namespace, app_id, name) = ("shop".into(), "cart".into(), "wake".into());
         let (actor, due, schedule) = (actor.map(Into::into), Some(ago(600)), None);
-        let job = Job { namespace, app_id, actor, name, schedule, due, late: true, finished_ticks: 0, failed_attempts };
-        self.evidence.jobs = Ok(Jobs { total: 1, jobs: vec![job] });
+        let job = Job {
+            namespace,
+            app_id,
+            actor,
+            name,
+            schedule,
+            due,
+            late: true,
+            is_backdated: false,
+            finished_ticks: 0,
+            failed_attempts,
+        };
+        self.evidence.jobs = Ok(Jobs { total: 1, jobs: vec![job], ..default() });
         self
     }
 
@@ -196,6 +208,20 @@ fn a_slow_start_is_a_fault_only_after_a_minute_and_beside_ready_pods_after_ten()
 }
 
 #[test]
+fn a_pod_has_the_time_that_its_probes_allow_and_ten_minutes_for_its_images() {
+    let slow = |seconds| {
+        let app = json!({"name": "app", "startupProbe": {"initialDelaySeconds": 20, "failureThreshold": 28}});
+        let shop = Shop::new().unready(seconds, running("app"));
+        shop.with(|shop| shop.objects[0]["spec"]["containers"].as_array_mut().unwrap().push(app))
+    };
+    slow(359).is(Health::Starting, "(PodNotReady)");
+    slow(360).is(Health::Down, "PodNotReady");
+    let pulling = json!({"name": "app", "ready": false, "state": {"waiting": {"reason": "ContainerCreating"}}});
+    Shop::new().unready(599, pulling.clone()).is(Health::Starting, "(PodNotReady)");
+    Shop::new().unready(600, pulling).is(Health::Down, "PodNotReady");
+}
+
+#[test]
 fn a_pod_that_stands_by_and_an_app_that_exits_once_at_its_start_are_no_fault() {
     let standby = Shop::new().unready(9000, running("app")).with(|shop| shop.add_pod("cart-1", "cart"));
     standby.is(Health::Healthy, "(PodNotReady)");
@@ -286,6 +312,24 @@ fn jobs_are_a_fault_without_a_port_or_if_they_keep_failing_but_not_if_they_are_o
     Shop::new().job(None, 5).is(Health::Degraded, "JobsFail");
     Shop::new().job(None, 0).is(Health::Healthy, "(JobsLate)");
     assert!(Shop::new().job(Some("Gone/1"), 0).is(Health::Healthy, "(JobsWait)").contains("no host of Gone"));
+}
+
+#[test]
+fn a_job_that_was_given_up_is_a_fault_only_if_its_last_three_ticks_were() {
+    let shop = |ticks_in_a_row, finished_ticks, seconds| {
+        Shop::new().job(None, 0).logs(seconds, &["failed to invoke schedule app job: no route"]).with(|shop| {
+            let (namespace, app_id, name, last_failure) = ("shop".into(), "cart".into(), "wake".into(), ago(seconds));
+            let jobs = shop.evidence.jobs.as_mut().unwrap();
+            jobs.given_up =
+                vec![GivenUp { namespace, app_id, name, last_failure, ticks_in_a_row, finished_ticks: 9, ..default() }];
+            (jobs.jobs[0].due, jobs.jobs[0].finished_ticks) = (Some(ago(-60)), finished_ticks);
+        })
+    };
+    let words = shop(3, 9, 7200).is(Health::Degraded, "JobsGivenUp");
+    assert!(words.contains("has given up 3 ticks of the job wake: no route"), "{words}");
+    shop(2, 9, 10).is(Health::Healthy, "(JobsGivenUp)");
+    shop(3, 10, 10).is(Health::Healthy, "(JobsGivenUp)");
+    shop(3, 10, 3600).is(Health::Healthy, "");
 }
 
 #[test]

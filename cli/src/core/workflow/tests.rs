@@ -32,7 +32,18 @@ fn raised(name: &str) -> Raised {
 fn reminder(actor: &str, failed_attempts: u32) -> Job {
     let (namespace, app_id, name) = ("shop".into(), "cart".into(), "new-event".into());
     let (actor, due, schedule) = (Some(format!("dapr.internal.shop.cart.{actor}")), Some(now()), None);
-    Job { namespace, app_id, actor, name, schedule, due, late: false, finished_ticks: 0, failed_attempts }
+    Job {
+        namespace,
+        app_id,
+        actor,
+        name,
+        schedule,
+        due,
+        late: false,
+        is_backdated: false,
+        finished_ticks: 0,
+        failed_attempts,
+    }
 }
 
 #[derive(Default)]
