@@ -12,7 +12,7 @@ use e2e::compat::terminal::{Terminal, remove_control_plane};
 use e2e::quickstart::applications::create_probe_pod;
 use e2e::trial::objects::component;
 use e2e::trial::{Trial, with_namespace};
-use programs::ours::workspace;
+use programs::ours::{programs, workspace};
 use serde_json::json;
 
 e2e::tests! {
@@ -101,6 +101,7 @@ async fn follow_the_documentation(trial: &Trial) -> Result<()> {
     trial.apply_dapr("Component", "bus", component("pubsub.in-memory", json!([]))).await?;
     let short = json!({ "pubsubname": "bus", "topic": "orders", "route": "/orders" });
     trial.apply_dapr("Subscription", "orders", json!({ "spec": short })).await?;
+    terminal.install(&programs()?.join("kubectl-dapr"))?;
     INSTALLED.iter().try_for_each(|page| terminal.follow(page))?;
     remove_control_plane(&trial.cluster)?;
     terminal.follow(RELEASE)?;

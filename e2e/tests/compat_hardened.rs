@@ -8,16 +8,17 @@ use anyhow::{Context, Result, ensure};
 use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT, chart};
 use cluster::options::Up;
 use cluster::{Cluster, control_plane, nodes};
+use e2e::compat::pages::SECURITY;
 use e2e::compat::replicas::{PLACEMENT, SCHEDULER};
-use e2e::compat::{SENTRY, control_plane_is_rolled_out, restart, values_file};
+use e2e::compat::{SENTRY, control_plane_is_rolled_out, restart, restart_applications, values_file};
 use e2e::quickstart::applications::{NAMESPACE, deploy_applications};
 use e2e::quickstart::test_blocks;
 use e2e::trial::objects::{shared_secret, store_with_prefix_from_secret};
 use e2e::trial::script::script;
 use e2e::trial::{App, Trial, with_namespace};
 use programs::command::output;
-use programs::ours::chart_folder;
-use serde_json::json;
+use programs::ours::{chart_folder, workspace};
+use serde_json::{Value, json};
 
 e2e::tests! {
     EMPTY_CLUSTER.with(&[PolicyController]) => [
@@ -104,6 +105,31 @@ async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
     Ok(())
 }
 
+/// Leaves the samples only what the manual's policy allows, their backends, and the calls of the tests.
+fn isolate_the_samples(cluster: &Cluster) -> Result<()> {
+    let page = std::fs::read_to_string(workspace().join(SECURITY))?;
+    let mut blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let documented = blocks.find(|block| block.contains("kind: NetworkPolicy")).context("the manual has no policy")?;
+    let mut documented: Value = serde_yaml::from_str(documented)?;
+    documented["metadata"]["namespace"] = NAMESPACE.into();
+    let of_backends =
+        json!({ "key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": [NAMESPACE, SYSTEM] });
+    let own = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+        "metadata": { "name": "own-traffic", "namespace": NAMESPACE },
+        "spec": {
+            "podSelector": {}, "policyTypes": ["Ingress", "Egress"],
+            "ingress": [{ "ports": [{ "port": 8080 }, { "port": 9090 }] }],
+            "egress": [
+                { "to": [{ "namespaceSelector": { "matchExpressions": [of_backends] } }], "ports": [{ "port": 1024, "endPort": 65535 }] },
+                { "ports": [{ "port": 6443 }] },
+            ],
+        },
+    });
+    let file = values_file(&json!({ "apiVersion": "v1", "kind": "List", "items": [documented, own] }))?;
+    cluster.kubectl(&["apply", "--filename", &file.path().display().to_string()]).map(drop)
+}
+
 async fn both_profiles_work(trial: &Trial) -> Result<()> {
     let cluster = &trial.cluster;
     install_as_on_openshift(cluster)?;
@@ -123,7 +149,11 @@ async fn both_profiles_work(trial: &Trial) -> Result<()> {
     let namespaces = format!("{{{NAMESPACE},{TRIAL}}}");
     upgrade(cluster, &format!("global.hardened=true,dapr_operator.secretNamespaces={namespaces},{allowed}"))?;
     reaches(trial, "after", "50005 50006").await?;
+    isolate_the_samples(cluster)?;
+    // Open connections outlast a new policy.
+    restart_applications(&trial.access, cluster).await?;
     ensure!(test_blocks(&trial.access).await?, "a building block failed with NetworkPolicies");
+    cluster.kubectl(&["delete", "networkpolicies", "--all", "--namespace", NAMESPACE])?;
     enforce(cluster, TRIAL)?;
     serves(trial, "restricted").await.context("with hardened values")?;
 
