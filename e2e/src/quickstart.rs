@@ -112,10 +112,11 @@ fn report(record: &Record, pods: &[ServicePod], rows: &[Row], counters: &str, me
     } else {
         writeln!(out, "{failed} tests failed, {unready} control-plane pods are not ready.\n")?;
     }
-    writeln!(out, "To use kubectl with this cluster:")?;
+    writeln!(out, "To use kubectl and its plugin with this cluster:")?;
     writeln!(out, "  export KUBECONFIG={}", record.kubeconfig.display())?;
     writeln!(out, "  alias kubectl={}", record.kubectl.display())?;
-    writeln!(out, "Then try:")?;
+    writeln!(out, "  export PATH=\"$PATH:{}\"   # for `kubectl dapr`", ours::programs()?.display())?;
+    writeln!(out, "Then follow docs/tutorial.md, or try:")?;
     writeln!(out, "  kubectl -n {} get pods,components,subscriptions,resiliencies", applications::NAMESPACE)?;
     writeln!(
         out,

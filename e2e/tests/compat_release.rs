@@ -68,10 +68,9 @@ fn runs_the_images_of(cluster: &Cluster, release: &Path) -> Result<()> {
 async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade() -> Result<()> {
     with_namespace("release-readme", async |trial| {
         let (cluster, terminal) = (&trial.cluster, Terminal::in_release(&trial.cluster)?);
-        fs::write(terminal.folder().join("values.yaml"), "global: {logAsJson: true}")?;
         // `compat_documents` uses Helm 3.
         terminal.install(&tool(&HELM_4, "helm")?)?;
-        terminal.follow(README)?;
+        terminal.follow_readme()?;
         cluster::reset::remove_dapr(cluster)?;
 
         let (built, values) = (former::build(&Cache::of_user()?, former::FIRST)?, values_file(&json!({}))?);
@@ -84,7 +83,8 @@ async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrad
         runs_the_images_of(cluster, &terminal.folder())?;
         jobs.keeps_its_jobs().await?;
         ensure!(Bundle::read(&trial.access).await?.ca() == bundle.ca(), "the CA changed");
-        for section in ["Check", "The first application", "Uninstall"] {
+        trial.wait_for_injection().await?;
+        for section in ["Check", "Uninstall"] {
             terminal.follow_section(README, section)?;
         }
         ensure!(images_of_the_control_plane(cluster)?.is_empty(), "the control plane is still there");

@@ -6,7 +6,6 @@ use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
 use cluster::helm::NAMESPACE as SYSTEM;
 use cluster::loaded_images::IMAGES_FILE;
-use e2e::compat::pages::README;
 use e2e::compat::terminal::Terminal;
 use release::image_archives::{Images, write_images};
 
@@ -16,9 +15,7 @@ e2e::tests! {
 }
 
 fn the_readme_works_with_the_released_programs() -> Result<()> {
-    let terminal = Terminal::in_release(&Cluster::current()?)?;
-    std::fs::write(terminal.folder().join("values.yaml"), "global: {logAsJson: true}")?;
-    terminal.follow(README)
+    Terminal::in_release(&Cluster::current()?)?.follow_readme()
 }
 
 fn the_cluster_has_the_images_that_users_build() -> Result<()> {

@@ -23,6 +23,8 @@ const COMMIT_VARIABLE: &str = "DAPRCP_COMMIT";
 pub struct Programs {
     pub architecture: Architecture,
     pub folder: PathBuf,
+    /// The program of the tutorial.
+    pub sample: PathBuf,
 }
 
 /// Builds the programs of these packages, and returns their folder.

@@ -13,7 +13,7 @@ use crate::compile::{Programs, compile};
 use crate::image::{Image, write_index};
 use crate::oci::sha256;
 use crate::registry::Registry;
-use crate::{CONTROL_PLANE, VERSION, chart, materials, plugin};
+use crate::{CONTROL_PLANE, VERSION, chart, materials, plugin, sample};
 
 pub const CHECKSUMS: &str = "SHA256SUMS";
 const DOWNLOADS: &str = "http://localhost:8000";
@@ -74,9 +74,10 @@ impl Dist {
         chart::helm()?;
         let architectures: BTreeSet<_> = self.architectures.iter().copied().collect();
         let build = |architecture| {
+            let sample = sample::compile(architecture)?;
             // Apart, because the plugin's features of `kube` would get into the services.
             compile(&CONTROL_PLANE, architecture)?;
-            Ok(Programs { architecture, folder: compile(&[plugin::PACKAGE], architecture)? })
+            Ok(Programs { architecture, folder: compile(&[plugin::PACKAGE], architecture)?, sample })
         };
         architectures.into_iter().map(build).collect()
     }
@@ -91,6 +92,7 @@ impl Dist {
         let new = scratch.path().join("new");
         fs::create_dir(&new)?;
         let digests = step("writing the images", || self.write_images(programs, &new))?;
+        sample::write(programs, &new)?;
         plugin::write(programs, self, &new)?;
         chart::write(self, &digests, &new)?;
         fs::write(new.join(CHECKSUMS), checksums(&new)?)?;
@@ -147,10 +149,10 @@ mod tests {
         let programs = Architecture::ALL.map(|architecture| {
             let folder = scratch.join(architecture.name());
             fs::create_dir_all(&folder).unwrap();
-            for name in CONTROL_PLANE.iter().chain(&["kubectl-dapr"]) {
+            for name in CONTROL_PLANE.iter().chain(&["kubectl-dapr", sample::NAME]) {
                 fs::write(folder.join(name), format!("{name} for {architecture:?}")).unwrap();
             }
-            Programs { architecture, folder }
+            Programs { architecture, sample: folder.join(sample::NAME), folder }
         });
         dist.write(&programs)
     }

@@ -6,6 +6,7 @@
 //! | `image`, `oci` | images without Docker, and their archives |
 //! | `materials` | bills of materials |
 //! | `chart`, `plugin` | the chart with what is derived from it; `kubectl dapr` with its manifest for krew |
+//! | `sample` | the application of the tutorial |
 //! | `dist` | `make release`: all of these in one folder |
 //! | `publish`, `registry` | `make publish`: images and chart in a registry, with signatures |
 //! | `image_archives` | `make images`: images for this machine's architecture |
@@ -25,6 +26,7 @@ mod oci;
 mod plugin;
 pub mod publish;
 pub mod registry;
+pub mod sample;
 
 use std::path::Path;
 

@@ -5,22 +5,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
+use release::sample;
 
 use crate::cache::{Cache, Entry};
 use crate::command;
 use crate::images::Image;
 use crate::modules::{e2e_folder, go_build};
 
-/// Each sample has a folder, a program and an image of this name.
+/// Each has a folder, a program and an image of this name. The tutorial has one more.
 pub const NAMES: [&str; 4] = ["actor-host", "order-processor", "order-service", "payment-service"];
 
 /// Returns the images, and builds the programs if they are not in the cache.
 pub fn images(cache: &Cache) -> Result<Vec<Image>> {
     let folder = build(cache)?;
-    NAMES
-        .iter()
-        .map(|name| Image::of_program(&format!("localhost/fuse/{name}:latest"), name, &folder.join(name)))
-        .collect()
+    let image = |name: &str| Image::of_program(&format!("localhost/fuse/{name}:latest"), name, &folder.join(name));
+    NAMES.into_iter().map(image).chain([sample::image(&folder.join(sample::NAME))]).collect()
 }
 
 /// A text that changes whenever the source code of the samples changes.
@@ -40,7 +39,7 @@ pub fn build(cache: &Cache) -> Result<PathBuf> {
     let recipe = recipe()?;
     let entry = Entry { name: "samples", version: "1", recipe: &recipe };
     cache.get(&entry, |to, log| {
-        for name in NAMES {
+        for name in NAMES.into_iter().chain([sample::NAME]) {
             let mut go = go_build("-s -w", &to.join(name));
             go.arg(format!("./{name}")).current_dir(&sources);
             command::logged(&mut go, log)?;

@@ -4,6 +4,8 @@ use anyhow::{Context, Result};
 use programs::ours::workspace;
 
 pub const README: &str = "README.md";
+/// Needs an installed control plane, and the plugin.
+pub const TUTORIAL: &str = "docs/tutorial.md";
 /// Installs the control plane from the sources.
 pub const RELEASE: &str = "docs/release.md";
 /// Ends with everything removed.
@@ -13,7 +15,7 @@ pub const SECURITY: &str = "docs/security.md";
 /// Sentry's tests run its commands with OpenBao.
 pub const EXTERNAL_ISSUER: &str = "docs/external-issuer.md";
 /// Pages for an installed control plane, in the order in which their commands are run.
-pub const INSTALLED: [&str; 9] = [
+pub const INSTALLED: [&str; 10] = [
     "charts/dapr/README.md",
     "docs/injector.md",
     "docs/upgrade.md",
@@ -23,10 +25,13 @@ pub const INSTALLED: [&str; 9] = [
     "docs/operator.md",
     "docs/troubleshooting.md",
     "docs/sentry.md",
+    "docs/placement.md",
 ];
 
 /// Begins the comment above commands that cannot be run. The reason follows.
 const NOT_RUN: &str = "<!-- Not run by a test: ";
+/// The comment above commands whose output takes a while to become the one that is shown.
+const REPEATED: &str = "<!-- A test repeats this until it prints what is shown. -->";
 
 /// A block of commands.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,6 +40,7 @@ pub struct Step {
     pub commands: String,
     /// The output right below.
     pub shown: Option<String>,
+    pub is_repeated: bool,
     is_run: bool,
 }
 
@@ -52,8 +58,8 @@ fn steps_in(text: &str) -> Vec<Step> {
             let block = lines.by_ref().take_while(|line| line.trim_start() != "```");
             let block: String = block.flat_map(|line| [line, "\n"]).collect();
             if language == "sh" {
-                let is_run = !before.starts_with(NOT_RUN);
-                steps.push(Step { heading: heading.to_owned(), commands: block, shown: None, is_run });
+                let (is_run, is_repeated) = (!before.starts_with(NOT_RUN), before == REPEATED);
+                steps.push(Step { heading: heading.to_owned(), commands: block, shown: None, is_repeated, is_run });
             } else if language == "text"
                 && before == "```sh"
                 && let Some(step) = steps.last_mut()
@@ -102,7 +108,7 @@ mod tests {
 
     #[test]
     fn every_command_is_run_or_a_comment_says_why_not() {
-        let followed = [&[README, RELEASE, INSTALL, SECURITY, EXTERNAL_ISSUER][..], &INSTALLED].concat();
+        let followed = [&[README, TUTORIAL, RELEASE, INSTALL, SECURITY, EXTERNAL_ISSUER][..], &INSTALLED].concat();
         for page in pages() {
             let text = std::fs::read_to_string(workspace().join(&page)).unwrap();
             for language in ["bash", "console", "shell"] {
@@ -122,6 +128,7 @@ mod tests {
             heading: heading.into(),
             commands: commands.into(),
             shown: shown.map(str::to_owned),
+            is_repeated: false,
             is_run,
         };
         let expected = [

@@ -4,22 +4,22 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster::helm::{NAMESPACE, RELEASE, sidecar_values};
 use cluster::{Cluster, kind};
 use programs::cache::Cache;
 use programs::command::output;
-use programs::modules;
-use programs::ours;
 use programs::progress::say;
+use programs::{modules, ours, samples};
 use release::architecture::Architecture;
 use release::compile::Programs;
 use release::dist::Dist;
 use release::registry::Registry;
 use tempfile::TempDir;
 
-use super::pages::{Step, is_as_shown, steps};
+use super::pages::{README, Step, TUTORIAL, is_as_shown, steps};
 
 /// What the pages name, and what is here instead.
 const HERE: [(&str, &str); 3] = [
@@ -30,10 +30,14 @@ const HERE: [(&str, &str); 3] = [
 ];
 /// Time limit for a block of commands, because one that never ends would hold up all later tests.
 const ENDS: &str = "10m";
+/// Time limit for commands that are repeated, and the pause between them.
+const PATIENCE: Duration = Duration::from_mins(2);
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// The programs of the cluster, in place of those that `make release` compiles.
 pub fn programs() -> Result<Vec<Programs>> {
-    Ok(vec![Programs { architecture: Architecture::HOST, folder: ours::programs()? }])
+    let sample = samples::build(&Cache::of_user()?)?.join(release::sample::NAME);
+    Ok(vec![Programs { architecture: Architecture::HOST, folder: ours::programs()?, sample }])
 }
 
 /// Removes the control plane and its certificate authority, which a command on a page keeps.
@@ -109,6 +113,18 @@ impl Terminal {
         steps(page)?.iter().try_for_each(|step| self.take(page, step))
     }
 
+    /// Follows the README from its first command to its last, and the tutorial where it says so.
+    pub fn follow_readme(&self) -> Result<()> {
+        let all = steps(README)?;
+        let checked = all.iter().rposition(|step| step.heading == "### Check").context("the README has no check")?;
+        let (before, after) = all.split_at(checked + 1);
+        before.iter().try_for_each(|step| self.take(README, step))?;
+        // A user's shell keeps the `PATH` of that step.
+        self.install(&self.folder().join("kubectl-dapr"))?;
+        self.follow(TUTORIAL)?;
+        after.iter().try_for_each(|step| self.take(README, step))
+    }
+
     /// The same for the commands below one heading.
     pub fn follow_section(&self, page: &str, heading: &str) -> Result<()> {
         let mut steps = steps(page)?;
@@ -122,7 +138,14 @@ impl Terminal {
         say(format!("{page}: {commands}"));
         // A user also sees warnings.
         let typed = if step.shown.is_some() { format!("exec 2>&1\n{commands}") } else { commands.clone() };
-        let printed = self.run(&typed).with_context(|| format!("{page}, {}", step.heading))?;
+        let (run, limit) = (|| self.run(&typed), Instant::now() + PATIENCE);
+        let is_right = |printed: &String| step.shown.as_ref().is_none_or(|shown| is_as_shown(shown, printed));
+        let mut printed = run();
+        while step.is_repeated && !printed.as_ref().is_ok_and(is_right) && Instant::now() < limit {
+            std::thread::sleep(PAUSE);
+            printed = run();
+        }
+        let printed = printed.with_context(|| format!("{page}, {}", step.heading))?;
         say(&printed);
         if let Some(shown) = &step.shown {
             ensure!(is_as_shown(shown, &printed), "{page} shows\n{shown}\nbut\n{commands}prints\n{printed}");
