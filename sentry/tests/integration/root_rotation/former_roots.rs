@@ -1,5 +1,7 @@
 //! What a rotation leaves for signed workflows, and for those who have only a copy of the old root.
 
+use sentry::core::snapshot::StoredRotation;
+
 use super::*;
 
 const NO_POD: PodCount = PodCount::Known(0);
