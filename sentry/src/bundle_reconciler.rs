@@ -17,7 +17,9 @@ use crate::core::bundle_error::BundleError;
 use crate::core::jwks::JwtBundle;
 use crate::core::jwt::Algorithm;
 use crate::core::keys::{PrivateKey, PrivateKeyError};
-use crate::core::reconcile::{Action, JwtRules, JwtSource, Problem, ReplicaState, X509Source, next_action};
+use crate::core::reconcile::{
+    Action, JwtRules, JwtSource, Problem, ReplicaState, X509Source, next_action, wanted_copy,
+};
 use crate::core::snapshot::{Snapshot, StoredRotation};
 use crate::core::validity::Lifetimes;
 use crate::crypto::{self, CryptoError};
@@ -307,7 +309,7 @@ impl BundleReconciler {
 
     /// If the API server refuses the write, the next check tries again, because the bundle itself is valid.
     async fn repair_copy(&self, read: Read) -> Result<(), StoreError> {
-        match self.store.write_copy(&read.snapshot.wanted_copy(), read.revision).await {
+        match self.store.write_copy(&wanted_copy(&read.snapshot), read.revision).await {
             Ok(()) => tracing::info!("public copy of the trust bundle updated"),
             Err(error @ StoreError::Api { .. }) => tracing::warn!(
                 error = %runtime::error_chain(&error),

@@ -74,6 +74,8 @@ pub struct Metrics {
     pub rotation_phase: Family<PhaseLabel, Gauge>,
     /// -1 if the pods cannot be counted.
     pub old_anchor_pods: Gauge,
+    /// In Unix seconds; 0 if no sidecar depends on an old root.
+    pub old_root_end: Gauge,
     /// 1 if the root should be replaced but cannot be, for this reason.
     pub rotation_blocked: Family<Reason, Gauge>,
     pub turned_away: Family<Reason, Counter>,
@@ -110,6 +112,7 @@ impl Metrics {
             waiting: Gauge::default(),
             rotation_phase: Family::default(),
             old_anchor_pods: Gauge::default(),
+            old_root_end: Gauge::default(),
             rotation_blocked: Family::default(),
             turned_away: Family::default(),
             freshness: Freshness::default(),
@@ -206,6 +209,11 @@ impl Metrics {
             "dapr_sentry_root_rotation_old_anchor_pods",
             "Pods that trust only the old root during a root rotation, -1 if they cannot be counted",
             self.old_anchor_pods.clone(),
+        );
+        registry.register(
+            "dapr_sentry_old_root_end_timestamp_seconds",
+            "When the sidecars that lack the current root lose their connections, 0 if there are none",
+            self.old_root_end.clone(),
         );
         registry.register(
             "dapr_sentry_root_rotation_blocked",

@@ -17,7 +17,7 @@ use crate::core::bundle::Bundle;
 use crate::core::issuer_failure::Failure;
 use crate::core::issuer_record::Record;
 use crate::core::rotation::{self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View};
-use crate::core::validity::Lifetimes;
+use crate::core::validity::{Lifetimes, date};
 use crate::crypto::CryptoError;
 use crate::events::Events;
 use crate::metrics::{Metrics, PhaseLabel, Reason};
@@ -26,6 +26,7 @@ use crate::store::{Read, Store, StoreError};
 
 /// Interval of repeated warnings.
 const WARN_EVERY: Duration = Duration::from_hours(1);
+const RESTART: &str = "kubectl dapr restart --all-namespaces";
 
 /// Why a step failed. It is tried again at the next check.
 #[derive(Debug, thiserror::Error)]
@@ -158,8 +159,9 @@ impl Rotation {
         };
         let held_until = held_until.filter(|end| *end < x509.root_not_after());
         let signers_until = Record::renewal_in(view.snapshot).map(|_| x509.lineage().end_of_signers());
-        self.metrics
-            .show_earliest_end(x509, [held_until, plan.needed_until, signers_until].into_iter().flatten().min());
+        let old_root_end = held_until.into_iter().chain(plan.needed_until).min();
+        self.metrics.old_root_end.set(old_root_end.unwrap_or_default());
+        self.metrics.show_earliest_end(x509, old_root_end.into_iter().chain(signers_until).min());
     }
 
     fn count_cached_pods(&self, root: NewRoot) -> PodCount {
@@ -202,8 +204,9 @@ impl Rotation {
             format!("the CA ends soon and is not replaced, because {why}")
         } else if let (Some(at), Some(root)) = (plan.breaks_at, plan.root) {
             format!(
-                "{} will lose their connections at {at} (Unix seconds), when the old root ends: restart them before",
-                self.describe(plan.old_anchor_pods, root)
+                "{} will lose their connections on {}, when the old root ends. Before that, run `{RESTART}`",
+                self.describe(plan.old_anchor_pods, root),
+                date(at)
             )
         } else {
             return;

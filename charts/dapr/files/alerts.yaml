@@ -59,6 +59,14 @@ groups:
     annotations:
       summary: "The certificate authority expires in {{ $value | humanizeDuration }}. Then sidecars cannot connect to anything."
       runbook_url: docs/monitoring.md#daprcertificateauthorityexpires
+  - alert: DaprOldRootEnds
+    # Ten days before DaprCertificateAuthorityExpires, which is critical.
+    expr: min(0 < dapr_sentry_old_root_end_timestamp_seconds < time() + 40 * 86400)
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Sidecars that lack the current root lose their connections on {{ $value | humanizeTimestamp }}. Before that, run: kubectl dapr restart --all-namespaces"
+      runbook_url: docs/monitoring.md#daproldrootends
   - alert: DaprIssuerRenewalOverdue
     expr: min(dapr_sentry_issuer_remaining_seconds and dapr_sentry_issuer_renewal_seconds < 0)
     for: 15m

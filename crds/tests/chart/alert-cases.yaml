@@ -56,6 +56,15 @@ DaprCertificateAuthorityExpires:
     dapr_sentry_issuer_renewal_seconds: 1200-60x60
   fires: 51
   value: 9m 0s
+DaprOldRootEnds:
+# The cases begin at the Unix time 0.
+- series:
+    dapr_sentry_old_root_end_timestamp_seconds{pod="a"}: 0 86400x20
+    dapr_sentry_old_root_end_timestamp_seconds{pod="b"}: 0x20
+  fires: 11
+  value: 1970-01-02 00:00:00 +0000 UTC
+- series: {dapr_sentry_old_root_end_timestamp_seconds: 3500000x30}
+- series: {dapr_sentry_old_root_end_timestamp_seconds: 86400x5 0x30}
 DaprIssuerRenewalOverdue:
 - series: {dapr_sentry_issuer_remaining_seconds: 7200-60x30, dapr_sentry_issuer_renewal_seconds: 0-60x30}
   fires: 16

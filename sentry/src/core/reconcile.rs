@@ -11,7 +11,9 @@ use super::bundle_error::BundleError;
 use super::jwks::{JwksError, JwtBundle};
 use super::jwt::Algorithm;
 use super::keys::KeyType;
-use super::snapshot::Snapshot;
+use super::rotation;
+use super::snapshot::{PublicCopy, Snapshot};
+use super::validity::date;
 
 /// State of this replica.
 #[derive(Debug, Clone, Copy)]
@@ -168,11 +170,17 @@ fn adopt(snapshot: &Snapshot, rules: JwtRules<'_>, now: i64) -> Action {
     let jwt = whole_jwt.then(|| load_jwt(snapshot, rules)).transpose();
     match jwt {
         Ok(jwt) => Action::Adopt {
-            repair_copy: snapshot.copy.as_ref().is_some_and(|copy| *copy != snapshot.wanted_copy()),
+            repair_copy: snapshot.copy.as_ref().is_some_and(|copy| *copy != wanted_copy(snapshot)),
             bundle: Box::new(Bundle { x509, jwt }),
         },
         Err(problem) => Action::Refuse(problem),
     }
+}
+
+/// The ConfigMap that matches the stored material.
+pub fn wanted_copy(snapshot: &Snapshot) -> PublicCopy {
+    let jwks = if snapshot.jwt_key.is_empty() { Vec::new() } else { snapshot.jwks.clone() };
+    PublicCopy { anchors: snapshot.anchors.clone(), jwks, old_root_end: rotation::old_root_end(snapshot).map(date) }
 }
 
 fn load_jwt(snapshot: &Snapshot, rules: JwtRules<'_>) -> Result<JwtBundle, Problem> {

@@ -240,7 +240,7 @@ pub fn plan(view: View<'_>, count: impl Fn(NewRoot) -> PodCount) -> Plan {
         Phase::Announce => step_of_announce(view, &state),
         Phase::Sign => step_of_sign(view, &state, old_anchor_pods),
     };
-    let needed_until = (old_anchor_pods != PodCount::Known(0)).then_some(state.served_until(view.settings));
+    let needed_until = (old_anchor_pods != PodCount::Known(0)).then_some(state.served_until(view.settings.settle));
     Plan {
         phase: Some(state.phase),
         root: Some(root),
@@ -420,6 +420,12 @@ pub fn phase(snapshot: &Snapshot) -> Option<Phase> {
     State::of(snapshot).map(|state| state.phase)
 }
 
+/// The last second at which pods with only the old anchor accept new certificates. `None` except in the phase Sign,
+/// because until then the new root may not have reached every injector, and may be withdrawn.
+pub fn old_root_end(snapshot: &Snapshot) -> Option<i64> {
+    State::of(snapshot).filter(|state| state.phase == Phase::Sign).map(|state| state.served_until(0))
+}
+
 /// Lets the rotation of `before` go on with `renewed`, which has another issuer below the same root. A successor that
 /// was only announced is given up, because the issuer that bridged to it is gone.
 pub fn carried_over(before: &Snapshot, renewed: Snapshot) -> Snapshot {
@@ -446,9 +452,9 @@ impl State {
     }
 
     /// The last second at which pods with only the old anchor accept new certificates.
-    fn served_until(&self, settings: Settings) -> i64 {
+    fn served_until(&self, settle: i64) -> i64 {
         match self.phase {
-            Phase::Announce if self.is_unbridged => self.since + settings.settle,
+            Phase::Announce if self.is_unbridged => self.since + settle,
             Phase::Sign if self.is_unbridged => self.since,
             Phase::Announce | Phase::Sign => self.old_until,
         }

@@ -45,6 +45,8 @@ pub struct PublicCopy {
     pub anchors: Vec<u8>,
     /// `jwks.json`.
     pub jwks: Vec<u8>,
+    /// The annotation `dapr.io/old-root-end`, in RFC 3339. The operator evicts pods by it.
+    pub old_root_end: Option<String>,
 }
 
 impl Snapshot {
@@ -68,12 +70,6 @@ impl Snapshot {
     /// `None` if no anchor signs the chain.
     pub fn lineage(&self) -> Option<Lineage> {
         Lineage::of(&self.anchors, &self.chain)
-    }
-
-    /// The ConfigMap that matches this material.
-    pub fn wanted_copy(&self) -> PublicCopy {
-        let jwks = if self.jwt_key.is_empty() { Vec::new() } else { self.jwks.clone() };
-        PublicCopy { anchors: self.anchors.clone(), jwks }
     }
 }
 

@@ -7,6 +7,9 @@
 
 use std::time::Duration;
 
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
 /// If the issuer is valid for less than this, no leaf is signed. It could not be renewed in time, and its sidecar would
 /// send requests in a loop.
 pub const MIN_REMAINING_SECS: i64 = 120;
@@ -59,6 +62,12 @@ impl Lifetimes {
     pub fn skew(self) -> Duration {
         self.skew
     }
+}
+
+/// Unix seconds in RFC 3339.
+pub fn date(unix: i64) -> String {
+    let date = OffsetDateTime::from_unix_timestamp(unix).ok().and_then(|date| date.format(&Rfc3339).ok());
+    date.unwrap_or_else(|| unix.to_string())
 }
 
 /// Validity of a certificate, in Unix seconds. Both ends are included.

@@ -1,12 +1,11 @@
 //! The Event and the log line for the result of an attempt.
 
 use runtime::events::Severity;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::core::issuer_failure::Failure;
 use crate::core::issuer_record::Record;
 use crate::core::snapshot::Snapshot;
+use crate::core::validity::date;
 use crate::events::Events;
 
 /// What a stored answer has changed.
@@ -45,9 +44,4 @@ pub fn failure(events: &Events, failure: &Failure, snapshot: &Snapshot, now: i64
     let note = format!("no new issuer: {failure}. {lasts}");
     tracing::warn!(reason = failure.cause.reason(), note, "no issuer from the external authority");
     events.report(Severity::Warning, "IssuerNotRenewed", note);
-}
-
-fn date(unix: i64) -> String {
-    let date = OffsetDateTime::from_unix_timestamp(unix).ok().and_then(|date| date.format(&Rfc3339).ok());
-    date.unwrap_or_else(|| unix.to_string())
 }

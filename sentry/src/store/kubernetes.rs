@@ -8,7 +8,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
 use kube::api::{ListParams, PostParams};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
 
 use super::{
@@ -27,6 +27,8 @@ const RESET: &str = "dapr.io/ca-reset";
 const ROTATION: &str = "dapr.io/ca-rotation";
 /// The chart sets this annotation if the CA is in its values. Helm owns no field whose value it did not change.
 const IN_VALUES: &str = "dapr.io/ca-in-values";
+/// Annotation of the ConfigMap.
+const OLD_ROOT_END: &str = "dapr.io/old-root-end";
 
 const FIELD_MANAGER: &str = "dapr-sentry";
 /// Field managers of a sentry: this one, upstream's, and a client without a name.
@@ -102,7 +104,11 @@ impl KubeStore {
                 requested_key: value(REQUESTED_KEY),
                 command: annotation(ROTATION).cloned(),
             },
-            copy: Some(PublicCopy { anchors: public(&self.names.anchors), jwks: public(&self.names.jwks) }),
+            copy: Some(PublicCopy {
+                anchors: public(&self.names.anchors),
+                jwks: public(&self.names.jwks),
+                old_root_end: config_map.annotations().get(OLD_ROOT_END).cloned(),
+            }),
         };
         let revision = Revision::Kubernetes(Box::new(Objects { secret, config_map }));
         Ok(Read { snapshot, revision })
@@ -162,6 +168,8 @@ impl KubeStore {
 
     pub(super) async fn write_copy(&self, copy: &PublicCopy, objects: Objects) -> Result<(), StoreError> {
         let mut config_map = objects.config_map;
+        config_map.annotations_mut().remove(OLD_ROOT_END);
+        config_map.annotations_mut().extend(copy.old_root_end.clone().map(|end| (OLD_ROOT_END.to_owned(), end)));
         let data = config_map.data.get_or_insert_default();
         for (name, value) in [(&self.names.anchors, &copy.anchors), (&self.names.jwks, &copy.jwks)] {
             if value.is_empty() {

@@ -29,7 +29,7 @@ fn snapshot(stored: Option<&StoredX509>, copy: &[u8]) -> Snapshot {
         anchors: part(|stored| &stored.anchors),
         chain: part(|stored| &stored.chain),
         key: part(|stored| &stored.key),
-        copy: Some(PublicCopy { anchors: copy.to_vec(), jwks: Vec::new() }),
+        copy: Some(PublicCopy { anchors: copy.to_vec(), ..PublicCopy::default() }),
         ..Snapshot::default()
     }
 }
@@ -114,7 +114,7 @@ fn every_combination_of_missing_changed_and_garbage_keys_keeps_the_rules() {
             anchors: item(choices[0], |stored| &stored.anchors),
             chain: item(choices[1], |stored| &stored.chain),
             key: item(choices[2], |stored| &stored.key),
-            copy: Some(PublicCopy { anchors: item(choice(3), |stored| &stored.anchors), jwks: Vec::new() }),
+            copy: Some(PublicCopy { anchors: item(choice(3), |stored| &stored.anchors), ..PublicCopy::default() }),
             reset: case >= 256,
             ..Snapshot::default()
         };

@@ -10,6 +10,7 @@ use sentry::core::bundle::{StoredX509, X509Bundle};
 use sentry::core::certificate_id::CertificateId;
 use sentry::core::keys::PrivateKey;
 use sentry::core::profile::Leaf;
+use sentry::core::reconcile::wanted_copy;
 use sentry::core::rotation::{
     self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View, plan,
 };
@@ -46,7 +47,7 @@ fn snapshot(stored: &StoredX509) -> Snapshot {
         anchors: stored.anchors.clone(),
         chain: stored.chain.clone(),
         key: stored.key.clone(),
-        copy: Some(PublicCopy { anchors: stored.anchors.clone(), jwks: Vec::new() }),
+        copy: Some(PublicCopy { anchors: stored.anchors.clone(), ..PublicCopy::default() }),
         ..Snapshot::default()
     }
 }
@@ -99,7 +100,7 @@ fn begun(snapshot: &Snapshot, now: i64, trigger: Trigger) -> Snapshot {
 }
 
 fn publish(mut snapshot: Snapshot) -> Snapshot {
-    snapshot.copy = Some(snapshot.wanted_copy());
+    snapshot.copy = Some(wanted_copy(&snapshot));
     snapshot
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use jiff::{SignedDuration, Timestamp};
 use rules::sidecar::annotations::parse_release;
 
 use super::services::OLDEST;
@@ -10,10 +11,11 @@ use super::{Facts, Verdict};
 use crate::core::certificate::Trust;
 use crate::core::pod::Pod;
 use crate::core::service::Role;
-use crate::core::words::{count, minor_version, some};
+use crate::core::words::{count, minor_version, some, when};
 
 const VULNERABLE: Range<[u32; 3]> = [1, 19, 0]..[1, 19, 2];
 const RESTART: &str = "restart them, for example with kubectl rollout restart";
+const RESTART_OUTDATED: &str = "run kubectl dapr restart --all-namespaces";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
 
 /// "2 pods (a/b, a/c)".
@@ -80,6 +82,14 @@ pub fn versions(pods: &[Pod], facts: &Facts) -> Verdict {
     Verdict::ok(if parts.is_empty() { "there are no sidecars".into() } else { parts.join(", ") })
 }
 
+/// Only sentry knows it, because the old issuer may end years before its root.
+fn old_root_end(facts: &Facts) -> Option<Timestamp> {
+    let replicas = facts.service(Role::Sentry)?.metrics();
+    let ends = replicas.filter_map(|(_, metrics)| metrics.sum("dapr_sentry_old_root_end_timestamp_seconds"));
+    let seconds = ends.filter(|end| *end > 0.0).reduce(f64::min)?;
+    Timestamp::from_duration(SignedDuration::try_from_secs_f64(seconds).ok()?).ok()
+}
+
 pub fn roots(pods: &[Pod], facts: &Facts) -> Verdict {
     Verdict::of(&facts.anchors, |published| {
         let trust = |pod: &Pod| Trust::of(&pod.container.as_ref()?.anchors, published);
@@ -89,10 +99,16 @@ pub fn roots(pods: &[Pod], facts: &Facts) -> Verdict {
             Verdict::unknown(&"no root is published")
         } else if !foreign.is_empty() {
             let message = format!("sidecars trust another CA, and can connect to nothing new, in {}", listed(&foreign));
-            Verdict::failed(message, format!("{RESTART}; or restore the former CA"), ROTATION)
+            Verdict::failed(message, format!("{RESTART_OUTDATED}; or restore the former CA"), ROTATION)
         } else if !old.is_empty() {
             let message = format!("sidecars have only the old root in {}", listed(&old));
-            Verdict::warning(message, format!("before it expires, {RESTART}"), ROTATION)
+            let end = old_root_end(facts)
+                .map(|end| format!("; it ends {}, on {}", when(end, facts.now), end.strftime("%Y-%m-%d %H:%M UTC")));
+            Verdict::warning(
+                message + &end.unwrap_or_default(),
+                format!("before it ends, {RESTART_OUTDATED}"),
+                ROTATION,
+            )
         } else {
             Verdict::ok("no sidecar lacks a current root")
         }

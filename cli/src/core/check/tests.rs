@@ -237,6 +237,11 @@ fn faults_of_the_authority_are_named_also_without_the_secret() {
         |f| f.anchors.as_mut().unwrap().extend(certificates(600)),
         &["sidecar-roots: Warning: only the old root"],
     );
+    let rotating = |f: &mut Facts| {
+        f.anchors.as_mut().unwrap().extend(certificates(600));
+        reports(f, Role::Sentry, "dapr_sentry_old_root_end_timestamp_seconds 1767400200");
+    };
+    assert_named(rotating, &["sidecar-roots: Warning: on 2026-01-03 00:30 UTC"]);
 }
 
 #[test]

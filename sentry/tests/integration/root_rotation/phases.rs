@@ -166,6 +166,18 @@ fn pods_with_only_the_old_root_keep_it_until_its_end_or_a_command() {
 }
 
 #[test]
+fn the_end_of_the_old_root_is_published_only_while_the_new_issuer_signs() {
+    let now = unix_now();
+    let before = snapshot(&generate_ca(&sentry_id(), lifetimes(), now).unwrap());
+    let announce = announced(&before, now);
+    let (sign, _) = written(look(&announce, now + SETTLE, PodCount::Known(1)));
+    let (retired, _) = written(look(&command(&sign, "retire"), now + SETTLE, PodCount::Known(0)));
+    let end = sentry::core::validity::date(load(&before, now).chain_not_after());
+    let published = [&before, &announce, &sign, &retired].map(|snapshot| wanted_copy(snapshot).old_root_end);
+    assert_eq!(published, [None, None, Some(end), None]);
+}
+
+#[test]
 fn other_anchors_survive_a_rotation() {
     let now = unix_now();
     let other = Ca::new(&rcgen::PKCS_ED25519);

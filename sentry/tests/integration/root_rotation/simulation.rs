@@ -82,9 +82,11 @@ impl World {
         let view = view(&read, &bundle.x509, self.now);
         let planned = plan(view, count);
         if repair_copy {
-            let copy = read.wanted_copy();
+            let copy = wanted_copy(&read);
             if version == self.version {
-                self.previous = PreviousAnchors { anchors: self.copy().to_vec(), replaced_at: self.now };
+                if copy.anchors != self.copy() {
+                    self.previous = PreviousAnchors { anchors: self.copy().to_vec(), replaced_at: self.now };
+                }
                 self.stored.copy = Some(copy);
                 self.version += 1;
             }
