@@ -21,6 +21,9 @@ use super::pod::{Enabled, Pod};
 use super::request::{Request, Review};
 use super::size;
 
+/// With this annotation, a dry run shows anybody the sidecar that a controller would get. Other dry runs show what would
+/// really happen.
+const PREVIEW: &str = "sidecar-injector.dapr.io/preview";
 const MAX_ERROR: usize = 300;
 /// All annotations of an object may have 256 KiB. A pod below this size has room for another one.
 const MAX_ANNOTATED: usize = 250 << 10;
@@ -82,7 +85,8 @@ fn decide(request: &Request<'_>, context: &ReviewContext<'_>) -> Decision {
     }
     let pod = read_pod(request);
     let app_id = pod.as_ref().map(app_id::reported).unwrap_or_default().to_owned();
-    let decision = if context.allowed_users.contains(&request.user_info) {
+    let is_preview = request.dry_run && pod.as_ref().is_ok_and(|pod| pod.annotation(PREVIEW) == Some("true"));
+    let decision = if is_preview || context.allowed_users.contains(&request.user_info) {
         pod.and_then(|pod| inject(pod, &request.namespace, context)).unwrap_or_else(Decision::from)
     } else {
         refuse_user(request)

@@ -42,6 +42,18 @@ async fn answer_to(body: String) -> Value {
 }
 
 #[tokio::test]
+async fn a_user_who_is_not_allowed_gets_a_sidecar_only_in_a_dry_run_that_asks_for_a_preview() {
+    for (is_dry_run, preview, is_injected) in [(true, "true", true), (true, "false", false), (false, "true", false)] {
+        let annotations =
+            json!({"dapr.io/enabled": "true", "dapr.io/app-id": "a", "sidecar-injector.dapr.io/preview": preview});
+        let mut asked: Value = serde_json::from_str(&review(&annotations, "jane")).unwrap();
+        asked["request"]["dryRun"] = json!(is_dry_run);
+        let patch = crate::support::take_patch(&mut answer_to(asked.to_string()).await).unwrap();
+        assert_eq!(patch.to_string().contains("\"/daprd\""), is_injected, "{is_dry_run} {preview}: {patch}");
+    }
+}
+
+#[tokio::test]
 async fn a_pod_of_a_user_who_is_not_allowed_gets_the_reason_as_a_warning() {
     let enabled = json!({"dapr.io/enabled": "true", "dapr.io/app-id": "a"});
     let answer = answer_to(review(&enabled, "jane")).await;
