@@ -191,6 +191,9 @@ dapr_operator:
   maxPodRestartsPerMinute: 20
   # added: evict pods whose sidecar has lost placement and does not reconnect.
   restartStrandedSidecars: false
+  # added: evict pods that lack the current root this long before the old one ends,
+  # for example 1080h. Empty: never.
+  evictBeforeRootEnds: ""
   component: operator
   # added: namespaces whose Secrets the operator may read. Empty: all, or none with
   # global.hardened.

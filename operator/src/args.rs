@@ -69,6 +69,9 @@ pub struct Args {
     /// Evict pods whose sidecar has been stranded for 90 s, within their disruption budgets.
     #[arg(long)]
     pub restart_stranded_sidecars: bool,
+    /// Evict pods that lack the current root this long before the old one ends, such as 1080h; `0` turns that off.
+    #[arg(long, value_name = "DURATION", default_value = "0", value_parser = not_negative)]
+    pub evict_before_root_ends: Duration,
     /// Serve `/sidecars` on the health port: a list of all connected sidecars, with app ids and addresses.
     #[arg(long)]
     pub enable_sidecar_page: bool,
@@ -183,6 +186,10 @@ impl Config {
 
 fn parse_namespace(origin: &'static str, found: &str) -> Result<Namespace, ConfigError> {
     Namespace::parse(found).map_err(|_| ConfigError::Name { origin, found: found.to_owned(), what: "a namespace" })
+}
+
+fn not_negative(text: &str) -> Result<Duration, &'static str> {
+    text.parse().ok().and_then(GoDuration::to_std).ok_or("allowed is 0, or a duration such as 1080h")
 }
 
 fn parse_period(text: &str) -> Result<WatchdogPeriod, ConfigError> {

@@ -19,6 +19,7 @@
 //! | operator.services | workloads and due Services | lease, API server | API server | stop |
 //! | operator.uninjected-pods | – | lease, operator.watch.pods, API server | operator.events, metrics | stop |
 //! | operator.stranded-sidecars | absent sidecars | lease, placement, API server | operator.events, metrics, API server | stop |
+//! | operator.old-roots | the pod that is being replaced | lease, API server | operator.events, metrics, API server | stop |
 //! | operator.watchdog | – | lease, API server | API server | stop |
 //! | operator.events | unsent Kubernetes Events | all tasks | API server | at most 3 s after stop |
 //! | operator.reports | – | store | log, metrics, operator.events | stop |
@@ -33,6 +34,7 @@ mod dynamic_resource;
 mod eviction;
 pub mod grpc;
 pub mod metrics;
+pub mod old_roots;
 pub mod pod_reader;
 pub mod raw_object;
 pub mod reconcile;
@@ -71,6 +73,7 @@ use crate::core::old_versions::Limits;
 use crate::core::service::{Mtls, WorkloadKind};
 use crate::grpc::Api;
 use crate::metrics::Metrics;
+use crate::old_roots::OldRoots;
 use crate::pod_reader::PodReader;
 use crate::reconcile::conditions::Conditions;
 use crate::reconcile::services::Reconciler;
@@ -207,6 +210,7 @@ impl Operator {
         let placement =
             SpiffeId::control_plane(trust_domain, self.config.namespace.clone(), ControlPlaneService::Placement);
         self.start_stranded_sidecars(workload.client(placement), leading.clone());
+        self.start_old_roots(leading.clone());
         self.start_leader_work(mtls, leading);
         self.serve_state().await;
         let store = Arc::clone(&self.store);
@@ -344,6 +348,25 @@ impl Operator {
         };
         if !task.placement.is_empty() {
             self.tasks.spawn("operator.stranded-sidecars", |stop| async move {
+                while_leading(leading, stop, |term| task.clone().run(term)).await
+            });
+        }
+    }
+
+    fn start_old_roots(&mut self, leading: watch::Receiver<bool>) {
+        let args = &self.config.args;
+        // The file is mounted from the ConfigMap.
+        let anchors_key = args.trust_anchors_file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let (client, namespace) = (self.client.clone(), self.config.namespace.clone());
+        let task = OldRoots {
+            cluster: old_roots::cluster::Cluster { client, namespace, anchors_key },
+            scopes: self.config.scopes(),
+            before: args.evict_before_root_ends,
+            events: self.events.clone(),
+            metrics: self.metrics.root_evictions.clone(),
+        };
+        if !task.before.is_zero() {
+            self.tasks.spawn("operator.old-roots", |stop| async move {
                 while_leading(leading, stop, |term| task.clone().run(term)).await
             });
         }

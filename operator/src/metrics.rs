@@ -1,6 +1,7 @@
 //! The operator's metrics. A test keeps their names and labels.
 
 mod informers;
+pub mod root_evictions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use runtime::metrics::{AppIds, Origin};
 use tokio::time::Instant;
 
 use self::informers::Informers;
+use self::root_evictions::EvictionMetrics;
 use crate::core::api_kind::ApiKind;
 use crate::core::secret_fetches::FetchOutcome;
 use crate::stranded_sidecars::StrandedPods;
@@ -58,6 +60,7 @@ pub struct Metrics {
     pub webhook: WebhookMetrics,
     pub uninjected_pods: UninjectedPods,
     pub stranded_pods: StrandedPods,
+    pub root_evictions: EvictionMetrics,
 }
 
 /// Buckets in seconds, from a list in memory to a stalled sidecar.
@@ -86,6 +89,7 @@ impl Default for Metrics {
             webhook: WebhookMetrics::default(),
             uninjected_pods: UninjectedPods::default(),
             stranded_pods: StrandedPods::default(),
+            root_evictions: EvictionMetrics::default(),
         }
     }
 }
@@ -134,6 +138,7 @@ impl Metrics {
             "Referenced Secrets that do not exist, may not be read or could not be read in time",
             metrics.secrets_missing.clone(),
         );
+        metrics.root_evictions.register(registry);
         registry.register_collector(Box::new(metrics.stranded_pods.clone()));
         registry.register_collector(Box::new(metrics.informers.clone()));
         registry.register_collector(Box::new(metrics.uninjected_pods.clone()));

@@ -21,8 +21,9 @@ use crate::core::sidecar_version;
 use crate::core::watchdog::INJECTED;
 use crate::dynamic_resource::dynamic_api;
 use crate::raw_object::RawObject;
-use crate::watches::NOT_ENDED;
 
+/// Pods that have ended run no sidecar. They may stay for weeks, and name another Configuration than those that run.
+pub const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 /// A sidecar waits 5 s for the reply, which may need two lists.
 const LIMIT: Duration = Duration::from_secs(2);
 /// Requests of one namespace at the same time. The API server queues all requests of the operator together.

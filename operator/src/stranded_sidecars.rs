@@ -27,7 +27,7 @@ use crate::core::app_pod::AppPod;
 use crate::core::object::AppIdentity;
 use crate::core::stranded::{Absences, STRANDED_AFTER, Sidecar};
 use crate::dynamic_resource::reference_to_pod;
-use crate::eviction::evict;
+use crate::eviction::{Attempt, try_to_evict};
 use crate::pod_reader::{PodReader, Search};
 
 /// Reason of the Events.
@@ -142,17 +142,15 @@ impl StrandedSidecars {
     }
 
     async fn restart(&self, app: &AppIdentity, pod: &AppPod) {
-        let evicted = evict(&self.client, app.namespace.as_str(), &pod.name, Some(pod.life.uid.clone()));
-        let note = match timeout(CALL_LIMIT, evicted).await {
-            Ok(Ok(())) => {
+        let note = match try_to_evict(&self.client, app.namespace.as_str(), &pod.name, &pod.life.uid, CALL_LIMIT).await
+        {
+            Attempt::Evicted => {
                 tracing::info!(namespace = %app.namespace, pod = pod.name, "pod with a stranded sidecar evicted");
                 "the pod is evicted, because its sidecar has lost placement and does not reconnect".into()
             }
-            Ok(Err(kube::Error::Api(status))) if !matches!(status.code, 404 | 409) => {
-                format!("the pod with a stranded sidecar cannot be evicted now: {}", status.message)
-            }
-            // The pod is gone, or the next round tries again.
-            Ok(Err(_)) | Err(_) => return,
+            Attempt::Refused(why) => format!("the pod with a stranded sidecar cannot be evicted now: {why}"),
+            // The next round tries again, if the pod is still there.
+            Attempt::Gone | Attempt::Unanswered => return,
         };
         self.tell(app, pod, note);
     }

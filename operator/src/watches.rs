@@ -21,12 +21,10 @@ use crate::core::object::ObjectKey;
 use crate::core::service;
 use crate::dynamic_resource::resource_of;
 use crate::metrics::Metrics;
+use crate::pod_reader::NOT_ENDED;
 use crate::raw_object::RawObject;
 use crate::resource_store::ResourceStore;
 use crate::uninjected_pods::UninjectedPod;
-
-/// Pods that have ended run no sidecar. They may stay for weeks, and name another Configuration than those that run.
-pub const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 #[derive(Clone)]
 pub struct Watches {

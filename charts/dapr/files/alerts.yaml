@@ -38,6 +38,13 @@ groups:
     annotations:
       summary: "{{ $value }} sidecars have lost placement and do not reconnect, so actors may run twice. Events with the reason DaprSidecarStranded name their pods."
       runbook_url: docs/monitoring.md#daprsidecarstranded
+  - alert: DaprRootEvictionsStopped
+    expr: max by (reason) (dapr_operator_root_evictions_stopped) == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The operator has stopped evicting the pods that lack the current root ({{ $labels.reason }})."
+      runbook_url: docs/monitoring.md#daprrootevictionsstopped
   - alert: DaprSubscriptionsNotConverted
     expr: max by (state) (dapr_operator_crd_state{state!="in_place"}) == 1
     for: 10m

@@ -96,6 +96,11 @@ impl TrustAnchors {
         &self.pem
     }
 
+    /// The last second of the anchor that lasts longest, in Unix time.
+    pub fn not_after(&self) -> i64 {
+        self.anchors.iter().map(|anchor| anchor.validity.not_after).max().unwrap_or_default()
+    }
+
     /// Verifies a chain, leaf first, at the time `now`. Returns the leaf's SPIFFE ID.
     pub fn verify(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<SpiffeUri, ChainError> {
         let (leaf_der, intermediates) = chain.split_first().ok_or(ChainError::Empty)?;

@@ -31,6 +31,9 @@ DaprSidecarStranded:
   fires: 1
   value: '2'
 - series: {'dapr_operator_stranded_sidecars{exported_pod="cart"}': 0x20}
+DaprRootEvictionsStopped:
+- {series: {'dapr_operator_root_evictions_stopped{reason="injector"}': 0 1x20}, fires: 16, labels: {reason: injector}}
+- series: {'dapr_operator_root_evictions_stopped{reason="injector"}': 1x10 0x20}
 DaprSubscriptionsNotConverted:
 - series: {'dapr_operator_crd_state{state="in_place"}': 1 0x20, 'dapr_operator_crd_state{state="undone"}': 0 1x20}
   fires: 11

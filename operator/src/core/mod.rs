@@ -22,6 +22,7 @@ pub mod manifest;
 pub mod object;
 pub mod object_problem;
 pub mod object_version;
+pub mod old_roots;
 pub mod old_versions;
 pub mod owners;
 pub mod pacing;

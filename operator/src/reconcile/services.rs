@@ -33,7 +33,7 @@ use crate::core::pacing::{Outcome, Pacing};
 use crate::core::service::{self, Mtls, Workload, WorkloadKey, WorkloadKind};
 use crate::dynamic_resource::dynamic_api;
 use crate::metrics::Metrics;
-use crate::watches::NOT_ENDED;
+use crate::pod_reader::NOT_ENDED;
 
 /// Limit of one API call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);

@@ -60,8 +60,8 @@ impl Cluster {
     pub fn new() -> Self {
         let server = ApiServer::new();
         for (root, plurals) in [
-            ("/api/v1", &["events", "namespaces", "pods", "services"][..]),
-            ("/apis/apps/v1", &["deployments", "statefulsets"]),
+            ("/api/v1", &["configmaps", "events", "namespaces", "pods", "services"][..]),
+            ("/apis/apps/v1", &["deployments", "replicasets", "statefulsets"]),
             ("/apis/argoproj.io/v1alpha1", &["rollouts"]),
             ("/apis/admissionregistration.k8s.io/v1", &["mutatingwebhookconfigurations"]),
         ] {

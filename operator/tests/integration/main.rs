@@ -9,6 +9,7 @@ mod conditions;
 mod crd;
 mod golden;
 mod metric_names;
+mod old_roots;
 mod owners;
 mod reports;
 mod schemas;

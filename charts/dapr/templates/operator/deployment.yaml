@@ -96,6 +96,10 @@ spec:
 - name: DAPRCP_OPERATOR_RESOURCE_STATUS
   value: {{ .Values.resourceStatus | quote }}
 {{- end }}
+{{- with .Values.evictBeforeRootEnds }}
+- name: DAPRCP_OPERATOR_EVICT_BEFORE_ROOT_ENDS
+  value: {{ include "dapr.text" . | quote }}
+{{- end }}
 {{- with .Values.placementPort }}
 - name: DAPRCP_OPERATOR_PLACEMENT_ADDRESS
   value: "dapr-placement-server.{{ $.Release.Namespace }}.svc{{ $.Values.global.dnsSuffix }}:{{ . }}"

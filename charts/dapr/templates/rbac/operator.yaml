@@ -4,7 +4,8 @@
 {{- $namespaced := $global.rbac.namespaced }}
 {{- $operator := $.V.dapr_operator }}
 {{- $watchdog := ne (toString $operator.watchInterval) "0" }}
-{{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "restarts" $operator.restartStrandedSidecars "reconciler" $operator.serviceReconciler.enabled }}
+{{- $roots := not (has (toString (default "" $operator.evictBeforeRootEnds)) (list "" "0" "0s")) }}
+{{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "restarts" $operator.restartStrandedSidecars "roots" $roots "reconciler" $operator.serviceReconciler.enabled }}
 {{- $_ := set $rules "upstreams" (include "dapr.mayBeUpstreams" (dict "global" $global "name" $operator.image.name)) }}
 {{ include "dapr.serviceAccount" (dict "scope" . "name" "operator") }}
 ---
@@ -22,12 +23,17 @@ rules:
   verbs: ["get", "patch"]
   resourceNames: ["dapr-operator"]
 {{- end }}
-{{- if $watchdog }}
+{{- if or $watchdog $roots }}
 # The watchdog evicts only pods that the injector's webhook selects. Others would come back without a sidecar.
+{{- if $roots }}
+# Its CA bundle tells whether the injector has the current root.
+{{- end }}
 - apiGroups: ["admissionregistration.k8s.io"]
   resources: ["mutatingwebhookconfigurations"]
   verbs: ["get"]
   resourceNames: ["dapr-sidecar-injector"]
+{{- end }}
+{{- if $watchdog }}
 - apiGroups: [""]
   resources: ["namespaces"]
   verbs: ["get"]
@@ -53,6 +59,17 @@ rules:
 - apiGroups: ["coordination.k8s.io"]
   resources: ["leases"]
   verbs: ["create"]
+{{- if $roots }}
+# Before it evicts a pod that lacks the current root, it reads when the old one ends, and whether an injector is ready.
+- apiGroups: [""]
+  resources: ["configmaps"]
+  verbs: ["get"]
+  resourceNames: ["dapr-trust-bundle"]
+- apiGroups: ["apps"]
+  resources: ["deployments"]
+  verbs: ["get"]
+  resourceNames: ["dapr-sidecar-injector"]
+{{- end }}
 {{- if $namespaced }}
 {{ include "dapr.operatorRules" $rules }}
 {{- end }}
@@ -73,7 +90,7 @@ rules:
 
 {{/*
 Rights of the operator in the namespaces that it watches.
-dict "global" . "secrets" bool "watchdog" bool "restarts" bool "reconciler" bool "upstreams" text: what needs further rights
+dict "global" . "secrets" bool "watchdog" bool "restarts" bool "roots" bool "reconciler" bool "upstreams" text: what needs further rights
 */}}
 {{- define "dapr.operatorRules" -}}
 - apiGroups: ["dapr.io"]
@@ -95,10 +112,16 @@ dict "global" . "secrets" bool "watchdog" bool "restarts" bool "reconciler" bool
   resources: ["secrets"]
   verbs: ["get", "list", "watch"]
 {{- end }}
-{{- if or .watchdog .restarts }}
+{{- if or .watchdog .restarts .roots }}
 - apiGroups: [""]
   resources: ["pods/eviction"]
   verbs: ["create"]
+{{- end }}
+{{- if .roots }}
+# The next eviction waits until the controller of the last one has all its pods again.
+- apiGroups: ["apps"]
+  resources: ["replicasets", "statefulsets", "daemonsets"]
+  verbs: ["get"]
 {{- end }}
 {{- if .watchdog }}
 # The watchdog checks that an injector is ready.
