@@ -16,7 +16,7 @@ Examples:
   kubectl dapr analyze deploy/
   kubectl dapr describe app cart --namespace shop
 
-The exit code is 1 if a check fails or analyze finds a mistake, and 2 if the command cannot do its work.";
+The exit code is 1 if a check or a restart fails or analyze finds a mistake, and 2 if the command cannot do its work.";
 
 /// Tells whether Dapr is healthy, what is wrong, and why.
 #[derive(Parser)]
@@ -146,6 +146,8 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
+    /// Restart the workloads whose sidecars are outdated, one at a time, after showing them and asking.
+    Restart(Restart),
     /// Save all jobs and the certificate authority, with its private key.
     Backup {
         /// A folder that does not exist yet.
@@ -232,6 +234,30 @@ pub struct Workflows {
     /// Read the status of at most this many instances of each app, before the filters apply.
     #[arg(long, value_name = "NUMBER", default_value_t = crate::workflows::LIMIT, value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: u32,
+    #[command(flatten)]
+    pub output: Output,
+}
+
+#[derive(clap::Args)]
+pub struct Restart {
+    /// Only the workloads of this app.
+    #[arg(long, value_name = "APP_ID")]
+    pub app: Option<String>,
+    /// Only the workloads whose pods have these labels, such as team=shop.
+    #[arg(short = 'l', long, value_name = "LABELS")]
+    pub selector: Option<String>,
+    /// Restart at most this many workloads. The next run goes on with the others.
+    #[arg(long, value_name = "NUMBER")]
+    pub limit: Option<usize>,
+    /// Show the workloads, but restart none.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Stop if no further pod of a workload becomes ready for this long.
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
+    pub wait: Duration,
     #[command(flatten)]
     pub output: Output,
 }

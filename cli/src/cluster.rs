@@ -73,7 +73,7 @@ pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-fn unseen(error: &kube::Error) -> Unseen {
+pub fn unseen(error: &kube::Error) -> Unseen {
     let kube::Error::Api(status) = error else { return Unseen::Failed(root_cause(error)) };
     match (status.code, status.message.split_once(" cannot ")) {
         (404, _) => Unseen::Absent,

@@ -9,10 +9,11 @@ use jiff::Timestamp;
 use rules::{Kind, Object};
 use serde::Serialize;
 
-use crate::args::{Args, Command, Connection, Described, Format, Output, Workflows};
+use crate::args::{Args, Command, Connection, Described, Format, Output, Restart, Workflows};
 use crate::cluster::Cluster;
 use crate::core::check::{Report, Status};
 use crate::core::resource::{Gap, none_unless};
+use crate::core::restart::plan::Action;
 use crate::core::service::Role;
 use crate::core::version::{Program, Versions};
 use crate::core::view::{self, Block, Colours};
@@ -20,6 +21,7 @@ use crate::core::words::printable;
 use crate::core::workflow::Filter;
 use crate::core::{self, explain, sidecar};
 use crate::health::Asked;
+use crate::restart::Restarts;
 use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, traffic, ui, workflows};
 
 /// Leaves a second of five for the start and the output.
@@ -102,6 +104,7 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
         }
         Command::Jobs { app, limit, output } => list_jobs(&flags, app.as_deref(), limit, output).await,
         Command::Stat { app, interval, output } => stat(&flags, app.as_deref(), interval, output).await,
+        Command::Restart(args) => Box::pin(restart(&flags, &args)).await,
         Command::Backup { folder, only } => {
             let cluster = connect(&flags).await?;
             // Dropping the work removes the unfinished folder, which has the CA's key.
@@ -270,6 +273,18 @@ async fn stat(flags: &Connection, app_id: Option<&str>, interval: Duration, outp
         bail!("the metrics of no sidecar could be read: {reason}");
     }
     show(output, &traffic, &traffic.view())
+}
+
+async fn restart(flags: &Connection, args: &Restart) -> Result<u8> {
+    let cluster = connect(flags).await?;
+    let restarts =
+        Restarts { cluster: &cluster, scope: scope(flags, &cluster), args, time: flags.timeout.unwrap_or(TIME) };
+    let plan = restarts.plan().await?;
+    explain_emptiness(flags, &cluster, args.app.is_none() && plan.workloads.is_empty());
+    show(args.output, &plan, &plan.view())?;
+    let entries = plan.with(Action::Restart);
+    let has_succeeded = args.dry_run || entries.is_empty() || restarts.carry_out(&entries).await?;
+    Ok(u8::from(!has_succeeded || !plan.with(Action::Blocked).is_empty()))
 }
 
 async fn list_workflows(flags: &Connection, args: Workflows) -> Result<u8> {

@@ -18,6 +18,7 @@ mod health;
 mod inventory;
 mod jobs;
 mod kubeconfig;
+mod restart;
 mod traffic;
 mod ui;
 mod workflows;

@@ -6,7 +6,8 @@ macro_rules! pages {
 
 pub const PAGES: &[(&str, &str)] = pages! {
     "analyze" "apps" "backup" "differences" "external-issuer" "injector" "install" "kubectl-dapr" "limits" "operator"
-    "placement" "production" "scheduler" "security" "sentry" "support" "troubleshooting" "tutorial" "upgrade" "workflows"
+    "placement" "production" "restart" "scheduler" "security" "sentry" "support" "troubleshooting" "tutorial" "upgrade"
+    "workflows"
 };
 
 /// The command that shows what a link such as `docs/apps.md#health` leads to.

@@ -20,6 +20,7 @@ pub mod pod;
 pub mod proxy;
 pub mod repository;
 pub mod resource;
+pub mod restart;
 #[cfg(test)]
 pub mod sample;
 pub mod seen;

@@ -1,14 +1,15 @@
-//! An API server on loopback that has fixed objects, and forwards ports to fixed pages of pods.
+//! An API server on loopback that has given objects, and forwards ports to fixed pages of pods.
 
 use std::collections::HashMap;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
+use axum::body::to_bytes;
 use axum::extract::{Query, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, Router};
 use futures::{SinkExt as _, StreamExt as _};
-use http::{StatusCode, header};
+use http::{Method, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use rules::Kind;
 use serde_json::{Value, json};
@@ -19,6 +20,8 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::tungstenite::{self, Message};
+
+pub type OnWrite = Box<dyn Fn(&str, Value, &mut Vec<Value>) -> Value + Send + Sync>;
 
 #[derive(Default)]
 pub struct World {
@@ -33,7 +36,12 @@ pub struct World {
     pub forbidden: Vec<&'static str>,
     /// Requests whose path contains one of these are never answered.
     pub hanging: Vec<&'static str>,
+    /// Answers a POST or a PATCH, given its path with the query, and its body. It may change the objects.
+    pub on_write: Option<OnWrite>,
 }
+
+/// The world, and its objects as the writes have left them.
+type Shared = (Arc<World>, Arc<Mutex<Vec<Value>>>);
 
 pub struct ApiServer {
     pub url: String,
@@ -55,12 +63,13 @@ pub fn kubeconfig(server: &str, user: &Value) -> NamedTempFile {
 }
 
 impl ApiServer {
-    pub fn start(world: World) -> Self {
+    pub fn start(mut world: World) -> Self {
+        let objects = Arc::new(Mutex::new(std::mem::take(&mut world.objects)));
         let runtime = Runtime::new().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let kubeconfig = kubeconfig(&url, &json!({}));
-        let router = Router::new().fallback(answer).with_state(Arc::new(world));
+        let router = Router::new().fallback(answer).with_state((Arc::new(world), objects));
         runtime.spawn(async { axum::serve(listener, router).await });
         Self { url, kubeconfig, _runtime: runtime }
     }
@@ -79,7 +88,11 @@ fn failure(code: StatusCode, message: &str) -> Response {
         .into_response()
 }
 
-async fn answer(State(world): State<Arc<World>>, query: Query<HashMap<String, String>>, request: Request) -> Response {
+async fn answer(
+    State((world, objects)): State<Shared>,
+    query: Query<HashMap<String, String>>,
+    request: Request,
+) -> Response {
     let path = request.uri().path().to_owned();
     let authorization = request.headers().get(header::AUTHORIZATION).map_or("", |value| value.to_str().unwrap());
     world.asked.lock().unwrap().push(format!("{} {path} {authorization}", request.method()));
@@ -97,10 +110,16 @@ async fn answer(State(world): State<Arc<World>>, query: Query<HashMap<String, St
         let message = format!("User \"test\" cannot list resource \"{plural}\" in API group \"{group}\"");
         return failure(StatusCode::FORBIDDEN, &message);
     }
+    if let Some(write) = world.on_write.as_ref().filter(|_| request.method() != Method::GET) {
+        let uri = request.uri().to_string();
+        let body = serde_json::from_slice(&to_bytes(request.into_body(), usize::MAX).await.unwrap()).unwrap();
+        return Json(write(&uri, body, &mut objects.lock().unwrap())).into_response();
+    }
+    let objects = objects.lock().unwrap();
     let kind =
         Kind::all().find(|kind| kind.plural() == plural).map_or(plural.trim_end_matches('s'), |kind| kind.name());
     let label = query.get("labelSelector").and_then(|selector| selector.strip_prefix("app="));
-    let mut objects = world.objects.iter().filter(|object| {
+    let mut objects = objects.iter().filter(|object| {
         object["kind"].as_str().unwrap().eq_ignore_ascii_case(kind)
             && namespace.is_none_or(|namespace| object["metadata"]["namespace"] == namespace)
             && label.is_none_or(|label| object["metadata"]["labels"]["app"] == label)

@@ -11,6 +11,7 @@ mod connection;
 mod describe;
 mod errors;
 mod habits;
+mod restart;
 mod shop;
 
 use std::process::Command;

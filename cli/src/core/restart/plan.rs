@@ -1,0 +1,117 @@
+//! What the command will do with each workload whose sidecar is outdated.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::hazard::Hazard;
+use super::reloads::Reloads;
+use super::sidecar::Sidecar;
+use super::target::{Name, Target};
+use crate::core::certificate::Certificate;
+use crate::core::resource::{Gap, incomplete};
+use crate::core::view::{Block, Cell};
+use crate::core::words::some;
+
+/// What holds for all workloads.
+#[derive(Debug, Default)]
+pub struct Facts {
+    /// Sentry's trust anchors; empty if they cannot be read.
+    pub published: Vec<Certificate>,
+    pub reloads: Reloads,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Action {
+    Restart,
+    /// It is beyond the limit of this run.
+    Later,
+    /// A restart is not safe.
+    Skip,
+    /// A restart would not bring a current sidecar, or that is not known.
+    Blocked,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Entry {
+    #[serde(flatten)]
+    pub name: Name,
+    pub app_ids: Vec<String>,
+    pub outdated: Vec<String>,
+    pub action: Action,
+    /// Why it is skipped or blocked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Plan {
+    pub workloads: Vec<Entry>,
+    pub gaps: Vec<Gap>,
+}
+
+impl Entry {
+    /// `None` if its sidecars are current. `given`: the result of [`Sidecar::given`].
+    pub fn of(target: &Target, given: &Result<Sidecar, String>, facts: &Facts) -> Option<Self> {
+        let hazard = target.hazard();
+        let differences = |sidecar: Sidecar| match given {
+            Ok(given) => sidecar.differences(given),
+            Err(_) => Vec::from_iter(sidecar.lack_of(&facts.published)),
+        };
+        let mut outdated: BTreeSet<String> = target.sidecars().flat_map(differences).collect();
+        let missed = facts.reloads.missed_by(target);
+        outdated.extend((!missed.is_empty()).then(|| format!("not reloaded: {}", some(&missed))));
+        let (action, reason) = match (hazard, given) {
+            (None, Err(why)) => (Action::Blocked, Some(why.clone())),
+            // A pinned image is named in any case, because an upgrade has passed it by.
+            (hazard, _) if outdated.is_empty() && hazard != Some(Hazard::Pinned) => return None,
+            (Some(hazard), _) => (Action::Skip, Some(hazard.to_string())),
+            (None, Ok(_)) => (Action::Restart, None),
+        };
+        let app_ids = target.app_ids().into_iter().map(Into::into).collect();
+        Some(Self { name: target.name.clone(), app_ids, outdated: outdated.into_iter().collect(), action, reason })
+    }
+
+    fn cells(&self) -> Vec<Cell> {
+        let outdated = Cell::or_none((!self.outdated.is_empty()).then(|| self.outdated.join("; ")));
+        let reason = self.reason.iter().map(Cell::from);
+        [(&self.name.namespace).into(), self.name.title().into()].into_iter().chain(reason).chain([outdated]).collect()
+    }
+}
+
+impl Plan {
+    /// At most `limit` workloads are restarted.
+    pub fn new(mut workloads: Vec<Entry>, limit: usize, gaps: Vec<Gap>) -> Self {
+        for entry in workloads.iter_mut().filter(|entry| entry.action == Action::Restart).skip(limit) {
+            entry.action = Action::Later;
+        }
+        Self { workloads, gaps }
+    }
+
+    pub fn with(&self, action: Action) -> Vec<&Entry> {
+        self.workloads.iter().filter(|entry| entry.action == action).collect()
+    }
+
+    pub fn view(&self) -> Vec<Block> {
+        const PLAIN: &[&str] = &["namespace", "workload", "outdated"];
+        const EXPLAINED: &[&str] = &["namespace", "workload", "because", "outdated"];
+        let mut blocks = Vec::from_iter(incomplete(&self.gaps));
+        if self.workloads.is_empty() {
+            blocks.push(Block::note("No sidecar is outdated."));
+        }
+        for (action, heading, columns) in [
+            (Action::Restart, "To restart", PLAIN),
+            (Action::Later, "Beyond the limit", PLAIN),
+            (Action::Skip, "Skipped", EXPLAINED),
+            (Action::Blocked, "Blocked", EXPLAINED),
+        ] {
+            let rows: Vec<_> = self.with(action).into_iter().map(Entry::cells).collect();
+            if !rows.is_empty() {
+                blocks.extend([Block::Heading(heading.into()), Block::Table { columns, rows }]);
+            }
+        }
+        blocks
+    }
+}

@@ -1,0 +1,76 @@
+//! Compares the sidecar of a running pod with the one that the injector gives now.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use rules::sidecar::annotations::SKIPPED;
+
+use crate::core::certificate::{Certificate, Trust};
+use crate::core::mask::quote;
+use crate::core::pod::SIDECAR;
+use crate::core::seen::Seen;
+use crate::core::words::some;
+
+/// The parts of a sidecar that are compared.
+#[derive(Clone, Debug)]
+pub struct Sidecar {
+    image: String,
+    /// The values by flag.
+    arguments: BTreeMap<String, Vec<String>>,
+    anchors: Vec<Certificate>,
+}
+
+pub fn container(spec: &PodSpec) -> Option<&Container> {
+    spec.containers.iter().chain(spec.init_containers.iter().flatten()).find(|container| container.name == SIDECAR)
+}
+
+impl Sidecar {
+    pub fn of(pod: &Pod) -> Option<Self> {
+        let daprd = container(pod.spec.as_ref()?)?;
+        let (mut arguments, mut flag) = (BTreeMap::<String, Vec<String>>::new(), "the command");
+        for word in daprd.command.iter().chain(&daprd.args).flatten() {
+            let mut value = Some(word.as_str());
+            if word.starts_with("--") {
+                (flag, value) = word.split_once('=').map_or((word.as_str(), None), |(flag, value)| (flag, Some(value)));
+            }
+            arguments.entry(flag.into()).or_default().extend(value.map(String::from));
+        }
+        // It may be the name of the pod.
+        arguments.remove("--app-id");
+        let anchors = daprd.env.iter().flatten().find(|variable| variable.name == "DAPR_TRUST_ANCHORS");
+        let anchors = Certificate::from_pem(anchors.and_then(|it| it.value.as_deref()).unwrap_or_default().as_bytes());
+        Some(Self { image: daprd.image.clone().unwrap_or_default(), arguments, anchors })
+    }
+
+    /// The sidecar in the answer to a dry run, or why a restart would not bring a current one.
+    pub fn given(answer: &Seen<Pod>, published: &[Certificate]) -> Result<Self, String> {
+        let pod = answer.as_ref().map_err(|reason| format!("the dry run of a new pod fails: {reason}"))?;
+        let sidecar = Self::of(pod).ok_or_else(|| {
+            let skipped = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(SKIPPED));
+            let why = skipped.map_or_else(|| "the injector was not asked, or did not answer".into(), |why| quote(why));
+            format!("a new pod gets no sidecar in a dry run: {why}")
+        })?;
+        match sidecar.lack_of(published) {
+            Some(_) => Err("the injector does not have the current root yet".into()),
+            None => Ok(sidecar),
+        }
+    }
+
+    /// A root that has been removed since is no reason for a restart, or each rotation would need two.
+    pub fn lack_of(&self, anchors: &[Certificate]) -> Option<String> {
+        match Trust::of(&self.anchors, anchors)? {
+            Trust::Current => None,
+            Trust::Old => Some("roots: it lacks the new one".into()),
+            Trust::Foreign => Some("roots: it has none of sentry's".into()),
+        }
+    }
+
+    /// Names no value of an argument.
+    pub fn differences(&self, given: &Self) -> Vec<String> {
+        let image = (self.image != given.image).then(|| format!("image: {} instead of {}", self.image, given.image));
+        let flags = self.arguments.keys().chain(given.arguments.keys());
+        let flags: BTreeSet<_> = flags.filter(|flag| self.arguments.get(*flag) != given.arguments.get(*flag)).collect();
+        let arguments = (!flags.is_empty()).then(|| format!("arguments: {}", some(flags)));
+        [image, arguments, self.lack_of(&given.anchors)].into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,141 @@
+//! The pods with a sidecar, by what has made them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
+
+use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use rules::sidecar::annotations::IMAGE;
+use serde::Serialize;
+
+use super::controller::Controller;
+use super::hazard::Hazard;
+use super::sidecar::{Sidecar, container};
+use crate::core::pod::SIDECAR;
+
+/// The injector's labels.
+const INJECTED: &str = "dapr.io/sidecar-injected";
+const APP_ID: &str = "dapr.io/app-id";
+/// With this annotation, the injector answers the dry run of any user.
+const PREVIEW: &str = "sidecar-injector.dapr.io/preview";
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Name {
+    pub namespace: String,
+    /// A kind of another API group than those of Kubernetes' workloads has its group too.
+    pub kind: String,
+    #[serde(rename = "name")]
+    pub object: String,
+}
+
+/// A workload, or a pod without one.
+#[derive(Clone, Debug)]
+pub struct Target {
+    pub name: Name,
+    /// Those that have neither ended nor are being deleted.
+    pub pods: Vec<Pod>,
+    /// `None` for other kinds than Deployments, StatefulSets and DaemonSets.
+    pub controller: Option<Controller>,
+}
+
+impl Name {
+    /// "Deployment/cart".
+    pub fn title(&self) -> String {
+        format!("{}/{}", self.kind, self.object)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} {}/{}", self.kind, self.namespace, self.object)
+    }
+}
+
+fn controller_of(metadata: &ObjectMeta) -> Option<&OwnerReference> {
+    metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
+}
+
+fn kind_of(owner: &OwnerReference) -> String {
+    match owner.api_version.split_once('/') {
+        None | Some(("apps" | "batch", _)) => owner.kind.clone(),
+        Some((group, _)) => format!("{}.{group}", owner.kind),
+    }
+}
+
+fn is_alive(pod: &Pod) -> bool {
+    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    pod.metadata.deletion_timestamp.is_none() && !matches!(phase, Some("Succeeded" | "Failed"))
+}
+
+fn label<'a>(pod: &'a Pod, key: &str) -> Option<&'a str> {
+    pod.metadata.labels.as_ref()?.get(key).map(String::as_str)
+}
+
+fn app_id(pod: &Pod) -> Option<&str> {
+    label(pod, APP_ID).or_else(|| pod.metadata.annotations.as_ref()?.get(APP_ID).map(String::as_str))
+}
+
+impl Target {
+    /// Sorted by name, and still without their controllers.
+    pub fn all(pods: Vec<Pod>, replica_sets: &[ObjectMeta]) -> Vec<Self> {
+        let above: HashMap<_, _> =
+            replica_sets.iter().filter_map(|set| Some((set.uid.as_ref()?, controller_of(set)?))).collect();
+        let mut groups = BTreeMap::<Name, Vec<Pod>>::new();
+        for pod in pods.into_iter().filter(is_alive) {
+            let owner = controller_of(&pod.metadata).map(|owner| above.get(&owner.uid).copied().unwrap_or(owner));
+            let own = || ("Pod".into(), pod.metadata.name.clone().unwrap_or_default());
+            let (kind, object) = owner.map_or_else(own, |owner| (kind_of(owner), owner.name.clone()));
+            let namespace = pod.metadata.namespace.clone().unwrap_or_default();
+            groups.entry(Name { namespace, kind, object }).or_default().push(pod);
+        }
+        groups.into_iter().map(|(name, pods)| Self { name, pods, controller: None }).collect()
+    }
+
+    pub fn sidecars(&self) -> impl Iterator<Item = Sidecar> {
+        self.pods.iter().filter_map(Sidecar::of)
+    }
+
+    /// Each pod of a StatefulSet may be an app of its own.
+    pub fn app_ids(&self) -> BTreeSet<&str> {
+        self.pods.iter().filter_map(app_id).collect()
+    }
+
+    /// That of the controller, or else what a pod was before the injection.
+    fn template(&self) -> PodTemplateSpec {
+        if let Some(controller) = &self.controller {
+            return controller.template.clone();
+        }
+        let pod = self.pods.first().cloned().unwrap_or_default();
+        let mut spec = pod.spec.unwrap_or_default();
+        spec.containers.retain(|container| container.name != SIDECAR);
+        spec.init_containers.get_or_insert_default().retain(|container| container.name != SIDECAR);
+        (spec.node_name, spec.ephemeral_containers) = (None, None);
+        PodTemplateSpec { metadata: Some(pod.metadata), spec: Some(spec) }
+    }
+
+    pub fn hazard(&self) -> Option<Hazard> {
+        let template = self.template();
+        let has_own = template.spec.as_ref().and_then(container).is_some();
+        if has_own || self.pods.iter().all(|pod| label(pod, INJECTED).is_none()) {
+            return Some(Hazard::NotInjected);
+        }
+        let image = template.metadata.and_then(|metadata| metadata.annotations?.remove(IMAGE.key));
+        match (&self.controller, self.name.kind.as_str()) {
+            (None, "Pod") => Some(Hazard::BarePod),
+            (None, "Job") => Some(Hazard::Job),
+            (None, kind) => Some(Hazard::Owned(kind.into())),
+            (Some(_), _) if image.is_some_and(|image| !image.is_empty()) => Some(Hazard::Pinned),
+            (Some(controller), _) => controller.hazard.clone(),
+        }
+    }
+
+    /// The pod whose dry run shows what a new one would get.
+    pub fn preview(&self) -> Pod {
+        let PodTemplateSpec { metadata, spec } = self.template();
+        let ObjectMeta { labels, mut annotations, .. } = metadata.unwrap_or_default();
+        annotations.get_or_insert_default().insert(PREVIEW.into(), "true".into());
+        // A name that exists is refused in a dry run too, and without one a StatefulSet's pod may have no app ID.
+        let name = Some("dapr-restart-preview".into());
+        Pod { metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() }, spec, status: None }
+    }
+}
