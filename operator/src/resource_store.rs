@@ -4,11 +4,12 @@
 //! Watches write to the index, which decides which streams get an event. Lists read it. A call that cannot be
 //! answered yet waits for a change of its namespace and kind.
 
-mod event_stream;
+pub mod event_stream;
 mod manifests;
 mod secret_work;
-mod send_tracker;
-mod sizes;
+pub mod send_tracker;
+pub mod sizes;
+mod stream_queue;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use runtime::log_limiter::LogLimiter;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
-use self::event_stream::StreamQueue;
 use self::secret_work::{SecretWork, SecretWorkQueue};
+use self::stream_queue::StreamQueue;
 use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
 use crate::core::app_configuration::{Assignment, DaprPod};
@@ -38,10 +39,8 @@ use crate::core::secret_index::SecretState;
 use crate::core::sidecars::StreamId;
 use crate::metrics::Metrics;
 
-pub use event_stream::{EventStream, Queues};
 pub use manifests::Manifests;
-pub use send_tracker::SendTracker;
-pub use sizes::Sizes;
+pub use stream_queue::Queues;
 
 /// How long a call waits for an answer. Sidecars give up an attempt after 5 s.
 const HOLD_LIMIT: Duration = Duration::from_secs(30);
@@ -384,16 +383,6 @@ impl ResourceStore {
         };
         let answered = tokio::time::timeout(HOLD_LIMIT, answered).await;
         answered.map_err(|_elapsed| Unavailable::NotLoaded { kind: kind.name() })
-    }
-
-    /// `connection`: the number of the sidecar's connection.
-    pub fn subscribe(self: &Arc<Self>, kind: ApiKind, caller: Caller, connection: u64) -> EventStream {
-        EventStream::open(Arc::clone(self), kind, caller, connection)
-    }
-
-    /// For the messages to a sidecar of `namespace`. If it does not read them, `connection` may be cancelled.
-    pub fn send_tracker(self: &Arc<Self>, namespace: &Namespace, connection: &CancellationToken) -> SendTracker {
-        SendTracker::new(Arc::clone(self), self.shard(namespace), connection.clone())
     }
 
     /// Cancels connections whose sidecars do not read, in namespaces with too much memory for old versions.

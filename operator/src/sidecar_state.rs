@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
-use crate::core::index::{Index, Receipt};
+use crate::core::index::Index;
+use crate::core::index::receipts::Receipt;
 use crate::core::sidecars::{Sidecar, SidecarId};
 use crate::resource_store::{Queues, ResourceStore};
 

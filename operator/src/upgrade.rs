@@ -7,6 +7,7 @@
 
 mod addresses;
 mod definitions;
+mod requests;
 mod stateful_set;
 
 use std::path::PathBuf;
@@ -23,20 +24,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::addresses::Addresses;
+use self::requests::{PLACEMENT, wait_until};
 use self::stateful_set::Set;
 
 /// For the help of the service.
 pub const HELP: &str =
     "`operator upgrade` runs the steps before and after an upgrade of the chart. It has its own --help.";
 
-const PLACEMENT: &str = "dapr-placement-server";
 const SCHEDULER: &str = "dapr-scheduler-server";
-/// Manager of the fields that the commands write.
-const MANAGER: &str = "dapr-upgrade";
 /// The 30 s for which clusters cache a name, and the time in which a change reaches their DNS.
 const DNS_EXPIRY: Duration = Duration::from_secs(33);
 const LIMIT: Duration = Duration::from_mins(10);
-const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Runs the steps before and after an upgrade or a rollback of the chart, so that actors wait only seconds.
 #[derive(Debug, Parser)]
@@ -209,23 +207,5 @@ async fn until_stopped(work: impl Future<Output = Result<()>>) -> Result<()> {
         _ = terminate.recv() => Err(anyhow!("terminated; run the command again")),
         () = sleep(LIMIT) => Err(anyhow!("not done after {LIMIT:?}; look at the pods, and run the command again")),
         outcome = work => outcome,
-    }
-}
-
-async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result<()> {
-    if !holds().await? {
-        println!("waiting until {what}");
-        while !holds().await? {
-            sleep(POLL_EVERY).await;
-        }
-    }
-    Ok(())
-}
-
-/// The object is gone, whoever deleted it.
-fn deleted<T>(answer: kube::Result<T>) -> kube::Result<()> {
-    match answer {
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        other => other.map(drop),
     }
 }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use informer::{Collection, Informer, ListError, Object, is_missing, list};
-use k8s_openapi::api::core::v1::Pod as Pods;
 use kube::Client;
 use kube::api::ApiResource;
 use kube::core::params::GetParams;
@@ -26,7 +25,7 @@ use crate::core::certificate_id::CertificateId;
 use crate::core::held_roots::HeldRoots;
 use crate::core::pod_identity::Pod;
 pub use anchor_watch::AnchorWatch;
-use cache::Cache;
+use cache::{Cache, all_pods, read};
 use configuration::ConfigurationObject;
 use pod::{CachedPod, PodObject};
 
@@ -162,18 +161,9 @@ struct ObjectRef<'a> {
     name: &'a str,
 }
 
-fn all_pods() -> Collection {
-    Collection::new(&ApiResource::erase::<Pods>(&()))
-}
-
 fn all_configurations() -> Collection {
     let kind = GroupVersionKind::gvk("dapr.io", "v1alpha1", "Configuration");
     Collection::new(&ApiResource::from_gvk_with_plural(&kind, "configurations"))
-}
-
-/// `None` if the object cannot be parsed.
-fn read<T: DeserializeOwned>(object: &Object<'_>) -> Option<T> {
-    serde_json::from_str(object.json().get()).ok()
 }
 
 impl Informers {

@@ -1,101 +1,26 @@
 //! Stores the trust bundle in a Secret and a ConfigMap, or in files. A read returns a snapshot and its revision. A
 //! write fails with `Conflict` if the store has changed since that revision.
 
+mod error;
 mod files;
+mod items;
 mod kubernetes;
+mod read;
 
 use std::time::Duration;
 
+pub use error::StoreError;
 pub use files::FileStore;
+pub use items::ItemNames;
 pub use kubernetes::{KubeStore, TRUST_BUNDLE};
+pub use read::{Read, Revision};
 
 use crate::core::snapshot::{PublicCopy, Snapshot};
-
-/// Files or Secret keys with the state of a root rotation. Upstream ignores them.
-const ROTATION_STATE: &str = "root-rotation.json";
-const NEXT_CHAIN: &str = "next-issuer.crt";
-const NEXT_KEY: &str = "next-issuer.key";
-const FORMER_ROOTS: &str = "former-roots.json";
-/// The same for an issuer from an external authority.
-const EXTERNAL: &str = "external-issuer.json";
-const REQUESTED_KEY: &str = "requested-issuer.key";
-
-/// File names or Secret keys of the stored values.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ItemNames {
-    pub anchors: String,
-    pub chain: String,
-    pub key: String,
-    pub jwt_key: String,
-    pub jwks: String,
-}
-
-impl ItemNames {
-    fn each<'a>(&'a self, snapshot: &'a Snapshot) -> [(&'a str, &'a Vec<u8>); 5] {
-        [
-            (&self.anchors, &snapshot.anchors),
-            (&self.chain, &snapshot.chain),
-            (&self.key, &snapshot.key),
-            (&self.jwt_key, &snapshot.jwt_key),
-            (&self.jwks, &snapshot.jwks),
-        ]
-    }
-}
-
-/// Why a read or write failed.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    #[error("failed to get trust bundle {object}: not found")]
-    Missing { object: String },
-    /// The store has changed since the snapshot was read.
-    #[error("{object} was changed by another writer")]
-    Conflict { object: String },
-    /// The API server refused the request, or did not answer.
-    #[error("failed to {verb} trust bundle {object}")]
-    Api {
-        verb: &'static str,
-        object: String,
-        #[source]
-        source: Box<kube::Error>,
-    },
-    #[error("failed to {verb} {path}")]
-    File {
-        verb: &'static str,
-        path: String,
-        #[source]
-        source: std::io::Error,
-    },
-}
 
 #[derive(Debug, Clone)]
 pub enum Store {
     Kubernetes(Box<KubeStore>),
     Files(FileStore),
-}
-
-#[derive(Debug)]
-pub struct Read {
-    pub snapshot: Snapshot,
-    pub revision: Revision,
-}
-
-/// What a write compares with the store.
-#[derive(Debug)]
-pub enum Revision {
-    /// The objects that were read.
-    Kubernetes(Box<kubernetes::Objects>),
-    /// The content that was read, because files have no revision.
-    Files(Box<Snapshot>),
-}
-
-impl Revision {
-    /// Resource version of the Secret; `None` for files.
-    pub fn of_secret(&self) -> Option<&str> {
-        match self {
-            Self::Kubernetes(objects) => objects.secret_version(),
-            Self::Files(_) => None,
-        }
-    }
 }
 
 impl Store {

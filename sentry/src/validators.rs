@@ -1,8 +1,9 @@
 //! The enabled validators, and their results.
 //!
-//! A refused caller gets its [`Refusal`] at once. Temporary errors are retried within the call until its deadline, and
+//! A refused caller gets its refusal at once. Temporary errors are retried within the call until its deadline, and
 //! are never reported as a refusal.
 
+mod error;
 pub mod jwks;
 pub mod kubernetes;
 
@@ -11,23 +12,9 @@ use proto::sentry::v1::sign_certificate_request::TokenValidator;
 use crate::call_context::CallContext;
 use crate::core::approval::Caller;
 use crate::core::identity_request::IdentityRequest;
-use crate::core::refusal::Refusal;
+pub use error::AuthError;
 use jwks::JwksValidator;
 use kubernetes::KubernetesValidator;
-
-#[derive(Debug, thiserror::Error)]
-pub enum AuthError {
-    /// The request names no validator, and there is no default.
-    #[error("a validator name must be specified in this environment")]
-    MustSpecify,
-    #[error("the requested validator is not enabled")]
-    NotEnabled,
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// Temporary errors lasted until the deadline.
-    #[error("{0}")]
-    Unavailable(String),
-}
 
 #[derive(Debug, Default)]
 pub struct Validators {

@@ -19,7 +19,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use self::form::Form;
-use super::raw_json::{RawMap, present, raw_map, raw_text};
+use super::raw_json::{RawMap, map, present, raw_map, raw_text};
 
 const V1: &str = "dapr.io/v1alpha1";
 const V2: &str = "dapr.io/v2alpha1";
@@ -260,11 +260,6 @@ fn with_annotation(metadata: &RawMap<'_>, form: Option<&str>) -> Option<Box<RawV
         None => metadata.remove("annotations"),
     };
     Some(raw_map(&metadata))
-}
-
-/// `None` if `raw` is not an object.
-fn map(raw: Option<&RawValue>) -> Option<RawMap<'_>> {
-    serde_json::from_str(raw?.get()).ok()
 }
 
 /// Empty if the member is not a string.

@@ -10,9 +10,10 @@
 //! - Any order of inputs that ends with the same objects ends with the same index.
 
 mod delivery;
+mod effects;
 mod objects;
 mod queries;
-mod receipts;
+pub mod receipts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -25,13 +26,12 @@ use super::Uptime;
 use super::api_kind::{ApiKind, Served as _};
 use super::app_configuration::{AppConfigurations, DaprPod};
 use super::object::{AppIdentity, ObjectKey};
-use super::object_problem::ProblemReport;
 use super::object_version::{Event, ObjectVersion};
 use super::secret_index::SecretState;
 use super::sidecars::{SidecarId, Sidecars, StreamId};
 
+pub use effects::Effects;
 pub use objects::Stored;
-pub use receipts::Receipt;
 
 /// A sidecar that calls the API.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -79,27 +79,6 @@ pub enum Found {
     Nothing,
     /// The first list, or a Secret, is still awaited.
     Waiting,
-}
-
-/// What the caller must do after an input.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Effects {
-    /// To be put into the queues of these streams.
-    pub events: Vec<(StreamId, Event)>,
-    /// Names of Secrets to fetch.
-    pub wanted: BTreeSet<String>,
-    /// Names of Secrets without any reference left.
-    pub released: BTreeSet<String>,
-    pub reports: Vec<ProblemReport>,
-    /// Kinds for which waiting calls may now have an answer.
-    pub wakes: BTreeSet<ApiKind>,
-    now: Uptime,
-}
-
-impl Effects {
-    fn at(now: Uptime) -> Self {
-        Self { now, ..Self::default() }
-    }
 }
 
 #[derive(Debug, Clone, Copy)]

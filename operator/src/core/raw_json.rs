@@ -22,6 +22,11 @@ pub struct FieldError {
     pub expected: &'static str,
 }
 
+/// `None` if `raw` is not an object.
+pub fn map(raw: Option<&RawValue>) -> Option<RawMap<'_>> {
+    serde_json::from_str(raw?.get()).ok()
+}
+
 /// `expected`: the type `T` in words, for the error.
 pub fn read<'a, T: Deserialize<'a>>(raw: &'a RawValue, path: &str, expected: &'static str) -> Result<T, FieldError> {
     let text = raw.get();

@@ -17,7 +17,8 @@ use tonic::Status;
 use super::policies::Policies;
 use crate::core::frame::{self, Chunks};
 use crate::core::object_version::Event;
-use crate::resource_store::{EventStream, SendTracker};
+use crate::resource_store::event_stream::EventStream;
+use crate::resource_store::send_tracker::SendTracker;
 use crate::status::Refusal;
 
 #[derive(Default)]

@@ -330,7 +330,7 @@ impl Watchdog {
     }
 
     async fn delete(&mut self, pod: &Pod, refused: Status) -> Result<EvictionResult, PassError> {
-        let refused = kube::Error::Api(refused.boxed()).into();
+        let refused = PassError::Api(kube::Error::Api(refused.boxed()));
         self.reporter.warn_once(
             "eviction",
             &refused,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use identity::Namespace;
 use runtime::CancellationToken;
 
 use super::{ResourceStore, Shard};
@@ -21,11 +22,14 @@ struct Message {
     number: u64,
 }
 
-impl SendTracker {
-    pub(super) fn new(store: Arc<ResourceStore>, shard: Arc<Shard>, connection: CancellationToken) -> Self {
-        Self { store, shard, connection }
+impl ResourceStore {
+    /// For the messages to a sidecar of `namespace`. If it does not read them, `connection` may be cancelled.
+    pub fn send_tracker(self: &Arc<Self>, namespace: &Namespace, connection: &CancellationToken) -> SendTracker {
+        SendTracker { store: Arc::clone(self), shard: self.shard(namespace), connection: connection.clone() }
     }
+}
 
+impl SendTracker {
     /// The message counts as unsent until the last clone of the result is dropped.
     pub fn track(&self, bytes: Bytes) -> Bytes {
         let number = self.shard.unsent.lock().add(self.connection.clone(), self.store.now());

@@ -10,8 +10,8 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
+use super::requests::{MANAGER, PLACEMENT as HEADLESS, deleted};
 use super::stateful_set::REVISION;
-use super::{MANAGER, PLACEMENT as HEADLESS, deleted};
 
 const STABLE: &str = "dapr-placement-server-api";
 /// The EndpointSlice with the address of [`STABLE`].

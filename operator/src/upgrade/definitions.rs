@@ -9,7 +9,7 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
-use super::MANAGER;
+use super::requests::MANAGER;
 
 /// Applies each file `*.json` of the folder.
 pub async fn apply(client: &Client, folder: &Path) -> Result<()> {

@@ -7,7 +7,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::{deleted, wait_until};
+use super::requests::{deleted, wait_until};
 
 /// Annotation with the update strategy that the set had before it was held. The chart reads it, too.
 const STRATEGY: &str = "dapr.io/update-strategy";

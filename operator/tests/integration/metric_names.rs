@@ -11,7 +11,8 @@ use operator::core::conversion::Problem;
 use operator::core::crd_claim::State;
 use operator::core::secret_fetches::FetchOutcome;
 use operator::metrics::Metrics;
-use operator::resource_store::{ResourceStore, Sizes};
+use operator::resource_store::ResourceStore;
+use operator::resource_store::sizes::Sizes;
 use prometheus_client::registry::Registry;
 use testkit::api_server::ApiServer;
 

@@ -10,8 +10,7 @@ use runtime::CancellationToken;
 use tokio::task::JoinSet;
 
 use super::anchors::{Anchors, PodObject};
-use super::cache::Cache;
-use super::{all_pods, read};
+use super::cache::{Cache, all_pods, read};
 use crate::core::rotation::NewRoot;
 
 /// Largest number of names in [`OldAnchorPods`].

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use informer::{Collection, Event, Health, Informer, Key, Object};
+use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
+use kube::api::ApiResource;
 use parking_lot::RwLock;
 use runtime::CancellationToken;
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -94,4 +97,13 @@ impl<T: Clone + Send + Sync> Cache<T> {
 
 fn is_ready(health: &Health) -> bool {
     health.is_synced || health.is_forbidden
+}
+
+pub(super) fn all_pods() -> Collection {
+    Collection::new(&ApiResource::erase::<Pod>(&()))
+}
+
+/// `None` if the object cannot be parsed.
+pub(super) fn read<T: DeserializeOwned>(object: &Object<'_>) -> Option<T> {
+    serde_json::from_str(object.json().get()).ok()
 }

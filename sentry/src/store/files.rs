@@ -14,9 +14,9 @@ use std::time::Duration;
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
-use super::{
-    EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE, Read, Revision, StoreError,
-};
+use super::error::StoreError;
+use super::items::{EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE};
+use super::read::{Read, Revision};
 use crate::core::snapshot::{Snapshot, StoredRotation};
 
 /// A complete change whose files are being copied.

@@ -11,9 +11,9 @@ use kube::api::{ListParams, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
 
-use super::{
-    EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE, Read, Revision, StoreError,
-};
+use super::error::StoreError;
+use super::items::{EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE};
+use super::read::{Objects, Read, Revision};
 use crate::core::snapshot::{PublicCopy, Snapshot, StoredRotation};
 
 /// Time limit of one request.
@@ -33,19 +33,6 @@ const OLD_ROOT_END: &str = "dapr.io/old-root-end";
 const FIELD_MANAGER: &str = "dapr-sentry";
 /// Field managers of a sentry: this one, upstream's, and a client without a name.
 const SENTRIES: [&str; 3] = [FIELD_MANAGER, "sentry", "unknown"];
-
-#[derive(Debug)]
-pub struct Objects {
-    secret: Secret,
-    config_map: ConfigMap,
-}
-
-impl Objects {
-    /// Resource version of the Secret.
-    pub fn secret_version(&self) -> Option<&str> {
-        self.secret.metadata.resource_version.as_deref()
-    }
-}
 
 #[derive(Clone)]
 pub struct KubeStore {

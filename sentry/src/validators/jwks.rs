@@ -6,6 +6,7 @@
 //! name services of the control plane only if an option allows that. In standalone mode the control plane has no other
 //! way to authenticate.
 
+mod error;
 mod fetch;
 
 use std::path::PathBuf;
@@ -22,7 +23,7 @@ use runtime::{BoxError, CancellationToken};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout_at};
 
-use super::AuthError;
+use super::error::AuthError;
 use crate::call_context::CallContext;
 use crate::clock::unix_now;
 use crate::config::Mode;
@@ -32,6 +33,7 @@ use crate::core::jwks::{JwkSet, JwksError};
 use crate::core::jws::{Expected, TokenError, verify};
 use crate::core::refusal::Refusal;
 use crate::metrics::Freshness;
+pub use error::JwksOptionError;
 use fetch::{Fetched, Fetcher};
 
 /// How often a file is read.
@@ -42,29 +44,6 @@ const RETRY_EVERY: Duration = Duration::from_secs(10);
 const MIN_REFRESH: Duration = Duration::from_mins(10);
 /// Default of the option `requestTimeout`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Why the validator's options are invalid.
-#[derive(Debug, thiserror::Error)]
-pub enum JwksOptionError {
-    #[error("token validator jwks: property 'location' must not be empty (option 'source')")]
-    NoSource,
-    #[error("token validator jwks: option {option}: {found:?} is neither a duration nor a number of seconds")]
-    Duration { option: &'static str, found: String },
-    #[error("token validator jwks: option allowControlPlaneIdentities: {found:?} is neither true nor false")]
-    ControlPlane { found: String },
-    #[error("token validator jwks: source: {0}")]
-    Keys(#[from] JwksError),
-    #[error("token validator jwks: source is neither an URL, nor a file, nor JSON, nor base64 of JSON")]
-    Inline,
-    #[error("token validator jwks: {path} cannot be read")]
-    File {
-        path: String,
-        #[source]
-        source: std::io::Error,
-    },
-    #[error("token validator jwks: option caCertificate: {0}")]
-    Ca(String),
-}
 
 enum Source {
     Inline,

@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use runtime::Backoff;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::AuthError;
+use super::error::AuthError;
 use crate::call_context::CallContext;
 use crate::cluster_cache::{ClusterCache, LookupError};
 use crate::core::approval::Caller;

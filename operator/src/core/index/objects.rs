@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Effects;
+use super::effects::Effects;
 use crate::core::api_kind::ApiKind;
 use crate::core::entry::{Entry, Reading, State, Transition};
 use crate::core::object::ObjectKey;

@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use runtime::events::{Events, Report, Severity};
 use runtime::log_limiter::LogLimiter;
 
-use super::CallError;
 use crate::core::owners::{Owner, Refused, ServiceKey};
 use crate::core::pacing::Streak;
 use crate::core::service::{Workload, WorkloadKey};
@@ -70,7 +69,7 @@ impl Reporter {
         key: &ServiceKey,
         owner: Option<&Workload>,
         streak: Streak,
-        error: Option<&CallError>,
+        error: Option<&(impl std::error::Error + 'static)>,
     ) {
         let (namespace, service) = (key.namespace.as_str(), key.name.as_str());
         let (reason, note) = match error {

@@ -1,6 +1,7 @@
 //! Reports of the watchdog: lines in the log, and Events on pods and their controllers.
 
 use std::collections::HashSet;
+use std::error::Error;
 
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -8,7 +9,6 @@ use kube::{Resource, ResourceExt};
 use runtime::events::{Events, Report, Severity};
 use runtime::log_limiter::LogLimiter;
 
-use super::PassError;
 use crate::core::watchdog::Candidate;
 use crate::uninjected_pods::EVENT_REASON;
 
@@ -67,17 +67,16 @@ impl Reporter {
     }
 
     /// The pod could not be evicted or labelled.
-    pub(super) fn failed(&self, candidate: &Candidate, error: &PassError) {
-        let error = error as &dyn std::error::Error;
+    pub(super) fn failed(&self, candidate: &Candidate, error: &(dyn Error + 'static)) {
         let Candidate { namespace, name, .. } = candidate;
         if let Some(left_out) = self.log.next(namespace.clone()) {
             tracing::error!(error, namespace, pod = name, left_out, "watchdog could not evict or label a pod");
         }
     }
 
-    pub(super) fn warn_once(&mut self, problem: &'static str, error: &PassError, message: &'static str) {
+    pub(super) fn warn_once(&mut self, problem: &'static str, error: &(dyn Error + 'static), message: &'static str) {
         if self.warned.insert(problem) {
-            tracing::warn!(error = error as &dyn std::error::Error, "{message}");
+            tracing::warn!(error, "{message}");
         }
     }
 }

@@ -4,7 +4,7 @@ use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rsa::KeyPair as RsaKeyPair;
 use aws_lc_rs::signature::{self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair as _};
 
-use super::{KeyType, PublicKey, pem_block, rsa_public_key, strip_zeros};
+use super::public::{KeyType, PublicKey, pem_block, rsa_public_key, strip_zeros};
 
 /// Why a private key is refused. The texts are upstream's, where upstream has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -8,7 +8,7 @@ use hyper::body::{Bytes, Incoming};
 use runtime::BoxError;
 use tokio::time::timeout;
 
-use super::JwksOptionError;
+use super::error::JwksOptionError;
 use crate::core::redirect;
 use crate::https;
 
