@@ -16,6 +16,7 @@ mod compat_crates;
 mod compat_crds;
 mod compat_disruption;
 mod compat_documents;
+mod compat_external_issuer;
 mod compat_gitops;
 mod compat_hardened;
 mod compat_hot_reload;
@@ -31,6 +32,7 @@ mod compat_options;
 mod compat_outage;
 mod compat_release;
 mod compat_resources;
+mod compat_restart;
 mod compat_rights;
 mod compat_rollouts;
 mod compat_rotation;
@@ -77,6 +79,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_crds::TESTS,
     compat_disruption::TESTS,
     compat_documents::TESTS,
+    compat_external_issuer::TESTS,
     compat_gitops::TESTS,
     compat_hardened::TESTS,
     compat_hot_reload::TESTS,
@@ -92,6 +95,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_outage::TESTS,
     compat_release::TESTS,
     compat_resources::TESTS,
+    compat_restart::TESTS,
     compat_rights::TESTS,
     compat_rollouts::TESTS,
     compat_rotation::TESTS,
