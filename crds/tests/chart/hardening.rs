@@ -184,6 +184,25 @@ fn rights_come_and_go_with_the_features_that_need_them() {
 }
 
 #[test]
+fn evictions_before_a_root_ends_need_no_right_to_change_a_workload_or_delete_a_pod() {
+    let added = |value: &str| {
+        let (default, changed) =
+            (render(&[]), render(&["--set", &format!("dapr_operator.evictBeforeRootEnds={value}")]));
+        let roles = [("ClusterRole", "dapr-operator-admin"), ("Role", "dapr-operator")];
+        let added = roles.into_iter().flat_map(|(kind, name)| {
+            let known = rights(&default, kind, name);
+            rights(&changed, kind, name).into_iter().filter(move |right| !known.contains(right))
+        });
+        added.collect::<Vec<_>>().join(" ")
+    };
+    let needed = "mutatingwebhookconfigurations/get pods/eviction/create replicasets/get daemonsets/get configmaps/get \
+                  deployments/get";
+    assert_eq!([added("1080h"), added("0")], [needed, ""]);
+    let objects = render(&["--set", "dapr_operator.evictBeforeRootEnds=1080h"]);
+    assert_eq!(variable(container(&objects, "dapr-operator"), "DAPRCP_OPERATOR_EVICT_BEFORE_ROOT_ENDS"), Some("1080h"));
+}
+
+#[test]
 fn an_operator_that_may_not_read_all_secrets_cannot_point_a_webhook_at_them() {
     for (set, has_webhook) in [
         ("global.hardened=false", true),
