@@ -43,7 +43,10 @@ pub fn static_build(names: &[&str], architecture: Architecture) -> Result<Comman
     build.args(["--target", &target]);
     // The general variables would replace the one for the target, and the programs would not be static.
     build.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
-    build.env(setting("RUSTFLAGS"), "-C target-feature=+crt-static");
+    // A static program for arm64 has a fixed address anyway. Relocatable code would only need a table of offsets, of which
+    // the C library can reach 4,096: too few for the scheduler without link-time optimisation.
+    let fixed = if architecture == Architecture::Arm64 { " -C relocation-model=static" } else { "" };
+    build.env(setting("RUSTFLAGS"), format!("-C target-feature=+crt-static{fixed}"));
     if architecture != Architecture::HOST {
         packages::ensure(match architecture {
             Architecture::Amd64 => packages::CROSS_TO_AMD64,
