@@ -43,6 +43,7 @@ pub struct Job {
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_field_names, reason = "the name in JSON")]
 pub struct Jobs {
     /// Includes those that were not read.
     pub total: usize,

@@ -44,12 +44,6 @@ async fn due_jobs_without_a_stream_are_counted_once_by_their_kind() {
     wait_until("no job lacks a sidecar", DEADLINE, is_gone).await;
 }
 
-/// Fails unless the process ends successfully within 15 s.
-async fn ends(process: &mut Process) {
-    let status = process.ends(Duration::from_secs(15)).await;
-    assert!(status.success(), "{status}: {}", process.log());
-}
-
 #[tokio::test]
 async fn a_job_whose_last_attempt_fails_is_logged_counted_and_listed() {
     let scheduler = Replica::alone();

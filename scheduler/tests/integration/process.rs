@@ -21,6 +21,12 @@ async fn a_configuration_that_cannot_work_ends_with_code_one_and_upstreams_text(
     assert!(log.contains("cannot use --etcd-client-endpoints with --etcd-embed"), "{log}");
 }
 
+/// Fails unless the process ends successfully within 15 s.
+async fn ends(process: &mut Process) {
+    let status = process.ends(Duration::from_secs(15)).await;
+    assert!(status.success(), "{status}: {}", process.log());
+}
+
 #[tokio::test]
 async fn open_connections_of_sidecars_are_counted() {
     let scheduler = Replica::alone();
