@@ -20,6 +20,7 @@
 //! | [`messages`] | messages between followers and the leader | every replica |
 //! | `suspension` | detects that the process was suspended | every replica |
 //! | `context` | what the others share | every replica |
+//! | `uplink` | the link to the leader | followers |
 //! | `forwarder` | forwards messages to the leader, and carries out its orders | followers |
 //! | `coordinator` | carries out what the state machines decide | the leader |
 //! | `namespaces` | state machines and their deadlines | the leader |
@@ -39,6 +40,7 @@ mod suspension;
 #[cfg(test)]
 mod tests;
 mod translator;
+mod uplink;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,13 +54,13 @@ pub use self::context::{HubOptions, HubParts};
 use self::coordinator::{Coordinator, Proposed};
 use self::followers::LinkId;
 use self::forwarder::Forwarder;
-pub use self::forwarder::Uplink;
 pub use self::gate::Gate;
 use self::inbox::Inbox;
 pub use self::inbox::{HubHandle, NamespaceHandle};
 pub use self::input::{Input, NamespaceSummary};
 use self::local_streams::LocalStreams;
 use self::suspension::SuspensionWatch;
+pub use self::uplink::Uplink;
 use crate::core::{Cut, Event, Message, Moment, StreamId, StreamState};
 use crate::member::Leadership;
 use crate::metrics::gauge;
@@ -67,8 +69,6 @@ use crate::status::Ending;
 
 /// How often leases are requested and checked, and gauges updated.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A link without messages for this long is dropped. Followers ask for their lease at each check.
-const SILENCE_LIMIT: Duration = Duration::from_millis(1500);
 
 pub struct Hub {
     context: Arc<Context>,

@@ -9,7 +9,6 @@ use runtime::BoxError;
 use serde::{Deserialize, Serialize};
 
 use crate::core::{Ledger, Record};
-use crate::member::Log;
 
 /// A replicated change of one namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +61,15 @@ impl Log for Machine<ReplicatedState> {
     fn entry(&self, record: &NamespaceRecord) -> Bytes {
         record.encode()
     }
+}
+
+/// The state machine of a Raft log that has the ledgers, perhaps among other things.
+pub trait Log: Send + Sync + 'static {
+    /// The replicated state, as far as this replica knows it.
+    fn ledgers(&self) -> Ledgers;
+
+    /// The entry of the log that applies `record`.
+    fn entry(&self, record: &NamespaceRecord) -> Bytes;
 }
 
 #[cfg(test)]

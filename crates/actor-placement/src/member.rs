@@ -2,20 +2,10 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use raft::{Node, NotReplicated};
 use tokio::sync::watch;
 
-use crate::ledgers::{Ledgers, NamespaceRecord};
-
-/// The state machine of a Raft log that has the ledgers, perhaps among other things.
-pub trait Log: Send + Sync + 'static {
-    /// The replicated state, as far as this replica knows it.
-    fn ledgers(&self) -> Ledgers;
-
-    /// The entry of the log that applies `record`.
-    fn entry(&self, record: &NamespaceRecord) -> Bytes;
-}
+use crate::ledgers::{Ledgers, Log, NamespaceRecord};
 
 /// This replica's member of the Raft cluster. Clones share it.
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 //! The series of a namespace exist from its first stream until the namespace is forgotten.
 
 mod in_scheduler;
+mod values;
 
 use std::sync::atomic::AtomicU64;
 
@@ -15,6 +16,7 @@ use prometheus_client::registry::Registry;
 
 use crate::core::RoundSummary;
 pub use in_scheduler::InScheduler;
+pub use values::{escape, gauge};
 
 /// A phase longer than this counts as a stall.
 const STALL_SECONDS: f64 = 0.1;
@@ -66,15 +68,6 @@ pub struct NamespaceGauges {
 
 pub fn durations() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 2.0, 14))
-}
-
-pub fn gauge(count: usize) -> i64 {
-    i64::try_from(count).unwrap_or(i64::MAX)
-}
-
-/// Makes a client's text the value of a label. The encoder writes values as they are.
-pub fn escape(label: &str) -> String {
-    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 /// All metrics of placement. Clones share them.

@@ -38,6 +38,7 @@ mod security;
 mod segment;
 pub mod server;
 mod spiffe_id;
+mod spiffe_syntax;
 mod spiffe_uri;
 mod svid;
 pub mod tls;

@@ -13,25 +13,13 @@ use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ServerConfig};
-use tokio::sync::watch;
 
-use crate::{SpiffeId, SvidRx, TrustAnchors};
+use crate::SvidRx;
 
 pub use crate::crypto::provider;
 use resolver::CurrentSvid;
 use verifier::SpiffeVerifier;
-
-/// The current trust anchors; `None` before they were read.
-pub type AnchorsRx = watch::Receiver<Option<Arc<TrustAnchors>>>;
-
-/// Which peers are accepted. Their certificate chain must be valid in any case.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PeerRule {
-    /// Any valid SPIFFE ID of any trust domain.
-    AnySpiffeId,
-    /// Only this SPIFFE ID.
-    Exactly(SpiffeId),
-}
+pub use verifier::{AnchorsRx, PeerRule};
 
 /// Protocols that a server offers with ALPN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NameError, SpiffeUri};
+use crate::NameError;
+use crate::spiffe_syntax::{check_trust_domain, split};
 
 /// A valid trust domain: lowercase letters, digits, dots, dashes and underscores; not empty.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -26,19 +27,14 @@ impl TrustDomain {
             return Err(NameError::MissingTrustDomain);
         }
         if text.contains(":/") {
-            return SpiffeUri::parse(text).map(|uri| uri.trust_domain().clone());
+            return split(text).map(|(domain, _)| Self(domain.into()));
         }
         Self::parse_bare(text)
     }
 
     /// Accepts only a trust domain.
     pub(crate) fn parse_bare(text: &str) -> Result<Self, NameError> {
-        if !text.bytes().all(is_trust_domain_byte) {
-            return Err(NameError::TrustDomainChar);
-        }
-        if text.is_empty() {
-            return Err(NameError::MissingTrustDomain);
-        }
+        check_trust_domain(text)?;
         Ok(Self(text.into()))
     }
 
@@ -51,10 +47,6 @@ impl TrustDomain {
     pub fn as_str(&self) -> &str {
         &self.0
     }
-}
-
-fn is_trust_domain_byte(byte: u8) -> bool {
-    matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-' | b'_')
 }
 
 impl FromStr for TrustDomain {

@@ -8,22 +8,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftLogStorage as _;
 use tokio::time::Instant;
 
 use crate::codec;
 use crate::node::Node;
-use crate::types::{ClusterId, Contact, LogId, Member, StorageError, Types};
+use crate::types::{ClusterId, Contact, LogId, Member, StorageError};
 
 /// Members that start together answer within this time. Afterwards a warning names the missing ones.
 const LONG_WAIT: Duration = Duration::from_secs(10);
-
-/// Whether a member that accepts this has all that it ever acknowledged and that can be committed. Entries of earlier
-/// leaders come before those of this one, which continues where the member's last acknowledgement ended.
-pub fn completes_log(append: &AppendEntriesRequest<Types>) -> bool {
-    append.last_log_id().is_some_and(|last| last.leader_id == append.vote.leader_id)
-}
 
 /// Compares the log of a node with those of the other voters, while it is torn.
 pub struct Comparison {

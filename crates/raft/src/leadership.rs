@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ReadPolicy;
-use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
@@ -15,35 +14,20 @@ use tokio::time::Instant;
 use crate::compaction::Compaction;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
-use crate::types::{ClusterId, Member, Metrics, Raft};
-use crate::{HEARTBEAT, LEASE, VOTER_LEASE};
+use crate::machine::Raft;
+use crate::status::{Leadership, STATE_EXPIRES};
+use crate::types::{ClusterId, Metrics};
+use crate::{HEARTBEAT, LEASE};
 
 /// Interval of checks whether the proof of leadership has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// With a durable state, the task reads the progress of the log at most so often, and not for each entry.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
-/// If the core is silent for longer, its state is outdated.
-const STATE_EXPIRES: Duration = Duration::from_secs(1);
 /// Checks without a sign of the core, in total 30 s, after which the node gives up: its disk hangs. Counts checks
 /// instead of time, because a suspended process makes none.
 const MAX_SILENT_CHECKS: u32 = 300;
 /// If a node is alone in its cluster and another cluster claims it for longer, it gives up its own.
 const CLAIM_LIMIT: Duration = Duration::from_secs(3);
-
-/// Whether this node leads.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Leadership {
-    /// No leader is known.
-    #[default]
-    Unknown,
-    /// Another node leads, as far as this one knows.
-    Following,
-    /// This node leads, and has applied all entries that may have been committed before.
-    Leading {
-        /// Raft term. A new term is a new leadership, even if this node led before.
-        term: u64,
-    },
-}
 
 /// Why a node stops itself.
 #[derive(Debug, thiserror::Error)]
@@ -62,58 +46,6 @@ pub enum Unhealthy {
          or lost data. Delete this member's store, and it gets the state from the others"
     )]
     LostEntries { index: u64 },
-}
-
-/// State of a node for operators.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
-pub struct Status {
-    /// `None` before the node belongs to a cluster.
-    pub cluster: Option<String>,
-    /// Raft term. Each election begins a new one.
-    pub term: u64,
-    /// Name of the current leader, if there is one.
-    pub leader: Option<String>,
-    /// Number of members with a vote.
-    pub voters: usize,
-    /// Whether this node has a vote. It has none while it catches up.
-    pub votes: bool,
-    /// Names of listed members that have no vote or do not answer; empty on followers.
-    pub missing: Vec<String>,
-    /// Whether the node is proven to lead, or follows a leader.
-    pub quorum: bool,
-    /// Entries that the slowest member lacks; 0 on followers.
-    pub lag: u64,
-    /// Entries in the log, without those that a snapshot replaced.
-    pub log: u64,
-    /// Whether this node stays out of elections, because it dropped the end of its log.
-    #[serde(skip)]
-    pub abstains: bool,
-}
-
-impl Status {
-    pub(crate) fn read(metrics: &Metrics, liveness: &Liveness, local: &LocalNode, abstains: bool) -> Self {
-        let members = metrics.membership_config.membership();
-        let leader = metrics.current_leader.and_then(|id| members.get_node(&id));
-        let last = metrics.last_log_index.unwrap_or_default();
-        let slowest = metrics.replication.iter().flat_map(|r| r.values()).map(|at| at.map_or(0, |id| id.index)).min();
-        let follows = leader.is_some() && liveness.follows_leader() && liveness.core_silence() < STATE_EXPIRES;
-        let leads = metrics.state == ServerState::Leader;
-        let followers = liveness.followers(liveness.now().saturating_sub(VOTER_LEASE));
-        let present = || members.voter_ids().filter(|id| *id == metrics.id || followers.contains(id));
-        let is_missing = |name: &&String| !present().any(|id| members.get_node(&id).is_some_and(|m| m.name == **name));
-        Self {
-            missing: local.addresses.listed().filter(|name| leads && is_missing(name)).cloned().collect(),
-            cluster: local.cluster().map(|id| id.to_string()),
-            term: metrics.current_term,
-            leader: leader.map(|leader: &Member| leader.name.clone()),
-            voters: members.voter_ids().count(),
-            votes: members.voter_ids().any(|id| id == metrics.id),
-            quorum: if leads { liveness.leads_until(metrics).is_some() } else { follows },
-            lag: last.saturating_sub(slowest.unwrap_or(last)),
-            log: last.saturating_sub(metrics.purged.map_or(0, |id| id.index)),
-            abstains,
-        }
-    }
 }
 
 /// Derives [`Leadership`] from Raft's state. Nothing else writes it. For a durable state, the task also

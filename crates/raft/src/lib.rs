@@ -10,7 +10,7 @@
 //! | [`Node`] | a running member: its state, and proposals of records |
 //! | `start`, `replacement`, `hand_over`, `stopping` | start of a member, also as a new cluster; its successor; its stop |
 //! | [`Faults`], `retirement`, [`Remains`] | damage; removal of a damaged member; what is left of its store |
-//! | [`Leadership`], `liveness` | whether this node leads, and when each member last accepted its messages |
+//! | [`Leadership`], `leadership`, `liveness` | whether this node leads, and when each member last accepted its messages |
 //! | `membership`, `departed`, `membership_changes` | founding and joining a cluster; removal of members |
 //! | [`UplinkTask`] | connects a follower to the leader, for messages of the service |
 //! | [`CandidacyTask`] | no election while a majority has a leader |
@@ -80,6 +80,7 @@
 
 mod abstention;
 mod addresses;
+mod append;
 pub mod args;
 mod candidacy;
 mod codec;
@@ -113,6 +114,8 @@ mod server;
 mod service;
 mod snapshot;
 mod start;
+mod start_error;
+mod status;
 mod stopping;
 mod store;
 mod succession;
@@ -124,13 +127,15 @@ mod uplink;
 use std::time::Duration;
 
 pub use self::core::LogLimits;
+pub use self::start_error::StartError;
+pub use self::status::{Leadership, Status};
 pub use addresses::Members;
 pub use candidacy::CandidacyTask;
 pub use credentials::Credentials;
 pub use departed::DepartedTask;
 pub use durable::{Durable, Incoming, Parts, Task};
 pub use faults::Faults;
-pub use leadership::{Leadership, LeadershipTask, Status};
+pub use leadership::LeadershipTask;
 pub use machine::{Application, Machine, StateMachine};
 pub use membership::MembershipTask;
 pub use node::{Node, NotReplicated};
@@ -140,7 +145,7 @@ pub use retirement::{NotRetired, OtherLeader};
 pub use server::{bind, serve};
 pub use service::PeerService;
 pub use snapshot::{Arriving, SnapshotData};
-pub use start::{StartError, Tasks};
+pub use start::Tasks;
 pub use store::{Identity, OpenError, Origin, Remains, Salvaged, Settling, Store};
 pub use succession::SuccessionTask;
 pub use suspension::Suspension;

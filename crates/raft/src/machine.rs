@@ -220,3 +220,6 @@ impl RaftStateMachine<Types> for StateMachine {
         self.0.current_snapshot().await
     }
 }
+
+/// openraft's handle of a running node.
+pub type Raft = openraft::Raft<Types, StateMachine>;

@@ -14,9 +14,10 @@ use tonic::Status;
 use crate::LEASE;
 use crate::core::losing_votes;
 use crate::format_guard::FormatGuard;
+use crate::machine::Raft;
 use crate::network::Peers;
 use crate::options::Shrinking;
-use crate::types::{Member, Membership, Metrics, NodeId, Raft};
+use crate::types::{Member, Membership, Metrics, NodeId};
 
 /// Interval of checks which members have answered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -19,15 +19,15 @@ use tonic::Status as Refusal;
 use crate::MAX_RECORD;
 use crate::core::majority;
 use crate::gate::WriteGate;
-use crate::leadership::{Leadership, Status};
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
-use crate::machine::Checkpoints;
+use crate::machine::{Checkpoints, Raft};
 use crate::network::Peers;
 use crate::options::Options;
 use crate::service::PeerService;
+use crate::status::{Leadership, Status};
 use crate::store::{Origin, Store};
-use crate::types::{ClusterId, Contact, Member, Metrics, NodeId, Raft, Record, Types};
+use crate::types::{ClusterId, Contact, Member, Metrics, NodeId, Record, Types};
 
 /// Why a record was not committed.
 #[derive(Debug, thiserror::Error)]

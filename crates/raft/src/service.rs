@@ -17,18 +17,18 @@ use tokio::sync::RwLockReadGuard;
 use tonic::{Request, Response, Status};
 
 use crate::MAX_MESSAGE;
-use crate::abstention::completes_log;
+use crate::append::completes_log;
 use crate::codec::{self, Appended, Missing};
 use crate::gate::WriteGate;
 use crate::incoming_checkpoint::IncomingCheckpoint;
 use crate::incoming_snapshot::{IncomingSnapshot, Progress};
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
-use crate::machine::Checkpoints;
+use crate::machine::{Checkpoints, Raft};
 use crate::membership_changes::MembershipChanges;
 use crate::network::{Peers, too_new};
 use crate::store::{Origin, Store};
-use crate::types::{ClusterId, NodeId, Raft, Vote};
+use crate::types::{ClusterId, NodeId, Vote};
 
 /// Committed bytes that wait in memory to be applied, above which a member takes no more entries.
 const MAX_BACKLOG: u64 = 16 << 20;

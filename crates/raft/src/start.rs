@@ -6,70 +6,32 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::errors::{Fatal, RaftError};
 use openraft::{Config, ConfigError, SnapshotPolicy};
-use runtime::BoxError;
 
 use crate::candidacy::CandidacyTask;
 use crate::compaction::Compaction;
 use crate::core::LogLimits;
 use crate::departed::DepartedTask;
 use crate::durable::Durable;
-use crate::faults::Faults;
 use crate::gate::WriteGate;
 use crate::leadership::LeadershipTask;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
-use crate::machine::{Application, Checkpoints, Machine, OnDisk, StateMachine};
+use crate::machine::{Application, Checkpoints, Machine, OnDisk, Raft, StateMachine};
 use crate::membership::MembershipTask;
 use crate::network::Peers;
 use crate::node::Node;
 use crate::options::Options;
 use crate::service::PeerService;
-use crate::store::{Identity, OpenError, Store};
+use crate::start_error::StartError;
+use crate::store::{Identity, Store};
 use crate::transport::Transport;
-use crate::types::{NodeId, Raft, StorageError, Types};
+use crate::types::{NodeId, Types};
 use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE, replacement};
 
 /// Entries after which a snapshot is made.
 const SNAPSHOT_AFTER: u64 = 2000;
 /// Entries before a snapshot that are kept for members that are a little behind.
 const KEEP_LOGS: u64 = 500;
-
-/// Why a node cannot start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The log is unreadable.
-    #[error("cannot read raft state")]
-    Storage(#[from] StorageError),
-    /// This release cannot use the store.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// The durable state is unreadable.
-    #[error("cannot open the stored state")]
-    State(#[source] BoxError),
-    /// The settings are invalid.
-    #[error("invalid Raft settings")]
-    Config(#[from] ConfigError),
-    /// openraft cannot use the log, or the settings.
-    #[error("cannot start raft")]
-    Refused(#[from] RaftError<Types, ConfigError>),
-    /// With `--force-new-cluster`, the node got no certificate.
-    #[error("cannot ask the other members whether their cluster lives")]
-    Transport(#[from] tonic::Status),
-    /// Raft stopped during the start.
-    #[error("raft stopped")]
-    Fatal(#[from] Fatal<Types>),
-}
-
-impl StartError {
-    /// Notes this error, if it means damage or a full volume.
-    pub fn note_in(&self, faults: &Faults) {
-        match self {
-            Self::Storage(error) => faults.note(error),
-            Self::Open(error) => error.note_in(faults),
-            Self::State(_) | Self::Config(_) | Self::Refused(_) | Self::Transport(_) | Self::Fatal(_) => {}
-        }
-    }
-}
 
 /// The tasks of a node, which the caller must run.
 pub struct Tasks {

@@ -5,7 +5,6 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::type_config::alias;
 
-use crate::machine::StateMachine;
 use crate::openraft_runtime::Runtime;
 use crate::random::random_id;
 
@@ -14,8 +13,6 @@ use crate::random::random_id;
 pub type NodeId = u64;
 /// An error of the log store, which stops the node.
 pub type StorageError = std::io::Error;
-/// openraft's handle of a running node.
-pub type Raft = openraft::Raft<Types, StateMachine>;
 /// State that openraft publishes.
 pub type Metrics = openraft::RaftMetrics<Types>;
 /// Leader and index of an entry.

@@ -12,13 +12,13 @@ mod workload;
 
 use literals::names::is_subdomain;
 
-use crate::finding::Severity;
 use crate::index::{Index, Namespace};
 use crate::json::text;
 use crate::kind::Kind;
 use crate::placeholder::is_placeholder;
 use crate::report::Report;
 use crate::rule::{BAD_NAME, DEFINED_TWICE, ENDPOINT_HIDES_APP, NO_APPS, REFUSED_UNLESS_SELF_HOSTED, UNKNOWN_SCOPE};
+use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 
 pub fn alone(report: &mut Report<'_>) {

@@ -7,6 +7,7 @@ use serde::{Serialize, Serializer};
 
 use crate::kind::Kind;
 use crate::rule::Rule;
+use crate::severity::Severity;
 
 /// A mistake in an object. Its texts have no control characters and no value of a Secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -32,18 +33,6 @@ pub struct Finding {
     /// IDs of the apps that the object is, names in its scopes, or is used by.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub apps: Vec<String>,
-}
-
-/// Ordered from the mildest to the worst.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Severity {
-    /// May be intended, or could not be checked.
-    Info,
-    /// Probably does not do what was meant.
-    Warning,
-    /// Does not work.
-    Error,
 }
 
 /// The object of a finding, shown as `Component shop/carts`. Its texts are safe to print.
@@ -98,16 +87,6 @@ impl fmt::Display for Finding {
     }
 }
 
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Info => "info",
-            Self::Warning => "warning",
-            Self::Error => "error",
-        })
-    }
-}
-
 impl fmt::Display for Reference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}/{}", self.kind_name, self.namespace, self.name)
@@ -116,6 +95,11 @@ impl fmt::Display for Reference {
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}:{}", self.file.replace(crate::is_active, " "), self.line, self.column)
+        write!(f, "{}:{}:{}", self.file.replace(is_active, " "), self.line, self.column)
     }
+}
+
+/// Whether the character changes how a terminal or a browser shows the text around it.
+pub fn is_active(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -1,25 +1,26 @@
 //! What the rules across objects look up. It is built once, so that the work for an object does not grow with the
 //! number of others.
 
+pub mod oldest_sidecars;
+pub mod policies;
+pub mod topic_rights;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use serde_json::Value;
-
-use crate::checks::component::{is_actor_store, setting};
-use crate::checks::reload::OldestSidecars;
-use crate::checks::resiliency::Policies;
-use crate::checks::secrets::needed_store;
-use crate::checks::subscription::TopicRights;
+use self::oldest_sidecars::OldestSidecars;
+use self::policies::Policies;
+use self::topic_rights::TopicRights;
+use crate::app_workload::Member;
+use crate::component::{is_actor_store, setting};
 use crate::inventory::{Contents, Inventory};
-use crate::json::{items, scalar, text};
+use crate::json::{scalar, text};
 use crate::kind::Kind;
 use crate::nearest::neighbours;
 use crate::object::Object;
 use crate::report::{APP, Absent};
-use crate::sidecar::annotations::{APP_ID, APP_PORT, Annotation, COMPONENTS, CONFIG, ENABLED};
-use crate::sidecar::pod::SIDECAR_NAME;
-use crate::sidecar::workload::Workload;
+use crate::secret_references::needed_store;
+use crate::sidecar::annotations::{APP_PORT, COMPONENTS, CONFIG};
 
 pub struct Index<'a> {
     pub inventory: &'a Inventory,
@@ -47,15 +48,6 @@ pub struct Namespace<'a> {
     pub topics: BTreeMap<(&'a str, &'a str), Claims<'a>>,
     pub policies: Policies<'a>,
     pub oldest_sidecars: OldestSidecars<'a>,
-}
-
-/// A workload or pod that asks for a sidecar.
-#[derive(Clone, Copy)]
-pub struct Member<'a> {
-    pub object: &'a Object,
-    pub template: &'a Value,
-    /// Annotations of the Namespace.
-    defaults: &'a Value,
 }
 
 /// The members with one app ID.
@@ -133,7 +125,7 @@ impl<'a> Namespace<'a> {
         for member in &members {
             namespace.add_member(*member);
         }
-        namespace.oldest_sidecars = OldestSidecars::of(&namespace, members.into_iter());
+        namespace.oldest_sidecars = OldestSidecars::of(contents, members.into_iter());
         let listening = namespace.apps.values().filter(|app| app.has_port);
         namespace.listening_pods = listening.map(App::pods).fold(0, u64::saturating_add);
         for object in &objects {
@@ -240,41 +232,6 @@ impl<'a> Namespace<'a> {
             is_certain: self.knows_all_apps(),
             known: Box::new(neighbours(name, &self.apps)),
         })
-    }
-}
-
-impl<'a> Member<'a> {
-    /// `None` for an object without pods that ask for a sidecar, and for a workload that another one created.
-    pub fn of(object: &'a Object, namespace: Option<&'a Object>) -> Option<Self> {
-        let workload = Workload::of(object.json(), "").filter(|workload| !workload.is_made_by_another())?;
-        let template = object.json().pointer(workload.template)?;
-        let defaults = namespace.map_or(&Value::Null, |namespace| &namespace.json()["metadata"]["annotations"]);
-        let is_enabled = scalar(&template["metadata"]["annotations"][ENABLED.key]).eq_ignore_ascii_case("true");
-        is_enabled.then_some(Self { object, template, defaults })
-    }
-
-    /// Empty if it is the name of a pod that does not exist yet.
-    pub fn id(&self) -> &'a str {
-        match text(&self.template["metadata"]["annotations"][APP_ID.key]) {
-            "" if self.object.kind() == Kind::Pod => self.object.name(),
-            id => id,
-        }
-    }
-
-    /// With the init containers.
-    pub fn containers(self) -> impl Iterator<Item = &'a Value> {
-        let spec = &self.template["spec"];
-        items(&spec["containers"]).iter().chain(items(&spec["initContainers"]))
-    }
-
-    /// Only a pod that has passed the injector has one.
-    pub fn sidecar(self) -> Option<&'a Value> {
-        self.containers().find(|container| container["name"] == SIDECAR_NAME)
-    }
-
-    /// That of the pods, or else of the Namespace.
-    pub fn annotation(&self, annotation: &Annotation) -> &'a Value {
-        self.template["metadata"]["annotations"].get(annotation.key).unwrap_or(&self.defaults[annotation.key])
     }
 }
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use literals::names::is_subdomain;
 
-use crate::checks::secrets;
 use crate::json::text;
 use crate::kind::Kind;
 use crate::object::Object;
+use crate::secret_references::kubernetes_references;
 
 /// Objects of files, of a cluster, or of both. An object that it lacks may exist, unless its kind is marked as listed
 /// or the object as absent.
@@ -115,7 +115,7 @@ impl Inventory {
     pub fn wanted_secrets(&self) -> Vec<(String, String)> {
         let mut wanted = BTreeSet::new();
         for object in self.copies() {
-            let names = secrets::kubernetes_references(object).into_iter().map(|reference| reference.name);
+            let names = kubernetes_references(object).into_iter().map(|reference| reference.name);
             let names = names.filter(|name| is_subdomain(name));
             let unknown = names.filter(|name| self.get(Kind::Secret, object.namespace(), name).is_none());
             wanted.extend(unknown.map(|name| (object.namespace().to_owned(), name.to_owned())));

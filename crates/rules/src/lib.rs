@@ -15,10 +15,12 @@
 //! assert!(finding.fix.contains("state.redis"));
 //! ```
 
+mod app_workload;
 mod budget;
 mod catalog;
 mod cel;
 mod checks;
+mod component;
 mod copies;
 mod cron;
 mod finding;
@@ -32,25 +34,28 @@ mod placeholder;
 mod report;
 pub mod rule;
 mod schema;
+mod secret_references;
+mod severity;
 pub mod sidecar;
 mod size;
 mod usage;
 
-pub use checks::component::is_actor_store;
-pub use finding::{Finding, Position, Reference, Severity};
+pub use finding::{Finding, Position, Reference, is_active};
 pub use inventory::Inventory;
 pub use kind::{DaprKind, Kind};
 pub use nearest::nearest;
 pub use object::{Object, Origin, Positions};
-pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION, is_active, suppressed};
+pub use report::{MAX_FINDINGS, SUPPRESS_ANNOTATION, suppressed};
 pub use rule::Rule;
 pub use size::{count_values, is_checkable, parse_checkable};
 pub use usage::Usage;
 
 use std::collections::BTreeSet;
 
+pub use component::is_actor_store;
 use index::Index;
 use report::Report;
+pub use severity::Severity;
 
 /// Returns the findings that need no other object, the worst first.
 pub fn check(object: &Object) -> Vec<Finding> {

@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use crate::checks::secrets::kubernetes_references;
-use crate::checks::values::has_loopback_address;
 use crate::json::{entries, items, text};
 use crate::kind::{DAPR_GROUP, Kind, group};
 use crate::nearest::nearest;
@@ -78,18 +76,6 @@ impl Object {
             read_as_daprd(&mut self.json, schema, self.kind != Kind::Configuration);
         }
         Self { usage, ..self }
-    }
-
-    /// Whether it shows that it is meant for a developer's machine: by a local secret store or a loopback address.
-    pub fn looks_self_hosted(&self) -> bool {
-        self.kind == Kind::Component
-            && (text(&self.spec()["type"]).starts_with("secretstores.local.")
-                || items(&self.spec()["metadata"]).iter().any(|entry| has_loopback_address(self, entry)))
-    }
-
-    /// Whether it is one of Kubernetes' own objects, or refers to a Secret.
-    pub fn needs_cluster(&self) -> bool {
-        !self.kind.is_dapr() || !kubernetes_references(self).is_empty()
     }
 
     /// Its kind, whatever the version.

@@ -8,10 +8,11 @@ use std::rc::Rc;
 use serde_json::Value;
 
 use crate::budget::Budget;
-use crate::finding::{Finding, Position, Reference, Severity};
+use crate::finding::{Finding, Position, Reference};
 use crate::json::{entries, items, text};
 use crate::object::Object;
 use crate::rule::Rule;
+use crate::severity::Severity;
 use crate::sidecar::finding::{cut, quoted, shortened};
 use crate::usage::Usage;
 
@@ -244,11 +245,6 @@ fn path(steps: &[Step<'_>]) -> String {
         };
     }
     path
-}
-
-/// Whether the character changes how a terminal or a browser shows the text around it.
-pub fn is_active(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn printable(text: &str) -> String {

@@ -1,6 +1,6 @@
 //! All rules, as data. A code keeps its meaning in every release, and is not reused.
 
-use crate::finding::Severity::{self, Error, Info, Warning};
+use crate::severity::Severity::{self, Error, Info, Warning};
 
 /// What the findings with one code have in common. A finding may name a more exact effect and fix.
 #[derive(Debug)]

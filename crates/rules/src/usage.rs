@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::finding::Severity;
 use crate::rule::{self, Rule};
 use crate::schema::Field;
+use crate::severity::Severity;
 
 /// What happens to an object before daprd gets it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

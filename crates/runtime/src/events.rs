@@ -7,13 +7,13 @@
 //! writes to `events.k8s.io`, needs `patch`, and repeats the old note if only the note of an Event changed.
 
 mod limits;
+mod report;
 
 use std::fmt;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Event, EventSource, ObjectReference};
+use k8s_openapi::api::core::v1::{Event, EventSource};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
@@ -29,7 +29,9 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::BoxError;
-use limits::{Admitted, SentEvents, WINDOW};
+use limits::{Admitted, SentEvents};
+use report::cut;
+pub use report::{Report, Severity, hash};
 
 /// Queued Events. One namespace cannot fill the queue.
 const QUEUE: usize = 1024;
@@ -37,51 +39,6 @@ const QUEUE: usize = 1024;
 const CALL_LIMIT: Duration = Duration::from_secs(3);
 /// The API server's limit for a message.
 const MAX_MESSAGE: usize = 1024;
-/// Bytes of the object's name in the name of an Event, which may have 253.
-const MAX_OBJECT_NAME: usize = 200;
-/// Namespace of Events about cluster-scoped objects.
-const CLUSTER_SCOPED: &str = "default";
-
-/// The type of an Event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Severity {
-    /// For information only: nobody has to act.
-    Normal,
-    /// Somebody has to act.
-    Warning,
-}
-
-/// An Event to send. The object must exist, because the limits are remembered for each namespace.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Report {
-    /// The object that the Event is about.
-    pub about: ObjectReference,
-    /// Becomes the Event's type.
-    pub severity: Severity,
-    /// `UpperCamelCase`, at most 128 bytes.
-    pub reason: &'static str,
-    /// The message, cut after 1024 bytes.
-    pub note: String,
-}
-
-impl Report {
-    fn namespace(&self) -> &str {
-        self.about.namespace.as_deref().filter(|namespace| !namespace.is_empty()).unwrap_or(CLUSTER_SCOPED)
-    }
-
-    /// The same for all replicas of a release within one [`WINDOW`] of the clock.
-    fn name(&self, object: &str, now: Timestamp) -> String {
-        let window = now.as_second().unsigned_abs() / WINDOW.as_secs();
-        let content = (&self.about.kind, object, &self.about.uid, self.reason, &self.note, window);
-        let hash = hash(content);
-        format!("{}.{hash:016x}", cut(object, MAX_OBJECT_NAME).trim_end_matches(['.', '-']))
-    }
-}
-
-/// The same for equal values in all replicas of a release.
-pub fn hash(value: impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
-}
 
 /// Queues Events. Clones share the queue and the limits.
 #[derive(Clone)]
@@ -260,16 +217,12 @@ fn is_missing_right(status: &Status) -> bool {
     status.code == 403 && causes.all(|cause| cause.reason != "NamespaceTerminating")
 }
 
-/// Cuts between characters, after at most `limit` bytes.
-fn cut(text: &str, limit: usize) -> &str {
-    &text[..text.floor_char_boundary(limit)]
-}
-
 #[cfg(test)]
 mod tests {
     use std::io;
 
     use http::{Request, Response};
+    use k8s_openapi::api::core::v1::ObjectReference;
     use kube::client::Body;
 
     use super::*;

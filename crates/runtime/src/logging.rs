@@ -4,19 +4,19 @@
 //! `instance` (host name) and `ver`, then the fields of the event and its spans. The scope is the event's target if
 //! that begins with `dapr.`, otherwise that of the process. Lines of openraft also have `module` and `left_out`.
 
+mod error;
+mod format;
 mod log_file;
 mod outputs;
 mod rotation;
 mod time_layout;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use serde_json::Value;
-use time::UtcDateTime;
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -27,47 +27,11 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::args::LogArgs;
 use crate::log_limiter::LogLimiter;
+pub use error::LogError;
+use format::Format;
 use outputs::Outputs;
 use rotation::Rotation;
 use time_layout::TimeLayout;
-
-/// Logging could not be started.
-#[derive(Debug, thiserror::Error)]
-pub enum LogError {
-    /// `--log-level` has an unknown value.
-    #[error("--log-level: {found:?} is not a level; allowed are debug, info, warn, error and fatal")]
-    Level {
-        /// The value of the flag.
-        found: String,
-    },
-    /// A limit of the rotation is no number.
-    #[error("{flag}: {found:?} is not a whole number from 0 to {}", u32::MAX)]
-    Number {
-        /// The flag of the limit.
-        flag: &'static str,
-        /// The value of the flag.
-        found: String,
-    },
-    /// `--log-file-compression` has an unknown value.
-    #[error("--log-file-compression: {found:?} is not a compression; allowed are none and gzip")]
-    Compression {
-        /// The value of the flag.
-        found: String,
-    },
-    /// A log file cannot be opened.
-    #[error("{flag}: cannot append to {path}: {source}")]
-    File {
-        /// The flag that names the file.
-        flag: &'static str,
-        /// The file as the flag names it.
-        path: String,
-        /// Error of the file system.
-        source: io::Error,
-    },
-    /// Logging is already started.
-    #[error("logging was started twice")]
-    Twice,
-}
 
 /// A longer text of a field is cut to this many characters. Tenants and clients choose some of these texts.
 const LONGEST: usize = 2048;
@@ -132,61 +96,6 @@ fn level(text: &str) -> Result<LevelFilter, LogError> {
 struct Sink {
     format: Arc<Format>,
     outputs: Outputs,
-}
-
-/// The form of lines, and the fields that are the same in all.
-struct Format {
-    scope: &'static str,
-    instance: String,
-    json: bool,
-    time_layout: TimeLayout,
-}
-
-impl Format {
-    fn line(&self, level: &str, scope: &str, message: &str, mut fields: BTreeMap<String, Value>) -> String {
-        for (name, value) in
-            [("instance", self.instance.as_str()), ("scope", scope), ("type", "log"), ("ver", crate::VERSION)]
-        {
-            fields.insert(name.to_owned(), Value::from(value));
-        }
-        let time = self.time_layout.format(UtcDateTime::now());
-        if self.json { json(&time, level, message, fields) } else { text(&time, level, message, &fields) }
-    }
-
-    /// A line about the log itself.
-    fn warning<const N: usize>(&self, message: &str, fields: [(&str, Value); N]) -> String {
-        self.line("warning", self.scope, message, fields.map(|(name, value)| (name.to_owned(), value)).into())
-    }
-}
-
-fn json(time: &str, level: &str, message: &str, mut fields: BTreeMap<String, Value>) -> String {
-    for (name, value) in [("time", time), ("level", level), ("msg", message)] {
-        fields.insert(name.to_owned(), Value::from(value));
-    }
-    let mut line = serde_json::to_string(&fields).unwrap_or_default();
-    line.push('\n');
-    line
-}
-
-/// logrus' text format: time, level, message, then the fields sorted by name.
-fn text(time: &str, level: &str, message: &str, fields: &BTreeMap<String, Value>) -> String {
-    let mut line = if is_bare(time) { format!("time={time}") } else { format!("time={time:?}") };
-    // Writing to a string cannot fail.
-    let _ = write!(line, " level={level} msg={message:?}");
-    for (name, value) in fields {
-        let _ = match value {
-            Value::String(value) if is_bare(value) => write!(line, " {name}={value}"),
-            Value::String(value) => write!(line, " {name}={value:?}"),
-            value => write!(line, " {name}={value}"),
-        };
-    }
-    line.push('\n');
-    line
-}
-
-/// Whether logrus writes the value without quotes.
-fn is_bare(value: &str) -> bool {
-    !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || "-._/@^+".contains(c))
 }
 
 /// The layer that writes events as lines.
@@ -299,31 +208,6 @@ fn level_name(level: Level) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn fields() -> BTreeMap<String, Value> {
-        BTreeMap::from([
-            ("scope".to_owned(), "dapr.sentry".into()),
-            ("n".to_owned(), 3.into()),
-            ("why".to_owned(), "a b".into()),
-        ])
-    }
-
-    #[test]
-    fn text_lines_are_those_of_logrus() {
-        assert_eq!(
-            text("2026-01-02T03:04:05.6Z", "info", "it \"runs\"", &fields()),
-            "time=\"2026-01-02T03:04:05.6Z\" level=info msg=\"it \\\"runs\\\"\" n=3 scope=dapr.sentry why=\"a b\"\n"
-        );
-    }
-
-    #[test]
-    fn json_lines_are_one_object() {
-        let line = json("2026-01-02T03:04:05.6Z", "info", "it runs\nstill", fields());
-        assert_eq!(line.matches('\n').count(), 1);
-        let object: Value = serde_json::from_str(&line).expect("a JSON object");
-        assert_eq!(object["msg"], "it runs\nstill");
-        assert_eq!(object["scope"], "dapr.sentry");
-    }
 
     #[test]
     fn a_long_text_is_cut_between_characters() {

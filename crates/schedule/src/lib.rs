@@ -13,13 +13,15 @@
 #![allow(missing_docs, reason = "errors have their texts")]
 
 mod cron;
+mod error;
 mod field;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use literals::duration::{GoDuration, ParseDurationError};
+use literals::duration::GoDuration;
 
 use cron::Cron;
+pub use error::ScheduleError;
 pub use field::FieldError;
 
 /// A job that has missed more ticks continues from now. Fewer are delivered one after another.
@@ -32,39 +34,6 @@ pub enum Schedule {
     Every(GoDuration),
     /// When the wall clock of a time zone matches the fields.
     Cron(Box<Cron>),
-}
-
-/// Why a schedule is invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ScheduleError {
-    #[error("empty spec string")]
-    Empty,
-    #[error("timezone prefix {0} is not followed by a schedule")]
-    OnlyTimeZone(String),
-    /// Names of time zones are case-sensitive.
-    #[error("provided bad location {0}: unknown time zone {0}")]
-    UnknownTimeZone(String),
-    #[error("timezone is not supported for @every schedules: {0}")]
-    IntervalInTimeZone(String),
-    #[error("unrecognized descriptor: {0}")]
-    UnknownDescriptor(String),
-    #[error("failed to parse duration {text}: {reason}")]
-    Interval { text: String, reason: ParseDurationError },
-    #[error("expected exactly 6 fields, found {found}: [{fields}]")]
-    FieldCount {
-        found: usize,
-        /// The fields that were found, separated by spaces.
-        fields: String,
-    },
-    #[error(transparent)]
-    Field(#[from] FieldError),
-}
-
-impl ScheduleError {
-    /// Whether the prefix with the time zone is the reason.
-    pub fn is_of_time_zone(&self) -> bool {
-        matches!(self, Self::OnlyTimeZone(_) | Self::UnknownTimeZone(_) | Self::IntervalInTimeZone(_))
-    }
 }
 
 impl Schedule {

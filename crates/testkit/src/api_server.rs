@@ -4,18 +4,19 @@
 //! Supports discovery, paged lists, GET, watches with bookmarks, and writes with preconditions. Tests can stop it,
 //! make it forget old versions, and inject faults.
 
+mod request;
 mod response;
 mod watch_stream;
+mod world;
 mod writes;
 
-use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::Request;
 use http::header::ACCEPT;
 use http::request::Parts;
-use http::{Method, Request};
 use kube::Client;
 use kube::client::Body;
 use parking_lot::Mutex;
@@ -23,103 +24,12 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+pub use request::{Asked, Fault, Verb};
+use request::{Faults, query, verb};
 use response::{Answer, status, streamed, whole};
-use watch_stream::WatchStream;
-
-/// Interval of bookmarks on a quiet watch.
-const BOOKMARK_EVERY: Duration = Duration::from_mins(1);
-
-/// The kind of a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verb {
-    /// Read one object by its name.
-    Get,
-    /// Read one page of a list.
-    List,
-    /// Open a watch: the query has `watch=true`.
-    Watch,
-    /// List API groups or resources.
-    Discover,
-    /// Any method but GET.
-    Write,
-}
-
-/// A request that the server received.
-#[derive(Debug, Clone)]
-pub struct Asked {
-    /// When it arrived, by the test's clock.
-    pub at: Instant,
-    /// Method of HTTP.
-    pub method: Method,
-    /// Derived from method, path and query.
-    pub verb: Verb,
-    /// Path of its URL.
-    pub path: String,
-    /// Query of its URL, encoded.
-    pub query: String,
-    /// Null if it has none.
-    pub body: Value,
-}
-
-/// A fault of one request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
-    /// A `Status` with this code.
-    Status(u16),
-    /// A `Status` with this code and message.
-    Refusal(u16, &'static str),
-    /// 429 with a number of seconds to wait.
-    TooManyRequests(u32),
-    /// Code and body of a proxy's response.
-    Proxy(u16, &'static str),
-    /// The request is served after this time.
-    Late(Duration),
-    /// The request is never answered.
-    Silence,
-    /// The connection is reset before the response.
-    HangUp,
-    /// The watch ends without an event.
-    EndsAtOnce,
-}
-
-/// Plural, namespace and name of an object.
-pub type Key = (String, String, String);
-
-fn key(plural: &str, namespace: &str, name: &str) -> Key {
-    (plural.to_owned(), namespace.to_owned(), name.to_owned())
-}
-
-type Faults = Arc<dyn Fn(&Asked) -> Option<Fault> + Send + Sync>;
-
-#[derive(Default)]
-struct World {
-    revision: u64,
-    /// Older versions are forgotten.
-    oldest: u64,
-    /// Plural to `/api/v1` or `/apis/<group>/<version>`.
-    resources: BTreeMap<String, String>,
-    objects: BTreeMap<Key, Value>,
-    changes: Vec<Change>,
-    /// Remaining objects of paged lists, by continue token.
-    pages: HashMap<String, (u64, Vec<Value>)>,
-    asked: Vec<Asked>,
-    /// The writes that succeeded.
-    accepted: Vec<Asked>,
-    faults: Option<Faults>,
-    is_stopped: bool,
-    /// Number of the last watch. Watches up to number `ended` have ended, and those up to `dead` hang.
-    last_watch: u64,
-    ended: u64,
-    dead: u64,
-}
-
-struct Change {
-    revision: u64,
-    plural: String,
-    namespace: String,
-    kind: &'static str,
-    object: Value,
-}
+use watch_stream::{BOOKMARK_EVERY, WatchStream};
+pub use world::Key;
+use world::{Form, World, key};
 
 /// The server. Clones are the same server.
 #[derive(Clone)]
@@ -311,7 +221,7 @@ impl ApiServer {
                 world.last_watch += 1;
                 let end_after = query.get("timeoutSeconds").and_then(|text| text.parse().ok()).unwrap_or(1800);
                 let watching = WatchStream {
-                    server: self.clone(),
+                    world: Arc::clone(&self.world),
                     changed: self.changed.subscribe(),
                     position: query.get("resourceVersion").and_then(|text| text.parse().ok()).unwrap_or(0),
                     number: world.last_watch,
@@ -329,106 +239,4 @@ impl ApiServer {
             (_, None) => world.list(&place, &query, form),
         }
     }
-}
-
-/// The resource or object that a path means.
-struct Place {
-    plural: String,
-    namespace: Option<String>,
-    name: Option<String>,
-}
-
-impl Place {
-    fn key(&self, name: &str) -> Key {
-        key(&self.plural, self.namespace.as_deref().unwrap_or_default(), name)
-    }
-}
-
-#[derive(Clone, Copy)]
-enum Form {
-    Whole,
-    Metadata,
-}
-
-impl Form {
-    fn of(self, object: &Value) -> Value {
-        match self {
-            Self::Whole => object.clone(),
-            Self::Metadata => json!({"kind": "PartialObjectMetadata", "metadata": object["metadata"]}),
-        }
-    }
-}
-
-impl World {
-    fn place(&self, path: &str) -> Option<Place> {
-        self.resources.iter().find_map(|(plural, root)| {
-            let rest: Vec<&str> = path.strip_prefix(root.as_str())?.trim_start_matches('/').split('/').collect();
-            let (namespace, name) = match rest.as_slice() {
-                ["namespaces", namespace, found, name @ ..] if *found == *plural => (Some(*namespace), name.first()),
-                [found] if *found == *plural => (None, None),
-                [found, name] if *found == *plural => (None, Some(name)),
-                _ => return None,
-            };
-            let own = |text: &str| text.to_owned();
-            Some(Place { plural: plural.clone(), namespace: namespace.map(own), name: name.copied().map(own) })
-        })
-    }
-
-    fn discovery(&self, path: &str) -> Answer {
-        if path == "/apis" {
-            let groups = self.resources.values().filter_map(|root| root.strip_prefix("/apis/"));
-            let group = |version: &str| json!({"versions": [{"groupVersion": version}]});
-            return whole(200, json!({"groups": groups.map(group).collect::<Vec<_>>()}).to_string());
-        }
-        let resources: Vec<&String> =
-            self.resources.iter().filter(|(_, root)| *root == path).map(|(plural, _)| plural).collect();
-        if resources.is_empty() && path != "/api/v1" {
-            return whole(404, "404 page not found".to_owned());
-        }
-        let resource = |plural: &&String| json!({"name": plural});
-        whole(200, json!({"resources": resources.iter().map(resource).collect::<Vec<_>>()}).to_string())
-    }
-
-    fn list(&mut self, place: &Place, query: &HashMap<String, String>, form: Form) -> Answer {
-        let (revision, mut items) = if let Some(token) = query.get("continue") {
-            match self.pages.remove(token) {
-                Some((revision, items)) if revision >= self.oldest => (revision, items),
-                _ => return status(410, "the provided continue parameter is too old", &json!({})),
-            }
-        } else {
-            let of = |((plural, namespace, _), object): (&Key, &Value)| {
-                let is_in = place.namespace.as_ref().is_none_or(|wanted| wanted == namespace);
-                (*plural == place.plural && is_in).then(|| form.of(object))
-            };
-            (self.revision, self.objects.iter().filter_map(of).collect())
-        };
-        let limit = query.get("limit").and_then(|text| text.parse().ok()).unwrap_or(usize::MAX);
-        let rest = items.split_off(items.len().min(limit));
-        let mut metadata = json!({"resourceVersion": revision.to_string()});
-        if !rest.is_empty() {
-            let token = format!("page{}", self.asked.len());
-            metadata["continue"] = json!(token);
-            self.pages.insert(token, (revision, rest));
-        }
-        whole(200, json!({"kind": "List", "metadata": metadata, "items": items}).to_string())
-    }
-}
-
-fn verb(request: &Parts) -> Verb {
-    let path = request.uri.path();
-    let parts = path.split('/').skip(1).count();
-    let below_root = if path.starts_with("/apis") { parts.saturating_sub(3) } else { parts.saturating_sub(2) };
-    let is_namespaced = path.contains("/namespaces/");
-    match below_root {
-        _ if request.method != Method::GET => Verb::Write,
-        0 => Verb::Discover,
-        _ if query(request).get("watch").is_some_and(|watch| watch == "true") => Verb::Watch,
-        1 | 3 if is_namespaced || below_root == 1 => Verb::List,
-        _ => Verb::Get,
-    }
-}
-
-fn query(request: &Parts) -> HashMap<String, String> {
-    let pairs = request.uri.query().unwrap_or_default().split('&');
-    pairs.filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use actor_placement::ledgers::{Ledgers, NamespaceRecord};
-use actor_placement::member::{Leadership, Log, Member};
+use actor_placement::ledgers::{Ledgers, Log, NamespaceRecord};
+use actor_placement::member::{Leadership, Member};
 use bytes::Bytes;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;

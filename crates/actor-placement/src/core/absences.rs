@@ -7,9 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::dissemination::Dissemination;
 use super::moment::Moment;
-use super::protocol::Protocol;
 use super::stream::Stream;
 use super::times::Times;
 
@@ -33,30 +31,19 @@ impl Absences {
     pub fn end(&mut self, stream: &Stream) {
         self.0.remove(&(stream.host.id.clone(), stream.host.name.clone()));
     }
-}
 
-impl Dissemination {
-    /// A stream was just forgotten.
-    pub(super) fn note_absence(&mut self, now: Moment, stream: &Stream) {
-        let (host, version) = (&stream.host, stream.sidecar_version);
-        if version.is_sidecar() && version.protocol() == Protocol::Ring && self.streams.of_host(&host.name).is_empty() {
-            self.absences.begin(now, (host.id.clone(), host.name.clone()));
-        }
-        let absences = &mut self.absences.0;
-        absences.expire(now);
-        if absences.len() > MOST + self.streams.len() + self.holds.len() {
-            absences.remove_first();
+    /// Forgets those that have expired, and the oldest one if there are too many. `present`: streams and held hosts.
+    pub fn trim(&mut self, now: Moment, present: usize) {
+        self.0.expire(now);
+        if self.0.len() > MOST + present {
+            self.0.remove_first();
         }
     }
 
-    /// The absent sidecars, each with the time since its stream has ended.
-    pub fn absences(&self, now: Moment) -> impl Iterator<Item = (&SidecarName, Duration)> {
-        let remembered = self.absences.0.iter().filter(move |(_, until)| now < **until);
+    /// Each with the time since its stream has ended.
+    pub fn remembered(&self, now: Moment) -> impl Iterator<Item = (&SidecarName, Duration)> {
+        let remembered = self.0.iter().filter(move |(_, until)| now < **until);
         remembered.map(move |(sidecar, until)| (sidecar, now + REMEMBERED - *until))
-    }
-
-    pub fn is_connected(&self, (app_id, name): &SidecarName) -> bool {
-        self.streams.of_host(name).iter().any(|id| self.streams[id].host.id == *app_id)
     }
 }
 
@@ -65,6 +52,8 @@ mod tests {
     use super::super::SidecarVersion::{self, V117, V119};
     use super::super::{Event, Host, Ledger, Record, Settings, StreamId};
     use super::*;
+    use crate::core::dissemination::Dissemination;
+    use crate::core::protocol::Protocol;
 
     fn at(seconds: u64) -> Moment {
         Moment::at(Duration::from_secs(seconds))

@@ -2,13 +2,16 @@
 //! table.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::absences::SidecarName;
 use super::bounds::{Bounds, Excess, STREAMS_OF_HOST};
 use super::changes::Change;
 use super::command::{Command, EndReason};
 use super::dissemination::Dissemination;
 use super::host::Entry;
 use super::moment::Moment;
+use super::protocol::Protocol;
 use super::stream::{Stage, Stream, StreamId};
 
 impl Dissemination {
@@ -135,5 +138,23 @@ impl Dissemination {
         let since = known.map_or(now, |c| c.since);
         let left = departs.then(|| known.and_then(|c| c.left).unwrap_or(now));
         self.changes.insert(name.clone(), Change { since, left, grows });
+    }
+
+    /// A stream was just forgotten.
+    pub(super) fn note_absence(&mut self, now: Moment, stream: &Stream) {
+        let (host, version) = (&stream.host, stream.sidecar_version);
+        if version.is_sidecar() && version.protocol() == Protocol::Ring && self.streams.of_host(&host.name).is_empty() {
+            self.absences.begin(now, (host.id.clone(), host.name.clone()));
+        }
+        self.absences.trim(now, self.streams.len() + self.holds.len());
+    }
+
+    /// The absent sidecars, each with the time since its stream has ended.
+    pub fn absences(&self, now: Moment) -> impl Iterator<Item = (&SidecarName, Duration)> {
+        self.absences.remembered(now)
+    }
+
+    pub fn is_connected(&self, (app_id, name): &SidecarName) -> bool {
+        self.streams.of_host(name).iter().any(|id| self.streams[id].host.id == *app_id)
     }
 }

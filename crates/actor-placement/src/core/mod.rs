@@ -24,6 +24,7 @@ mod ledger;
 mod load;
 mod message;
 mod moment;
+mod negotiation;
 mod pacing;
 mod phase;
 mod protocol;

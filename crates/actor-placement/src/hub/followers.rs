@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::SILENCE_LIMIT;
 use super::context::Context;
 use super::local_streams::by_namespace;
 use super::messages::{self, Announce, End, FollowerMessage, LeaderMessage, Orders, Streams, ToFollower};
+use super::uplink::SILENCE_LIMIT;
 use crate::core::{Cut, Event, Moment, StreamId, StreamState};
 use crate::metrics::OfReplica;
 use crate::status::{Ending, status};

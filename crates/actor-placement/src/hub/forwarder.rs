@@ -6,42 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
-
-use super::SILENCE_LIMIT;
 use super::context::Context;
 use super::local_streams::LocalStreams;
 use super::messages::{self, End, FollowerMessage, LeaderMessage, Orders, Streams, ToLeader};
 use super::translator::Delivery;
+use super::uplink::{SILENCE_LIMIT, Uplink};
 use crate::core::{Cut, Message, Moment, StreamId, StreamState};
 use crate::status::Ending;
-
-/// With more unsent messages to the leader, those of sidecars wait. Each may have 64 KiB, and a leader may need 0.1 ms
-/// for it. The next request for a lease comes after them, and must be answered within [`SILENCE_LIMIT`].
-const MOST_UNSENT: usize = 512;
-
-/// An open link to the leader. Dropping it closes it.
-#[derive(Debug)]
-pub struct Uplink {
-    number: u64,
-    to_leader: mpsc::Sender<ToLeader>,
-    /// When the leader last sent something; `None` until the hub has the link.
-    last_message: Option<Moment>,
-    _open: oneshot::Sender<()>,
-}
-
-impl Uplink {
-    /// `open` is dropped together with the link.
-    pub fn new(number: u64, to_leader: mpsc::Sender<ToLeader>, open: oneshot::Sender<()>) -> Self {
-        Self { number, to_leader, last_message: None, _open: open }
-    }
-
-    /// Waits while too many messages are unsent. So a leader that is overloaded slows the streams of its followers
-    /// down, instead of losing the links and with them all streams.
-    async fn room(&self) {
-        drop(self.to_leader.reserve_many(self.to_leader.max_capacity().saturating_sub(MOST_UNSENT)).await);
-    }
-}
 
 pub(super) struct Forwarder {
     context: Arc<Context>,
@@ -168,24 +139,5 @@ impl Forwarder {
             is_delivered
         });
         self.send(FollowerMessage::Delivered(orders));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt as _;
-
-    use super::*;
-
-    #[test]
-    fn streams_wait_while_hundreds_of_messages_to_the_leader_are_unsent() {
-        let (to_leader, mut queue) = mpsc::channel(2 * MOST_UNSENT);
-        let uplink = Uplink::new(1, to_leader, oneshot::channel().0);
-        let has_room = || uplink.room().now_or_never().is_some();
-        let send = || uplink.to_leader.try_send(ToLeader { message: None }).is_ok();
-        assert!((0..MOST_UNSENT).all(|_| send()) && has_room());
-        assert!(send() && !has_room());
-        assert!(send(), "there is room to ask for a lease");
-        assert!((0..2).all(|_| queue.try_recv().is_ok()) && has_room());
     }
 }

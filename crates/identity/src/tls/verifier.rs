@@ -8,12 +8,11 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio::sync::watch;
 
 use crate::anchors::ChainError;
 use crate::crypto::provider;
-use crate::{AnchorsRx, SpiffeId, SpiffeUri};
-
-use super::PeerRule;
+use crate::{SpiffeId, SpiffeUri, TrustAnchors};
 
 /// The chain is valid, but the peer is another one than expected.
 #[derive(Debug, thiserror::Error)]
@@ -144,4 +143,16 @@ impl ClientCertVerifier for SpiffeVerifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
+}
+
+/// The current trust anchors; `None` before they were read.
+pub type AnchorsRx = watch::Receiver<Option<Arc<TrustAnchors>>>;
+
+/// Which peers are accepted. Their certificate chain must be valid in any case.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PeerRule {
+    /// Any valid SPIFFE ID of any trust domain.
+    AnySpiffeId,
+    /// Only this SPIFFE ID.
+    Exactly(SpiffeId),
 }

@@ -16,7 +16,7 @@ use super::{Applied, Machine, Replicated, State, unreadable, whole};
 use crate::codec;
 use crate::durable::{Durable, Incoming};
 use crate::snapshot::{Arriving, Meta, Snapshot, SnapshotData};
-use crate::start::StartError;
+use crate::start_error::StartError;
 use crate::store::Store;
 use crate::types::{ClusterId, Entry, Member, NodeId, StorageError, Work};
 

@@ -3,12 +3,12 @@
 use std::io;
 use std::ops::Range;
 
-use prost::Message;
+use prost::Message as _;
 use proto::raft::v1 as wire;
 use redb::{Durability, ReadableDatabase, ReadableTable};
 
 use super::tail::Tail;
-use super::wal::{Row, Wal};
+use super::wal::{Logged, Row, Wal};
 use super::{COMMITTED, Io, LOG, META, PURGED, Store, corrupted, decode};
 use crate::codec;
 use crate::core::{LogLimits, LogSizes};
@@ -17,33 +17,9 @@ use crate::types::{Entry, LogId, NodeId, StorageError};
 /// Size limit of the entries that are read at once, unless a single record is larger.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
-/// A row of the write-ahead log.
-#[derive(Message)]
-struct Logged {
-    #[prost(message, optional, tag = "1")]
-    entry: Option<wire::Entry>,
-    /// The commit index when the entry was appended.
-    #[prost(message, optional, tag = "2")]
-    committed: Option<wire::LogId>,
-}
-
-/// The commit index in a row. This member had these entries on its disk before.
-pub(super) fn committed_in(row: &[u8]) -> Option<u64> {
-    Some(Logged::decode(row).ok()?.committed?.index)
-}
-
 /// The entry in a row.
 pub(super) fn entry_in(row: &[u8]) -> Io<Entry> {
     read_entry(decode::<Logged>(row)?.entry.unwrap_or_default())
-}
-
-/// Bytes of the entry with which a row begins, if they agree with the `length` of the row. The row may be incomplete.
-pub(super) fn entry_bytes(row: &[u8], length: usize) -> Option<usize> {
-    const ENTRY_TAG: u8 = 0x0a;
-    const MOST_AFTER_ENTRY: usize = 40;
-    let entry = prost::decode_length_delimiter(row.strip_prefix(&[ENTRY_TAG])?).ok()?;
-    let bytes = entry.checked_add(1 + prost::length_delimiter_len(entry))?;
-    (length.checked_sub(bytes)? <= MOST_AFTER_ENTRY).then_some(bytes)
 }
 
 impl Store {

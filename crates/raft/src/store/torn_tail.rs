@@ -6,20 +6,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use super::entries::{committed_in, entry_bytes};
 use super::wal::FILE_BYTES;
-use super::wal_files::{damaged, into_row, list, record_at};
+use super::wal_files::{damaged, list, record_at, rows_after};
 use super::{Io, Store, TORN};
-use crate::core::{BrokenRecord, IntactRow};
+use crate::core::BrokenRecord;
 
 /// The last dropped tail, beside the log's folder.
 const KEPT: &str = "torn-tail";
-/// A row begins with its type, its id, and the length of its content.
-const ROW_TYPE: [u8; 4] = 1_u32.to_be_bytes();
-const ID_BYTES: usize = 16;
-const ROW_HEADER: usize = 24;
-/// The search for intact rows ends when it has read the file so often. Only content made of row headers gets there.
-const MOST_PASSES: usize = 16;
 
 pub struct TornTail {
     file: PathBuf,
@@ -70,42 +63,6 @@ pub fn end_of(file: &[u8]) -> End {
         }
     }
     End::Whole
-}
-
-/// The intact rows after the broken record at `offset`.
-pub fn rows_after(file: &[u8], offset: usize) -> Vec<IntactRow> {
-    rows_from(file, offset + least_size(&file[offset..]))
-}
-
-/// Tries each byte from `offset` on as the beginning of a row.
-fn rows_from(file: &[u8], mut offset: usize) -> Vec<IntactRow> {
-    let (mut rows, mut read) = (Vec::new(), 0);
-    while offset < file.len() && read < MOST_PASSES * file.len() {
-        if let Some(length) = claimed_length(&file[offset..]).filter(|length| *length < file.len() - offset) {
-            read += ROW_HEADER + length;
-            if let Ok((record, end)) = record_at(file, offset)
-                && let Some((index, row)) = into_row(record)
-            {
-                rows.push(IntactRow { offset, index, synced: committed_in(&row) });
-                offset = end;
-                continue;
-            }
-        }
-        offset += 1;
-    }
-    rows
-}
-
-/// The length of the content, if these bytes begin like a row.
-fn claimed_length(bytes: &[u8]) -> Option<usize> {
-    let length = bytes.strip_prefix(&ROW_TYPE)?.get(ID_BYTES..)?.first_chunk()?;
-    Some(u32::from_be_bytes(*length) as usize)
-}
-
-/// How many bytes certainly belong to this broken record. Rows among them would be data of a user.
-fn least_size(record: &[u8]) -> usize {
-    let entry = claimed_length(record).and_then(|length| entry_bytes(&record[ROW_HEADER..], length));
-    entry.map_or(1, |bytes| ROW_HEADER + bytes)
 }
 
 impl Store {
@@ -162,6 +119,7 @@ mod tests {
     use super::super::wal_files::Record;
     use super::*;
     use crate::codec;
+    use crate::store::wal_files::{ID_BYTES, ROW_HEADER, ROW_TYPE, rows_from};
 
     /// A file, and where each of its rows begins. `appends`: the contents of the rows that are written together. All
     /// earlier ones are committed by then.

@@ -11,6 +11,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use prost::Message;
+use proto::raft::v1 as wire;
 use raft_log::api::raft_log_writer::RaftLogWriter as _;
 use raft_log::{Callback, Config, RaftLog};
 
@@ -183,4 +185,28 @@ impl Files {
         self.log.flush(true, Some(Flushed(Box::new(move |synced| drop(tell.send(synced))))))?;
         result.recv().map_err(io::Error::other)?
     }
+}
+
+/// A row of the write-ahead log.
+#[derive(Message)]
+pub(super) struct Logged {
+    #[prost(message, optional, tag = "1")]
+    pub(super) entry: Option<wire::Entry>,
+    /// The commit index when the entry was appended.
+    #[prost(message, optional, tag = "2")]
+    pub(super) committed: Option<wire::LogId>,
+}
+
+/// The commit index in a row. This member had these entries on its disk before.
+pub(super) fn committed_in(row: &[u8]) -> Option<u64> {
+    Some(Logged::decode(row).ok()?.committed?.index)
+}
+
+/// Bytes of the entry with which a row begins, if they agree with the `length` of the row. The row may be incomplete.
+pub(super) fn entry_bytes(row: &[u8], length: usize) -> Option<usize> {
+    const ENTRY_TAG: u8 = 0x0a;
+    const MOST_AFTER_ENTRY: usize = 40;
+    let entry = prost::decode_length_delimiter(row.strip_prefix(&[ENTRY_TAG])?).ok()?;
+    let bytes = entry.checked_add(1 + prost::length_delimiter_len(entry))?;
+    (length.checked_sub(bytes)? <= MOST_AFTER_ENTRY).then_some(bytes)
 }

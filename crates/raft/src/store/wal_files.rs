@@ -12,8 +12,8 @@ use raft_log::chunked_wal::Config;
 use raft_log::codeq::Decode as _;
 use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
 
-use super::torn_tail::rows_after;
-use super::wal::{FILE_BYTES, Row, Rows};
+use super::wal::{FILE_BYTES, Row, Rows, committed_in, entry_bytes};
+use crate::core::IntactRow;
 
 pub type Record = RaftLogRecord<Rows>;
 
@@ -168,4 +168,47 @@ impl StoppedWal {
         files[*number].read_exact(&mut bytes)?;
         Ok(into_row(record_at(&bytes, 0)?.0))
     }
+}
+
+/// A row begins with its type, its id, and the length of its content.
+pub(super) const ROW_TYPE: [u8; 4] = 1_u32.to_be_bytes();
+pub(super) const ID_BYTES: usize = 16;
+pub(super) const ROW_HEADER: usize = 24;
+/// The search for intact rows ends when it has read the file so often. Only content made of row headers gets there.
+const MOST_PASSES: usize = 16;
+
+/// The intact rows after the broken record at `offset`.
+pub fn rows_after(file: &[u8], offset: usize) -> Vec<IntactRow> {
+    rows_from(file, offset + least_size(&file[offset..]))
+}
+
+/// Tries each byte from `offset` on as the beginning of a row.
+pub(super) fn rows_from(file: &[u8], mut offset: usize) -> Vec<IntactRow> {
+    let (mut rows, mut read) = (Vec::new(), 0);
+    while offset < file.len() && read < MOST_PASSES * file.len() {
+        if let Some(length) = claimed_length(&file[offset..]).filter(|length| *length < file.len() - offset) {
+            read += ROW_HEADER + length;
+            if let Ok((record, end)) = record_at(file, offset)
+                && let Some((index, row)) = into_row(record)
+            {
+                rows.push(IntactRow { offset, index, synced: committed_in(&row) });
+                offset = end;
+                continue;
+            }
+        }
+        offset += 1;
+    }
+    rows
+}
+
+/// The length of the content, if these bytes begin like a row.
+fn claimed_length(bytes: &[u8]) -> Option<usize> {
+    let length = bytes.strip_prefix(&ROW_TYPE)?.get(ID_BYTES..)?.first_chunk()?;
+    Some(u32::from_be_bytes(*length) as usize)
+}
+
+/// How many bytes certainly belong to this broken record. Rows among them would be data of a user.
+fn least_size(record: &[u8]) -> usize {
+    let entry = claimed_length(record).and_then(|length| entry_bytes(&record[ROW_HEADER..], length));
+    entry.map_or(1, |bytes| ROW_HEADER + bytes)
 }

@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use literals::is_truthy;
 use serde_json::Value;
 
-use super::values::{self, is_duration};
+use super::values::{self, failure, is_duration};
 use crate::catalog::{self, ComponentType, Key};
+use crate::component::{is_actor_store, setting, type_of};
 use crate::cron;
-use crate::finding::Severity;
 use crate::index::{App, Namespace};
-use crate::json::{items, scalar, text};
+use crate::json::{items, text};
 use crate::kind::Kind;
 use crate::nearest::nearest;
 use crate::object::Object;
 use crate::report::{Draft, Report};
 use crate::rule::{
-    self, BAD_SCHEDULE, BAD_VALUE, BROKEN_OUTBOX, CHANGING_CONSUMER, CRON_ON_REPLICAS, DEFINED_TWICE, IGNORED_ERRORS,
+    BAD_SCHEDULE, BAD_VALUE, BROKEN_OUTBOX, CHANGING_CONSUMER, CRON_ON_REPLICAS, DEFINED_TWICE, IGNORED_ERRORS,
     KEY_PREFIX, MISSING_KEY, TOPIC_SCOPES, TWO_ACTOR_STORES, UNFIT_ACTOR_STORE, UNKNOWN_KEY, UNKNOWN_TYPE,
 };
+use crate::severity::Severity;
 use crate::sidecar::annotations::COMPONENT_CONTAINER;
 use crate::sidecar::finding::quoted;
 
@@ -41,26 +41,6 @@ const CONNECTIONS: [(&str, &str); 6] = [
 const POSTGRES: &str = "connectionString host hostaddr port database user password sslRootCert";
 /// A shorter key is a part of too many others.
 const MIN_PART: usize = 4;
-
-/// The entry of `spec.metadata` with this name in any case, or null.
-pub fn setting<'a>(component: &'a Object, name: &str) -> &'a Value {
-    let mut entries = items(&component.spec()["metadata"]).iter().rev();
-    entries.find(|entry| text(&entry["name"]).eq_ignore_ascii_case(name)).unwrap_or(&Value::Null)
-}
-
-/// Whether the Component asks to keep the state of actors. Its type may be unfit for that.
-pub fn is_actor_store(component: &Object) -> bool {
-    type_of(component).starts_with("state.") && is_truthy(&scalar(&setting(component, "actorStateStore")["value"]))
-}
-
-pub fn type_of(component: &Object) -> &str {
-    text(&component.spec()["type"])
-}
-
-/// What happens if the component cannot start.
-pub fn failure(component: &Object) -> &'static str {
-    if component.spec()["ignoreErrors"] == true { "sidecars start without the component" } else { rule::EXITS }
-}
 
 /// `may_be_pluggable`: whether an app of the namespace brings components of its own.
 pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {

@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::secrets::BUILT_IN_STORE;
-use crate::finding::Severity;
 use crate::index::{Index, Namespace};
 use crate::json::{items, text};
 use crate::kind::Kind;
@@ -14,6 +12,8 @@ use crate::rule::{
     ACCESS_WITHOUT_MTLS, BAD_ACCESS_POLICY, BAD_SECRET_SCOPE, BAD_TRACING, EXITS, MISSING_HANDLER, MTLS_OF_AN_APP,
     UNKNOWN_FEATURE, UNUSED_CONFIGURATION,
 };
+use crate::secret_references::BUILT_IN_STORE;
+use crate::severity::Severity;
 use crate::sidecar::annotations::CONFIG;
 use crate::sidecar::finding::quoted;
 

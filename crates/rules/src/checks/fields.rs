@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 use crate::budget::Budget;
-use crate::finding::Severity;
 use crate::json::{entries, items, text, type_name};
 use crate::kind::{DAPR_GROUP, Kind, group};
 use crate::nearest::nearest;
 use crate::report::{Draft, Report};
 use crate::rule::{MISSING_FIELD, REFUSED_UNLESS_SELF_HOSTED, UNKNOWN_API, UNKNOWN_FIELD, WRONG_TYPE};
 use crate::schema::{self, Field};
+use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 use crate::usage::Usage;
 

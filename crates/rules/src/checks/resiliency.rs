@@ -3,87 +3,31 @@
 //! A sidecar merges all Resiliencies that it gets, so a target may use a policy of another one.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use literals::duration::GoDuration;
 use serde_json::Value;
 
-use super::secrets::BUILT_IN_STORE;
 use crate::cel::{self, Mistake};
-use crate::finding::Severity;
+use crate::index::policies::{FAMILIES, Family, Policies, targets};
 use crate::index::{Index, Namespace};
 use crate::json::{entries, text};
 use crate::kind::Kind;
 use crate::nearest::neighbours;
-use crate::object::Object;
 use crate::report::Report;
 use crate::rule::{
     BAD_POLICY, ENDLESS_RETRIES, NOT_A_DEFAULT, SCOPED_TO_CALLEE, UNDEFINED_POLICY, UNKNOWN_TARGET, UNREAD_INTERVAL,
 };
+use crate::secret_references::BUILT_IN_STORE;
+use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 
-/// Timeouts, retries or circuit breakers. Each has its own names.
-struct Family {
-    /// Its field in `spec.policies`.
-    list: &'static str,
-    /// Its field in a target.
-    field: &'static str,
-    /// The end of the names of its default policies.
-    suffix: &'static str,
-}
-
-const FAMILIES: [Family; 3] = [
-    Family { list: "timeouts", field: "timeout", suffix: "TimeoutPolicy" },
-    Family { list: "retries", field: "retry", suffix: "RetryPolicy" },
-    Family { list: "circuitBreakers", field: "circuitBreaker", suffix: "CircuitBreakerPolicy" },
-];
 const COMPONENT_TYPES: &str =
     "Binarystore Binding Configuration Conversation Crypto Lock Pubsub Search Secretstore Statestore Vector";
-const INBOUND_DEFAULTS: [&str; 4] = [
-    "DefaultRetryPolicy",
-    "DefaultComponentRetryPolicy",
-    "DefaultComponentInboundRetryPolicy",
-    "DefaultPubsubComponentInboundRetryPolicy",
-];
 const TRIP_VARIABLES: [&str; 5] =
     ["requests", "totalSuccesses", "totalFailures", "consecutiveSuccesses", "consecutiveFailures"];
 /// daprd defines retry policies with this prefix.
 const BUILT_IN: &str = "DaprBuiltIn";
-
-/// What one Resiliency defines and uses, or all those of a namespace together.
-#[derive(Default)]
-pub struct Policies<'a> {
-    /// In the order of [`FAMILIES`].
-    defined: [BTreeMap<&'a str, &'a Value>; 3],
-    used: BTreeSet<&'a str>,
-    /// Components with a retry policy for what they deliver.
-    inbound: BTreeSet<&'a str>,
-}
-
-impl<'a> Policies<'a> {
-    pub fn add(&mut self, resiliency: &'a Object) {
-        let spec = resiliency.spec();
-        for (family, defined) in FAMILIES.iter().zip(&mut self.defined) {
-            defined.extend(entries(&spec["policies"][family.list]));
-            self.used.extend(targets(spec).map(|target| text(&target[family.field])));
-        }
-        let retried =
-            entries(&spec["targets"]["components"]).filter(|(_, target)| target["inbound"]["retry"].is_string());
-        self.inbound.extend(retried.map(|(name, _)| name));
-    }
-
-    pub fn retries_inbound(&self, pubsub: &str) -> bool {
-        self.inbound.contains(pubsub) || INBOUND_DEFAULTS.iter().any(|name| self.defined[1].contains_key(name))
-    }
-}
-
-/// Everything that names policies.
-fn targets(spec: &Value) -> impl Iterator<Item = &Value> {
-    let of = |kind| entries(&spec["targets"][kind]).map(|(_, target)| target);
-    let components = of("components").flat_map(|target| [&target["inbound"], &target["outbound"]]);
-    of("apps").chain(of("actors")).chain(components)
-}
 
 pub fn alone(report: &mut Report<'_>) {
     let (object, spec) = (report.object, report.object.spec());

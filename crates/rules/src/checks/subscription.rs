@@ -1,10 +1,8 @@
 //! Checks a Subscription: its routes, and whether messages can reach its apps.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
-use super::component::{setting, uses};
+use super::component::uses;
 use crate::cel::{self, Mistake};
 use crate::index::{Component, Namespace};
 use crate::json::{entries, items, text};
@@ -19,40 +17,6 @@ use crate::sidecar::finding::quoted;
 
 /// In it the operator shows, as JSON, what v1alpha1 cannot express.
 const NEWER_FORM: &str = "dapr.io/v2alpha1-form";
-
-/// The topics to which a pub/sub lets apps subscribe.
-pub struct TopicRights<'a> {
-    /// Empty: all.
-    allowed: BTreeSet<&'a str>,
-    /// These need an entry in `by_app`.
-    protected: BTreeSet<&'a str>,
-    /// Apps with their topics. Each app that has an entry also has the empty topic.
-    by_app: BTreeSet<(&'a str, &'a str)>,
-}
-
-impl<'a> TopicRights<'a> {
-    pub fn of(pubsub: &'a Object) -> Self {
-        let value = |key| text(&setting(pubsub, key)["value"]);
-        let topics = |list: &'a str| list.split(',').map(str::trim).filter(|topic| !topic.is_empty());
-        let mut by_app = BTreeSet::new();
-        for (app, list) in value("subscriptionScopes").split(';').filter_map(|entry| entry.split_once('=')) {
-            by_app.extend(topics(list).chain([""]).map(|topic| (app.trim(), topic)));
-        }
-        Self {
-            allowed: topics(value("allowedTopics")).collect(),
-            protected: topics(value("protectedTopics")).collect(),
-            by_app,
-        }
-    }
-
-    fn denies(&self, app: &str, topic: &str) -> bool {
-        if self.by_app.contains(&(app, "")) {
-            !self.by_app.contains(&(app, topic))
-        } else {
-            self.protected.contains(topic)
-        }
-    }
-}
 
 fn is_first_version(subscription: &Object) -> bool {
     subscription.json()["apiVersion"] == "dapr.io/v1alpha1"

@@ -1,19 +1,18 @@
 //! Checks the values of a Component's keys.
 
-use std::net::IpAddr;
-
 use literals::duration::GoDuration;
 use serde_json::Value;
 
-use super::component::{failure, type_of};
 use crate::catalog::Key;
-use crate::finding::Severity;
+use crate::component::{has_loopback_address, is_address, type_of};
 use crate::json::{scalar, text};
 use crate::nearest::nearest;
 use crate::object::Object;
 use crate::placeholder::is_placeholder;
 use crate::report::Draft;
+use crate::rule;
 use crate::rule::{BAD_VALUE, LOOPBACK_ADDRESS, MISSING_KEY, PLAIN_SECRET, VALUE_NOT_ALLOWED};
+use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 use crate::sidecar::value_type::ValueType;
 use crate::usage::Usage;
@@ -71,9 +70,6 @@ const CHOICES: [(&str, &str, &str, Other); 26] = [
         Other::Undocumented,
     ),
 ];
-/// Ends of the keys that say where the server is.
-const ADDRESSES: [&str; 9] =
-    ["host", "hosts", "url", "brokers", "address", "addr", "endpoint", "endpoints", "connectionstring"];
 
 pub fn is_duration(text: &str) -> bool {
     text.parse::<GoDuration>().is_ok()
@@ -142,24 +138,6 @@ fn choice<'v>(component: &Object, name: &str, at: &'v Value) -> Option<Draft<'v>
     })
 }
 
-fn is_address(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    ADDRESSES.iter().any(|end| name.ends_with(end))
-}
-
-/// The addresses of a middleware are also those to which it sends a browser.
-pub fn has_loopback_address(component: &Object, entry: &Value) -> bool {
-    is_address(text(&entry["name"]))
-        && is_loopback(text(&entry["value"]))
-        && !type_of(component).starts_with("middleware.")
-}
-
-fn is_loopback(value: &str) -> bool {
-    let mut words = value.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '.' | '-' | '_'));
-    let is_own = |word: &str| word.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    value.contains("[::1]") || words.any(|word| word.eq_ignore_ascii_case("localhost") || is_own(word))
-}
-
 /// Addresses, user names and paths are also marked as sensitive, but are no credentials by themselves.
 fn is_credential(name: &str, value: &str) -> bool {
     let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
@@ -169,4 +147,9 @@ fn is_credential(name: &str, value: &str) -> bool {
     ends.iter().any(|end| name.ends_with(end)) && !value.starts_with('/')
         || has_user_and_password
         || ["password=", "pwd=", "key=", "secret="].iter().any(|part| value.contains(part))
+}
+
+/// What happens if the component cannot start.
+pub fn failure(component: &Object) -> &'static str {
+    if component.spec()["ignoreErrors"] == true { "sidecars start without the component" } else { rule::EXITS }
 }

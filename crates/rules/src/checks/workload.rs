@@ -6,8 +6,8 @@ use literals::is_truthy;
 use serde_json::Value;
 
 use super::secrets;
-use crate::finding::Severity;
-use crate::index::{Member, Namespace};
+use crate::app_workload::Member;
+use crate::index::Namespace;
 use crate::json::{entries, items, scalar, text, type_name};
 use crate::kind::Kind;
 use crate::report::Report;
@@ -16,6 +16,7 @@ use crate::rule::{
     MISPLACED_ANNOTATION, MISSING_CONFIGURATION, MISSING_IN_POD, MISSING_POD_SECRET, NO_ACTOR_STORE, NO_SIDECAR,
     NO_TOKEN, Rule, SHARED_APP_ID, UNDECLARED_APP_PORT, UNKNOWN_ANNOTATION, UNUSED_ANNOTATION, WRONG_TYPE,
 };
+use crate::severity::Severity;
 use crate::sidecar::annotations::{self as key, Annotation};
 use crate::sidecar::app_id::{BadAppId, SidecarAppId};
 use crate::sidecar::checks::{AUTOMOUNT, check_pod};

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Report;
+use super::report::{Report, WINDOW};
 
-/// An Event with the same object, reason and note is sent once in this time. The limits count over it as well.
-pub(super) const WINDOW: Duration = Duration::from_mins(10);
 /// Events about one object in a [`WINDOW`].
 const PER_OBJECT: usize = 10;
 /// Events about all objects of one namespace in a [`WINDOW`].

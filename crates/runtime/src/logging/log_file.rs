@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use super::Format;
+use super::format::Format;
 use super::rotation::Rotation;
 
 /// Lines that may wait for the disk, or for the compression of a rotated file. Further ones are lost.

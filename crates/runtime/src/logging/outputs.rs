@@ -7,9 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::error::LogError;
+use super::format::Format;
 use super::log_file::{LogFile, append_to};
 use super::rotation::Rotation;
-use super::{Format, LogError};
 use crate::args::LogArgs;
 
 /// How long the end of the process waits for lines that are not yet in their files.

@@ -12,7 +12,7 @@ use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use time::{Duration, UtcDateTime};
 
-use super::LogError;
+use super::error::LogError;
 use crate::args::LogArgs;
 
 /// Size of a file if only other flags ask for rotation.

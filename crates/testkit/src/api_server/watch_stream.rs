@@ -1,14 +1,21 @@
 //! The response to a watch: changes since a version, bookmarks, and its end.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use futures::{Stream, stream};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::{ApiServer, BOOKMARK_EVERY, Change, Form, Place};
+use super::world::{Change, Form, Place, World};
+
+/// Interval of bookmarks on a quiet watch.
+pub(super) const BOOKMARK_EVERY: Duration = Duration::from_mins(1);
 
 pub(super) struct WatchStream {
-    pub(super) server: ApiServer,
+    pub(super) world: Arc<Mutex<World>>,
     pub(super) changed: watch::Receiver<()>,
     pub(super) position: u64,
     /// See `World::last_watch`.
@@ -39,11 +46,11 @@ impl WatchStream {
                 }
                 Next::End => return None,
                 Next::Wait => {
-                    let is_dead = self.number <= self.server.world.lock().dead;
+                    let is_dead = self.number <= self.world.lock().dead;
                     let wake_at = self.bookmark_at.min(self.end_at);
                     tokio::select! {
                         changed = self.changed.changed() => changed.ok()?,
-                        () = sleep_until(wake_at), if !is_dead && !self.server.world.lock().is_stopped => {}
+                        () = sleep_until(wake_at), if !is_dead && !self.world.lock().is_stopped => {}
                     }
                 }
             }
@@ -51,7 +58,7 @@ impl WatchStream {
     }
 
     fn poll(&mut self) -> Next {
-        let world = self.server.world.lock();
+        let world = self.world.lock();
         if world.is_stopped || self.number <= world.dead {
             return Next::Wait;
         }

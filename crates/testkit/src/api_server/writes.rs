@@ -5,7 +5,7 @@ use http::request::Parts;
 use serde_json::{Value, json};
 
 use super::response::{Answer, failure, status, whole};
-use super::{Change, Key, Place, World};
+use super::world::{Change, Key, Place, World};
 
 impl World {
     /// Returns the object as it is stored.

@@ -1,0 +1,90 @@
+//! Finds the Secrets and the secret store that an object refers to.
+
+use literals::names::is_subdomain;
+use serde_json::Value;
+
+use crate::app_workload::Member;
+use crate::json::{entries, items, text};
+use crate::kind::Kind;
+use crate::object::Object;
+use crate::sidecar::annotations::{API_TOKEN_SECRET, APP_TOKEN_SECRET, ENV_FROM_SECRET};
+use crate::sidecar::env_list;
+use crate::usage::Usage;
+
+/// The store that the operator resolves from Kubernetes Secrets.
+pub const BUILT_IN_STORE: &str = "kubernetes";
+
+/// A key of a Kubernetes Secret.
+pub struct Reference<'a> {
+    pub(crate) at: &'a Value,
+    pub name: &'a str,
+    pub(crate) key: &'a str,
+}
+
+pub fn kubernetes_references(object: &Object) -> Vec<Reference<'_>> {
+    if !object.kind().is_dapr() {
+        return Member::of(object, None).map(of_sidecar).unwrap_or_default();
+    }
+    let is_elsewhere =
+        other_store(object).is_some() || has_misplaced_store(object) || object.usage() == Usage::SelfHosted;
+    let references = if is_elsewhere { Vec::new() } else { fields(object.spec(), "secretKeyRef") };
+    let named = references.into_iter().filter(|at| !text(&at["name"]).is_empty());
+    named.map(of_resource).collect()
+}
+
+/// Without a key, the key has the name of the Secret.
+fn of_resource(at: &Value) -> Reference<'_> {
+    let (name, key) = (text(&at["name"]), text(&at["key"]));
+    Reference { at, name, key: if key.is_empty() { name } else { key } }
+}
+
+fn of_sidecar(member: Member<'_>) -> Vec<Reference<'_>> {
+    let tokens = [&API_TOKEN_SECRET, &APP_TOKEN_SECRET].map(|annotation| member.annotation(annotation));
+    let tokens = tokens.map(|at| Reference { at, name: text(at), key: "token" });
+    let at = member.annotation(&ENV_FROM_SECRET);
+    let sources = env_list::entries(text(at)).into_iter().filter_map(|entry| env_list::secret_source(entry.value));
+    let variables = sources.map(|source| Reference { at, name: source.secret, key: source.key });
+    // The checks of annotations report invalid names.
+    tokens.into_iter().chain(variables).filter(|reference| is_subdomain(reference.name)).collect()
+}
+
+/// All fields with this name, outside of users' values.
+pub(crate) fn fields<'a>(value: &'a Value, name: &str) -> Vec<&'a Value> {
+    let (mut found, mut open) = (Vec::new(), vec![value]);
+    while let Some(value) = open.pop() {
+        open.extend(items(value).iter().rev());
+        for (key, child) in entries(value).filter(|(key, _)| *key != "value") {
+            if key == name { &mut found } else { &mut open }.push(child);
+        }
+    }
+    found
+}
+
+/// The name of the store that resolves the object's references, unless it is the built-in one.
+pub(crate) fn other_store(object: &Object) -> Option<&Value> {
+    let store = match object.kind() {
+        Kind::McpServer => fields(object.spec(), "secretStore").pop()?,
+        _ => &object.json()["auth"]["secretStore"],
+    };
+    Some(store).filter(|store| !matches!(text(store), "" | BUILT_IN_STORE))
+}
+
+/// Whether a store is named in a field that does not exist. That is the one mistake, and no Secret is meant.
+pub(crate) fn has_misplaced_store(object: &Object) -> bool {
+    let (json, spec) = (object.json(), object.spec());
+    let misspelt = entries(&json["auth"]).filter(|(name, _)| *name != "secretStore").map(|(_, store)| store);
+    let mut stores = misspelt.chain([&spec["auth"]["secretStore"], &spec["secretStore"], &json["secretStore"]]);
+    object.kind() == Kind::Component && stores.any(|store| !matches!(text(store), "" | BUILT_IN_STORE))
+}
+
+/// The store that the object waits for.
+pub fn needed_store(object: &Object) -> Option<&Value> {
+    other_store(object).filter(|_| !fields(object.spec(), "secretKeyRef").is_empty())
+}
+
+impl Object {
+    /// Whether it is one of Kubernetes' own objects, or refers to a Secret.
+    pub fn needs_cluster(&self) -> bool {
+        !self.kind.is_dapr() || !kubernetes_references(self).is_empty()
+    }
+}
