@@ -7,14 +7,15 @@ use bytes::Bytes;
 use futures::Stream;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
-use openraft::{EntryPayload, OptionalSend};
 use proto::raft::v1::{self as wire, reply, request};
 use tonic::Status;
 
 use crate::HEARTBEAT;
+use crate::append::last_of_only_records;
 use crate::codec::{self, Appended, Missing};
 use crate::core::Moment;
 use crate::durable::Parts;
@@ -223,9 +224,8 @@ impl Peer {
         // openraft counts entries that this node's disk is still writing.
         rpc.leader_commit = committed.min(self.peers.store.committed());
         let reply = self.append_unless_lost(&mut rpc).await?;
-        let has_only_records = rpc.entries.iter().all(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
-        if reply == Appended::All && has_only_records {
-            self.last_records = rpc.entries.last().map(|last| Records { sent, last: last.log_id, committed });
+        if reply == Appended::All {
+            self.last_records = last_of_only_records(&rpc).map(|last| Records { sent, last, committed });
         }
         Ok(reply)
     }

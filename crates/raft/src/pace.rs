@@ -3,9 +3,9 @@
 
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
-use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 
+use crate::append::last_of_only_records;
 use crate::core::{Moment, Rest};
 use crate::liveness::Liveness;
 use crate::store::Store;
@@ -41,8 +41,7 @@ impl Pace {
     }
 
     fn batch(&self, append: &Append) -> Option<Batch> {
-        let has_only_records = append.entries.iter().all(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
-        let last = append.entries.last().filter(|_| has_only_records)?.log_id.index;
+        let last = last_of_only_records(append)?.index;
         Some(Batch { vote: append.vote, sent: self.liveness.now(), last })
     }
 

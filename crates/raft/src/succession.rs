@@ -69,7 +69,7 @@ impl SuccessionTask {
         let Some(earlier) = earlier(metrics).filter(|_| liveness.leader_lost_for(Duration::ZERO)) else {
             return Ok(false);
         };
-        if liveness.leader_lost_for(DELAY_PER_MEMBER * u32::try_from(earlier.len())?) {
+        if liveness.leader_lost_for(delay_after(&earlier)) {
             return Ok(true);
         }
         // A log that cannot be read only costs the head start.
@@ -100,29 +100,33 @@ fn earlier(metrics: &Metrics) -> Option<Vec<Contact>> {
     may_stand.then(|| members.voter_ids().filter(|id| *id < me && *id != leader).filter_map(contact).collect())
 }
 
+/// How long a node leaves the election to these members.
+fn delay_after(earlier: &[Contact]) -> Duration {
+    earlier.iter().map(|_| DELAY_PER_MEMBER).sum()
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::sync::Arc;
 
-    use crate::types::{Membership, StoredMembership, Vote};
-
     use super::*;
-    use crate::types::{Member, NodeId};
+    use crate::types::{Member, Membership, NodeId, StoredMembership, Vote};
 
-    /// How many stand before each member. Member 50 has no vote.
-    fn places(vote: Vote) -> [Option<usize>; 5] {
+    /// The delay of each member in milliseconds. Member 50 has no vote.
+    fn delays(vote: Vote) -> [Option<u128>; 5] {
         [10, 20, 30, 40, 50].map(|me| {
             let nodes: BTreeMap<NodeId, Member> = [10, 20, 30, 40, 50].map(|id| (id, Member::default())).into();
             let members = Membership::new(vec![BTreeSet::from([10, 20, 30, 40])], nodes).expect("all have addresses");
             let membership_config = Arc::new(StoredMembership::new(None, members));
-            earlier(&Metrics { vote, membership_config, ..Metrics::new_initial(me) }).map(|members| members.len())
+            let earlier = earlier(&Metrics { vote, membership_config, ..Metrics::new_initial(me) })?;
+            Some(delay_after(&earlier).as_millis())
         })
     }
 
     #[test]
     fn voters_stand_one_after_another_for_a_lost_leader() {
-        assert_eq!(places(Vote::new_committed(3, 20)), [Some(0), None, Some(1), Some(2), None]);
-        assert_eq!(places(Vote::new(4, 30)), [None; 5], "an election has begun");
+        assert_eq!(delays(Vote::new_committed(3, 20)), [Some(0), None, Some(300), Some(600), None]);
+        assert_eq!(delays(Vote::new(4, 30)), [None; 5], "an election has begun");
     }
 }
