@@ -3,10 +3,8 @@
 //! | task | owns | receives from | sends to | ends when |
 //! |---|---|---|---|---|
 //! | `placement.identity` | X.509 SVID, trust anchors | sentry | every task that uses TLS | stop |
-//! | `placement.raft-leadership` | the current leader | Raft | hub, service | stop, Raft fails or is silent for 30 s |
-//! | `placement.raft-membership` | founding and joining a cluster, addresses of peers | peers | Raft | stop, the cluster is lost |
-//! | `placement.raft-candidacy` | no election while a majority has a leader | peers | Raft | stop |
-//! | `placement.raft-departed` | removal of lost members | Raft | Raft | stop |
+//! | `placement.raft-*` | the member of Raft, see [`Tasks`](::raft::Tasks) | peers | peers | stop, Raft fails, the cluster is lost |
+//! | `placement.leadership` | the current leader | Raft, upstream's placement | hub, service | stop |
 //! | `placement.raft-server` | Raft port | peers | Raft | stop |
 //! | `placement.stale-dns` | when a member last moved | Raft | the shutdown | stop |
 //! | `placement.grpc` | gRPC port | sidecars | readers | stop, then at most 5 s |
@@ -41,7 +39,7 @@ use tonic::service::Routes;
 
 use crate::args::Config;
 use crate::log_metrics::{Log, LogFile};
-use crate::raft::{Replica, ReplicaTasks};
+use crate::raft::Replica;
 use crate::stale_dns::{DNS_CACHE, Observed, StaleDns};
 
 /// Time to hand leadership over, end the streams and stop Raft. With [`DNS_CACHE`] it is below the 60 s of the chart.
@@ -100,7 +98,8 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
         log.done(work, took);
         file.written();
     };
-    let (replica, replica_tasks) = Replica::start(config.replica.clone(), peers.security.clone(), done).await?;
+    let (replica, raft_tasks, leadership) =
+        Replica::start(config.replica.clone(), peers.security.clone(), done).await?;
     let member = replica.node().clone();
     health.member(move || member.is_ready());
     let (member, gate) = (replica.member().clone(), Gate::always_open());
@@ -113,13 +112,9 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
     let grpc_up = health.target("placement-grpc-server");
     let listener = admin::listen(&config.listen.listen_address, config.port).await?;
     let address = listener.local_addr()?;
-    let ReplicaTasks { leadership, membership, candidacy, departed, service } = replica_tasks;
-    tasks.spawn("placement.raft-leadership", |stop| leadership.run(stop));
-    tasks.spawn("placement.raft-candidacy", |stop| candidacy.run(stop));
-    tasks.spawn("placement.raft-departed", |stop| departed.run(stop));
-    // Raft sends no messages before there is a certificate.
-    tasks.spawn("placement.raft-membership", |stop| peers.clone().when_ready(stop.clone(), membership.run(stop)));
-    let routes = Routes::new(service.into_server()).add_service(actors.links.clone().server());
+    raft_tasks.spawn(&mut tasks, "placement");
+    tasks.spawn("placement.leadership", |stop| leadership.run(stop));
+    let routes = Routes::new(replica.node().service().into_server()).add_service(actors.links.clone().server());
     spawn_raft_port(&mut tasks, replica.clone(), routes, peers.clone(), &health);
     let stale_dns = StaleDns::new(replica.node().clone(), config.replica.discovery.own_ip);
     if config.host == Host::Kubernetes {

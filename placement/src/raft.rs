@@ -20,8 +20,7 @@ use futures::future::join_all;
 use identity::server::Incoming;
 use identity::{Security, SpiffeId};
 use raft::{
-    CandidacyTask, Channels, DepartedTask, Discovery, Members, MembershipTask, Node, OpenError, Options, PeerService,
-    Shrinking, StartError, Store, Transport, Work,
+    Channels, Discovery, Members, Node, OpenError, Options, Shrinking, StartError, Store, Tasks, Transport, Work,
 };
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
@@ -81,15 +80,6 @@ pub struct Replica {
     upstream: Upstream,
 }
 
-/// The tasks of a replica, which the caller must run.
-pub struct ReplicaTasks {
-    pub leadership: LeadershipTask,
-    pub membership: MembershipTask,
-    pub candidacy: CandidacyTask,
-    pub departed: DepartedTask,
-    pub service: PeerService,
-}
-
 impl Replica {
     /// Opens the log. The replica takes part in Raft once its tasks run. `done` is called with the duration of each
     /// append and each snapshot.
@@ -97,7 +87,7 @@ impl Replica {
         options: ReplicaOptions,
         security: Security,
         done: impl Fn(Work, Duration) + Send + Sync + 'static,
-    ) -> Result<(Self, ReplicaTasks), ReplicaError> {
+    ) -> Result<(Self, Tasks, LeadershipTask), ReplicaError> {
         let file = options.log_file();
         options.log_path.as_deref().into_iter().for_each(set_aside);
         if let Some(file) = &file {
@@ -113,7 +103,7 @@ impl Replica {
         options: ReplicaOptions,
         store: Store,
         transport: Arc<dyn Transport>,
-    ) -> Result<(Self, ReplicaTasks), ReplicaError> {
+    ) -> Result<(Self, Tasks, LeadershipTask), ReplicaError> {
         let Some(address) = options.members.get(&options.id).cloned() else {
             let members: Vec<_> = options.members.iter().map(|(id, address)| format!("{id}={address}")).collect();
             return Err(ReplicaError::NotAMember { id: options.id, members: members.join(",") });
@@ -132,14 +122,7 @@ impl Replica {
         let (node, machine, tasks) = Node::start::<ReplicatedState>(options, store, transport).await?;
         let (member, changes) = Member::new(node.clone(), machine);
         let replica = Self { node, member, upstream: Upstream::default() };
-        let tasks = ReplicaTasks {
-            leadership: LeadershipTask { replica: replica.clone(), task: tasks.leadership, changes },
-            membership: tasks.membership,
-            candidacy: tasks.candidacy,
-            departed: tasks.departed,
-            service: tasks.service,
-        };
-        Ok((replica, tasks))
+        Ok((replica.clone(), tasks, LeadershipTask { replica, changes }))
     }
 
     pub fn node(&self) -> &Node {
@@ -185,41 +168,34 @@ impl Replica {
 /// Follows Raft, and is the only writer of [`Leadership`].
 pub struct LeadershipTask {
     replica: Replica,
-    task: raft::LeadershipTask,
     changes: watch::Sender<Leadership>,
 }
 
 impl LeadershipTask {
-    /// Runs until stopped. Fails if Raft fails or does not respond.
+    /// Runs until stopped.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let (mut leadership, mut upstream) = (self.replica.node.leadership(), self.replica.upstream.last_messages());
-        let follow = async {
-            loop {
-                let now = *leadership.borrow_and_update();
-                let upstream_until = upstream.borrow_and_update().leads_until();
-                let now =
-                    if upstream_until.is_some() { Leadership::Upstream } else { self.replica.member.describe(now) };
-                let has_changed = self.changes.send_if_modified(|known| {
-                    let is_new = *known != now;
-                    *known = now;
-                    is_new
-                });
-                if has_changed && upstream_until.is_some() {
-                    tracing::info!("upstream's placement leads: this replica ends its streams and takes no new ones");
-                }
-                tokio::select! {
-                    biased;
-                    changed = leadership.changed() => changed?,
-                    changed = upstream.changed() => changed?,
-                    () = tokio::time::sleep_until(upstream_until.unwrap_or_else(Instant::now)),
-                        if upstream_until.is_some() => {}
-                }
+        loop {
+            let now = *leadership.borrow_and_update();
+            let upstream_until = upstream.borrow_and_update().leads_until();
+            let now = if upstream_until.is_some() { Leadership::Upstream } else { self.replica.member.describe(now) };
+            let has_changed = self.changes.send_if_modified(|known| {
+                let is_new = *known != now;
+                *known = now;
+                is_new
+            });
+            if has_changed && upstream_until.is_some() {
+                tracing::info!("upstream's placement leads: this replica ends its streams and takes no new ones");
             }
-        };
-        tokio::select! {
-            biased;
-            ended = self.task.run(stop) => ended,
-            ended = follow => ended,
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(()),
+                // If Raft fails, its own task ends the process and names the reason.
+                Ok(()) = leadership.changed() => {}
+                changed = upstream.changed() => changed?,
+                () = tokio::time::sleep_until(upstream_until.unwrap_or_else(Instant::now)),
+                    if upstream_until.is_some() => {}
+            }
         }
     }
 }

@@ -5,11 +5,7 @@
 //! | task | owns | receives from | sends to | ends when |
 //! |---|---|---|---|---|
 //! | `scheduler.identity` | SVID, anchors | sentry | every task that uses TLS | stop |
-//! | `scheduler.raft-leadership` | the current leader | Raft | hub, requests | stop, Raft fails or is silent for 30 s |
-//! | `scheduler.raft-succession` | early elections | Raft | Raft | stop, Raft fails |
-//! | `scheduler.raft-candidacy` | no election while a majority has a leader, or with a torn log | other replicas | Raft | stop, the log cannot be read |
-//! | `scheduler.raft-membership` | founding and joining a cluster, addresses of replicas | other replicas | Raft | stop, the cluster is lost |
-//! | `scheduler.raft-departed` | removal of members that are gone | Raft | Raft | stop |
+//! | `scheduler.raft-*` | the member of Raft, see [`raft::Tasks`] | other replicas | hub, requests | stop, Raft fails, the cluster is lost |
 //! | `scheduler.peers` | the port for other replicas | other replicas | Raft, hub | stop |
 //! | `scheduler.uplink` | the link to the leader | the leader | hub | stop |
 //! | `scheduler.takeover` | jobs that upstream's scheduler left | the folders of all replicas | Raft | stop |
@@ -73,7 +69,7 @@ use actor_placement::Placement;
 use grpc_server::Admission;
 use identity::PeerRule;
 use identity::server::Incoming;
-use raft::{Credentials, Faults, Node, PeerService, SuccessionTask};
+use raft::{Credentials, Faults, Node, PeerService};
 use runtime::health::{Health, Target};
 use runtime::metrics::Registry;
 use runtime::{BoxError, CancellationToken, TaskError, TaskSet, admin};
@@ -222,7 +218,7 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     let placement = actors.start(&mut tasks, &config, around).await?;
 
     let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
-    let routes = peer_routes(raft_tasks.service.clone(), &leader, &hub_handle, &folder);
+    let routes = peer_routes(replica.node.service(), &leader, &hub_handle, &folder);
     let routes = routes.add_service(placement.links.clone().server());
     spawn_peers(&mut tasks, routes, &replica.node, peers.clone(), targets);
     spawn_raft(&mut tasks, replica.node.clone(), raft_tasks, peers.clone(), hub_handle.clone());
@@ -382,13 +378,7 @@ fn admission(config: &Config) -> Admission {
 }
 
 fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: Credentials, hub: HubHandle) {
-    let uplink = UplinkTask::new(node.clone(), peers.clone(), hub);
+    let uplink = UplinkTask::new(node, peers, hub);
     tasks.spawn("scheduler.uplink", |stop| uplink.run(stop));
-    let raft::Tasks { leadership, membership, candidacy, departed, service: _ } = raft_tasks;
-    tasks.spawn("scheduler.raft-leadership", |stop| leadership.run(stop));
-    tasks.spawn("scheduler.raft-candidacy", |stop| candidacy.run(stop));
-    tasks.spawn("scheduler.raft-departed", |stop| departed.run(stop));
-    tasks.spawn("scheduler.raft-succession", |stop| SuccessionTask::new(node).run(stop));
-    // Other members only accept connections with a certificate.
-    tasks.spawn("scheduler.raft-membership", |stop| peers.when_ready(stop.clone(), membership.run(stop)));
+    raft_tasks.with_succession().spawn(tasks, "scheduler");
 }

@@ -8,12 +8,13 @@
 //! |---|---|
 //! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness, torn writes |
 //! | [`Node`] | a running member: its state, and proposals of records |
+//! | [`Tasks`] | what must run beside a node. [`Tasks::spawn`] starts it all |
 //! | `start`, `replacement`, `hand_over`, `stopping` | start of a member, also as a new cluster; its successor; its stop |
 //! | [`Faults`], `retirement`, [`Remains`] | damage; removal of a damaged member; what is left of its store |
 //! | [`Leadership`], `leadership`, `liveness` | whether this node leads, and when each member last accepted its messages |
 //! | `membership`, `departed`, `membership_changes` | founding and joining a cluster; removal of members |
 //! | [`UplinkTask`] | connects a follower to the leader, for messages of the service |
-//! | [`CandidacyTask`] | no election while a majority has a leader |
+//! | `candidacy` | no election while a majority has a leader |
 //! | `abstention` | no vote from a member whose log may lack what it acknowledged |
 //! | [`SuccessionTask`] | elections without openraft's random delay |
 //! | [`Store`], [`Machine`] | log, vote and snapshots; the service's state |
@@ -65,11 +66,10 @@
 //!     snapshot_after: None,
 //! };
 //! let transport = Channels::new(identity::Security::Plaintext, "spiffe://localhost/ns/default/counter".parse()?);
-//! let (node, machine, parts) = Node::start::<Count>(options, Store::open(None)?, Arc::new(transport)).await?;
-//! // With further members, run the other parts too, and `serve` the service.
+//! let (node, machine, raft_tasks) = Node::start::<Count>(options, Store::open(None)?, Arc::new(transport)).await?;
+//! // With further members, also `serve` the `node.service()`.
 //! let mut tasks = TaskSet::new();
-//! tasks.spawn("leadership", |stop| parts.leadership.run(stop));
-//! tasks.spawn("membership", |stop| parts.membership.run(stop));
+//! raft_tasks.spawn(&mut tasks, "counter");
 //!
 //! node.leadership().wait_for(|now| matches!(now, Leadership::Leading { .. })).await?;
 //! node.propose("a record".into()).await?;
@@ -120,6 +120,7 @@ mod stopping;
 mod store;
 mod succession;
 mod suspension;
+mod tasks;
 mod transport;
 mod types;
 mod uplink;
@@ -130,14 +131,10 @@ pub use self::core::LogLimits;
 pub use self::start_error::StartError;
 pub use self::status::{Leadership, Status};
 pub use addresses::Members;
-pub use candidacy::CandidacyTask;
 pub use credentials::Credentials;
-pub use departed::DepartedTask;
 pub use durable::{Durable, Incoming, Parts, Task};
 pub use faults::Faults;
-pub use leadership::LeadershipTask;
 pub use machine::{Application, Machine, StateMachine};
-pub use membership::MembershipTask;
 pub use node::{Node, NotReplicated};
 pub use options::{Discovery, Options, Roster, Shrinking};
 pub use random::seed_thread;
@@ -145,10 +142,10 @@ pub use retirement::{NotRetired, OtherLeader};
 pub use server::{bind, serve};
 pub use service::PeerService;
 pub use snapshot::{Arriving, SnapshotData};
-pub use start::Tasks;
 pub use store::{Identity, OpenError, Origin, Remains, Salvaged, Settling, Store};
 pub use succession::SuccessionTask;
 pub use suspension::Suspension;
+pub use tasks::{NamedTask, Tasks};
 pub use transport::{Channels, Transport, peer_address};
 pub use types::{ClusterId, Entry, LogId, Member, NodeId, Record, StorageError, Types, Vote, Work};
 pub use uplink::{Follower, Uplink, UplinkTask};

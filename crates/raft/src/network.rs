@@ -49,7 +49,7 @@ pub struct Peers {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) liveness: Liveness,
     pub(crate) store: Store,
-    transport: Arc<dyn Transport>,
+    pub(crate) transport: Arc<dyn Transport>,
 }
 
 impl Peers {

@@ -100,6 +100,11 @@ impl Node {
         self.raft().metrics().borrow_watched().clone()
     }
 
+    /// Handles the requests of other members. It needs a server.
+    pub fn service(&self) -> PeerService {
+        self.service.clone()
+    }
+
     /// Node id of this node. It changes whenever the node loses its log.
     pub fn number(&self) -> NodeId {
         self.local().id

@@ -7,23 +7,21 @@ use futures::future::BoxFuture;
 use openraft::errors::{Fatal, RaftError};
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-use crate::candidacy::CandidacyTask;
 use crate::compaction::Compaction;
 use crate::core::LogLimits;
-use crate::departed::DepartedTask;
 use crate::durable::Durable;
 use crate::gate::WriteGate;
 use crate::leadership::LeadershipTask;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
 use crate::machine::{Application, Checkpoints, Machine, OnDisk, Raft, StateMachine};
-use crate::membership::MembershipTask;
 use crate::network::Peers;
 use crate::node::Node;
 use crate::options::Options;
 use crate::service::PeerService;
 use crate::start_error::StartError;
 use crate::store::{Identity, Store};
+use crate::tasks::Tasks;
 use crate::transport::Transport;
 use crate::types::{NodeId, Types};
 use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE, replacement};
@@ -32,20 +30,6 @@ use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE, replacement};
 const SNAPSHOT_AFTER: u64 = 2000;
 /// Entries before a snapshot that are kept for members that are a little behind.
 const KEEP_LOGS: u64 = 500;
-
-/// The tasks of a node, which the caller must run.
-pub struct Tasks {
-    /// Determines whether this node leads.
-    pub leadership: LeadershipTask,
-    /// Founds or joins a cluster.
-    pub membership: MembershipTask,
-    /// Lets this node stand for election only while a majority has no leader.
-    pub candidacy: CandidacyTask,
-    /// Removes members that are permanently gone, while this node leads.
-    pub departed: DepartedTask,
-    /// Handles requests of other members; needs a server.
-    pub service: PeerService,
-}
 
 impl Node {
     /// Starts the node on an open store. It takes part in Raft once its tasks run.
@@ -117,15 +101,8 @@ impl Start {
         let checkpoints = durable.as_ref().map(|(state, _)| state.clone());
         let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), checkpoints.clone());
         let node = Node::new(options, peers, service.clone(), leadership, checkpoints);
-        let compaction =
-            durable.map(|(state, limits)| Compaction { node: node.clone(), service: service.clone(), state, limits });
-        let tasks = Tasks {
-            leadership: leadership_task.with(compaction),
-            membership: MembershipTask::new(node.clone()),
-            candidacy: CandidacyTask::new(node.clone()),
-            departed: DepartedTask::new(node.clone()),
-            service,
-        };
+        let compaction = durable.map(|(state, limits)| Compaction { node: node.clone(), service, state, limits });
+        let tasks = Tasks::new(node.clone(), leadership_task.with(compaction));
         Ok((node, tasks))
     }
 

@@ -117,7 +117,8 @@ impl Process {
         let store = Store::open_on(plug.clone(), plug.settling())?;
         let options = options(index, &fleet, forced, network.seed());
         let suspension = Suspension::default();
-        let (replica, parts) = suspension.include(Replica::start_on(options, store, network.wire(index))).await?;
+        let (replica, raft_tasks, leadership) =
+            suspension.include(Replica::start_on(options, store, network.wire(index))).await?;
         let metrics = Metrics::register(&mut Registry::default());
         let clock = Clock::start();
         let refused = metrics.refused.clone();
@@ -133,7 +134,7 @@ impl Process {
         let (service, readers) = PlacementService::new(service, handle.clone(), refused);
         let (links_task, links) = LinksTask::new(handle.clone(), replica.member().leadership());
         let address = replica.node().member().address.clone();
-        network.up(index, Listener { address, service: parts.service, links });
+        network.up(index, Listener { address, service: replica.node().service(), links });
         let mut process = Self {
             index,
             life,
@@ -147,10 +148,10 @@ impl Process {
             clock: clock.clone(),
             fault,
         };
-        process.run(reports, |stop| parts.leadership.run(stop));
-        process.run(reports, |stop| parts.membership.run(stop));
-        process.run(reports, |stop| parts.candidacy.run(stop));
-        process.run(reports, |stop| parts.departed.run(stop));
+        for (_, task) in raft_tasks.into_futures(&CancellationToken::new()) {
+            process.run(reports, |_| task);
+        }
+        process.run(reports, |stop| leadership.run(stop));
         process.run(reports, |stop| hub.run(stop));
         process.run(reports, |stop| readers.run(stop));
         process.run(reports, |stop| links_task.run(stop));

@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 use proto::jobs::v1::links_client::LinksClient;
 use raft::{
     Credentials, Discovery, Faults, Follower as _, LogLimits, Member, Node, Options, Origin, PeerService, Roster,
-    Shrinking, Store, SuccessionTask, Suspension, Uplink,
+    Shrinking, Store, Suspension, Uplink,
 };
 use runtime::{BoxError, CancellationToken};
 use scheduler::core::Quotas;
@@ -207,24 +207,21 @@ async fn run(wire: &Wire, template: Template, opened: Opened, restart: Restart) 
     let jobs = JobStore::new(replica.clone(), hub.clone(), limits.clone());
     let sidecars = sidecar_service(&node, &jobs, &hub, metrics)?;
     let parts =
-        Parts { replica: replica.clone(), hub: hub.clone(), jobs: jobs.clone(), peers: tasks.service, sidecars };
+        Parts { replica: replica.clone(), hub: hub.clone(), jobs: jobs.clone(), peers: node.service(), sidecars };
     *wire.from.parts.lock() = Some(parts);
 
     let repair = repair_task(replica.clone(), (store.clone(), origin, restart), hub.clone(), limits);
     let (stop, (failure, mut failures)) = (CancellationToken::new(), mpsc::channel(1));
-    for task in [
+    let own_tasks = [
         hub_task.simulated(1 << wire.world.fixed("window", 11..24)).run(stop.clone()).boxed(),
         upkeep::run(replica.clone(), jobs.clone(), stop.clone()).boxed(),
         format::run(replica.clone(), stop.clone()).boxed(),
         timekeeping::run(replica.clone(), jobs, stop.clone()).boxed(),
         verify::run(replica.clone(), store, stop.clone()).boxed(),
         repair.run(stop.clone()).boxed(),
-        tasks.leadership.run(stop.clone()).boxed(),
-        tasks.candidacy.run(stop.clone()).boxed(),
-        tasks.departed.run(stop.clone()).boxed(),
-        SuccessionTask::new(node.clone()).run(stop.clone()).boxed(),
-        tasks.membership.run(stop.clone()).boxed(),
-    ] {
+    ];
+    let raft_tasks = tasks.with_succession().into_futures(&stop).into_iter().map(|(_, task)| task);
+    for task in own_tasks.into_iter().chain(raft_tasks) {
         let failure = failure.clone();
         wire.from.spawn(&wire.world, async move { drop(failure.send(task.await).await) });
     }

@@ -73,8 +73,9 @@ impl Leader {
         let (task, hub) = Hub::new(HubOptions { settings, replication_factor: 100, replicas: 1 }, hub_parts);
         let (links_task, links) = LinksTask::new(hub.clone(), member.leadership());
         let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
-        tasks.spawn(parts.leadership.run(stop.clone()));
-        tasks.spawn(parts.membership.run(stop.clone()));
+        for (_, task) in parts.into_futures(&stop) {
+            tasks.spawn(task);
+        }
         tasks.spawn(task.run(stop.clone()));
         tasks.spawn(links_task.run(stop));
         let (following, mut of_raft) = (member.clone(), node.leadership());

@@ -228,13 +228,12 @@ impl<A> Running<A> {
     pub fn run(net: &Net, options: Options, (node, machine, parts): (Node, Machine<A>, Tasks)) -> Self {
         let direct = options.discovery.own_ip.map(|ip| SocketAddr::new(ip, 1).to_string());
         let address = direct.unwrap_or(options.me.address);
-        let Tasks { leadership, membership, candidacy, departed, service } = parts;
+        let service = node.service();
         net.0.lock().services.insert(address.clone(), service.clone());
         let mut tasks = JoinSet::new();
-        tasks.spawn(leadership.run(CancellationToken::new()));
-        tasks.spawn(membership.run(CancellationToken::new()));
-        tasks.spawn(candidacy.run(CancellationToken::new()));
-        tasks.spawn(departed.run(CancellationToken::new()));
+        for (_, task) in parts.into_futures(&CancellationToken::new()) {
+            tasks.spawn(task);
+        }
         Self { node, machine, service, net: net.clone(), address, tasks }
     }
 
