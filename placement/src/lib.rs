@@ -102,8 +102,8 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
         Replica::start(config.replica.clone(), peers.security.clone(), done).await?;
     let member = replica.node().clone();
     health.member(move || member.is_ready());
-    let (member, gate) = (replica.member().clone(), Gate::always_open());
-    let parts = HubParts { gate, member, clock: Clock::start(), metrics: metrics.clone() };
+    let (consensus, gate) = (replica.consensus().clone(), Gate::always_open());
+    let parts = HubParts { gate, consensus, clock: Clock::start(), metrics: metrics.clone() };
     let actors = actor_placement::Placement::start(&mut tasks, config.hub, parts, config.workload.as_ref());
     actors.follow(&mut tasks, peers.clone());
     let routes = state::routes(actors.hub.clone(), replica.clone(), config.metadata_enabled);

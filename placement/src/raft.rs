@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_placement::consensus::{Consensus, Leadership};
 use actor_placement::core::Ledger;
 use actor_placement::ledgers::{NamespaceRecord, ReplicatedState};
-use actor_placement::member::{Leadership, Member};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use identity::server::Incoming;
@@ -76,7 +76,7 @@ pub enum ReplicaError {
 #[derive(Clone)]
 pub struct Replica {
     node: Node,
-    member: Member,
+    consensus: Consensus,
     upstream: Upstream,
 }
 
@@ -120,8 +120,8 @@ impl Replica {
             snapshot_after: options.snapshot_after,
         };
         let (node, machine, tasks) = Node::start::<ReplicatedState>(options, store, transport).await?;
-        let (member, changes) = Member::new(node.clone(), machine);
-        let replica = Self { node, member, upstream: Upstream::default() };
+        let (consensus, changes) = Consensus::new(node.clone(), machine);
+        let replica = Self { node, consensus, upstream: Upstream::default() };
         Ok((replica.clone(), tasks, LeadershipTask { replica, changes }))
     }
 
@@ -129,8 +129,8 @@ impl Replica {
         &self.node
     }
 
-    pub fn member(&self) -> &Member {
-        &self.member
+    pub fn consensus(&self) -> &Consensus {
+        &self.consensus
     }
 
     /// Serves the Raft port, to which upstream's placement sends its messages too.
@@ -152,9 +152,9 @@ impl Replica {
     /// held, and new hosts would wait for them.
     async fn clear_tables(&self) {
         let clear = |(namespace, ledger): (_, Ledger)| {
-            self.member.propose(NamespaceRecord { namespace, record: ledger.clearing() })
+            self.consensus.propose(NamespaceRecord { namespace, record: ledger.clearing() })
         };
-        let cleared = join_all(self.member.ledgers().into_iter().map(clear));
+        let cleared = join_all(self.consensus.ledgers().into_iter().map(clear));
         match tokio::time::timeout(CLEAR_LIMIT, cleared).await {
             Ok(all) if all.iter().all(Result::is_ok) => tracing::info!("upstream's placement takes over"),
             _ => tracing::warn!(
@@ -178,7 +178,8 @@ impl LeadershipTask {
         loop {
             let now = *leadership.borrow_and_update();
             let upstream_until = upstream.borrow_and_update().leads_until();
-            let now = if upstream_until.is_some() { Leadership::Upstream } else { self.replica.member.describe(now) };
+            let now =
+                if upstream_until.is_some() { Leadership::Upstream } else { self.replica.consensus.describe(now) };
             let has_changed = self.changes.send_if_modified(|known| {
                 let is_new = *known != now;
                 *known = now;

@@ -61,8 +61,8 @@ pub use self::input::{Input, NamespaceSummary};
 use self::local_streams::LocalStreams;
 use self::suspension::SuspensionWatch;
 pub use self::uplink::Uplink;
+use crate::consensus::Leadership;
 use crate::core::{Cut, Event, Message, Moment, StreamId, StreamState};
-use crate::member::Leadership;
 use crate::metrics::gauge;
 use crate::outbox::Outbox;
 use crate::status::Ending;
@@ -91,7 +91,7 @@ impl Hub {
         let (accepts, accepted) = watch::channel(false);
         let (inbox, handle) = Inbox::new(accepted, gate.clone());
         let hub = Self {
-            leadership: context.member.leadership(),
+            leadership: context.consensus.leadership(),
             gate,
             inbox,
             suspensions: SuspensionWatch::default(),
@@ -179,7 +179,7 @@ impl Hub {
 
     /// A leader's own streams have a lease too. It expires when a majority no longer confirms that this node leads.
     fn renew_own_lease(&mut self, now: Moment) {
-        let leads = self.coordinator.is_some() && self.context.member.node().leads_until().is_some();
+        let leads = self.coordinator.is_some() && self.context.consensus.node().leads_until().is_some();
         if leads && self.suspensions.is_up_to_date(now) {
             self.local.renew_lease(now);
         }
@@ -402,7 +402,7 @@ impl Hub {
         metrics.streams.set(gauge(self.local.count()));
         metrics.leased.set(gauge(self.local.count_leased()));
         metrics.lease_age.set(self.local.lease_age(now).as_secs_f64());
-        let status = self.context.member.node().status();
+        let status = self.context.consensus.node().status();
         metrics.replication_lag.set(status.lag);
         metrics.log_entries.set(status.log);
         metrics.quorum.set(i64::from(status.quorum));

@@ -8,13 +8,13 @@ use raft::{Application, Machine};
 use runtime::BoxError;
 use serde::{Deserialize, Serialize};
 
-use crate::core::{Ledger, Record};
+use crate::core::{Ledger, LedgerRecord};
 
 /// A replicated change of one namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamespaceRecord {
     pub namespace: Arc<str>,
-    pub record: Record,
+    pub record: LedgerRecord,
 }
 
 impl NamespaceRecord {
@@ -88,8 +88,11 @@ mod tests {
         let entities = entities.iter().map(|entity| entity.as_str().into()).collect();
         let host =
             Host { name: name.as_str().into(), id: app_id.into(), port: 0, api_level: 20, leased: false, entities };
-        let record =
-            Record::Table { version: 1, changes: vec![(host.name.clone(), host.entry())], protocol: Protocol::Ring };
+        let record = LedgerRecord::Table {
+            version: 1,
+            changes: vec![(host.name.clone(), host.entry())],
+            protocol: Protocol::Ring,
+        };
         let record = NamespaceRecord { namespace: namespace.into(), record };
         (authorize(&Caller::Unauthenticated, &claim).is_ok(), record.encode().len())
     }

@@ -1,8 +1,8 @@
 //! Actor placement, as the placement service and the scheduler serve it. Each sidecar keeps one stream to a replica and
 //! reports its actor types. In rounds, all sidecars get the table of hosts and their types.
 //!
-//! Start reading at [`core`], which makes all decisions and does no I/O. A service brings the Raft log, as a [`Member`],
-//! and the ports; [`Placement::start`] runs the rest.
+//! Start reading at [`core`], which makes all decisions and does no I/O. A service brings the Raft log, as a
+//! [`Consensus`], and the ports; [`Placement::start`] runs the rest.
 //!
 //! | task | owns | receives from | sends to | ends when |
 //! |---|---|---|---|---|
@@ -32,12 +32,12 @@
 #![allow(missing_docs, reason = "most items are public only for tests and simulations")]
 
 pub mod clock;
+pub mod consensus;
 pub mod core;
 pub mod grpc;
 pub mod hub;
 pub mod ledgers;
 pub mod link;
-pub mod member;
 pub mod metrics;
 pub mod outbox;
 mod readers;
@@ -49,10 +49,10 @@ use identity::{ControlPlaneService, SpiffeId};
 use raft::Credentials;
 use runtime::TaskSet;
 
+use crate::consensus::{Consensus, node_id};
 use crate::grpc::{PlacementService, ServiceOptions};
 use crate::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
 use crate::link::{Links, LinksTask, UplinkTask};
-use crate::member::{Member, node_id};
 
 /// The running hub of one replica. Clones share it.
 #[derive(Clone)]
@@ -62,7 +62,7 @@ pub struct Placement {
     pub service: PlacementService,
     /// For the Raft port.
     pub links: Links,
-    member: Member,
+    consensus: Consensus,
 }
 
 impl Placement {
@@ -73,10 +73,10 @@ impl Placement {
         parts: HubParts,
         workload: Option<&WorkloadOptions>,
     ) -> Self {
-        let (member, refused) = (parts.member.clone(), parts.metrics.refused.clone());
+        let (consensus, refused) = (parts.consensus.clone(), parts.metrics.refused.clone());
         let (task, hub) = Hub::new(options, parts);
         tasks.spawn("placement.hub", |stop| task.run(stop));
-        let (task, links) = LinksTask::new(hub.clone(), member.leadership());
+        let (task, links) = LinksTask::new(hub.clone(), consensus.leadership());
         tasks.spawn("placement.links", |stop| task.run(stop));
         let operator = workload.map(|own| {
             SpiffeId::control_plane(
@@ -85,15 +85,16 @@ impl Placement {
                 ControlPlaneService::Operator,
             )
         });
-        let options = ServiceOptions { node: member.name().to_owned(), replica: node_id(member.name()), operator };
+        let options =
+            ServiceOptions { node: consensus.name().to_owned(), replica: node_id(consensus.name()), operator };
         let (service, readers) = PlacementService::new(options, hub.clone(), refused);
         tasks.spawn("placement.readers", |stop| readers.run(stop));
-        Self { hub, service, links, member }
+        Self { hub, service, links, consensus }
     }
 
     /// Lets this replica carry streams while another one leads.
     pub fn follow(&self, tasks: &mut TaskSet, peers: Credentials) {
-        let uplink = UplinkTask::new(self.member.node().clone(), peers, self.hub.clone());
+        let uplink = UplinkTask::new(self.consensus.node().clone(), peers, self.hub.clone());
         tasks.spawn("placement.uplink", |stop| uplink.run(stop));
     }
 

@@ -13,7 +13,7 @@ use tonic::Code;
 
 use crate::node::Node;
 use crate::types::{Contact, LogId, Metrics, NodeId};
-use crate::{LEASE, MIN_ELECTION_TIMEOUT};
+use crate::{LEADER_LEASE, MIN_ELECTION_TIMEOUT};
 
 const HANDOVER_LIMIT: Duration = Duration::from_secs(5);
 /// Pause after a failed request to take over.
@@ -35,7 +35,7 @@ impl Node {
     /// whether another member leads now. Without such a voter nothing changes.
     pub async fn step_aside(&self, wanted: impl Fn(&str) -> bool) -> bool {
         let (peers, liveness) = (self.peers(), self.liveness());
-        let followers = liveness.followers(liveness.now().saturating_sub(LEASE));
+        let followers = liveness.followers(liveness.now().saturating_sub(LEADER_LEASE));
         let mut candidates = self.voters();
         candidates.retain(|id, member| followers.contains(id) && wanted(&member.name));
         let states = join_all(candidates.iter().map(|(id, member)| peers.probe_node(*id, member))).await;

@@ -17,7 +17,7 @@ use crate::local_node::LocalNode;
 use crate::machine::Raft;
 use crate::status::{Leadership, STATE_EXPIRES};
 use crate::types::{ClusterId, Metrics};
-use crate::{HEARTBEAT, LEASE};
+use crate::{HEARTBEAT, LEADER_LEASE};
 
 /// Interval of checks whether the proof of leadership has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -149,9 +149,9 @@ impl LeadershipTask {
         }
         self.set(Leadership::Unknown);
         let asked = Instant::now();
-        match tokio::time::timeout(LEASE, self.catch_up()).await {
+        match tokio::time::timeout(LEADER_LEASE, self.catch_up()).await {
             // If the process was suspended meanwhile, the answer is outdated.
-            Ok(Ok(())) if asked.elapsed() < LEASE => self.set(leading),
+            Ok(Ok(())) if asked.elapsed() < LEADER_LEASE => self.set(leading),
             Ok(Err(error)) => tracing::debug!(%error, "leadership is not confirmed yet"),
             Ok(Ok(())) | Err(_) => tracing::debug!("leadership is not confirmed yet"),
         }

@@ -128,8 +128,6 @@ mod uplink;
 use std::time::Duration;
 
 pub use self::core::LogLimits;
-pub use self::start_error::StartError;
-pub use self::status::{Leadership, Status};
 pub use addresses::Members;
 pub use credentials::Credentials;
 pub use durable::{Durable, Incoming, Parts, Task};
@@ -142,6 +140,8 @@ pub use retirement::{NotRetired, OtherLeader};
 pub use server::{bind, serve};
 pub use service::PeerService;
 pub use snapshot::{Arriving, SnapshotData};
+pub use start_error::StartError;
+pub use status::{Leadership, Status};
 pub use store::{Identity, OpenError, Origin, Remains, Salvaged, Settling, Store};
 pub use succession::SuccessionTask;
 pub use suspension::Suspension;
@@ -152,7 +152,7 @@ pub use uplink::{Follower, Uplink, UplinkTask};
 
 /// How long a leader acts on a majority's answer, counted from its request. Voters vote for no other member for longer,
 /// for [`VOTER_LEASE`].
-pub const LEASE: Duration = Duration::from_millis(1200);
+pub const LEADER_LEASE: Duration = Duration::from_millis(1200);
 /// For how long a voter votes for no other member after a leader's message. In openraft this is also the longest
 /// election timeout.
 pub const VOTER_LEASE: Duration = Duration::from_millis(1800);

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::core::{Acknowledgements, Answer, Leaderless, Moment};
 use crate::types::{ClusterId, LogId, Metrics, NodeId, StoredMembership};
-use crate::{LEASE, VOTER_LEASE};
+use crate::{LEADER_LEASE, VOTER_LEASE};
 
 /// A claim expires after this time. Leaders contact their members several times a second.
 const CLAIM_HOLDS: Duration = Duration::from_secs(2);
@@ -191,7 +191,7 @@ impl Liveness {
         let configs: &[BTreeSet<NodeId>] = metrics.membership_config.membership().get_joint_config();
         let followed = signs.acknowledgements.majority(metrics.current_term, configs, metrics.id, signs.core)?;
         // A leader cannot commit anything while its own core is silent.
-        let until = self.origin + followed.min(signs.core) + LEASE;
+        let until = self.origin + followed.min(signs.core) + LEADER_LEASE;
         (Instant::now() < until && !signs.resigns).then_some(until)
     }
 

@@ -11,7 +11,7 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::sync::Mutex;
 use tonic::Status;
 
-use crate::LEASE;
+use crate::LEADER_LEASE;
 use crate::core::losing_votes;
 use crate::format_guard::FormatGuard;
 use crate::machine::Raft;
@@ -223,7 +223,7 @@ impl MembershipChanges {
         if !peers.probe(damaged).await.is_some_and(|state| state.damaged) {
             return Err(Status::failed_precondition(format!("{} does not say that it is damaged", damaged.name)));
         }
-        let present = peers.liveness.followers(asked.saturating_sub(LEASE));
+        let present = peers.liveness.followers(asked.saturating_sub(LEADER_LEASE));
         let is_present = |id: &NodeId| *id == peers.local.id || present.contains(id);
         let name_of = |id: NodeId| members.get_node(&id).map(|member| &member.name);
         let sound: BTreeSet<_> = members.voter_ids().filter(is_present).filter_map(name_of).collect();

@@ -183,10 +183,10 @@ pub struct Peer {
     target: Contact,
     peers: Peers,
     /// The last request, if it had only records and succeeded. Heartbeats have their own `Peer`, which has none.
-    last_records: Option<Records>,
+    last_records: Option<SentRecords>,
 }
 
-struct Records {
+struct SentRecords {
     sent: Moment,
     last: LogId,
     committed: Option<LogId>,
@@ -225,7 +225,7 @@ impl Peer {
         rpc.leader_commit = committed.min(self.peers.store.committed());
         let reply = self.append_unless_lost(&mut rpc).await?;
         if reply == Appended::All {
-            self.last_records = last_of_only_records(&rpc).map(|last| Records { sent, last, committed });
+            self.last_records = last_of_only_records(&rpc).map(|last| SentRecords { sent, last, committed });
         }
         Ok(reply)
     }

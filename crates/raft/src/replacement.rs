@@ -7,7 +7,7 @@ use futures::future::join_all;
 use proto::raft::v1::ProbeReply;
 use tokio::time::Instant;
 
-use crate::LEASE;
+use crate::LEADER_LEASE;
 use crate::core::{Answer, OldCluster, old_cluster};
 use crate::network::Peers;
 use crate::types::{ClusterId, Membership, NodeId};
@@ -23,7 +23,7 @@ pub async fn is_lost(peers: &Peers, members: &Membership) -> bool {
         match ask(peers, members).await {
             OldCluster::Lost => return true,
             // A leader that has just lost its majority says for so long that it leads.
-            OldCluster::Lives if waited > LEASE => return false,
+            OldCluster::Lives if waited > LEADER_LEASE => return false,
             OldCluster::Unknown if waited >= peers.local.addresses.patience() => return true,
             // No event signals that a member is found.
             OldCluster::Lives | OldCluster::Unknown => tokio::time::sleep(RETRY).await,

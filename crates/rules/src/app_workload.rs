@@ -11,14 +11,14 @@ use crate::sidecar::workload::Workload;
 
 /// A workload or pod that asks for a sidecar.
 #[derive(Clone, Copy)]
-pub struct Member<'a> {
+pub struct AppWorkload<'a> {
     pub object: &'a Object,
     pub template: &'a Value,
     /// Annotations of the Namespace.
     defaults: &'a Value,
 }
 
-impl<'a> Member<'a> {
+impl<'a> AppWorkload<'a> {
     /// `None` for an object without pods that ask for a sidecar, and for a workload that another one created.
     pub fn of(object: &'a Object, namespace: Option<&'a Object>) -> Option<Self> {
         let workload = Workload::of(object.json(), "").filter(|workload| !workload.is_made_by_another())?;

@@ -9,6 +9,10 @@ use crate::json::{items, scalar, text};
 use crate::kind::Kind;
 use crate::object::Object;
 
+/// Ends of the keys that say where the server is.
+const ADDRESSES: [&str; 9] =
+    ["host", "hosts", "url", "brokers", "address", "addr", "endpoint", "endpoints", "connectionstring"];
+
 /// The entry of `spec.metadata` with this name in any case, or null.
 pub fn setting<'a>(component: &'a Object, name: &str) -> &'a Value {
     let mut entries = items(&component.spec()["metadata"]).iter().rev();
@@ -23,10 +27,6 @@ pub fn is_actor_store(component: &Object) -> bool {
 pub fn type_of(component: &Object) -> &str {
     text(&component.spec()["type"])
 }
-
-/// Ends of the keys that say where the server is.
-const ADDRESSES: [&str; 9] =
-    ["host", "hosts", "url", "brokers", "address", "addr", "endpoint", "endpoints", "connectionstring"];
 
 pub(crate) fn is_address(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
@@ -49,8 +49,8 @@ fn is_loopback(value: &str) -> bool {
 impl Object {
     /// Whether it shows that it is meant for a developer's machine: by a local secret store or a loopback address.
     pub fn looks_self_hosted(&self) -> bool {
-        self.kind == Kind::Component
-            && (text(&self.spec()["type"]).starts_with("secretstores.local.")
+        self.kind() == Kind::Component
+            && (type_of(self).starts_with("secretstores.local.")
                 || items(&self.spec()["metadata"]).iter().any(|entry| has_loopback_address(self, entry)))
     }
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use self::oldest_sidecars::OldestSidecars;
 use self::policies::Policies;
 use self::topic_rights::TopicRights;
-use crate::app_workload::Member;
+use crate::app_workload::AppWorkload;
 use crate::component::{is_actor_store, setting};
 use crate::inventory::{Contents, Inventory};
 use crate::json::{scalar, text};
@@ -50,12 +50,12 @@ pub struct Namespace<'a> {
     pub oldest_sidecars: OldestSidecars<'a>,
 }
 
-/// The members with one app ID.
+/// The workloads and pods with one app ID.
 pub struct App<'a> {
     /// A workload, or if there is none a pod.
-    pub first: Member<'a>,
+    pub first: AppWorkload<'a>,
     /// One of its pods.
-    pub pod: Option<Member<'a>>,
+    pub pod: Option<AppWorkload<'a>>,
     pub has_port: bool,
     wanted_pods: u64,
     running_pods: u64,
@@ -121,11 +121,11 @@ impl<'a> Namespace<'a> {
             oldest_sidecars: OldestSidecars::default(),
         };
         let defaults = namespace.get(Kind::Namespace, name);
-        let members: Vec<_> = objects.iter().filter_map(|object| Member::of(object, defaults)).collect();
-        for member in &members {
-            namespace.add_member(*member);
+        let workloads: Vec<_> = objects.iter().filter_map(|object| AppWorkload::of(object, defaults)).collect();
+        for workload in &workloads {
+            namespace.add_workload(*workload);
         }
-        namespace.oldest_sidecars = OldestSidecars::of(contents, members.into_iter());
+        namespace.oldest_sidecars = OldestSidecars::of(contents, workloads.into_iter());
         let listening = namespace.apps.values().filter(|app| app.has_port);
         namespace.listening_pods = listening.map(App::pods).fold(0, u64::saturating_add);
         for object in &objects {
@@ -134,30 +134,30 @@ impl<'a> Namespace<'a> {
         Self { objects, ..namespace }
     }
 
-    fn add_member(&mut self, member: Member<'a>) {
-        let id = member.id();
-        self.app_folders.extend(member.object.folder());
-        self.users.entry(text(member.annotation(&CONFIG))).or_default().insert(id);
-        self.has_pluggable_components |= !member.annotation(&COMPONENTS).is_null();
+    fn add_workload(&mut self, workload: AppWorkload<'a>) {
+        let id = workload.id();
+        self.app_folders.extend(workload.object.folder());
+        self.users.entry(text(workload.annotation(&CONFIG))).or_default().insert(id);
+        self.has_pluggable_components |= !workload.annotation(&COMPONENTS).is_null();
         if id.is_empty() {
             return;
         }
         let app = self.apps.entry(id).or_insert(App {
-            first: member,
+            first: workload,
             pod: None,
             has_port: false,
             wanted_pods: 0,
             running_pods: 0,
         });
-        app.has_port |= !matches!(&*scalar(member.annotation(&APP_PORT)), "" | "0");
-        let json = member.object.json();
-        if member.object.kind() == Kind::Pod {
-            app.pod = Some(member);
+        app.has_port |= !matches!(&*scalar(workload.annotation(&APP_PORT)), "" | "0");
+        let json = workload.object.json();
+        if workload.object.kind() == Kind::Pod {
+            app.pod = Some(workload);
             app.running_pods += u64::from(!matches!(text(&json["status"]["phase"]), "Succeeded" | "Failed"));
         } else {
             app.wanted_pods = app.wanted_pods.saturating_add(json["spec"]["replicas"].as_u64().unwrap_or(1));
             if app.first.object.kind() == Kind::Pod {
-                app.first = member;
+                app.first = workload;
             }
         }
     }
@@ -197,8 +197,8 @@ impl<'a> Namespace<'a> {
         self.contents.entry(kind, name).map(|entry| &*entry.object)
     }
 
-    pub fn member(&self, object: &'a Object) -> Option<Member<'a>> {
-        Member::of(object, self.get(Kind::Namespace, self.name))
+    pub fn workload(&self, object: &'a Object) -> Option<AppWorkload<'a>> {
+        AppWorkload::of(object, self.get(Kind::Namespace, self.name))
     }
 
     pub fn is_listed(&self, kind: Kind) -> bool {

@@ -3,7 +3,7 @@
 use literals::names::is_subdomain;
 use serde_json::Value;
 
-use crate::app_workload::Member;
+use crate::app_workload::AppWorkload;
 use crate::json::{entries, items, text};
 use crate::kind::Kind;
 use crate::object::Object;
@@ -23,7 +23,7 @@ pub struct Reference<'a> {
 
 pub fn kubernetes_references(object: &Object) -> Vec<Reference<'_>> {
     if !object.kind().is_dapr() {
-        return Member::of(object, None).map(of_sidecar).unwrap_or_default();
+        return AppWorkload::of(object, None).map(of_sidecar).unwrap_or_default();
     }
     let is_elsewhere =
         other_store(object).is_some() || has_misplaced_store(object) || object.usage() == Usage::SelfHosted;
@@ -38,10 +38,10 @@ fn of_resource(at: &Value) -> Reference<'_> {
     Reference { at, name, key: if key.is_empty() { name } else { key } }
 }
 
-fn of_sidecar(member: Member<'_>) -> Vec<Reference<'_>> {
-    let tokens = [&API_TOKEN_SECRET, &APP_TOKEN_SECRET].map(|annotation| member.annotation(annotation));
+fn of_sidecar(workload: AppWorkload<'_>) -> Vec<Reference<'_>> {
+    let tokens = [&API_TOKEN_SECRET, &APP_TOKEN_SECRET].map(|annotation| workload.annotation(annotation));
     let tokens = tokens.map(|at| Reference { at, name: text(at), key: "token" });
-    let at = member.annotation(&ENV_FROM_SECRET);
+    let at = workload.annotation(&ENV_FROM_SECRET);
     let sources = env_list::entries(text(at)).into_iter().filter_map(|entry| env_list::secret_source(entry.value));
     let variables = sources.map(|source| Reference { at, name: source.secret, key: source.key });
     // The checks of annotations report invalid names.
@@ -85,6 +85,6 @@ pub fn needed_store(object: &Object) -> Option<&Value> {
 impl Object {
     /// Whether it is one of Kubernetes' own objects, or refers to a Secret.
     pub fn needs_cluster(&self) -> bool {
-        !self.kind.is_dapr() || !kubernetes_references(self).is_empty()
+        !self.kind().is_dapr() || !kubernetes_references(self).is_empty()
     }
 }

@@ -100,7 +100,7 @@ async fn an_actorless_stream_takes_part_in_later_rounds() {
     // The round waits for the stream without actor types: its table is not in the log, although a later one is.
     let elsewhere = Host { namespace: "elsewhere".into(), ..says::v117("there", &["a"]) };
     server.connect(elsewhere).await.complete("there").await;
-    assert!(!server.placement.replica.member().ledgers().contains_key("default"));
+    assert!(!server.placement.replica.consensus().ledgers().contains_key("default"));
     client.send(says::ack("client", &held)).await;
     assert_eq!(hosts_of(&host.expect("update").await, "a"), ["host"]);
     assert_eq!(hosts_of(&client.expect("update").await, "a"), ["host"]);

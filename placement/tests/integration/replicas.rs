@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use actor_placement::core::LEASE;
+use actor_placement::core::REPLICA_LEASE;
 use testkit::wait_until;
 use tonic::Code;
 
@@ -107,8 +107,12 @@ async fn a_replica_that_is_cut_off_ends_its_streams_within_three_seconds_of_its_
     cluster.kill((leader + 2) % 3).await;
     let since = tokio::time::Instant::now();
     assert_eq!(host.next().await.expect_err("the stream ends").message(), "lost leadership");
-    let most = LEASE + Duration::from_secs(3);
-    assert!(since.elapsed() > LEASE && since.elapsed() < most + Duration::from_secs(1), "{:?}", since.elapsed());
+    let most = REPLICA_LEASE + Duration::from_secs(3);
+    assert!(
+        since.elapsed() > REPLICA_LEASE && since.elapsed() < most + Duration::from_secs(1),
+        "{:?}",
+        since.elapsed()
+    );
     let port = cluster.server(cut_off).placement.address.port();
     let refused = Stream::open(port, says::v117("h", &["a"])).await.err().expect("a refusal");
     let text = format!("node id={} is not a leader. Only the leader can serve requests", cluster.id(cut_off));
@@ -228,9 +232,9 @@ async fn the_last_replica_leaves_no_hosts_behind_when_upstreams_placement_takes_
     // The beginning of a request for a vote.
     cluster.tell_raft(0, b"\x01\x88\xa4Addr").await;
     let replica = &cluster.server(0).placement.replica;
-    assert_eq!(replica.member().ledgers()["default"].hosts.len(), 1);
+    assert_eq!(replica.consensus().ledgers()["default"].hosts.len(), 1);
     replica.hand_over().await;
-    assert!(replica.member().ledgers()["default"].hosts.is_empty());
+    assert!(replica.consensus().ledgers()["default"].hosts.is_empty());
 }
 
 /// During a rollback, a majority of upstream's replicas runs before the last replica of this kind is replaced.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_placement::clock::Clock;
-use actor_placement::core::{Bounds, Record, Settings};
+use actor_placement::consensus::{Leadership, node_id};
+use actor_placement::core::{Bounds, LedgerRecord, Settings};
 use actor_placement::grpc::{PlacementService, ServiceOptions};
 use actor_placement::hub::{Gate, Hub, HubHandle, HubOptions, HubParts, Input};
 use actor_placement::ledgers::{Ledgers, NamespaceRecord};
 use actor_placement::link::LinksTask;
-use actor_placement::member::{Leadership, node_id};
 use actor_placement::metrics::Metrics;
 use futures::FutureExt as _;
 use identity::{ControlPlaneService, Namespace, SpiffeId, TrustDomain};
@@ -128,11 +128,16 @@ impl Process {
                 replication_factor: 100,
                 replicas: fleet.size,
             },
-            HubParts { gate: Gate::always_open(), member: replica.member().clone(), clock: clock.clone(), metrics },
+            HubParts {
+                gate: Gate::always_open(),
+                consensus: replica.consensus().clone(),
+                clock: clock.clone(),
+                metrics,
+            },
         );
         let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), operator: None };
         let (service, readers) = PlacementService::new(service, handle.clone(), refused);
-        let (links_task, links) = LinksTask::new(handle.clone(), replica.member().leadership());
+        let (links_task, links) = LinksTask::new(handle.clone(), replica.consensus().leadership());
         let address = replica.node().member().address.clone();
         network.up(index, Listener { address, service: replica.node().service(), links });
         let mut process = Self {
@@ -191,7 +196,7 @@ impl Process {
     }
 
     fn report_leadership(&mut self, reports: mpsc::UnboundedSender<Report>) {
-        let (mut leadership, index) = (self.replica.member().leadership(), self.index);
+        let (mut leadership, index) = (self.replica.consensus().leadership(), self.index);
         self.tasks.spawn(async move {
             while leadership.changed().await.is_ok() {
                 drop(reports.send(Report::Led(index, leadership.borrow_and_update().is_leading())));
@@ -202,9 +207,9 @@ impl Process {
     /// Writes more records without effect than the disks can take, although many share one write.
     pub fn flood(&mut self) {
         for _ in 0..60 {
-            let (replica, record) = (self.replica.clone(), Record::Settled { version: 0 });
+            let (replica, record) = (self.replica.clone(), LedgerRecord::Settled { version: 0 });
             let record = NamespaceRecord { namespace: "other".into(), record };
-            self.tasks.spawn(async move { drop(replica.member().propose(record).await) });
+            self.tasks.spawn(async move { drop(replica.consensus().propose(record).await) });
         }
     }
 
@@ -252,12 +257,12 @@ impl Process {
 
     /// Term and node id, while a majority follows this replica.
     pub fn leader_id(&self) -> Option<(u64, NodeId)> {
-        let Leadership::Leading { term, .. } = *self.replica.member().leadership().borrow() else { return None };
+        let Leadership::Leading { term, .. } = *self.replica.consensus().leadership().borrow() else { return None };
         Some((term, self.replica.node().number()))
     }
 
     pub fn ledgers(&self) -> Ledgers {
-        self.replica.member().ledgers()
+        self.replica.consensus().ledgers()
     }
 
     pub fn status(&self) -> NodeStatus {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use actor_placement::core::{
-    Command, Dissemination, Event, Message, Moment, Record, Settings, SidecarVersion, StreamId,
+    Command, Dissemination, Event, LedgerRecord, Message, Moment, Settings, SidecarVersion, StreamId,
 };
 
 use super::ms;
@@ -73,7 +73,7 @@ fn a_rollout_of_five_hundred_replicas_takes_at_most_sixty_rounds() {
                         queue.push(now + ROUND_TRIP, Event::Received { stream, message });
                     }
                 }
-                Command::Propose(Record::Table { version, .. }) => {
+                Command::Propose(LedgerRecord::Table { version, .. }) => {
                     queue.push(now + COMMIT, Event::Committed { version });
                 }
                 Command::Propose(_) => {}

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use actor_placement::core::{GRACE, LEASE, StreamId};
+use actor_placement::core::{GRACE, REPLICA_LEASE, StreamId};
 
 use super::world::{Cluster, Member, Seen};
 use super::{Chaos, Fault, HOLD, Invariant, catches, hold_under, holds};
@@ -30,7 +30,7 @@ impl Cluster {
     /// If the replica was suspended for longer than it may keep streams, returns when its lease began.
     pub(super) fn outlived_lease(&self, index: usize) -> Option<Duration> {
         let leased = self.network.leased(index)?;
-        (self.network.is_suspended(index) && leased + LEASE + GRACE + AT_ONCE < self.now()).then_some(leased)
+        (self.network.is_suspended(index) && leased + REPLICA_LEASE + GRACE + AT_ONCE < self.now()).then_some(leased)
     }
 
     /// Whether this sidecar may run actors that were given to others, because its replica ended its stream too late

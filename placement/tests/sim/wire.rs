@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use actor_placement::core::Record;
+use actor_placement::core::LedgerRecord;
 use actor_placement::ledgers::NamespaceRecord;
 use actor_placement::link::Links;
 use futures::StreamExt as _;
@@ -310,9 +310,9 @@ fn hollow(mut request: wire::Request, fault: Fault) -> wire::Request {
 }
 
 fn hollow_out(payload: &mut entry::Payload) {
-    let entry::Payload::Record(record) = payload else { return };
+    let entry::Payload::LedgerRecord(record) = payload else { return };
     let mut changed = NamespaceRecord::decode(record).expect("a record of a namespace");
-    if let Record::Table { changes, .. } = &mut changed.record {
+    if let LedgerRecord::Table { changes, .. } = &mut changed.record {
         changes.clear();
     }
     *record = changed.encode();

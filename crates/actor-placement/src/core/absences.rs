@@ -50,7 +50,7 @@ impl Absences {
 #[cfg(test)]
 mod tests {
     use super::super::SidecarVersion::{self, V117, V119};
-    use super::super::{Event, Host, Ledger, Record, Settings, StreamId};
+    use super::super::{Event, Host, Ledger, LedgerRecord, Settings, StreamId};
     use super::*;
     use crate::core::dissemination::Dissemination;
     use crate::core::protocol::Protocol;
@@ -88,7 +88,7 @@ mod tests {
     fn a_new_leader_misses_the_hosts_of_the_table_unless_they_send_pings() {
         for (protocol, expected) in [(Protocol::Ring, vec!["h1 5"]), (Protocol::Rendezvous, vec![])] {
             let mut ledger = Ledger::default();
-            ledger.apply(&Record::Table { version: 1, changes: vec![(host(1).name, host(1).entry())], protocol });
+            ledger.apply(&LedgerRecord::Table { version: 1, changes: vec![(host(1).name, host(1).entry())], protocol });
             assert_eq!(absent(&Dissemination::restore(Settings::default(), &ledger, at(1)), 6), expected);
         }
         let mut machine = Dissemination::new(Settings::default());

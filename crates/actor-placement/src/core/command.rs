@@ -91,7 +91,7 @@ pub enum EndReason {
 
 /// A change of the replicated state of a namespace. The state machine waits only for `Table`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Record {
+pub enum LedgerRecord {
     /// Changes of the table of this version. Once committed, it is answered by `Event::Committed`. A table may take
     /// several records, in any order.
     #[serde(rename = "Fixed")] // its name in existing logs
@@ -144,6 +144,6 @@ pub enum Command {
         streams: Vec<StreamId>,
         reason: EndReason,
     },
-    Propose(Record),
+    Propose(LedgerRecord),
     Finished(RoundSummary),
 }

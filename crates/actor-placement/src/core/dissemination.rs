@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::absences::Absences;
 use super::admission_throttle::AdmissionThrottle;
 use super::changes::Changes;
-use super::command::{Command, EndReason, OrderId, OrderKind, Record};
+use super::command::{Command, EndReason, LedgerRecord, OrderId, OrderKind};
 use super::event::Event;
 use super::holds::{Hold, Holds};
 use super::host::{Entry, Host, SidecarVersion};
@@ -246,7 +246,7 @@ impl Dissemination {
         let since = *self.vacant_since.get_or_insert(now);
         if !self.is_forgotten && since + self.settings.forget <= now {
             self.is_forgotten = true;
-            out.push(Command::Propose(Record::Forgotten { version: self.tables.version() }));
+            out.push(Command::Propose(LedgerRecord::Forgotten { version: self.tables.version() }));
         }
     }
 

@@ -198,7 +198,7 @@ impl Dissemination {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Event, Host, Ledger, Message, Operation, Protocol, Record, Settings};
+    use super::super::{Event, Host, Ledger, LedgerRecord, Message, Operation, Protocol, Settings};
     use super::*;
 
     fn host(seq: u64, types: &[&str]) -> Host {
@@ -225,7 +225,7 @@ mod tests {
     fn a_replica_lost_under_lock_while_the_table_is_unsettled_stops_the_round() {
         let mut ledger = Ledger::default();
         let changes = [1, 2].map(|seq| (host(seq, &[]).name, host(seq, &["a"]).entry()));
-        ledger.apply(&Record::Table { version: 2, changes: changes.into(), protocol: Protocol::Ring });
+        ledger.apply(&LedgerRecord::Table { version: 2, changes: changes.into(), protocol: Protocol::Ring });
         let mut machine = Dissemination::restore(Settings::default(), &ledger, Moment::default());
         machine.step(Moment::default(), Event::Resumed { streams: vec![locked(1)] });
         machine.step(Moment::default(), Event::Resumed { streams: vec![locked(2)] });
@@ -256,8 +256,8 @@ mod tests {
     fn a_host_outside_the_round_keeps_its_place_whatever_it_reports() {
         let mut ledger = Ledger::default();
         let changes = [1, 2].map(|seq| (host(seq, &[]).name, host(seq, &["a"]).entry()));
-        ledger.apply(&Record::Table { version: 1, changes: changes.into(), protocol: Protocol::Ring });
-        ledger.apply(&Record::Settled { version: 1 });
+        ledger.apply(&LedgerRecord::Table { version: 1, changes: changes.into(), protocol: Protocol::Ring });
+        ledger.apply(&LedgerRecord::Settled { version: 1 });
         let mut machine = Dissemination::restore(Settings::default(), &ledger, Moment::default());
         machine.step(Moment::default(), Event::Resumed { streams: vec![locked(1)] });
         assert_eq!(machine.phase(), Phase::Lock, "the round of the first stream runs");
@@ -266,7 +266,7 @@ mod tests {
         machine.step(Moment::default(), Event::Received { stream: locked(2).stream, message: report });
         let message = Message { operation: Operation::Lock, version: Some(machine.version()), entities: Vec::new() };
         let commands = machine.step(Moment::default(), Event::Received { stream: locked(1).stream, message });
-        assert!(commands.iter().any(|c| matches!(c, Command::Propose(Record::Table { .. }))), "{commands:?}");
+        assert!(commands.iter().any(|c| matches!(c, Command::Propose(LedgerRecord::Table { .. }))), "{commands:?}");
         assert_eq!(machine.table().hosts.keys().map(|name| &**name).collect::<Vec<_>>(), ["h1", "h2"]);
     }
 }

@@ -1,6 +1,7 @@
 //! Replicated state of a namespace: the last table, and whether every host installed it.
 //!
-//! Raft's state machine applies committed [`Record`]s to it. A new leader starts its [`super::Dissemination`] from it.
+//! Raft's state machine applies committed [`LedgerRecord`]s to it. A new leader starts its
+//! [`super::Dissemination`] from it.
 //! Versions never decrease until the namespace is forgotten, even if an old leader's records are committed late.
 
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Record;
+use super::command::LedgerRecord;
 use super::host::Entry;
 use super::protocol::Protocol;
 
@@ -34,7 +35,7 @@ pub struct Ledger {
 
 impl Ledger {
     /// Applies `record` to its namespace, and removes the namespace if it is then forgotten.
-    pub fn apply_among(all: &mut BTreeMap<Arc<str>, Self>, namespace: &Arc<str>, record: &Record) {
+    pub fn apply_among(all: &mut BTreeMap<Arc<str>, Self>, namespace: &Arc<str>, record: &LedgerRecord) {
         let ledger = all.entry(namespace.clone()).or_default();
         ledger.apply(record);
         if *ledger == Self::default() {
@@ -44,9 +45,9 @@ impl Ledger {
 
     /// Ignores records of an older version, which a deposed leader proposed. A table may take several records of one
     /// version; it is sent to sidecars only after the last one.
-    pub fn apply(&mut self, record: &Record) {
+    pub fn apply(&mut self, record: &LedgerRecord) {
         match record {
-            Record::Table { version, changes, protocol } if self.accepts(*version) => {
+            LedgerRecord::Table { version, changes, protocol } if self.accepts(*version) => {
                 self.version = *version;
                 self.settled = Settled::No;
                 self.protocol = *protocol;
@@ -57,18 +58,18 @@ impl Ledger {
                     }
                 }
             }
-            Record::Settled { version } if *version == self.version => self.settled = Settled::Yes,
-            Record::Forgotten { version } if *version == self.version && self.hosts.is_empty() => {
+            LedgerRecord::Settled { version } if *version == self.version => self.settled = Settled::Yes,
+            LedgerRecord::Forgotten { version } if *version == self.version && self.hosts.is_empty() => {
                 *self = Self::default();
             }
-            Record::Table { .. } | Record::Settled { .. } | Record::Forgotten { .. } => {}
+            LedgerRecord::Table { .. } | LedgerRecord::Settled { .. } | LedgerRecord::Forgotten { .. } => {}
         }
     }
 
     /// The record that removes all hosts.
-    pub fn clearing(&self) -> Record {
+    pub fn clearing(&self) -> LedgerRecord {
         let changes = self.hosts.keys().map(|name| (name.clone(), None)).collect();
-        Record::Table { version: self.version + 1, changes, protocol: self.protocol }
+        LedgerRecord::Table { version: self.version + 1, changes, protocol: self.protocol }
     }
 
     fn accepts(&self, version: u64) -> bool {
@@ -80,20 +81,24 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    fn table(version: u64, name: &str, is_there: bool) -> Record {
+    fn table(version: u64, name: &str, is_there: bool) -> LedgerRecord {
         let entry = Entry { id: "app".into(), port: 0, api_level: 20, leased: false, entities: vec!["a".into()] };
-        Record::Table { version, changes: vec![(name.into(), is_there.then_some(entry))], protocol: Protocol::Ring }
+        LedgerRecord::Table {
+            version,
+            changes: vec![(name.into(), is_there.then_some(entry))],
+            protocol: Protocol::Ring,
+        }
     }
 
     #[test]
     fn a_record_of_a_deposed_leader_changes_nothing() {
         let mut ledger = Ledger::default();
         ledger.apply(&table(2, "h", true));
-        ledger.apply(&Record::Settled { version: 2 });
+        ledger.apply(&LedgerRecord::Settled { version: 2 });
         let known = ledger.clone();
         ledger.apply(&table(2, "h", false));
         ledger.apply(&table(1, "h", false));
-        ledger.apply(&Record::Forgotten { version: 1 });
+        ledger.apply(&LedgerRecord::Forgotten { version: 1 });
         assert_eq!(ledger, known);
     }
 
@@ -113,10 +118,10 @@ mod tests {
             all.len()
         };
         assert_eq!(apply(table(1, "h", true)), 1);
-        assert_eq!(apply(Record::Forgotten { version: 1 }), 1, "it has a host");
+        assert_eq!(apply(LedgerRecord::Forgotten { version: 1 }), 1, "it has a host");
         assert_eq!(apply(table(2, "h", false)), 1);
-        assert_eq!(apply(Record::Forgotten { version: 1 }), 1, "it was there since");
-        assert_eq!(apply(Record::Forgotten { version: 2 }), 0);
+        assert_eq!(apply(LedgerRecord::Forgotten { version: 1 }), 1, "it was there since");
+        assert_eq!(apply(LedgerRecord::Forgotten { version: 2 }), 0);
         assert_eq!(apply(table(3, "h", true)), 1, "it is back before anybody heard that it was forgotten");
     }
 }

@@ -67,7 +67,7 @@ mod tests {
     use std::time::Duration;
 
     use super::super::SidecarVersion::{V117, V119};
-    use super::super::{Cut, Event, Host, Ledger, Message, Operation, Order, Record, Settings};
+    use super::super::{Cut, Event, Host, Ledger, LedgerRecord, Message, Operation, Order, Settings};
     use super::*;
 
     /// A namespace whose records are committed at once, and whose sidecars acknowledge at once.
@@ -131,7 +131,7 @@ mod tests {
             match command {
                 Command::Propose(record) => {
                     self.ledger.apply(&record);
-                    if let Record::Table { version, .. } = record {
+                    if let LedgerRecord::Table { version, .. } = record {
                         return vec![Event::Committed { version }];
                     }
                 }
@@ -223,10 +223,10 @@ mod tests {
     /// A replica of an earlier release must read them, and this one those of earlier releases.
     #[test]
     fn records_of_the_ring_keep_their_encoding() {
-        let record = Record::Table { version: 1, changes: Vec::new(), protocol: Protocol::Ring };
+        let record = LedgerRecord::Table { version: 1, changes: Vec::new(), protocol: Protocol::Ring };
         let (text, ledger) = (r#"{"Fixed":{"version":1,"changes":[]}}"#, r#"{"version":0,"settled":"Yes","hosts":{}}"#);
         assert_eq!(serde_json::to_string(&record).unwrap(), text);
-        assert_eq!(serde_json::from_str::<Record>(text).unwrap(), record);
+        assert_eq!(serde_json::from_str::<LedgerRecord>(text).unwrap(), record);
         assert_eq!(serde_json::to_string(&Ledger::default()).unwrap(), ledger);
         assert_eq!(serde_json::from_str::<Ledger>(ledger).unwrap(), Ledger::default());
     }

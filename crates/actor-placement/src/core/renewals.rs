@@ -51,7 +51,7 @@ pub enum Grant {
 type HostKey = [Arc<str>; 3];
 
 #[derive(Clone, Debug)]
-struct Leased<F> {
+struct ActorLease<F> {
     host: HostKey,
     /// The version that the sidecar has, and when its timer was last restarted. `None` before the first order.
     locked: Option<(u64, Moment)>,
@@ -69,7 +69,7 @@ struct Leased<F> {
 /// The leased streams of one replica.
 #[derive(Clone, Debug)]
 pub struct Renewals<F> {
-    streams: BTreeMap<StreamId, Leased<F>>,
+    streams: BTreeMap<StreamId, ActorLease<F>>,
     /// Until when each of these hosts gets no lease.
     expired: Times<HostKey>,
 }
@@ -96,7 +96,8 @@ impl<F: Clone> Renewals<F> {
             return Grant::Withdrawn;
         }
         let (locked, update, sent, acknowledged, of_leader, renewals) = Default::default();
-        let leased = Leased { host, locked, update, sent, acknowledged, of_leader, answered: state.opened, renewals };
+        let leased =
+            ActorLease { host, locked, update, sent, acknowledged, of_leader, answered: state.opened, renewals };
         self.streams.insert(state.stream, leased);
         Grant::Leased
     }
@@ -169,7 +170,7 @@ impl<F: Clone> Renewals<F> {
     }
 }
 
-impl<F> Leased<F> {
+impl<F> ActorLease<F> {
     fn pass_on(&mut self, frame: F) -> Outgoing<F> {
         self.sent += 1;
         self.of_leader.push_back(self.sent);

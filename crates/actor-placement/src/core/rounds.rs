@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::command::{Command, EndReason, Order, Record};
+use super::command::{Command, EndReason, LedgerRecord, Order};
 use super::dissemination::Dissemination;
 use super::event::Cut;
 use super::host::SidecarVersion;
@@ -293,7 +293,7 @@ impl Dissemination {
 
     fn unlock(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
         self.tables.settle();
-        out.push(Command::Propose(Record::Settled { version: self.version }));
+        out.push(Command::Propose(LedgerRecord::Settled { version: self.version }));
         self.round.enter(Phase::Unlock, now);
         self.expect_acks();
         let (deferred, locked) = self.members().into_iter().partition(|id| self.unlocks.is_too_early(now, *id));

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::bounds::Bounds;
 use super::event::Cut;
 use super::host::SidecarVersion;
-use super::lease::STREAMS_GONE_AFTER;
 use super::phase::Phase;
+use super::replica_lease::STREAMS_GONE_AFTER;
 
 /// A 1.19 sidecar notices a silence of this length.
 const NOTICED_AFTER: Duration = Duration::from_secs(15);

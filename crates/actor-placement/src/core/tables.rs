@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::command::Record;
+use super::command::LedgerRecord;
 use super::host::Entry;
 use super::ledger::{Ledger, Settled};
 use super::moment::Moment;
@@ -138,7 +138,7 @@ impl Tables {
         (version, protocol): (u64, Protocol),
         mut changes: Vec<HostChange>,
         record_bytes: usize,
-    ) -> Vec<Record> {
+    ) -> Vec<LedgerRecord> {
         let mut hosts = self.table.hosts.clone();
         for (name, entry) in &changes {
             self.discarded.remove(name);
@@ -155,7 +155,7 @@ impl Tables {
         let records = into_records(changes, record_bytes);
         let table = Arc::new(Table { version, hosts });
         self.proposal = Some(Proposal { table, names, protocol, since: now, missing: records.len() });
-        records.into_iter().map(|changes| Record::Table { version, changes, protocol }).collect()
+        records.into_iter().map(|changes| LedgerRecord::Table { version, changes, protocol }).collect()
     }
 
     /// One record of the proposed table is committed. Returns the table after the last one.

@@ -7,8 +7,8 @@ use tokio::sync::watch;
 
 use super::Gate;
 use crate::clock::Clock;
+use crate::consensus::{Consensus, node_id};
 use crate::core::Settings;
-use crate::member::{Member, node_id};
 use crate::metrics::Metrics;
 
 #[derive(Clone, Debug)]
@@ -23,14 +23,14 @@ pub struct HubOptions {
 
 pub struct HubParts {
     pub gate: watch::Receiver<Gate>,
-    pub member: Member,
+    pub consensus: Consensus,
     pub clock: Clock,
     pub metrics: Metrics,
 }
 
 pub(super) struct Context {
     pub options: HubOptions,
-    pub member: Member,
+    pub consensus: Consensus,
     pub clock: Clock,
     pub metrics: Metrics,
     /// Limits the log lines that each namespace can cause.
@@ -39,12 +39,12 @@ pub(super) struct Context {
 
 impl Context {
     pub fn new(options: HubOptions, parts: HubParts) -> Arc<Self> {
-        let HubParts { member, clock, metrics, gate: _ } = parts;
-        Arc::new(Self { options, member, clock, metrics, log_limiter: LogLimiter::default() })
+        let HubParts { consensus, clock, metrics, gate: _ } = parts;
+        Arc::new(Self { options, consensus, clock, metrics, log_limiter: LogLimiter::default() })
     }
 
     /// Number of this replica in [`StreamId`](crate::core::StreamId).
     pub fn me(&self) -> u64 {
-        node_id(self.member.name())
+        node_id(self.consensus.name())
     }
 }

@@ -20,7 +20,7 @@ use super::messages::{self, Announce, FollowerMessage, ToFollower};
 use super::namespaces::{Namespaces, Totals};
 use super::translator::Delivery;
 use crate::core::{
-    Command, EndReason, Event, Moment, Order, Protocol, Record, RoundSummary, SUSPENDED_AFTER, StreamId, Table,
+    Command, EndReason, Event, LedgerRecord, Moment, Order, Protocol, RoundSummary, SUSPENDED_AFTER, StreamId, Table,
 };
 use crate::ledgers::{Ledgers, NamespaceRecord};
 use crate::metrics::{OfReason, OfSidecarVersion};
@@ -49,7 +49,7 @@ pub(super) struct Coordinator {
 /// Result of a proposal.
 pub(super) struct Proposed {
     namespace: Arc<str>,
-    record: Record,
+    record: LedgerRecord,
     is_replicated: bool,
 }
 
@@ -134,7 +134,7 @@ impl Coordinator {
 
     /// Restarts the state machine of a namespace after a panic. The streams end, because their state is lost.
     fn replace(&mut self, local: &mut LocalStreams, namespace: &Arc<str>) {
-        let ledger = self.context.member.ledgers().remove(namespace).unwrap_or_default();
+        let ledger = self.context.consensus.ledgers().remove(namespace).unwrap_or_default();
         self.namespaces.replace(self.context.clock.now(), namespace, &ledger);
         let mut streams = self.followers.streams_of(namespace);
         streams.extend(local.of_namespace(namespace));
@@ -254,11 +254,11 @@ impl Coordinator {
         }
     }
 
-    fn propose(&mut self, namespace: Arc<str>, record: Record) {
-        let member = self.context.member.clone();
+    fn propose(&mut self, namespace: Arc<str>, record: LedgerRecord) {
+        let consensus = self.context.consensus.clone();
         self.proposals.spawn(async move {
             let proposal = NamespaceRecord { namespace: namespace.clone(), record: record.clone() };
-            let outcome = member.propose(proposal).await;
+            let outcome = consensus.propose(proposal).await;
             if let Err(error) = &outcome {
                 tracing::debug!(%error, %namespace, "record was not committed, proposing it again");
                 tokio::time::sleep(PROPOSE_AGAIN).await;
@@ -276,9 +276,9 @@ impl Coordinator {
         let Proposed { namespace, record, is_replicated } = done;
         match record {
             record if !is_replicated => self.propose(namespace, record),
-            Record::Table { version, .. } => self.step(local, &namespace, Event::Committed { version }),
-            Record::Forgotten { .. } => self.namespaces.forget(&namespace),
-            Record::Settled { .. } => {}
+            LedgerRecord::Table { version, .. } => self.step(local, &namespace, Event::Committed { version }),
+            LedgerRecord::Forgotten { .. } => self.namespaces.forget(&namespace),
+            LedgerRecord::Settled { .. } => {}
         }
     }
 

@@ -52,7 +52,7 @@ impl Followers {
     }
 
     pub fn add(&mut self, id: LinkId, to_follower: mpsc::Sender<Result<ToFollower, Status>>) {
-        let (since, name) = (self.context.clock.now(), self.context.member.name_of(id.replica));
+        let (since, name) = (self.context.clock.now(), self.context.consensus.name_of(id.replica));
         tracing::info!(replica = name, "follower connected");
         let (number, to_follower, streams) = (id.number, Some(to_follower), HashMap::new());
         self.links.insert(id.replica, Link { number, since, name, to_follower, streams, last_message: since });

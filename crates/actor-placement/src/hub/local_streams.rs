@@ -12,7 +12,9 @@ use tonic::Code;
 use super::Gate;
 use super::context::Context;
 use super::translator::{Delivery, Translator};
-use crate::core::{Grant, Lease, Message, Moment, Outgoing, Protocol, Renewals, ReplicaStreams, StreamId, StreamState};
+use crate::core::{
+    Grant, Message, Moment, Outgoing, Protocol, Renewals, ReplicaLease, ReplicaStreams, StreamId, StreamState,
+};
 use crate::metrics::OfReason;
 use crate::outbox::{NotQueued, Outbox};
 use crate::status::Ending;
@@ -20,7 +22,7 @@ use crate::wire;
 
 pub(super) struct LocalStreams {
     context: Arc<Context>,
-    lease: Lease,
+    lease: ReplicaLease,
     /// Whether new streams are accepted.
     accepts: watch::Sender<bool>,
     streams: ReplicaStreams,
@@ -37,7 +39,7 @@ impl LocalStreams {
         let translator = Translator::new(context.metrics.in_scheduler.clone());
         Self {
             context,
-            lease: Lease::default(),
+            lease: ReplicaLease::default(),
             accepts,
             streams,
             outboxes,
@@ -119,7 +121,7 @@ impl LocalStreams {
     /// a closed gate, and returns false.
     pub fn open(&mut self, namespace: Arc<str>, state: &mut StreamState, outbox: Outbox, gate: Gate) -> bool {
         if !self.lease.is_valid(state.opened) || !gate.admits(outbox.protocol()) {
-            outbox.end(&Ending::NotLeader { node: self.context.member.name().to_owned() });
+            outbox.end(&Ending::NotLeader { node: self.context.consensus.name().to_owned() });
             return false;
         }
         if outbox.protocol() == Protocol::Rendezvous {

@@ -21,12 +21,12 @@ use super::coordinator::GATHER;
 use super::messages::{Announce, End, FollowerMessage, LeaderMessage, Orders, Stream, ToFollower, ToLeader};
 use super::*;
 use crate::clock::Clock;
+use crate::consensus::{Consensus, node_id};
 use crate::core::{
     Bounds, Host, Limits, Operation, OrderId, OrderKind, Protocol, STREAMS_GONE_AFTER, Settings, SidecarVersion,
 };
 use crate::ledgers::ReplicatedState;
 use crate::link::{Links, LinksTask};
-use crate::member::{Member, node_id};
 use crate::metrics::{HostNamespace, Metrics, OfReplica, OfSidecarVersion};
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -34,7 +34,7 @@ const ASK: Duration = Duration::from_millis(100);
 const FOLLOWER: u64 = 7;
 
 struct Leader {
-    member: Member,
+    consensus: Consensus,
     gate: watch::Sender<Gate>,
     disk: Disk,
     clock: Clock,
@@ -66,26 +66,30 @@ impl Leader {
         let identity = SpiffeId::control_plane(domain, namespace, ControlPlaneService::Placement);
         let wire = Arc::new(raft::Channels::new(Security::Plaintext, identity));
         let (node, machine, parts) = Node::start::<ReplicatedState>(options(), store, wire).await.unwrap();
-        let (member, changes) = Member::new(node.clone(), machine);
+        let (consensus, changes) = Consensus::new(node.clone(), machine);
         let (metrics, gate) = (Metrics::unregistered(), watch::Sender::new(Gate { ring: true, rendezvous: true }));
-        let hub_parts =
-            HubParts { member: member.clone(), clock: clock.clone(), metrics: metrics.clone(), gate: gate.subscribe() };
+        let hub_parts = HubParts {
+            consensus: consensus.clone(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+            gate: gate.subscribe(),
+        };
         let (task, hub) = Hub::new(HubOptions { settings, replication_factor: 100, replicas: 1 }, hub_parts);
-        let (links_task, links) = LinksTask::new(hub.clone(), member.leadership());
+        let (links_task, links) = LinksTask::new(hub.clone(), consensus.leadership());
         let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
         for (_, task) in parts.into_futures(&stop) {
             tasks.spawn(task);
         }
         tasks.spawn(task.run(stop.clone()));
         tasks.spawn(links_task.run(stop));
-        let (following, mut of_raft) = (member.clone(), node.leadership());
+        let (following, mut of_raft) = (consensus.clone(), node.leadership());
         tasks.spawn(async move {
             loop {
                 changes.send_replace(following.describe(*of_raft.borrow_and_update()));
                 of_raft.changed().await?;
             }
         });
-        let mut leadership = member.leadership();
+        let mut leadership = consensus.leadership();
         timeout(DEADLINE, leadership.wait_for(Leadership::is_leading)).await.unwrap().unwrap();
         let mut ended = JoinSet::new();
         ended.spawn(async move {
@@ -93,7 +97,7 @@ impl Leader {
                 task.unwrap().unwrap();
             }
         });
-        Self { member, gate, disk, clock, hub, links, metrics, _tasks: ended }
+        Self { consensus, gate, disk, clock, hub, links, metrics, _tasks: ended }
     }
 
     /// Connects a follower that carries these streams.
@@ -122,9 +126,9 @@ impl Leader {
     }
 
     fn idle_hub_with(&self, settings: Settings, replicas: usize) -> Hub {
-        let (member, clock, metrics) = (self.member.clone(), self.clock.clone(), self.metrics.clone());
+        let (consensus, clock, metrics) = (self.consensus.clone(), self.clock.clone(), self.metrics.clone());
         let options = HubOptions { settings, replication_factor: 100, replicas };
-        Hub::new(options, HubParts { member, clock, metrics, gate: self.gate.subscribe() }).0
+        Hub::new(options, HubParts { consensus, clock, metrics, gate: self.gate.subscribe() }).0
     }
 
     /// The hub of a follower whose only stream ended after its leader had stopped handling messages.
@@ -453,7 +457,7 @@ async fn a_namespace_that_stays_empty_leaves_neither_metrics_nor_replicated_stat
     assert!(has_metrics());
     follower.say(FollowerMessage::Closed(1)).await;
     wait_until("no metrics", DEADLINE, async || (!has_metrics()).then_some(())).await;
-    assert!(leader.member.ledgers().is_empty());
+    assert!(leader.consensus.ledgers().is_empty());
 }
 
 #[tokio::test]

@@ -14,9 +14,9 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{MAX_MESSAGE, TO_FOLLOWER_CAPACITY};
+use crate::consensus::Leadership;
 use crate::hub::messages::{FollowerMessage, ToFollower, ToLeader};
 use crate::hub::{HubHandle, Input};
-use crate::member::Leadership;
 use crate::readers::read_each;
 
 /// A follower must announce its streams within this time.

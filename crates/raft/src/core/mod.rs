@@ -3,7 +3,7 @@
 //! damaged.
 
 mod founding;
-mod lease;
+mod leader_lease;
 mod leaving;
 mod log_sizes;
 mod readiness;
@@ -12,7 +12,7 @@ mod rest;
 mod torn_write;
 
 pub use founding::{Answer, ClusterView, Step, Wait, next_step};
-pub use lease::{Acknowledgements, Moment};
+pub use leader_lease::{Acknowledgements, Moment};
 pub use leaving::{losing_votes, majority};
 pub use log_sizes::{LogLimits, LogSizes};
 pub use readiness::Leaderless;

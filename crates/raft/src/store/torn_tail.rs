@@ -116,7 +116,7 @@ mod tests {
     use raft_log::codeq::Encode as _;
     use raft_log::{RaftLogAction, WALRecord};
 
-    use super::super::wal_files::Record;
+    use super::super::wal_files::WalRecord;
     use super::*;
     use crate::codec;
     use crate::store::wal_files::{ID_BYTES, ROW_HEADER, ROW_TYPE, rows_from};
@@ -133,7 +133,7 @@ mod tests {
             let entries: Vec<_> = (offsets.len() as u64..).zip(*contents).map(entry).collect();
             for (index, row) in store.rows(&entries) {
                 offsets.push(file.len());
-                let record: Record = WALRecord::Action(RaftLogAction::Append((0, index), row));
+                let record: WalRecord = WALRecord::Action(RaftLogAction::Append((0, index), row));
                 record.encode(&mut file).expect("memory");
             }
             *store.shared.committed.lock() = entries.last().map(|entry| entry.log_id);

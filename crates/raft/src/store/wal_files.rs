@@ -15,7 +15,7 @@ use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
 use super::wal::{FILE_BYTES, Row, Rows, committed_in, entry_bytes};
 use crate::core::IntactRow;
 
-pub type Record = RaftLogRecord<Rows>;
+pub type WalRecord = RaftLogRecord<Rows>;
 
 pub struct WalFile {
     /// Bytes of all earlier files, also of removed ones.
@@ -47,13 +47,13 @@ fn list_all(folder: &Path) -> io::Result<Vec<WalFile>> {
 }
 
 /// Returns the record that begins at `offset`, and its end.
-pub fn record_at(file: &[u8], offset: usize) -> io::Result<(Record, usize)> {
+pub fn record_at(file: &[u8], offset: usize) -> io::Result<(WalRecord, usize)> {
     let mut rest = &file[offset..];
-    let record = Record::decode(&mut rest)?;
+    let record = WalRecord::decode(&mut rest)?;
     Ok((record, file.len() - rest.len()))
 }
 
-pub fn into_row(record: Record) -> Option<Row> {
+pub fn into_row(record: WalRecord) -> Option<Row> {
     match record {
         WALRecord::Action(RaftLogAction::Append((_, index), row)) => Some((index, row)),
         WALRecord::Action(_) | WALRecord::Checkpoint(_) => None,
@@ -149,7 +149,7 @@ impl StoppedWal {
         Ok((wal, faults))
     }
 
-    fn apply(&mut self, record: &Record, place: (usize, Range<usize>)) {
+    fn apply(&mut self, record: &WalRecord, place: (usize, Range<usize>)) {
         let WALRecord::Action(action) = record else { return };
         match action {
             RaftLogAction::Append((_, index), _) => drop(self.rows.insert(*index, place)),

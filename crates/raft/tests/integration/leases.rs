@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft::LEASE;
+use raft::LEADER_LEASE;
 use testkit::disk::{Disk, Harm};
 
 use crate::support::{self, Net, Running, cluster_on, leader, let_pass, options, stored, take_leader, until};
@@ -97,9 +97,9 @@ async fn an_isolated_leader_has_no_proof_after_its_lease() {
     let mut members = support::cluster(&net, &["a", "b", "c"]).await;
     let cut_off = take_leader(&mut members);
     let until = cut_off.node.leads_until().expect("it leads");
-    assert!(until <= tokio::time::Instant::now() + LEASE);
+    assert!(until <= tokio::time::Instant::now() + LEADER_LEASE);
     net.cut_off(&cut_off.node.member().name);
-    let_pass(LEASE + Duration::from_millis(1)).await;
+    let_pass(LEADER_LEASE + Duration::from_millis(1)).await;
     assert_eq!(cut_off.node.leads_until(), None);
     let new = leader(&members).await;
     assert!(!cut_off.leads());

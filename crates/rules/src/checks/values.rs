@@ -10,8 +10,7 @@ use crate::nearest::nearest;
 use crate::object::Object;
 use crate::placeholder::is_placeholder;
 use crate::report::Draft;
-use crate::rule;
-use crate::rule::{BAD_VALUE, LOOPBACK_ADDRESS, MISSING_KEY, PLAIN_SECRET, VALUE_NOT_ALLOWED};
+use crate::rule::{BAD_VALUE, EXITS, LOOPBACK_ADDRESS, MISSING_KEY, PLAIN_SECRET, VALUE_NOT_ALLOWED};
 use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 use crate::sidecar::value_type::ValueType;
@@ -151,5 +150,5 @@ fn is_credential(name: &str, value: &str) -> bool {
 
 /// What happens if the component cannot start.
 pub fn failure(component: &Object) -> &'static str {
-    if component.spec()["ignoreErrors"] == true { "sidecars start without the component" } else { rule::EXITS }
+    if component.spec()["ignoreErrors"] == true { "sidecars start without the component" } else { EXITS }
 }

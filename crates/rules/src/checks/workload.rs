@@ -6,7 +6,7 @@ use literals::is_truthy;
 use serde_json::Value;
 
 use super::secrets;
-use crate::app_workload::Member;
+use crate::app_workload::AppWorkload;
 use crate::index::Namespace;
 use crate::json::{entries, items, scalar, text, type_name};
 use crate::kind::Kind;
@@ -36,14 +36,14 @@ static DEPRECATED: [(&Annotation, &str); 3] = [
 /// With `namespace`, its default annotations and its service accounts count.
 pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
     let object = report.object;
-    let Some(workload) = Workload::of(object.json(), "").filter(|found| !found.is_made_by_another()) else { return };
-    let template = object.json().pointer(workload.template).unwrap_or(&Value::Null);
+    let Some(layout) = Workload::of(object.json(), "").filter(|found| !found.is_made_by_another()) else { return };
+    let template = object.json().pointer(layout.template).unwrap_or(&Value::Null);
     let annotations = &template["metadata"]["annotations"];
     report.apps.extend(annotations[key::APP_ID.key].as_str());
-    for found in workload.misplaced() {
+    for found in layout.misplaced() {
         add(report, &MISPLACED_ANNOTATION, object.annotation(&found.place), &found);
     }
-    if let Some(found) = workload.misspelt() {
+    if let Some(found) = layout.misspelt() {
         add_finding(report, template, &found);
     }
     let of_dapr = entries(annotations).filter(|(name, _)| name.starts_with("dapr.io/"));
@@ -52,15 +52,15 @@ pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
         report.add(WRONG_TYPE.at(at, problem).fix("put the value in quotes"));
     }
     let enabled = &annotations[key::ENABLED.key];
-    let Some(member) = Member::of(object, None) else {
+    let Some(workload) = AppWorkload::of(object, None) else {
         if is_truthy(text(enabled)) {
             let problem = Problem::malformed(text(enabled), "\"true\"");
             add_finding(report, template, &Finding::new(key::ENABLED.key, problem, Effect::Bare));
         }
         return;
     };
-    annotations_of_pod(report, &workload, member, namespace);
-    declared_port(report, member);
+    annotations_of_pod(report, &layout, workload, namespace);
+    declared_port(report, workload);
     for (annotation, fix) in DEPRECATED.iter().filter(|(annotation, _)| !annotations[annotation.key].is_null()) {
         report.add(
             DEPRECATED_ANNOTATION
@@ -72,17 +72,17 @@ pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
 
 fn annotations_of_pod(
     report: &mut Report<'_>,
-    workload: &Workload<'_>,
-    member: Member<'_>,
+    layout: &Workload<'_>,
+    workload: AppWorkload<'_>,
     namespace: Option<&Namespace<'_>>,
 ) {
-    let mut json = workload.pod();
+    let mut json = layout.pod();
     // Values that lack their quotes were reported.
     let values = json.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut).into_iter().flatten();
     values.for_each(|(_, value)| *value = scalar(value).into_owned().into());
     let Ok(mut pod) = serde_json::from_value::<Pod>(json) else { return };
     if let Err(bad) = SidecarAppId::of(&pod) {
-        let annotations = &member.template["metadata"]["annotations"];
+        let annotations = &workload.template["metadata"]["annotations"];
         report.add(match bad {
             BadAppId::Empty => BAD_APP_ID.at(annotations, "there is no dapr.io/app-id"),
             BadAppId::NotALabel { id, .. } => {
@@ -95,26 +95,26 @@ fn annotations_of_pod(
     let (own, none) = (own.and_then(|own| NamespaceDefaults::of(own.json())), BTreeMap::new());
     let defaults = Defaults::new(own.as_ref(), &none);
     defaults.fill(&mut pod);
-    let account = member.template["spec"]["serviceAccountName"].as_str().unwrap_or("default");
+    let account = workload.template["spec"]["serviceAccountName"].as_str().unwrap_or("default");
     let account = namespace.and_then(|namespace| namespace.get(Kind::ServiceAccount, account));
     let by_account = account.and_then(|account| account.json()["automountServiceAccountToken"].as_bool());
     pod.spec.automount_service_account_token = pod.spec.automount_service_account_token.or(by_account);
     for found in check_pod(&pod, &Options::of(&pod)) {
         if !matches!(found.problem, Problem::Unused { .. }) || !defaults.has(&found.place) {
-            add_finding(report, member.template, &found);
+            add_finding(report, workload.template, &found);
         }
     }
     // The injector has decided about a pod that has its sidecar.
-    if member.sidecar().is_none() {
+    if workload.sidecar().is_none() {
         for found in check_by_default(&pod, &Options::of(&pod)) {
-            add_installed(report, member, &found);
+            add_installed(report, workload, &found);
         }
     }
 }
 
 /// What may still work is only a note: the installation may differ, and a sidecar that starts again finds a component.
-fn add_installed(report: &mut Report<'_>, member: Member<'_>, found: &Finding) {
-    let annotations = &member.template["metadata"]["annotations"];
+fn add_installed(report: &mut Report<'_>, workload: AppWorkload<'_>, found: &Finding) {
+    let annotations = &workload.template["metadata"]["annotations"];
     let at = annotations.get(&found.place).unwrap_or(annotations);
     match found.effect {
         Effect::Hangs => report.add(ENDLESS_JOB.at(at, "the sidecar of this Job is an ordinary container")),
@@ -122,7 +122,7 @@ fn add_installed(report: &mut Report<'_>, member: Member<'_>, found: &Finding) {
             let draft = CONFLICT.at(at, found.problem.to_string()).severity(Severity::Info);
             report.add(draft.effect("the sidecar does not find the component at its start"));
         }
-        _ => add_finding(report, member.template, found),
+        _ => add_finding(report, workload.template, found),
     }
 }
 
@@ -186,12 +186,12 @@ fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &Finding
 }
 
 /// Containers need not declare their ports, so only a pod that declares others is reported.
-fn declared_port(report: &mut Report<'_>, member: Member<'_>) {
-    let at = member.annotation(&key::APP_PORT);
-    let ports = member.containers().filter(|container| container["name"] != SIDECAR_NAME);
+fn declared_port(report: &mut Report<'_>, workload: AppWorkload<'_>) {
+    let at = workload.annotation(&key::APP_PORT);
+    let ports = workload.containers().filter(|container| container["name"] != SIDECAR_NAME);
     let ports = ports.flat_map(|container| items(&container["ports"]));
     let declared: Vec<_> = ports.filter_map(|port| Some(port["containerPort"].as_f64()?.to_string())).collect();
-    let is_local = member.annotation(&key::APP_CHANNEL_ADDRESS).is_null();
+    let is_local = workload.annotation(&key::APP_CHANNEL_ADDRESS).is_null();
     let port = scalar(at).parse::<u16>().ok().filter(|port| *port > 0 && is_local).map(|port| port.to_string());
     if let Some(port) = port.filter(|port| !declared.is_empty() && declared.iter().all(|other| other != port)) {
         report.add(UNDECLARED_APP_PORT.at(at, format!("the containers declare {}, not {port}", declared.join(", "))));
@@ -201,41 +201,41 @@ fn declared_port(report: &mut Report<'_>, member: Member<'_>) {
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let object = report.object;
     let is_replica = object.kind() == Kind::Pod && object.json()["metadata"]["ownerReferences"][0].is_object();
-    let Some(member) = namespace.member(object) else {
+    let Some(workload) = namespace.workload(object) else {
         if !is_replica {
             alone(report, Some(namespace));
         }
         return;
     };
-    let app = namespace.apps.get(member.id());
+    let app = namespace.apps.get(workload.id());
     let is_first = app.is_some_and(|app| std::ptr::eq(app.first.object, object));
     // Mistakes of a workload are not repeated for each of its pods.
     if is_replica && !is_first {
-        report.apps.push(member.id());
-        return running_pod(report, member);
+        report.apps.push(workload.id());
+        return running_pod(report, workload);
     }
     alone(report, Some(namespace));
-    running_pod(report, member);
+    running_pod(report, workload);
     secrets::follow(report, namespace, &MISSING_POD_SECRET, &MISSING_POD_SECRET);
-    let config = member.annotation(&key::CONFIG);
+    let config = workload.annotation(&key::CONFIG);
     if !text(config).is_empty() && namespace.get(Kind::Configuration, text(config)).is_none() {
         report.add_absent(MISSING_CONFIGURATION.reference(config), namespace.absent(Kind::Configuration, text(config)));
     }
-    let id = &member.template["metadata"]["annotations"][key::APP_ID.key];
-    if let Some(other) = app.map(|app| app.first).filter(|first| is_another_program(member, *first)) {
+    let id = &workload.template["metadata"]["annotations"][key::APP_ID.key];
+    if let Some(other) = app.map(|app| app.first).filter(|first| is_another_program(workload, *first)) {
         report.add(SHARED_APP_ID.at(id, format!("{} has this ID too, with another image", other.object.title())));
     }
-    let actor_type = namespace.contents.actor_types.get(member.id()).and_then(|types| types.first());
-    let has_no_store = namespace.is_listed(Kind::Component) && namespace.actor_stores.of(member.id()).is_none();
+    let actor_type = namespace.contents.actor_types.get(workload.id()).and_then(|types| types.first());
+    let has_no_store = namespace.is_listed(Kind::Component) && namespace.actor_stores.of(workload.id()).is_none();
     if let Some(actor_type) = actor_type.filter(|_| is_first && has_no_store) {
         report.add(NO_ACTOR_STORE.at(id, format!("it has the actor type {}, and gets no store", quoted(actor_type))));
     }
 }
 
 /// Versions of one app, as in a canary release, have the same repository.
-fn is_another_program(one: Member<'_>, other: Member<'_>) -> bool {
-    fn programs(member: Member<'_>) -> impl Iterator<Item = &str> {
-        let apps = member.containers().filter(|container| container["name"] != SIDECAR_NAME);
+fn is_another_program(one: AppWorkload<'_>, other: AppWorkload<'_>) -> bool {
+    fn programs(workload: AppWorkload<'_>) -> impl Iterator<Item = &str> {
+        let apps = workload.containers().filter(|container| container["name"] != SIDECAR_NAME);
         let images = apps.filter_map(|container| container["image"].as_str()?.split('@').next()?.rsplit('/').next());
         images.filter_map(|image| image.split(':').next())
     }
@@ -243,10 +243,10 @@ fn is_another_program(one: Member<'_>, other: Member<'_>) -> bool {
     !ours.is_empty() && !theirs.is_empty() && ours.iter().all(|program| !theirs.contains(program))
 }
 
-fn running_pod(report: &mut Report<'_>, member: Member<'_>) {
-    let (object, json) = (member.object, member.object.json());
+fn running_pod(report: &mut Report<'_>, workload: AppWorkload<'_>) {
+    let (object, json) = (workload.object, workload.object.json());
     let is_running = json["status"]["phase"] == "Running" && json["metadata"]["deletionTimestamp"].is_null();
-    if is_running && member.sidecar().is_none() {
+    if is_running && workload.sidecar().is_none() {
         let problem = match object.annotation(key::SKIPPED).as_str() {
             Some(reason) => format!("the injector skipped the pod: {reason}"),
             None => format!("the pod has no container {SIDECAR_NAME}"),
@@ -260,21 +260,21 @@ pub fn autoscaler<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let spec = report.object.spec();
     let target = &spec["scaleTargetRef"];
     let target = namespace.get(Kind::of("apps/v1", text(&target["kind"])), text(&target["name"]));
-    let Some(member) = target.and_then(|target| namespace.member(target)) else { return };
-    report.apps.push(member.id());
+    let Some(workload) = target.and_then(|target| namespace.workload(target)) else { return };
+    report.apps.push(workload.id());
     // A pod shows what the installation or a LimitRange adds.
-    let pod = namespace.apps.get(member.id()).and_then(|app| app.pod);
-    let sidecar = pod.and_then(Member::sidecar);
+    let pod = namespace.apps.get(workload.id()).and_then(|app| app.pod);
+    let sidecar = pod.and_then(AppWorkload::sidecar);
     for at in items(&spec["metrics"]).iter().map(|metric| &metric["resource"]) {
         let (name, annotations) = match text(&at["name"]) {
             "cpu" => ("cpu", [&key::CPU_REQUEST, &key::CPU_LIMIT]),
             "memory" => ("memory", [&key::MEMORY_REQUEST, &key::MEMORY_LIMIT]),
             _ => continue,
         };
-        let has_request = annotations.iter().any(|annotation| !member.annotation(annotation).is_null())
+        let has_request = annotations.iter().any(|annotation| !workload.annotation(annotation).is_null())
             || sidecar.is_some_and(|sidecar| !sidecar["resources"]["requests"][name].is_null());
         if at["target"]["type"] == "Utilization" && !has_request {
-            let problem = format!("the sidecar of {} requests no {name}", member.object.title());
+            let problem = format!("the sidecar of {} requests no {name}", workload.object.title());
             let fix = format!("add {} to its pods, or use a metric of the type ContainerResource", annotations[0].key);
             report.add(AUTOSCALER_WITHOUT_REQUEST.at(at, problem).fix(fix));
         }

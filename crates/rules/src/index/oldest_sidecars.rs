@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::app_workload::Member;
+use crate::app_workload::AppWorkload;
 use crate::inventory::Contents;
 use crate::json::{items, text};
 use crate::kind::Kind;
@@ -19,29 +19,29 @@ const KINDS: [Kind; 7] = [
     Kind::WorkflowAccessPolicy,
 ];
 /// Stands for the scopes of a resource that has none.
-pub(crate) const ALL_APPS: &str = "";
+pub const ALL_APPS: &str = "";
 
 /// For each kind, the oldest sidecar that does not reload it: of each app, and for Configurations of each name.
 #[derive(Default)]
-pub struct OldestSidecars<'a>(pub(crate) BTreeMap<(Kind, &'a str), Sidecar<'a>>);
+pub struct OldestSidecars<'a>(pub BTreeMap<(Kind, &'a str), Sidecar<'a>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Sidecar<'a> {
+pub struct Sidecar<'a> {
     /// By then it had read all resources. At its start it may still have waited for the control plane.
-    pub(crate) ready_since: &'a str,
-    pub(crate) pod: &'a str,
+    pub ready_since: &'a str,
+    pub pod: &'a str,
 }
 
 impl<'a> OldestSidecars<'a> {
-    pub fn of(contents: &Contents, members: impl Iterator<Item = Member<'a>>) -> Self {
+    pub fn of(contents: &Contents, workloads: impl Iterator<Item = AppWorkload<'a>>) -> Self {
         let mut oldest = BTreeMap::new();
-        for member in members {
-            let conditions = items(&member.object.json()["status"]["conditions"]);
+        for workload in workloads {
+            let conditions = items(&workload.object.json()["status"]["conditions"]);
             let ready = conditions.iter().find(|one| one["type"] == "Ready" && one["status"] == "True");
             let Some(ready_since) = ready.and_then(|ready| ready["lastTransitionTime"].as_str()) else { continue };
-            let sidecar = Sidecar { ready_since, pod: member.object.name() };
-            let (apps, named) = ([member.id(), ALL_APPS], [text(member.annotation(&CONFIG))]);
-            for kind in fixed_kinds(contents, member).unwrap_or_default() {
+            let sidecar = Sidecar { ready_since, pod: workload.object.name() };
+            let (apps, named) = ([workload.id(), ALL_APPS], [text(workload.annotation(&CONFIG))]);
+            for kind in fixed_kinds(contents, workload).unwrap_or_default() {
                 for key in if *kind == Kind::Configuration { &named[..] } else { &apps } {
                     let known = oldest.entry((*kind, *key)).or_insert(sidecar);
                     *known = sidecar.min(*known);
@@ -53,7 +53,7 @@ impl<'a> OldestSidecars<'a> {
 }
 
 /// The kinds that the pod's sidecar reads only at its start. An image without a version counts as a new one.
-fn fixed_kinds(contents: &Contents, pod: Member<'_>) -> Option<&'static [Kind]> {
+fn fixed_kinds(contents: &Contents, pod: AppWorkload<'_>) -> Option<&'static [Kind]> {
     let tag = text(&pod.sidecar()?["image"]).split('@').next()?.rsplit_once(':');
     let is_old = tag.and_then(|(_, tag)| parse_release(tag)).is_some_and(|release| release < [1, 18, 0]);
     let features = match text(pod.annotation(&CONFIG)) {

@@ -8,16 +8,16 @@ use crate::json::{entries, text};
 use crate::object::Object;
 
 /// Timeouts, retries or circuit breakers. Each has its own names.
-pub(crate) struct Family {
+pub struct Family {
     /// Its field in `spec.policies`.
-    pub(crate) list: &'static str,
+    pub list: &'static str,
     /// Its field in a target.
-    pub(crate) field: &'static str,
+    pub field: &'static str,
     /// The end of the names of its default policies.
-    pub(crate) suffix: &'static str,
+    pub suffix: &'static str,
 }
 
-pub(crate) const FAMILIES: [Family; 3] = [
+pub const FAMILIES: [Family; 3] = [
     Family { list: "timeouts", field: "timeout", suffix: "TimeoutPolicy" },
     Family { list: "retries", field: "retry", suffix: "RetryPolicy" },
     Family { list: "circuitBreakers", field: "circuitBreaker", suffix: "CircuitBreakerPolicy" },
@@ -33,10 +33,10 @@ const INBOUND_DEFAULTS: [&str; 4] = [
 #[derive(Default)]
 pub struct Policies<'a> {
     /// In the order of [`FAMILIES`].
-    pub(crate) defined: [BTreeMap<&'a str, &'a Value>; 3],
-    pub(crate) used: BTreeSet<&'a str>,
+    pub defined: [BTreeMap<&'a str, &'a Value>; 3],
+    pub used: BTreeSet<&'a str>,
     /// Components with a retry policy for what they deliver.
-    pub(crate) inbound: BTreeSet<&'a str>,
+    inbound: BTreeSet<&'a str>,
 }
 
 impl<'a> Policies<'a> {
@@ -57,7 +57,7 @@ impl<'a> Policies<'a> {
 }
 
 /// Everything that names policies.
-pub(crate) fn targets(spec: &Value) -> impl Iterator<Item = &Value> {
+pub fn targets(spec: &Value) -> impl Iterator<Item = &Value> {
     let of = |kind| entries(&spec["targets"][kind]).map(|(_, target)| target);
     let components = of("components").flat_map(|target| [&target["inbound"], &target["outbound"]]);
     of("apps").chain(of("actors")).chain(components)

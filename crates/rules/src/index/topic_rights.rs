@@ -9,11 +9,11 @@ use crate::object::Object;
 /// The topics to which a pub/sub lets apps subscribe.
 pub struct TopicRights<'a> {
     /// Empty: all.
-    pub(crate) allowed: BTreeSet<&'a str>,
+    pub allowed: BTreeSet<&'a str>,
     /// These need an entry in `by_app`.
-    pub(crate) protected: BTreeSet<&'a str>,
+    protected: BTreeSet<&'a str>,
     /// Apps with their topics. Each app that has an entry also has the empty topic.
-    pub(crate) by_app: BTreeSet<(&'a str, &'a str)>,
+    by_app: BTreeSet<(&'a str, &'a str)>,
 }
 
 impl<'a> TopicRights<'a> {
@@ -31,7 +31,7 @@ impl<'a> TopicRights<'a> {
         }
     }
 
-    pub(crate) fn denies(&self, app: &str, topic: &str) -> bool {
+    pub fn denies(&self, app: &str, topic: &str) -> bool {
         if self.by_app.contains(&(app, "")) {
             !self.by_app.contains(&(app, topic))
         } else {

@@ -2,6 +2,7 @@
 
 mod behaviours;
 mod flags;
+mod imports;
 mod modules;
 mod references;
 mod released;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use actor_placement::core::{
-    Command, Dissemination, Event, Host, Lease, Ledger, Message, Moment, Operation, Order, Phase, Record,
+    Command, Dissemination, Event, Host, Ledger, LedgerRecord, Message, Moment, Operation, Order, Phase, ReplicaLease,
     ReplicaStreams, STREAMS_GONE_AFTER, Settings, SidecarVersion, StreamId, StreamState,
 };
 use proptest::prelude::*;
@@ -58,7 +58,7 @@ pub fn op() -> impl Strategy<Value = Op> {
 #[derive(Default)]
 pub struct Replica {
     pub streams: ReplicaStreams,
-    pub lease: Lease,
+    pub lease: ReplicaLease,
     pub alive: bool,
     pub linked: bool,
     /// Orders that are on the way to this follower.
@@ -76,7 +76,7 @@ pub struct World {
     pub vacant_until: Moment,
     pub machine: Dissemination,
     pub ledger: Ledger,
-    pub proposals: VecDeque<Record>,
+    pub proposals: VecDeque<LedgerRecord>,
 }
 
 fn number(replica: usize) -> u64 {
@@ -172,7 +172,7 @@ impl World {
     fn end_streams_of(&mut self, replica: usize) {
         self.streams_of(replica).into_iter().for_each(|stream| self.end(stream));
         let place = &mut self.replicas[replica];
-        (place.streams, place.lease) = (ReplicaStreams::default(), Lease::default());
+        (place.streams, place.lease) = (ReplicaStreams::default(), ReplicaLease::default());
         place.downs.clear();
     }
 
@@ -207,7 +207,7 @@ impl World {
     pub fn commit(&mut self) {
         let Some(record) = self.proposals.pop_front() else { return };
         self.ledger.apply(&record);
-        if let (Record::Table { version, .. }, Some(_)) = (record, self.leader) {
+        if let (LedgerRecord::Table { version, .. }, Some(_)) = (record, self.leader) {
             self.step(Event::Committed { version });
         }
     }

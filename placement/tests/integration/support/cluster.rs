@@ -112,7 +112,7 @@ impl Cluster {
     pub async fn settled(&self, version: u64) {
         for server in self.servers.iter().flatten() {
             wait_until("the replicated state on every replica", DEADLINE, || async {
-                let ledger = server.placement.replica.member().ledgers().get("default").cloned()?;
+                let ledger = server.placement.replica.consensus().ledgers().get("default").cloned()?;
                 (ledger.version == version && ledger.settled == actor_placement::core::Settled::Yes).then_some(())
             })
             .await;

@@ -51,13 +51,13 @@ impl Server {
     }
 
     pub async fn until_leading(&self) {
-        let mut leadership = self.placement.replica.member().leadership();
-        let leading = leadership.wait_for(actor_placement::member::Leadership::is_leading);
+        let mut leadership = self.placement.replica.consensus().leadership();
+        let leading = leadership.wait_for(actor_placement::consensus::Leadership::is_leading);
         tokio::time::timeout(DEADLINE, leading).await.expect("it leads in time").expect("it runs");
     }
 
     pub fn leads(&self) -> bool {
-        self.placement.replica.member().leadership().borrow().is_leading()
+        self.placement.replica.consensus().leadership().borrow().is_leading()
     }
 
     pub async fn connect(&self, first: Host) -> Stream {

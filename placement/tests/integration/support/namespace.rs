@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_placement::core::{
-    Command, Dissemination, EndReason, Event, Host, Ledger, Message, Moment, Operation, Order, OrderKind, Record,
+    Command, Dissemination, EndReason, Event, Host, Ledger, LedgerRecord, Message, Moment, Operation, Order, OrderKind,
     Settings, SidecarVersion, StreamId,
 };
 
@@ -16,7 +16,7 @@ pub struct Namespace {
     /// A stream whose orders are not delivered while this names it.
     pub slow: Option<u64>,
     /// Records that the log has not committed. `None` if it commits at once.
-    stalled: Option<Vec<Record>>,
+    stalled: Option<Vec<LedgerRecord>>,
     pub ledger: Ledger,
 }
 
@@ -64,12 +64,12 @@ impl Namespace {
         self.stalled.take().into_iter().flatten().for_each(|record| self.replicate(record));
     }
 
-    fn replicate(&mut self, record: Record) {
+    fn replicate(&mut self, record: LedgerRecord) {
         if let Some(stalled) = &mut self.stalled {
             return stalled.push(record);
         }
         self.ledger.apply(&record);
-        if let Record::Table { version, .. } = record {
+        if let LedgerRecord::Table { version, .. } = record {
             self.step(Event::Committed { version });
         }
     }

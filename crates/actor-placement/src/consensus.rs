@@ -7,16 +7,16 @@ use tokio::sync::watch;
 
 use crate::ledgers::{Ledgers, Log, NamespaceRecord};
 
-/// This replica's member of the Raft cluster. Clones share it.
+/// This replica's access to Raft and to the replicated ledgers. Clones share it.
 #[derive(Clone)]
-pub struct Member {
+pub struct Consensus {
     node: Node,
     log: Arc<dyn Log>,
     leadership: watch::Receiver<Leadership>,
 }
 
-impl Member {
-    /// The caller must send each change of the leadership, see [`Member::describe`].
+impl Consensus {
+    /// The caller must send each change of the leadership, see [`Consensus::describe`].
     pub fn new(node: Node, log: impl Log) -> (Self, watch::Sender<Leadership>) {
         let (changes, leadership) = watch::channel(Leadership::default());
         (Self { node, log: Arc::new(log), leadership }, changes)

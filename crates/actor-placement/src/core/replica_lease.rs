@@ -9,22 +9,22 @@ use std::time::Duration;
 use super::moment::Moment;
 
 /// Duration of a lease. Electing a new leader takes less time than this and [`GRACE`] together.
-pub const LEASE: Duration = Duration::from_secs(3);
+pub const REPLICA_LEASE: Duration = Duration::from_secs(3);
 /// How long streams stay open without a lease. It is checked four times a second, so they end within 3 s.
 pub const GRACE: Duration = Duration::from_millis(2700);
 /// If the leader has not answered a replica for this long, the replica has no streams any more.
 pub const STREAMS_GONE_AFTER: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Debug, Default)]
-pub struct Lease {
+pub struct ReplicaLease {
     /// `None` if there was no lease yet, or if it was revoked.
     until: Option<Moment>,
 }
 
-impl Lease {
+impl ReplicaLease {
     /// `asked`: when the leader was asked, or when this replica was last proven to be the leader.
     pub fn renew(&mut self, asked: Moment) {
-        self.until = self.until.max(Some(asked + LEASE));
+        self.until = self.until.max(Some(asked + REPLICA_LEASE));
     }
 
     /// The lease ends at once, and with it all streams.
@@ -34,7 +34,7 @@ impl Lease {
 
     /// Time since the lease was asked for; `None` without a lease.
     pub fn age(&self, now: Moment) -> Option<Duration> {
-        self.until.map(|until| now + LEASE - until)
+        self.until.map(|until| now + REPLICA_LEASE - until)
     }
 
     /// Whether new streams may be accepted.
@@ -58,17 +58,17 @@ mod tests {
 
     #[test]
     fn a_lease_counts_from_the_request_and_streams_end_within_three_seconds_of_its_loss() {
-        let mut lease = Lease::default();
+        let mut lease = ReplicaLease::default();
         assert!(!lease.is_valid(at(0)) && lease.is_over(at(0)), "there was no lease yet");
         lease.renew(at(1000));
         assert!(lease.is_valid(at(3999)) && !lease.is_valid(at(4000)));
         assert!(!lease.is_over(at(6699)) && lease.is_over(at(6700)));
-        assert!(LEASE + GRACE < STREAMS_GONE_AFTER && GRACE < Duration::from_secs(3));
+        assert!(REPLICA_LEASE + GRACE < STREAMS_GONE_AFTER && GRACE < Duration::from_secs(3));
     }
 
     #[test]
     fn an_answer_that_comes_late_does_not_shorten_the_lease() {
-        let mut lease = Lease::default();
+        let mut lease = ReplicaLease::default();
         lease.renew(at(2000));
         lease.renew(at(1000));
         assert!(lease.is_valid(at(4999)));
