@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `needs`, `program` | what a test can declare |
+//! | `options` | the flags that select tests |
 //! | `plan` | which tests run, in which order, and which side by side |
 //! | `test_bed` | brings the cluster into the state that a test needs |
 //! | `child` | each test is a process, with a log and a time limit |
@@ -11,6 +12,7 @@
 
 mod child;
 pub mod needs;
+mod options;
 mod plan;
 pub mod program;
 mod record;
@@ -24,61 +26,25 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
-use clap::{Args, Parser};
+use clap::Parser;
 use cluster::engine::Machine;
 use cluster::lock::{ClusterLock, LOCK_IS_HELD};
-use cluster::options::Up;
 use programs::cache::Cache;
 use programs::command::find;
 use programs::ours::{self, PROGRAMS_VARIABLE};
 use programs::progress::{self, finished, in_turns, say};
 
 use self::needs::{Bed, Suite, Test};
+pub use self::options::Options;
 use self::record::Record;
 use self::test_bed::TestBed;
+use self::unit::PROGRAM;
 use crate::args::{self, Arguments};
 
 /// Names the test that this process is.
 pub const TEST_VARIABLE: &str = "DAPRCP_TEST";
-/// The program with the files of `e2e/tests`.
-const PROGRAM: &str = "suite";
 /// Tests in namespaces of their own mostly wait, but two cores start only a few pods at a time.
 const AT_ONCE: usize = 4;
-
-#[derive(Debug, Clone, Default, Args)]
-pub struct Options {
-    /// Run the long tests, for example with older sidecars and with upgrades from upstream, instead of the usual ones.
-    #[arg(long)]
-    pub compat: bool,
-    /// Run the tests of the programs of a release instead, if Docker or Podman is installed.
-    #[arg(long, conflicts_with = "compat")]
-    pub release: bool,
-    /// First run the unit tests of all crates.
-    #[arg(long)]
-    pub unit: bool,
-    /// Run only the tests of this file, such as `watch_services`, or those that begin so, such as
-    /// `watch_services::every`. Can be repeated. Default: all of these.
-    #[arg(long = "only", value_name = "FILE")]
-    pub only: Vec<String>,
-    /// Leave out tests whose path contains this, for example `with_ha`. Can be repeated.
-    #[arg(long, value_name = "TEXT")]
-    pub skip: Vec<String>,
-    /// Run the tests in a random order, which this number determines.
-    #[arg(long, value_name = "SEED")]
-    pub shuffle: Option<u64>,
-    #[command(flatten)]
-    pub up: Up,
-}
-
-impl Options {
-    fn suite(&self) -> Suite {
-        match (self.release, self.compat) {
-            (true, _) => Suite::Release,
-            (_, true) => Suite::Compat,
-            _ => Suite::Test,
-        }
-    }
-}
 
 /// Builds the program with the tests, and continues as that one with the same arguments.
 pub fn start(options: &Options) -> Result<bool> {

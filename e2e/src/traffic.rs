@@ -16,14 +16,11 @@ use futures::future::try_join_all;
 use programs::progress::say;
 
 use self::bounds::Fault;
-use self::calls::Caller;
+use self::calls::{Caller, RATE};
 use self::jobs::{JobApp, NewJobs};
 use self::timeline::{Event, Timeline, now};
 use crate::compat::app_group::RELEASES;
 use crate::trial::Trial;
-
-/// Calls of each kind per second. With more, two cores have no time left for the faults.
-const RATE: u32 = 5;
 
 pub struct Traffic {
     caller: Caller,

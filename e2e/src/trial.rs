@@ -18,7 +18,7 @@ use cluster::access::Access;
 use cluster::manifests::apply;
 use cluster::pods::is_ready_with_sidecar;
 use cluster::{Cluster, wait_for};
-use k8s_openapi::api::core::v1::{Event, Namespace};
+use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::api::{Api, DeleteParams, DynamicObject, GroupVersionKind, ListParams};
 use kube::discovery;
 use programs::progress::say;
@@ -147,8 +147,12 @@ impl Trial {
             let pods = self.access.pods(self.namespace, &app.id).await?;
             let ready = pods.iter().filter(|pod| is_ready_with_sidecar(pod)).count();
             ensure!(pods.len() == app.replicas && ready == app.replicas, "{ready} of {} pods are ready", pods.len());
-            Ok(Some(pods.iter().map(|pod| Sidecar::of(self, pod)).collect()))
+            Ok(Some(pods.iter().map(|pod| self.sidecar_of(pod)).collect()))
         })
         .await
+    }
+
+    pub fn sidecar_of(&self, pod: &Pod) -> Sidecar {
+        Sidecar::new(&self.access, self.namespace, pod.metadata.name.as_deref().unwrap_or_default())
     }
 }

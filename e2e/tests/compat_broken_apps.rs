@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::wait_for;
 use e2e::quickstart::applications;
-use e2e::trial::{Sidecar, Trial, with_namespace};
+use e2e::trial::{Trial, with_namespace};
 use programs::progress::say;
 use serde_json::Value;
 
@@ -68,7 +68,7 @@ async fn apps(trial: &Trial, namespace: &str) -> Result<Value> {
 async fn request(trial: &Trial, file: &str, method: &str) -> Result<()> {
     for [app, path, body] in comments(file, "post") {
         let pods = trial.access.pods(NAMESPACE, app).await?;
-        let sidecar = Sidecar::of(trial, pods.first().context("no pod")?);
+        let sidecar = trial.sidecar_of(pods.first().context("no pod")?);
         sidecar.ask(method, path, Some(&serde_json::from_str(body)?)).await?;
     }
     Ok(())

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use cluster::access::Access;
 use cluster::control_plane;
-use cluster::kind::IpFamily;
+use cluster::mode::IpFamily;
 use e2e::quickstart::test_blocks;
 
 e2e::tests! {

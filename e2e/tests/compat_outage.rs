@@ -18,7 +18,7 @@ use cluster::pods::{container_statuses, is_ready_with_sidecar, restarts};
 use cluster::process::Suspended;
 use cluster::scrape::Scrape;
 use cluster::{control_plane, wait_for};
-use e2e::trial::{App, Sidecar, Trial, namespace_is_gone, with_namespace};
+use e2e::trial::{App, Trial, namespace_is_gone, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use programs::cache::Cache;
 use programs::images::Image;
@@ -112,7 +112,7 @@ impl<'a> Outage<'a> {
             let pods = self.pods().await?;
             ensure!(pods.len() == SIDECARS, "there are {} pods", pods.len());
             for pod in &pods {
-                let sidecar = Sidecar::of(self.trial, pod);
+                let sidecar = self.trial.sidecar_of(pod);
                 ensure!(sidecar.logged(NEEDS_TOKEN).await? > 0, "{} is still starting", sidecar.pod);
             }
             Ok(Some(()))

@@ -7,7 +7,7 @@
 //! | `materials` | bills of materials |
 //! | `chart`, `plugin` | the chart with what is derived from it; `kubectl dapr` with its manifest for krew |
 //! | `sample` | the application of the tutorial |
-//! | `dist` | `make release`: all of these in one folder |
+//! | `dist`, `assembly` | `make release`: its settings; all of these in one folder |
 //! | `publish`, `registry` | `make publish`: images and chart in a registry, with signatures |
 //! | `image_archives` | `make images`: images for this machine's architecture |
 //!
@@ -16,6 +16,7 @@
 #![allow(missing_docs, reason = "only this repository's programs and tests use this library")]
 
 pub mod architecture;
+mod assembly;
 mod chart;
 pub mod compile;
 pub mod dist;

@@ -9,6 +9,7 @@
 //! | print | `table` | the Markdown table in `docs/performance.md`; the seconds as CSV |
 
 pub mod calls;
+mod measurement;
 pub mod scenarios;
 pub mod stage;
 mod table;
@@ -25,7 +26,8 @@ use futures::future::try_join_all;
 use programs::progress::say;
 use programs::upstream::{Release, V1_16, V1_17, V1_18};
 
-use self::scenarios::{Outcome, Scenario};
+pub use self::measurement::Measurement;
+use self::scenarios::Scenario;
 use self::stage::{Load, Stage};
 
 pub const RELEASES: [&Release; 3] = [&V1_18, &V1_17, &V1_16];
@@ -38,16 +40,6 @@ pub struct Options {
     /// Folder for CSV files with the counts of each second, one for each scenario.
     #[arg(long, value_name = "FOLDER")]
     pub record: Option<PathBuf>,
-}
-
-/// Results of all scenarios with the sidecar of one release.
-#[derive(Debug)]
-pub struct Measurement {
-    /// `ours` or `upstream`.
-    pub placement: &'static str,
-    pub sidecar: &'static str,
-    /// In the order of [`Scenario::ALL`].
-    pub outcomes: Vec<Outcome>,
 }
 
 impl Measurement {

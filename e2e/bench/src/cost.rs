@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use crate::count_of;
-use crate::quantiles::median;
+use crate::quantiles::{count_of, median};
 use crate::report::Runs;
 use crate::server::Server;
 use crate::sides::{SIDES, Side};

@@ -8,7 +8,7 @@ use rustix::process::nice;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use crate::load_runtime;
+use crate::load::load_runtime;
 use crate::server::Server;
 
 /// Hostile pods have this number and those below it, and thus other addresses than the ordinary load.

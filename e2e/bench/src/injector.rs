@@ -18,13 +18,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cost::{closed_loop, costs};
 use crate::hostile::{HOSTILE_POD, HostileClients};
-use crate::minimal_cluster::{Cluster, Object};
+use crate::load::{IDLE, allow_files, load_runtime};
+use crate::minimal_cluster::Cluster;
+use crate::object::Object;
 use crate::pace::{Latency, calls_for};
 use crate::quiet::until_idle;
 use crate::report::{Report, Unit, grouped};
 use crate::server::Server;
-use crate::sides::{Programs, SIDES, both};
-use crate::{Bench, IDLE, allow_files, load_runtime, pods, tls};
+use crate::sides::{Comparison, Programs, SIDES, both};
+use crate::{pods, tls};
 use load::{Caller, review};
 
 const SMALL_POD: usize = 2 << 10;
@@ -47,8 +49,8 @@ pub struct Options {
     pub rate_time: u64,
 }
 
-pub fn run(bench: &Bench, options: &Options) -> Result<()> {
-    let programs = Programs::build(bench.binaries.as_deref(), &["injector", "sentry"])?;
+pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
+    let programs = Programs::build(comparison.binaries.as_deref(), &["injector", "sentry"])?;
     allow_files(4 * HOSTILE_CLIENTS)?;
     let mut report = Report::new("injector");
     let cluster = Cluster::start(&programs)?;
@@ -61,9 +63,10 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
 
     let runtime = load_runtime()?;
     let [small, large] = [SMALL_POD, LARGE_POD].map(|bytes| Bytes::from(review(bytes).to_string()));
-    let cost = costs(&servers, bench.repeat, SMALL_REVIEWS, |side, _| callers[side.index()].clone().ask(small.clone()));
+    let cost =
+        costs(&servers, comparison.repeat, SMALL_REVIEWS, |side, _| callers[side.index()].clone().ask(small.clone()));
     report.add("CPU time per review", Unit::Seconds, runtime.block_on(cost)?.medians(|cost| cost.cpu));
-    let latency = report.measure("latency", &SIDES, bench.repeat, |side| {
+    let latency = report.measure("latency", &SIDES, comparison.repeat, |side| {
         runtime.block_on(latency(&callers[side.index()], &small, options.rate_time))
     });
     report.add(format!("latency at {RATE} per second, p99"), Unit::Seconds, latency.medians(|run| run.p99));

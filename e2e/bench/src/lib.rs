@@ -7,8 +7,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `sides`, `go_programs` | the release binaries of both sides; the programs in `e2e/bench/go` |
-//! | `server`, `minimal_cluster` | a measured process; a real API server with a sentry |
+//! | `server`, `minimal_cluster`, `object` | a measured process; a real API server with a sentry; its objects |
 //! | `tls`, `grpc`, `pods` | the CA, and TLS like that of sidecars; gRPC on plain HTTP/2; pods and their addresses |
+//! | `load` | what the loads of all benchmarks share |
 //! | `cost`, `pace`, `quiet` | calls in a closed loop, and at a fixed rate; a wait until the machine is idle |
 //! | `fleet`, `hostile` | many sidecars and their observations; the thread of the hostile clients |
 //! | `quantiles`, `report` | quantiles; the runs of both sides, and the table of results |
@@ -28,7 +29,9 @@ pub mod go_programs;
 mod grpc;
 mod hostile;
 pub mod injector;
+mod load;
 mod minimal_cluster;
+mod object;
 pub mod operator;
 mod pace;
 pub mod placement;
@@ -42,28 +45,14 @@ mod server;
 mod sides;
 mod tls;
 
-use std::path::PathBuf;
-use std::time::Duration;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use clap::{Args, Subcommand};
-use rustix::process::{Resource, getrlimit, setrlimit};
-use tokio::runtime::{Builder, Runtime};
-
-/// How long a service or stream is idle before its memory is measured.
-const IDLE: Duration = Duration::from_secs(10);
-/// Namespace and app id of the sidecars at placement and at the scheduler.
-const NAMESPACE: &str = "default";
-const APP_ID: &str = "bench";
+pub use sides::Comparison;
 
 #[derive(Debug, Clone, Args)]
 pub struct Bench {
-    /// Folder with the built services. Default: build them in release mode.
-    #[arg(long, value_name = "FOLDER", global = true)]
-    pub binaries: Option<PathBuf>,
-    /// Runs of each comparison. The medians are printed.
-    #[arg(long, value_name = "TIMES", default_value_t = 3, global = true)]
-    pub repeat: usize,
+    #[command(flatten)]
+    pub comparison: Comparison,
     #[command(subcommand)]
     pub subject: Subject,
 }
@@ -84,34 +73,12 @@ pub enum Subject {
 
 /// Measures and prints the table. Fails if a result is missing, or if our service lost a stream or failed a call.
 pub fn run(bench: &Bench) -> Result<()> {
-    match &bench.subject {
-        Subject::Placement(options) => placement::run(bench, options),
-        Subject::Operator(options) => operator::run(bench, options),
-        Subject::Injector(options) => injector::run(bench, options),
-        Subject::Scheduler(options) => scheduler::run(bench, options),
-        Subject::Sentry(options) => sentry::run(bench, options),
+    let Bench { comparison, subject } = bench;
+    match subject {
+        Subject::Placement(options) => placement::run(comparison, options),
+        Subject::Operator(options) => operator::run(comparison, options),
+        Subject::Injector(options) => injector::run(comparison, options),
+        Subject::Scheduler(options) => scheduler::run(comparison, options),
+        Subject::Sentry(options) => sentry::run(comparison, options),
     }
-}
-
-/// One thread, because the server needs the other core.
-fn load_runtime() -> Result<Runtime> {
-    Builder::new_current_thread().enable_all().build().context("start the load's runtime")
-}
-
-/// Raises the limit of open files for this process and the services that it starts.
-fn allow_files(wanted: usize) -> Result<()> {
-    let wanted = u64::try_from(wanted)?;
-    let mut limit = getrlimit(Resource::Nofile);
-    let most = limit.maximum.unwrap_or(u64::MAX);
-    ensure!(most >= wanted, "{most} files may be open (`ulimit -Hn`), but this load needs {wanted}");
-    if limit.current.is_some_and(|current| current < wanted) {
-        limit.current = Some(wanted);
-        setrlimit(Resource::Nofile, limit).with_context(|| format!("allow {wanted} open files"))?;
-    }
-    Ok(())
-}
-
-#[allow(clippy::cast_precision_loss, reason = "counts and bytes are far below 2^52")]
-fn count_of(number: u64) -> f64 {
-    number as f64
 }

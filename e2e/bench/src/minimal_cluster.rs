@@ -19,6 +19,7 @@ use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
+use crate::object::Object;
 use crate::server::{Server, ServerCommand};
 use crate::sides::{Programs, Side};
 use crate::{pods, tls};
@@ -154,26 +155,6 @@ fn start_sentry(command: ServerCommand, admin: &Admin) -> Result<Server> {
         .flag(format!("--issuer-credentials={}", folder.display()))
         .start()
         .context("start sentry")
-}
-
-#[derive(Debug, Clone)]
-pub struct Object {
-    /// API path of the collection.
-    pub collection: String,
-    /// Must have `kind` and `metadata`.
-    pub json: Value,
-}
-
-impl Object {
-    /// API path of the object.
-    pub fn path(&self) -> String {
-        format!("{}/{}", self.collection, self.json["metadata"]["name"].as_str().unwrap_or_default())
-    }
-
-    /// An object of the core API group.
-    pub fn core(namespace: &str, plural: &str, json: Value) -> Self {
-        Self { collection: format!("/api/v1/namespaces/{namespace}/{plural}"), json }
-    }
 }
 
 /// A namespace, and the service account for its pods.

@@ -11,11 +11,11 @@ use anyhow::Result;
 use clap::Args;
 use programs::progress::say;
 
+use crate::load::{IDLE, allow_files};
 use crate::minimal_cluster::Cluster;
 use crate::pods::{self, NAMESPACES};
 use crate::report::{Report, Unit, grouped};
-use crate::sides::{Programs, SIDES};
-use crate::{Bench, IDLE, allow_files};
+use crate::sides::{Comparison, Programs, SIDES};
 use objects::{COMPONENTS, team_objects, unrelated_secrets};
 
 /// Open files in addition to one for each sidecar.
@@ -52,8 +52,8 @@ pub struct Options {
     pub reapplied: Option<usize>,
 }
 
-pub fn run(bench: &Bench, options: &Options) -> Result<()> {
-    let programs = Programs::build(bench.binaries.as_deref(), &["operator", "sentry"])?;
+pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
+    let programs = Programs::build(comparison.binaries.as_deref(), &["operator", "sentry"])?;
     let size = |size: usize| {
         if options.quick { size.div_ceil(10) } else { size }
     };
@@ -81,7 +81,7 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
 
     let (kib, mut turn) = (options.large_bytes >> 10, 0);
     let what = format!("a Component of {kib} KiB reaches {} sidecars", grouped(large_sidecars));
-    let runs = report.measure(&what, &SIDES, bench.repeat, |side| {
+    let runs = report.measure(&what, &SIDES, comparison.repeat, |side| {
         turn += 1;
         loads::large(&cluster, side, &format!("large-{turn}"), large_sidecars, options.large_bytes)
     });

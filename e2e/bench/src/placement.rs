@@ -9,6 +9,7 @@ mod joins;
 mod lease;
 mod orders;
 mod protocol;
+mod server;
 mod sidecar;
 
 use std::sync::Arc;
@@ -19,12 +20,16 @@ use clap::Args;
 use programs::progress::say;
 
 use crate::hostile::{HOSTILE_POD, HostileClients};
+use crate::load::{IDLE, NAMESPACE, load_runtime};
+use crate::quantiles::count_of;
 use crate::report::{Report, Runs, Unit, grouped};
+use crate::sentry;
 use crate::server::{Server, ServerCommand};
-use crate::sides::{Programs, SIDES, Side};
-use crate::{Bench, IDLE, NAMESPACE, count_of, load_runtime, sentry, tls};
+use crate::sides::{Comparison, Programs, SIDES, Side};
 use joins::{Joined, Joining, SETTLE};
 use protocol::Protocol;
+pub(crate) use server::lead;
+use server::{command_with_mtls, with_mtls};
 use sidecar::{Arrivals, Sidecars};
 
 /// Values of the flag for the coalescing window.
@@ -60,9 +65,9 @@ pub struct Options {
     pub ours_only: bool,
 }
 
-pub fn run(bench: &Bench, options: &Options) -> Result<()> {
+pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     let build = if options.ours_only || options.lease_only { Programs::build_ours } else { Programs::build };
-    let programs = build(bench.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
+    let programs = build(comparison.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
     let mut report = Report::new("placement");
     report.is_ours_only = options.ours_only;
     if options.lease_only {
@@ -70,7 +75,7 @@ pub fn run(bench: &Bench, options: &Options) -> Result<()> {
         return report.finish();
     }
     if !options.hostile_only && !options.scheduler_only {
-        compare_placements(bench, options, &programs, &mut report);
+        compare_placements(comparison, options, &programs, &mut report);
     }
     if !options.scheduler_only {
         compare_with_mtls(options, &programs, &mut report)?;
@@ -106,7 +111,7 @@ fn compare_joins(
     })
 }
 
-fn compare_placements(bench: &Bench, options: &Options, programs: &Programs, report: &mut Report) {
+fn compare_placements(comparison: &Comparison, options: &Options, programs: &Programs, report: &mut Report) {
     let join = |count, side, window, arrivals| {
         let command = ServerCommand::new(programs.path(side, "placement"))?;
         let server = lead(command.flag(format!("--disseminate-coalesce-window={window}")))?;
@@ -125,7 +130,7 @@ fn compare_placements(bench: &Bench, options: &Options, programs: &Programs, rep
     let (count, many) = (grouped(options.sidecars), grouped(options.many));
     let usual = |side, window, arrivals| join(options.sidecars, side, window, arrivals);
     let [in_turn, at_once] =
-        compare_joins(report, &format!("{count} sidecars join placement"), bench.repeat, usual, |run| run.hold);
+        compare_joins(report, &format!("{count} sidecars join placement"), comparison.repeat, usual, |run| run.hold);
     report.add("CPU time for that", Unit::Seconds, at_once.medians(|run| run.cpu));
     report.add("peak memory for that", Unit::Bytes, at_once.medians(|run| run.peak));
     let title = format!("one of {count} changes its actor types, until all are unlocked");
@@ -136,21 +141,6 @@ fn compare_placements(bench: &Bench, options: &Options, programs: &Programs, rep
     report.add(&title, Unit::Seconds, runs.medians(|run| run.hold));
     report.add("peak memory for that", Unit::Bytes, runs.medians(|run| run.peak));
     report.expect_no(&format!("lost streams while {title}"), &runs, |run| run.lost);
-}
-
-/// Starts a placement and waits until it is the leader.
-pub(crate) fn lead(command: ServerCommand) -> Result<Server> {
-    let raft = command.ports.other;
-    let mut server = command.flag(format!("--initial-cluster=dapr-placement-0=127.0.0.1:{raft}")).start()?;
-    let leads = |line: &str| line.starts_with("dapr_placement_leader_status") && line.ends_with(" 1");
-    server.wait_for_answer("/metrics", server.ports.metrics, |answer| answer.body.lines().any(leads))?;
-    Ok(server)
-}
-
-fn command_with_mtls(programs: &Programs, side: Side, sentry: &Server) -> Result<ServerCommand> {
-    let command = ServerCommand::new(programs.path(side, "placement"))?;
-    let anchors = format!("--trust-anchors-file={}", tls::write_anchors(&command)?);
-    Ok(command.flag("--tls-enabled").flag(format!("--sentry-address={}", sentry.address())).flag(anchors))
 }
 
 fn compare_with_mtls(options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
@@ -167,10 +157,6 @@ fn compare_with_mtls(options: &Options, programs: &Programs, report: &mut Report
     report.expect_no("lost streams beside hostile ones", &runs, |run| run.lost);
     report.expect_no("incomplete joins beside hostile ones", &runs, |run| run.hold.is_infinite().into());
     Ok(())
-}
-
-fn with_mtls(server: &Server, namespace: &'static str, arrivals: Arrivals) -> Result<Sidecars> {
-    Sidecars::new(Protocol::Placement, server.socket_address(), arrivals).with_mtls(namespace)
 }
 
 /// Returns the bytes that the server needs for each of `count` streams.

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::minimal_cluster::Object;
+use crate::object::Object;
 
 /// Number of namespaces with applications.
 pub const NAMESPACES: usize = 20;

@@ -29,6 +29,11 @@ pub fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
     }
 }
 
+#[allow(clippy::cast_precision_loss, reason = "counts and bytes are far below 2^52")]
+pub(crate) fn count_of(number: u64) -> f64 {
+    number as f64
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,8 +7,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 use programs::progress::say;
 
-use crate::count_of;
-use crate::quantiles::median;
+use crate::quantiles::{count_of, median};
 use crate::sides::Side;
 
 /// Upstream's result and ours, if they were measured.

@@ -6,6 +6,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `setup` | the flags, and what all measurements need |
 //! | `replicas`, `slow_disk` | the processes of a side; a delay for each of their fsyncs |
 //! | `sidecar`, `reminder`, `writes` | a sidecar with its streams; the reminders that it stores; a fixed rate of them |
 //! | `tally` | delays of jobs |
@@ -23,6 +24,7 @@ mod many;
 mod reminder;
 pub(crate) mod replicas;
 mod rows;
+mod setup;
 mod sidecar;
 mod slow_disk;
 mod slow_tree;
@@ -35,110 +37,39 @@ use std::process::exit;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::builder::RangedU64ValueParser;
-use clap::{Args, ValueEnum};
-use proto::scheduler::v1::Job;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
+use crate::load::{IDLE, load_runtime};
 use crate::report::{Report, Runs};
 use crate::server::Usage;
-use crate::sides::{Programs, SIDES, Side};
-use crate::{Bench, IDLE, load_runtime};
+use crate::sides::{Comparison, Programs, SIDES, Side};
 use backlog::Backlog;
 use deliveries::Deliveries;
 use many::Many;
 use replicas::Replicas;
+use setup::{MANY_LIMIT, Setup};
+pub use setup::{Options, Part};
 use slow_disk::SlowDisk;
 use stored::Stored;
-use tally::Plan;
 use workflows::Application;
 
 /// Time limits for one part on one side, and for the parts `many` and `backlog`. What is missing then has no results.
 const LIMIT: Duration = Duration::from_mins(10);
-const MANY_LIMIT: Duration = Duration::from_hours(1);
-/// Time limit for scheduling the jobs of a measurement.
-const SCHEDULING: Duration = Duration::from_secs(10);
 /// Jobs of every second if upstream is not measured: about half of what it delivers on two cores.
 const STEADY_JOBS: usize = 2500;
 /// Exit code of a program that a signal has stopped.
 const STOPPED: i32 = 130;
 
-#[derive(Debug, Clone, Args)]
-pub struct Options {
-    /// Parts to measure, comma separated. Default: all but `soak`.
-    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
-    pub only: Vec<Part>,
-    /// Neither build nor measure upstream's scheduler, for example to profile ours.
-    #[arg(long)]
-    pub ours_only: bool,
-    /// Duration of each measurement of workflows, and of jobs that are always due.
-    #[arg(long, value_name = "SECONDS", default_value_t = 3)]
-    pub busy_time: u64,
-    /// Duration of the load for lateness, and of each measurement of writes at a fixed rate.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-    pub steady_time: u64,
-    /// Largest number of reminders in each measurement of the part `scheduled`, which ends after 5 s.
-    #[arg(long, value_name = "COUNT", default_value_t = 100_000, value_parser = positive())]
-    pub scheduled: usize,
-    /// Number of reminders in the part `many`.
-    #[arg(long, value_name = "COUNT", default_value_t = 10_000_000, value_parser = positive())]
-    pub many: usize,
-    /// Size of the due jobs in the part `backlog`. Three times as much must be free in the temporary folder.
-    #[arg(long, value_name = "MIB", default_value_t = 4096, value_parser = positive())]
-    pub backlog: usize,
-    /// Duration of each sidecar in the part `backlog`.
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
-    pub backlog_time: u64,
-    /// Duration of the part `soak`.
-    #[arg(long, value_name = "MINUTES", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
-    pub soak_time: u32,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Part {
-    /// Whole workflows with daprd.
-    Workflows,
-    /// The same with 2 ms added to each fsync of the replicas.
-    SlowWorkflows,
-    /// Memory of an idle replica.
-    Idle,
-    /// Rate and lateness of due jobs.
-    Deliveries,
-    /// Rate of storing reminders.
-    Scheduled,
-    /// `deliveries` and then the loss of the leader; `scheduled` and then a restart of all replicas.
-    Outages,
-    /// Writes with 250 ms added to each fsync of checkpoints and merges, without upstream.
-    SlowTree,
-    /// Millions of reminders, without upstream.
-    Many,
-    /// Memory with a backlog of due jobs, without upstream.
-    Backlog,
-    /// Memory during a long time of workflows, without upstream. Only runs if it is named.
-    Soak,
-}
-
-/// What all measurements need.
-struct Setup<'a> {
-    programs: Programs,
-    repeat: usize,
-    /// Number of replicas for workflows and stored reminders.
-    replicas: usize,
-    options: &'a Options,
-}
-
-pub fn run(bench: &Bench, options: &Options) -> Result<()> {
+pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     let has_workflows = [Part::Workflows, Part::SlowWorkflows, Part::Soak].into_iter().any(|part| options.has(part));
     let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
     let build = if options.ours_only { Programs::build_ours } else { Programs::build };
-    let programs = build(bench.binaries.as_deref(), services)?;
+    let programs = build(comparison.binaries.as_deref(), services)?;
     let application = has_workflows.then(Application::build).transpose()?;
     let needs_disk = options.has(Part::SlowWorkflows) || options.has(Part::SlowTree);
     let disk = if needs_disk { SlowDisk::if_available()? } else { None };
-    let setup = Setup { programs, repeat: bench.repeat, replicas: replicas::COUNT, options };
+    let setup = Setup { programs, repeat: comparison.repeat, replicas: replicas::COUNT, options };
     let single = Setup { programs: setup.programs.clone(), replicas: 1, ..setup };
     let mut report = Report::new("scheduler");
     report.is_ours_only = options.ours_only;
@@ -219,16 +150,6 @@ fn measure_ours_alone(
     }
 }
 
-impl Options {
-    fn has(&self, part: Part) -> bool {
-        (self.only.is_empty() && part != Part::Soak) || self.only.contains(&part)
-    }
-}
-
-fn positive() -> RangedU64ValueParser<usize> {
-    RangedU64ValueParser::new().range(1..)
-}
-
 /// Finishes a measurement, or fails after `limit`. Its processes and files are removed in any case, even if a signal
 /// stops the benchmark.
 fn finish<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
@@ -248,12 +169,4 @@ async fn idle(programs: &Programs, side: Side) -> Result<Usage> {
     let replicas = Replicas::start(programs, side).await?;
     sleep(IDLE).await;
     replicas.largest_usage()
-}
-
-fn every_second(plan: Plan) -> Result<Vec<(usize, Job)>> {
-    let job = |job| {
-        let due_time = Some(OffsetDateTime::from(plan.first_due(job)).format(&Rfc3339)?);
-        Ok((job, Job { due_time, schedule: Some("@every 1s".into()), ..Job::default() }))
-    };
-    (0..plan.jobs).map(job).collect()
 }

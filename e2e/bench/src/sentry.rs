@@ -14,12 +14,13 @@ use programs::progress::say;
 use proto::sentry::v1::SignCertificateRequest;
 
 use crate::cost::{closed_loop, costs};
+use crate::load::{IDLE, allow_files, load_runtime};
 use crate::minimal_cluster::Cluster;
 use crate::quiet::until_idle;
 use crate::report::{Report, Unit, grouped};
 use crate::server::{Server, ServerCommand};
-use crate::sides::{Programs, SIDES, Side, both};
-use crate::{Bench, IDLE, allow_files, load_runtime, pods, tls};
+use crate::sides::{Comparison, Programs, SIDES, Side, both};
+use crate::{pods, tls};
 use attack::{Attack, STALLED};
 use load::{Load, request};
 
@@ -58,12 +59,12 @@ pub struct Options {
     pub hostile_only: bool,
 }
 
-pub fn run(bench: &Bench, options: &Options) -> Result<()> {
-    let programs = Programs::build(bench.binaries.as_deref(), &["sentry"])?;
+pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
+    let programs = Programs::build(comparison.binaries.as_deref(), &["sentry"])?;
     allow_files(FILES)?;
     let mut report = Report::new("sentry");
     if !options.hostile_only {
-        compare_standalone(bench, options, &programs, &mut report)?;
+        compare_standalone(comparison, options, &programs, &mut report)?;
     }
     compare_in_cluster(options, &programs, &mut report)?;
     report.finish()
@@ -81,7 +82,12 @@ pub fn standalone(programs: &Programs, side: Side) -> Result<Server> {
     command.flag(format!("--issuer-credentials={credentials}")).start()
 }
 
-fn compare_standalone(bench: &Bench, options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
+fn compare_standalone(
+    comparison: &Comparison,
+    options: &Options,
+    programs: &Programs,
+    report: &mut Report,
+) -> Result<()> {
     let servers = both(|side| standalone(programs, side))?;
     std::thread::sleep(IDLE);
     let idle = report.measure("idle", &SIDES, 1, |side| servers[side.index()].usage());
@@ -93,15 +99,15 @@ fn compare_standalone(bench: &Bench, options: &Options, programs: &Programs, rep
     let kept = runtime.block_on(async {
         let clients = both(|side| Ok(loads[side.index()].kept_connections()))?;
         let sign = |side: Side, number| loads[side.index()].sign_on(&clients[side.index()], number);
-        costs(&servers, bench.repeat, options.kept, sign).await
+        costs(&servers, comparison.repeat, options.kept, sign).await
     })?;
     report.add("sentry's CPU time per certificate", Unit::Seconds, kept.medians(|cost| cost.cpu));
-    let new = costs(&servers, bench.repeat, options.new, |side, number| loads[side.index()].clone().sign(number));
+    let new = costs(&servers, comparison.repeat, options.new, |side, number| loads[side.index()].clone().sign(number));
     let new = runtime.block_on(new)?;
     report.add("the same on new connections", Unit::Seconds, new.medians(|cost| cost.cpu));
     report.add("certificates per second on new connections", Unit::Count, new.medians(|cost| cost.rate));
 
-    let latency = report.measure("latency", &SIDES, bench.repeat, |side| {
+    let latency = report.measure("latency", &SIDES, comparison.repeat, |side| {
         runtime.block_on(until_idle())?;
         runtime.block_on(loads[side.index()].latency(options.rate, Duration::from_secs(options.rate_time)))
     });
@@ -143,6 +149,6 @@ fn compare_in_cluster(options: &Options, programs: &Programs, report: &mut Repor
     report.add("the same, p99", Unit::Seconds, stalled.medians(|run| run.p99));
     let all = u64::from(options.hostile_rate) * options.hostile_time;
     let what = format!("failed requests of {all} beside invalid tokens and huge requests");
-    report.add(what, Unit::Count, flooded.medians(|run| crate::count_of(run.failed as u64)));
+    report.add(what, Unit::Count, flooded.medians(|run| crate::quantiles::count_of(run.failed as u64)));
     Ok(())
 }

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use tempfile::TempDir;
 use testkit::free_port;
 
-use crate::count_of;
+use crate::quantiles::count_of;
 
 /// Clock ticks per second in `/proc/<pid>/stat`. The kernel's ABI fixes this value.
 const USER_HZ: u64 = 100;

@@ -3,9 +3,20 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use clap::Args;
 use programs::cache::Cache;
 use programs::ours::build_released;
 use programs::upstream::{Part, V1_19};
+
+#[derive(Debug, Clone, Args)]
+pub struct Comparison {
+    /// Folder with the built services. Default: build them in release mode.
+    #[arg(long, value_name = "FOLDER", global = true)]
+    pub binaries: Option<PathBuf>,
+    /// Runs of each comparison. The medians are printed.
+    #[arg(long, value_name = "TIMES", default_value_t = 3, global = true)]
+    pub repeat: usize,
+}
 
 /// Folders with the programs of both sides.
 #[derive(Debug, Clone)]

@@ -7,13 +7,10 @@ use programs::command::output;
 use programs::images::Image;
 use programs::modules::e2e_folder;
 use programs::progress::side_by_side;
-use rand::Rng;
-use rand::distr::Alphanumeric;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::credentials::Credentials;
 use crate::registry::{Loadable, Registries};
-use crate::state::State;
 use crate::{Cluster, nodes};
 
 /// The namespace of the acceptance manifests.
@@ -36,40 +33,6 @@ const ALL: [Backend; 4] = [
     Backend { namespace: "security", image: "ghcr.io/openbao/openbao:2.7.2", assemble: backend_images::openbao },
     Backend { namespace: "storage", image: "localhost/backends/minio:2025.01.20", assemble: backend_images::minio },
 ];
-
-/// Passwords and tokens, random for each cluster.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Credentials {
-    pub valkey_password: String,
-    pub openbao_token: String,
-    pub minio_access_key: String,
-    pub minio_secret_key: String,
-}
-
-impl std::fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Credentials(…)")
-    }
-}
-
-impl Credentials {
-    /// Returns the credentials in this folder, or creates them.
-    pub fn of(state: &State) -> Result<Self> {
-        const FILE: &str = "backends.json";
-        if let Some(known) = state.load(FILE)? {
-            return Ok(known);
-        }
-        let made = Self {
-            valkey_password: random(24),
-            // No dot, because OpenBao reads what follows a dot as a namespace.
-            openbao_token: random(26),
-            minio_access_key: random(16),
-            minio_secret_key: random(32),
-        };
-        state.save(FILE, &made)?;
-        Ok(made)
-    }
-}
 
 /// Pulls or assembles the images.
 pub fn images(registries: &Registries) -> Result<Vec<Loadable>> {
@@ -134,26 +97,11 @@ fn secret(namespace: &str, name: &str, values: &Value) -> Value {
     })
 }
 
-fn random(length: usize) -> String {
-    rand::rng().sample_iter(Alphanumeric).take(length).map(char::from).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
 
     use super::*;
-
-    #[test]
-    fn each_cluster_keeps_its_own_credentials() {
-        let one = tempfile::tempdir().unwrap();
-        let two = tempfile::tempdir().unwrap();
-        let first = Credentials::of(&State::at(one.path().into())).unwrap();
-        let again = Credentials::of(&State::at(one.path().into())).unwrap();
-        let other = Credentials::of(&State::at(two.path().into())).unwrap();
-        assert_eq!(first.valkey_password, again.valkey_password);
-        assert_ne!(first.valkey_password, other.valkey_password);
-    }
 
     #[test]
     fn services_have_the_addresses_in_the_acceptance_manifests() {

@@ -12,7 +12,8 @@ use programs::progress::step;
 use rustix::mount::{UnmountFlags, unmount};
 use rustix::process::Signal;
 
-use crate::engine::{Engine, Provider};
+use crate::engine::Engine;
+use crate::mode::Provider;
 use crate::nodes::Nodes;
 use crate::process::find;
 use crate::processes::Processes;

@@ -9,25 +9,15 @@ use programs::command::{find, output, succeeds};
 use programs::packages;
 use rustix::process::{Resource, getrlimit};
 use rustix::thread::{CapabilitySet, capability_is_in_bounding_set};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::mode::Provider;
 use crate::netns;
 use crate::state::State;
 
 /// kind's own variable, `docker` or `podman`.
 pub const PROVIDER_VARIABLE: &str = "KIND_EXPERIMENTAL_PROVIDER";
 const PROXY_VARIABLES: [&str; 4] = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Provider {
-    Docker,
-    /// Podman as root. It has its own storage in the state folder, and runs in a network namespace without a way out.
-    Podman,
-    /// Podman as the user has configured it.
-    RootlessPodman,
-}
 
 /// What this machine has.
 #[derive(Debug, Clone, Copy, Default)]

@@ -4,17 +4,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use clap::ValueEnum;
 use programs::cache::Cache;
 use programs::command::{logged, output, succeeds};
 use programs::conda::KUBERNETES;
 use programs::modules::{self, e2e_folder};
 use programs::node_image::{self, ETCD_TAG};
 use programs::progress::{say, step};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::engine::{self, Engine, PROVIDER_VARIABLE, Provider};
+use crate::engine::{self, Engine, PROVIDER_VARIABLE};
+use crate::mode::{IpFamily, Provider};
 use crate::nodes::{self, AUDIT_LOG};
 use crate::registry::Registries;
 use crate::state::State;
@@ -28,17 +27,6 @@ const AUDIT_FOLDER: &str = "/var/log/kubernetes";
 /// In the control-plane node.
 const POD_PATCHES: &str = "/kind/pod-patches";
 const AUDIT_POLICY: &str = "/etc/kubernetes/audit-policy.yaml";
-
-/// The addresses of pods and Services.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum IpFamily {
-    #[default]
-    Ipv4,
-    Ipv6,
-    /// Both, with IPv6 first.
-    Dual,
-}
 
 /// What a cluster is created from.
 #[derive(Debug)]

@@ -6,7 +6,7 @@
 //! | | `lock`, `state` | one command at a time; the files of the cluster |
 //! | kind | `kind`, `nodes`, `engine` | creates the nodes; commands and failures in them; Docker or Podman |
 //! | | `registry`, `loaded_images` | pulls published images; adds images to the nodes |
-//! | | `addons`, `backends` | DNS and storage; Valkey, Kafka, OpenBao and MinIO |
+//! | | `addons`, `backends`, `credentials` | DNS and storage; Valkey, Kafka, OpenBao and MinIO; their passwords |
 //! | | `netns`, `kernel` | the network of Podman; the settings that nodes change |
 //! | without pods | `without_node`, `api_server`, `pki` | an API server as a plain process, and its certificates |
 //! | | `processes`, `process` | long-running programs; identity and signals of a process |
@@ -30,6 +30,7 @@ pub mod cleanup;
 pub mod control_plane;
 pub mod control_plane_images;
 pub mod control_plane_processes;
+pub mod credentials;
 pub mod engine;
 pub mod evidence;
 pub mod helm;

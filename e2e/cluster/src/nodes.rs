@@ -9,7 +9,8 @@ use anyhow::{Context, Result};
 use programs::command::output;
 use programs::progress::{say, side_by_side};
 
-use crate::engine::{Engine, Provider};
+use crate::engine::Engine;
+use crate::mode::Provider;
 use crate::netns;
 
 /// Also runs the backends.

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use programs::upstream::{Release, V1_17, V1_18, V1_19};
 
-use crate::kind::IpFamily;
-use crate::mode::Mode;
+use crate::mode::{IpFamily, Mode};
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct Up {

@@ -11,7 +11,8 @@ use programs::command::{logged, output};
 use programs::images::Image;
 use programs::progress::say;
 
-use crate::engine::{Engine, Provider};
+use crate::engine::Engine;
+use crate::mode::Provider;
 
 /// `never` skips every attempt to pull.
 pub const PULL_VARIABLE: &str = "DAPRCP_PULL";

@@ -8,7 +8,7 @@ use programs::command::output;
 use programs::images::Image;
 
 use crate::api_server::Admin;
-use crate::backends::Credentials;
+use crate::credentials::Credentials;
 use crate::engine::Engine;
 use crate::helm;
 use crate::loaded_images::{self, Before};

@@ -10,9 +10,7 @@ use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::Provider;
-use crate::kind::IpFamily;
-use crate::mode::Mode;
+use crate::mode::{IpFamily, Mode, Provider};
 
 /// Path of the state folder, instead of the default.
 pub const STATE_VARIABLE: &str = "DAPRCP_STATE";

@@ -17,10 +17,10 @@ use serde_json::json;
 
 use crate::api_server::Admin;
 use crate::control_plane_images::{Binaries, Imported, sidecar_values};
-use crate::engine::{Engine, Machine, Provider};
+use crate::engine::{Engine, Machine};
 use crate::helm::{Chart, NAMESPACE, RELEASE, SIDECAR_VALUES, chart};
 use crate::lock::ClusterLock;
-use crate::mode::Mode;
+use crate::mode::{Mode, Provider};
 use crate::nodes::Nodes;
 use crate::options::Up;
 use crate::processes::Processes;

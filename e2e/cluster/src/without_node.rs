@@ -13,9 +13,9 @@ use programs::progress::say;
 
 use crate::api_server::{ApiServer, Ports};
 use crate::control_plane_images::Binaries;
+use crate::credentials::Credentials;
 use crate::helm::chart;
-use crate::kind::IpFamily;
-use crate::mode::Mode;
+use crate::mode::{IpFamily, Mode};
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::state::{Record, State};
@@ -44,7 +44,7 @@ fn start_api_server(artifacts: &ApiArtifacts, helm: &Path, state: &State) -> Res
     let processes = Processes::of(state)?;
     let api = ApiServer::start(artifacts, &processes, state, Ports::USUAL)?;
     api.start_controller_manager()?;
-    api.admin.apply(&backends::application_objects(&backends::Credentials::of(state)?))?;
+    api.admin.apply(&backends::application_objects(&Credentials::of(state)?))?;
     let record = Record {
         mode: Mode::Processes,
         kubeconfig: api.admin.kubeconfig.clone(),

@@ -1,7 +1,7 @@
 //! A test, and what it declares.
 
 use anyhow::Result;
-use cluster::kind::IpFamily;
+use cluster::mode::IpFamily;
 use serde_json::{Value, json};
 
 use super::program::Program;

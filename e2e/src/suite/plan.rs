@@ -8,8 +8,8 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::Options;
 use super::needs::{Bed, Test};
+use super::options::Options;
 
 pub struct Plan {
     /// These run one after the other, beside the stages before the first timed one.

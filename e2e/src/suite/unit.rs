@@ -17,6 +17,8 @@ use super::record::Record;
 
 const AT_ONCE: usize = 3;
 const EXAMPLES: &str = "unit::examples_in_comments";
+/// The program with the files of `e2e/tests`.
+pub(super) const PROGRAM: &str = "suite";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct TestProgram {
@@ -70,7 +72,7 @@ pub fn run_alone() -> Result<bool> {
 
 pub(super) fn run_all(record: &Record) -> Result<()> {
     let mut programs = build(&[])?;
-    programs.retain(|program| program.target != super::PROGRAM);
+    programs.retain(|program| program.target != PROGRAM);
     anyhow::ensure!(!programs.is_empty(), "cargo has named no test program in {}", workspace().display());
     // Those of the services take minutes. The short ones fill the gaps at the end.
     programs.sort_by_key(|it| (it.target == "lib" || it.package.starts_with("crates"), Reverse(it.name())));

@@ -18,6 +18,8 @@ const IN_A_ROW: u64 = 25;
 pub(super) const RECOVERY_LIMIT: Duration = Duration::from_mins(3);
 /// Number of times that a reminder must fire to count as working.
 const FIRED_MORE: u64 = 3;
+/// Calls of each kind per second. With more, two cores have no time left for the faults.
+pub(super) const RATE: u32 = 5;
 
 #[derive(Clone)]
 pub struct Caller {
@@ -53,7 +55,7 @@ impl Caller {
         // DNS may still name a replaced pod. Many calls to it at once would open the circuit breaker for a minute.
         let single = async || self.ask("POST", "/call/payment-service").await.map(Some);
         wait_for("payment-service answers", RECOVERY_LIMIT, single).await?;
-        self.start(super::RATE).await?;
+        self.start(RATE).await?;
         self.succeeds(|_| true).await
     }
 

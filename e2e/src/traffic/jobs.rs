@@ -8,8 +8,7 @@ use cluster::{nodes, wait_for};
 use programs::upstream::Release;
 use serde_json::{Value, json};
 
-use super::RATE;
-use super::calls::RECOVERY_LIMIT;
+use super::calls::{RATE, RECOVERY_LIMIT};
 use super::timeline::{Call, DUE_JOB, NEW_JOB, Recurring, Series, Tally, now};
 use crate::quickstart::jobs::{Arrivals, arrivals_at};
 use crate::trial::objects::component;

@@ -7,8 +7,6 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, LogParams};
 use serde_json::{Value, json};
 
-use super::Trial;
-
 /// Port for the metadata outside of the pod.
 const PUBLIC_PORT: u16 = 3501;
 const API_PORT: u16 = 3500;
@@ -26,10 +24,6 @@ pub struct Sidecar {
 pub type Reload = String;
 
 impl Sidecar {
-    pub fn of(trial: &Trial, pod: &Pod) -> Self {
-        Self::new(&trial.access, trial.namespace, pod.metadata.name.as_deref().unwrap_or_default())
-    }
-
     pub fn new(access: &Access, namespace: &str, pod: &str) -> Self {
         Self { access: access.clone(), namespace: namespace.to_owned(), pod: pod.to_owned() }
     }

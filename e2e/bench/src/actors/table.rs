@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::Measurement;
 use super::calls::{Second, errors};
+use super::measurement::Measurement;
 use super::scenarios::{Outcome, Scenario};
 
 /// How many overlaps and kinds of errors to print for each scenario.

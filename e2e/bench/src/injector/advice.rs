@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::load::Caller;
-use crate::load_runtime;
+use crate::load::load_runtime;
 use crate::minimal_cluster::Cluster;
 use crate::report::{Report, Unit};
 use crate::sides::Side;

@@ -11,12 +11,13 @@ use tokio::time::sleep;
 use super::objects::{Mark, VISIBLE, changing, large_component};
 use super::sidecar::{Event, Phase, Sidecar};
 use crate::fleet::{Fleet, seconds_to_last};
-use crate::minimal_cluster::{Cluster, Object};
+use crate::load::{IDLE, load_runtime};
+use crate::minimal_cluster::Cluster;
+use crate::object::Object;
 use crate::pods::{NAMESPACES, namespace};
 use crate::quantiles::quantile;
 use crate::server::Server;
 use crate::sides::Side;
-use crate::{IDLE, load_runtime};
 
 /// Time limit for all sidecars to connect, or for a change to reach them.
 const LIMIT: Duration = Duration::from_mins(2);

@@ -4,7 +4,7 @@ use memchr::memmem;
 use operator::core::api_kind::ApiKind;
 use serde_json::{Value, json};
 
-use crate::minimal_cluster::Object;
+use crate::object::Object;
 use crate::pods::namespace;
 
 /// Number of Components in each namespace.

@@ -15,10 +15,10 @@ use tokio_stream::StreamExt as _;
 use super::joins::{Joined, Joining, SETTLE};
 use super::protocol::Protocol;
 use super::sidecar::{Arrivals, Sidecars};
+use crate::load::{APP_ID, NAMESPACE, load_runtime};
 use crate::scheduler::replicas::{COUNT, Replicas};
 use crate::server::ServerCommand;
 use crate::sides::{Programs, Side};
-use crate::{APP_ID, NAMESPACE, load_runtime};
 
 /// Time limit for the replicas to name a leader.
 const NAMED: Duration = Duration::from_mins(1);

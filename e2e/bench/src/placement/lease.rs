@@ -5,12 +5,13 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::joins::{Joining, SETTLE};
+use super::server::{command_with_mtls, lead, with_mtls};
 use super::sidecar::Arrivals;
-use super::{command_with_mtls, lead, with_mtls};
+use crate::load::{NAMESPACE, load_runtime};
 use crate::report::{Report, Unit, grouped};
+use crate::sentry;
 use crate::server::Server;
 use crate::sides::{Programs, Side};
-use crate::{NAMESPACE, load_runtime, sentry};
 
 /// Long enough for several renewals of each sidecar.
 const QUIET: Duration = Duration::from_secs(12);

@@ -6,8 +6,8 @@ use proto::scheduler::v1::report_actor_types_request::Msg;
 use proto::scheduler::v1::{ActorHost, Operation, PlacementOrderAck, ReportActorTypesRequest};
 
 use super::orders::{self, Order, Tables};
-use crate::APP_ID;
 use crate::grpc::frame;
+use crate::load::APP_ID;
 
 /// The API level of 1.16 to 1.19.
 const API_LEVEL: u32 = 20;

@@ -17,7 +17,8 @@ use tokio_util::either::Either;
 use super::orders::{TableSize, Tables};
 use super::protocol::Protocol;
 use crate::grpc::{self, Answers};
-use crate::{APP_ID, NAMESPACE, pods, tls};
+use crate::load::{APP_ID, NAMESPACE};
+use crate::{pods, tls};
 
 /// Number of actor types of a restless sidecar.
 const RESTLESS_TYPES: usize = 10;

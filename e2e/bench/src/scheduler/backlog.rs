@@ -29,10 +29,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::deliveries::Steady;
 use super::replicas::Replicas;
+use super::setup::{MANY_LIMIT, Setup};
 use super::sidecar::{RESULTS, STREAM_PAUSE, Sidecar, request};
-use super::{MANY_LIMIT, Setup};
-use crate::count_of;
-use crate::quantiles::quantile;
+use crate::quantiles::{count_of, quantile};
 use crate::sides::Side;
 
 /// Namespace and app id of the backlog.

@@ -8,9 +8,9 @@ use proto::scheduler::v1::Job;
 use tokio::time::sleep;
 
 use super::replicas::Replicas;
+use super::setup::{Part, SCHEDULING, Setup, every_second};
 use super::sidecar::Sidecar;
 use super::tally::{PERIOD, Plan, Ticks};
-use super::{Part, SCHEDULING, Setup, every_second};
 use crate::cost::Cost;
 use crate::quantiles::quantile;
 use crate::sides::Side;

@@ -25,11 +25,11 @@ use proto::scheduler::v1::StoredJob;
 
 use super::reminder::Reminder;
 use super::replicas::Replicas;
+use super::setup::{SCHEDULING, Setup};
 use super::sidecar::Sidecar;
 use super::stored::{Restart, restart};
 use super::writes::{Writes, clients};
-use super::{SCHEDULING, Setup};
-use crate::count_of;
+use crate::quantiles::count_of;
 use crate::sides::Side;
 
 /// Time limit in seconds for a follower to catch up.

@@ -11,7 +11,7 @@ use proto::scheduler::v1::{
     job_target_metadata,
 };
 
-use crate::NAMESPACE;
+use crate::load::NAMESPACE;
 
 pub const APP_ID: &str = "carts";
 pub const ACTOR_TYPE: &str = "Cart";

@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 
 use super::reminder::{ACTOR_TYPE, APP_ID, Reminder};
 use super::tally::Arrival;
-use crate::NAMESPACE;
+use crate::load::NAMESPACE;
 
 /// Streams to each replica, each on its own connection.
 const STREAMS: usize = 3;

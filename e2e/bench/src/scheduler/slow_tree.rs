@@ -6,10 +6,10 @@ use programs::progress::say;
 
 use super::reminder::Reminder;
 use super::replicas::{COUNT, Replicas};
+use super::setup::{SCHEDULING, Setup};
 use super::sidecar::Sidecar;
 use super::slow_disk::SlowDisk;
 use super::writes::Writes;
-use super::{SCHEDULING, Setup};
 use crate::sides::Side;
 
 /// Reminders that are stored before, so that there are files to merge.

@@ -10,13 +10,14 @@ use tokio::time::{sleep, timeout};
 
 use super::reminder::Reminder;
 use super::replicas::Replicas;
+use super::setup::{Part, SCHEDULING, Setup, every_second};
 use super::sidecar::Sidecar;
 use super::tally::Plan;
-use super::{Part, SCHEDULING, Setup, every_second};
 use crate::cost::Cost;
+use crate::load::IDLE;
+use crate::quantiles::count_of;
 use crate::server::Usage;
 use crate::sides::Side;
-use crate::{IDLE, count_of};
 
 /// Time limit for the calls of one run.
 const RUN: Duration = Duration::from_secs(5);

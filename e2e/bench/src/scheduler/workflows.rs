@@ -19,15 +19,16 @@ use programs::upstream::{Part, V1_18};
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::Setup;
 use super::replicas::{COUNT, Replicas};
+use super::setup::Setup;
 use super::slow_disk::SlowDisk;
 use crate::cost::Cost;
+use crate::go_programs;
+use crate::load::NAMESPACE;
 use crate::placement::lead;
-use crate::quantiles::median;
+use crate::quantiles::{count_of, median};
 use crate::server::{Server, ServerCommand};
 use crate::sides::Side;
-use crate::{NAMESPACE, count_of, go_programs};
 
 /// Concurrent workflows for the rate.
 pub const AT_ONCE: usize = 32;

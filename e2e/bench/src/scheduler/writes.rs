@@ -9,9 +9,9 @@ use proto::scheduler::v1::scheduler_client::SchedulerClient;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use super::Setup;
 use super::reminder::Reminder;
 use super::replicas::Replicas;
+use super::setup::Setup;
 use super::sidecar::CALL;
 use crate::pace::at_rate;
 use crate::quantiles::{median, quantile};
