@@ -1,37 +1,15 @@
 //! A page in the text format of Prometheus.
 
+use literals::prometheus::{Sample, label};
+
 #[derive(Clone, Debug, Default)]
 pub struct Metrics(pub String);
-
-/// The value of a label, in the text between the braces. Escapes stay as they are.
-pub fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
-    let mut rest = labels;
-    loop {
-        let (key, quoted) = rest.split_once("=\"")?;
-        let mut is_escaped = false;
-        let end = quoted.find(|c| {
-            let is_end = c == '"' && !is_escaped;
-            is_escaped = c == '\\' && !is_escaped;
-            is_end
-        })?;
-        if key.trim_start_matches(',') == name {
-            return Some(&quoted[..end]);
-        }
-        rest = &quoted[end + 1..];
-    }
-}
 
 impl Metrics {
     /// The text between the braces, and the value, of each series.
     pub fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
-        self.0.lines().filter_map(move |line| {
-            let rest = line.strip_prefix(name)?;
-            let (labels, value) = match rest.strip_prefix('{') {
-                Some(rest) => rest.rsplit_once('}')?,
-                None => ("", rest.strip_prefix(' ')?),
-            };
-            Some((labels, value.split_whitespace().next()?.parse().ok()?))
-        })
+        let samples = self.0.lines().filter(move |line| line.starts_with(name)).filter_map(Sample::parse);
+        samples.filter(move |sample| sample.name == name).map(|sample| (sample.labels, sample.value))
     }
 
     /// Whether the page names this metric, also if it has no series.
@@ -60,6 +38,5 @@ mod tests {
         let metrics = Metrics(page.into());
         assert_eq!([metrics.sum("a"), metrics.sum("b"), metrics.sum("c")], [Some(3.0), Some(7.0), None]);
         assert_eq!(metrics.above("a", "kind", 1.0), ["y"]);
-        assert_eq!(label(r#"a="1,b=\"2",b="3""#, "b"), Some("3"));
     }
 }

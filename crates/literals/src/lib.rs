@@ -1,4 +1,4 @@
-//! Values as Go, Kubernetes and Dapr write them in flags, annotations and resources.
+//! Values as Go, Kubernetes and Dapr write them in flags, annotations, resources and metrics.
 //!
 //! ```
 //! use literals::duration::GoDuration;
@@ -10,6 +10,7 @@
 
 pub mod duration;
 pub mod names;
+pub mod prometheus;
 pub mod quantity;
 
 /// How Dapr reads a boolean in an annotation or environment variable: every other text is false.

@@ -1,6 +1,8 @@
-//! Parses Prometheus metrics.
+//! Adds up the metrics of pods.
 
 use std::collections::BTreeMap;
+
+use literals::prometheus::Sample;
 
 /// Sums over all pods: for each series with its labels, and for each metric name.
 #[derive(Debug, Default, Clone)]
@@ -12,8 +14,8 @@ impl Scrape {
     /// Parses the metrics of one pod.
     pub fn of(text: &str) -> Self {
         let mut all = Self::default();
-        for (series, value) in text.lines().filter(|line| !line.starts_with('#')).filter_map(sample) {
-            for key in series.split_once('{').map(|(name, _)| name).into_iter().chain([series]) {
+        for Sample { series, name, value, .. } in text.lines().filter_map(Sample::parse) {
+            for key in (name != series).then_some(name).into_iter().chain([series]) {
                 *all.sums.entry(key.to_owned()).or_insert(0.0) += value;
             }
         }
@@ -39,13 +41,6 @@ impl Scrape {
         let count = self.sums.get(&format!("{name}_count")).filter(|count| **count > 0.0)?;
         Some(self.sums.get(&format!("{name}_sum"))? / count)
     }
-}
-
-/// Returns series and value of a line such as `name{label="a b"} 3 1700000000`.
-fn sample(line: &str) -> Option<(&str, f64)> {
-    let end = line.rfind('}').map(|brace| brace + 1).or_else(|| line.find(' '))?;
-    let value = line[end..].split_whitespace().next()?.parse().ok()?;
-    Some((&line[..end], value))
 }
 
 #[cfg(test)]

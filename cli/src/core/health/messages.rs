@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use literals::prometheus::label;
 use rules::{nearest, rule};
 
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
 use super::{calls, sidecar};
 use crate::core::log::Log;
-use crate::core::metrics::label;
 use crate::core::sidecar::Metadata;
 use crate::core::words::some;
 

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use literals::prometheus::label;
 use serde::Serialize;
 
-use crate::core::metrics::{Metrics, label};
+use crate::core::metrics::Metrics;
 
 /// The codes of gRPC that blame the server. A status below 100 is one of gRPC.
 const GRPC_ERRORS: [u16; 6] = [2, 4, 12, 13, 14, 15];
