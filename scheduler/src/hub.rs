@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `input` | messages to the hub, and the handle that sends them |
 //! | `leading`, `following` | what the hub does for the whole cluster, and with its connection to the leader |
+//! | `leader` | what it keeps while this replica leads |
 //! | `connections` | opens the connections between the leader and its followers |
 //! | `followers`, `follower_queue`, `leader_link` | the state of these connections at both ends |
 //! | `messages` | converts the messages on them |
@@ -21,6 +22,7 @@ mod follower_queue;
 mod followers;
 mod following;
 mod input;
+mod leader;
 mod leader_link;
 mod leading;
 mod messages;
@@ -45,8 +47,8 @@ pub use self::connections::{LinksService, UplinkTask};
 use self::followers::Followers;
 use self::input::Write;
 pub use self::input::{HubHandle, Input, MAX_WRITE, Results};
+use self::leader::Leader;
 use self::leader_link::LeaderLink;
-use self::leading::Leader;
 use self::streams::{ReadChange, Streams};
 use self::times::CHECK_INTERVAL;
 use self::writer::{Proposed, Writer};

@@ -45,6 +45,7 @@ pub mod metrics;
 pub mod namespaces;
 mod opening;
 pub mod outbox;
+mod paths;
 mod quantity;
 mod readiness;
 pub mod repair;
@@ -89,6 +90,7 @@ use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::namespaces::NamespacesTask;
 use crate::opening::{Opened, Opening};
+use crate::paths::{STORE_FILE, UPSTREAM_FOLDER};
 use crate::repair::{RepairService, RepairTask, Restart};
 use crate::replica::Replica;
 use crate::stopping::AddressFate;
@@ -118,10 +120,6 @@ const CONNECTIONS: usize = 90_000;
 const CONNECTIONS_PER_PEER: usize = 640;
 /// Connections of one address without mTLS: all sidecars of a machine are one peer then.
 const CONNECTIONS_PER_ADDRESS: usize = 8192;
-/// The file of the store, in the data folder. From format 2 on, jobs and log are in a folder beside it.
-pub const STORE_FILE: &str = "jobs.redb";
-/// The folder in which upstream's scheduler left its jobs, beside that file.
-const UPSTREAM_FOLDER: &str = "dapr-0.1";
 
 /// A scheduler that runs. Tests use its parts.
 pub struct Scheduler {

@@ -13,9 +13,9 @@ use runtime::resources;
 use tokio::time::Instant;
 
 use crate::core::{Quotas, Room, Space};
+use crate::paths::folder_of;
 use crate::replicated_state::FORMAT_2;
 use crate::status::Refusal;
-use crate::volume::folder_of;
 use crate::{ballast, repair};
 
 /// Bytes of the volume for each byte of jobs. They are there twice while a snapshot arrives or their files are merged.

@@ -11,11 +11,12 @@ use runtime::BoxError;
 
 use crate::args::{Config, StoreOptions};
 use crate::limits::Limits;
+use crate::paths::UPSTREAM_FOLDER;
 use crate::repair::{self, Restart};
 use crate::replica::Replica;
 use crate::replicated_state::{FORMAT_2, ReplicatedState};
 use crate::volume::{Folder, Unusable, Volume};
-use crate::{UPSTREAM_FOLDER, ballast, scaling, takeover, timekeeping, volume};
+use crate::{ballast, scaling, takeover, timekeeping, volume};
 
 /// How long a replica without a log waits for a leader before it founds a cluster. A leader contacts each member
 /// several times a second, even after failures.

@@ -177,7 +177,7 @@ impl Durable for ReplicatedState {
     }
 
     fn receive(volume: &Self::Volume) -> Result<Box<dyn Incoming<Self>>, BoxError> {
-        Ok(Box::new(snapshot::Receiver::new(volume.empty()?)))
+        Ok(Box::new(snapshot::Receiver::new(volume.empty()?, Self::on)))
     }
 
     fn format(&self) -> u32 {

@@ -4,11 +4,13 @@
 //! | module | has |
 //! |---|---|
 //! | `bolt`, `wal`, `etcd_store` | etcd's database and log, and the keys in them |
+//! | `error` | why a folder cannot be taken over |
 //! | `folder` | the service through which the leader reads the folders of all replicas |
 //! | `task` | stores the jobs, once for all replicas |
 //! | `outdated_store` | detects that upstream's scheduler ran again |
 
 mod bolt;
+mod error;
 mod etcd_store;
 mod folder;
 mod outdated_store;
@@ -16,7 +18,6 @@ mod task;
 mod wal;
 
 use std::fs::{File, TryLockError};
-use std::io;
 use std::path::Path;
 
 use jiff::Timestamp;
@@ -25,6 +26,7 @@ use proto::scheduler::v1::StoredCounter;
 
 use crate::core::{Existing, Record};
 use crate::kv::stored::{Unusable, UpstreamJob};
+pub use error::Error;
 use etcd_store::EtcdStore;
 pub use folder::{UpstreamFolder, check_size};
 pub use outdated_store::{set_aside_if_outdated, set_aside_stray_folder};
@@ -34,32 +36,6 @@ pub use task::TakeoverTask;
 const DATABASE: &str = "member/snap/db";
 /// The folder of its write-ahead log.
 const WAL: &str = "member/wal";
-
-/// Why a folder cannot be read.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// A file is missing, or the disk fails.
-    #[error("upstream's data folder cannot be read")]
-    Io(#[from] io::Error),
-    #[error("upstream's scheduler still runs on its data folder")]
-    InUse,
-    /// `member/snap/db`.
-    #[error("upstream's database is damaged: {0}")]
-    Database(&'static str),
-    /// A file in `member/wal`.
-    #[error("upstream's log is damaged: {0}")]
-    Log(&'static str),
-    /// The member had fallen behind, and was killed while it took a snapshot from another one.
-    #[error("upstream's database ends before log entry {0}, which the log lacks")]
-    MissingEntries(u64),
-    #[error(
-        "the jobs of upstream's scheduler take {size} bytes, and there is room for {most}: give the scheduler more \
-         memory or a larger volume, or go back to upstream's, and delete some of them first"
-    )]
-    NoRoom { size: usize, most: usize },
-    #[error("the job {0:?} is too large for a replica of an earlier release: finish the upgrade")]
-    Large(String),
-}
 
 /// The jobs that one member of upstream's cluster had.
 #[derive(Debug)]

@@ -10,9 +10,9 @@ use runtime::BoxError;
 use tempfile::TempDir;
 
 use super::file;
-use crate::STORE_FILE;
+use crate::paths::{STORE_FILE, folder_of};
 use crate::replicated_state::ReplicatedState;
-use crate::volume::{Folder, Volume, folder_of};
+use crate::volume::{Folder, Volume};
 
 /// Returns the number of jobs. Waits for the disk.
 pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {

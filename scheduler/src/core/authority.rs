@@ -3,13 +3,11 @@
 //! Each replica looks for a placement service itself, and serves only while it finds none. The leader collects these
 //! offers in the list of replicas, from which sidecars of 1.19 learn where to go.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use actor_placement::hub::Gate;
-
-use super::hosts::Addresses;
 
 /// A placement service counts as gone after it was missing for so long. Its sidecars have ended their turns by then, and
 /// a pod that is only replaced is back.
@@ -134,9 +132,18 @@ impl Presence {
     }
 }
 
+/// Each replica by its address.
+pub type Addresses = BTreeMap<Arc<str>, Listed>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// Changes whenever the replica has restarted.
+    pub generation: u64,
+    pub offer: Offer,
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::hosts::Listed;
     use super::OfferState::{Off, Serving, Waiting, Yielded};
     use super::*;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use proto::scheduler::v1::Host;
 
-use super::authority::{Authority, HostList, Offer, OfferState};
+use super::authority::{Addresses, Authority, HostList, Listed, OfferState};
 
 /// How long a replica stays in the list after its connection was lost.
 const GRACE: Duration = Duration::from_secs(2);
@@ -19,16 +19,6 @@ const GRACE: Duration = Duration::from_secs(2);
 const GRACE_OF_SILENT: Duration = Duration::from_millis(6500);
 /// How long the first list waits for all configured replicas.
 const REPLICAS_WAIT_LIMIT: Duration = Duration::from_secs(3);
-
-/// Each replica by its address.
-pub type Addresses = BTreeMap<Arc<str>, Listed>;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
-    /// Changes whenever the replica has restarted.
-    pub generation: u64,
-    pub offer: Offer,
-}
 
 /// The minor version of grpc-go in a user agent.
 fn grpc_go(user_agent: &str) -> Option<u32> {
@@ -159,6 +149,7 @@ impl Hosts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::authority::Offer;
 
     fn at(millis: u64) -> Duration {
         Duration::from_millis(millis)

@@ -42,13 +42,13 @@ mod undelivered;
 mod way_back;
 
 pub use arrivals::Arrivals;
-pub use authority::{Authority, GONE_AFTER, HostList, Offer, OfferState, Presence, Sighting};
+pub use authority::{Addresses, Authority, GONE_AFTER, HostList, Listed, Offer, OfferState, Presence, Sighting};
 pub use delivery_tracker::{DeliveryTracker, UnknownId};
 pub use dispatcher::{Dispatcher, IMPORT_PAUSE, MAX_AT_ONCE, MOST_UNDER_WAY, SIZE_AT_ONCE, Violation, WINDOW};
 pub use event::{Command, Event};
 pub use fair_queue::FairQueue;
 pub use given_up::{GivenUp, GivenUpTick};
-pub use hosts::{Addresses, Hosts, Listed, SentHosts};
+pub use hosts::{Hosts, SentHosts};
 pub use idempotency::{RecentRequests, RequestId, SIDECARS_REPEAT, may_repeat};
 pub use job::{Job, MAX_INLINE, PART, Spec, Trigger, Upload, UploadId, Version};
 pub use job_view::{JobView, Limited, Portion, Read};

@@ -18,6 +18,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 use super::job_stream::JobStream;
+use super::request_id::REQUEST_ID;
 use crate::core::RequestId;
 use crate::job_store::JobStore;
 use crate::status::Refusal;
@@ -33,9 +34,6 @@ const CANCEL_DELAY: Duration = Duration::from_millis(100);
 const UNUSED_LIMIT: Duration = Duration::from_mins(1);
 /// Further namespaces share a connection. Without mTLS, a client may name any number of them.
 const MAX_CHANNELS: usize = 256;
-
-/// Header with the [`RequestId`].
-const REQUEST_ID: &str = "request-id";
 
 /// Connections by the address of the leader and by namespace, with their last use.
 type Channels = HashMap<(String, String), (Channel, Instant)>;
@@ -200,11 +198,6 @@ async fn wait(leadership: &mut watch::Receiver<Leadership>, attempt: u32) -> Res
         }
         Err(_elapsed) => Ok(attempt + 1),
     }
-}
-
-/// The id that [`LeaderClient::call`] gave to a request.
-pub fn request_id<Q>(request: &Request<Q>) -> Option<RequestId> {
-    request.metadata().get(REQUEST_ID)?.to_str().ok()?.parse().ok().map(RequestId)
 }
 
 /// Whether the leader was lost before it answered, or is no longer the leader.

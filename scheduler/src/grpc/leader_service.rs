@@ -14,7 +14,7 @@ use proto::scheduler::v1::{
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::leader_client::request_id;
+use super::request_id::request_id;
 use crate::core::{Counter, Existing, InvalidJob, MAX_INLINE, Record, RequestId, Selection};
 use crate::job_store::JobStore;
 use crate::status::Refusal;

@@ -1,7 +1,6 @@
 //! What the hub does while this replica leads: passes events of all replicas to the dispatcher, and carries out its
 //! commands.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +9,13 @@ use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{Answered, Hello, Report, Stalled, UnderWay};
 use raft::Leadership;
-use runtime::log_limiter::{LogLimiter, cut};
+use runtime::log_limiter::cut;
 
 use super::Hub;
 use super::follower_queue::FollowerQueue;
 use super::input::Write;
+use super::leader::Leader;
 use super::messages;
-use super::reads::Reads;
 use super::times::{FIRST_HOLD, HOLD, SURVEY_INTERVAL, SURVEY_LIMIT};
 use crate::codec::{self, Unreadable};
 use crate::core::{
@@ -25,22 +24,6 @@ use crate::core::{
 };
 use crate::metrics::Kind;
 use crate::{clock, wire};
-
-/// State that lasts as long as a leadership.
-pub struct Leader {
-    pub term: u64,
-    pub dispatcher: Dispatcher,
-    pub reads: Reads,
-    /// Replicas that have reported all their streams. If one is lost later, the dispatcher knows what was under way.
-    reported: BTreeSet<u64>,
-    /// Those that will count as such with their clock. An outvoted leader must deliver nothing by its own.
-    announced: BTreeSet<u64>,
-    /// The uptime at which the followers are asked for their reports.
-    next_survey: Duration,
-    hosts: Hosts,
-    /// For jobs that are given up, by namespace.
-    log: LogLimiter<Arc<str>>,
-}
 
 impl Hub {
     pub(super) fn check_leadership(&mut self) {

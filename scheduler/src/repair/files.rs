@@ -16,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 use raft::Origin;
 
 use super::Restart;
-use crate::volume::folder_of;
+use crate::paths::folder_of;
 use crate::{ballast, clock};
 
 /// So many repairs within an hour are made unasked. A disk that needs more needs a person.

@@ -8,9 +8,10 @@ use runtime::BoxError;
 
 use super::files;
 use crate::backup::links_to_folder;
+use crate::ballast;
+use crate::paths::STORE_FILE;
 use crate::replicated_state::ReplicatedState;
 use crate::volume::{Folder, Volume, has_only_a_checkpoint};
-use crate::{STORE_FILE, ballast};
 
 /// Returns the report for the user. The new store is used from the next start on. Waits for the disk.
 pub fn salvage(store: &Path, me: &Member) -> Result<Vec<String>, BoxError> {

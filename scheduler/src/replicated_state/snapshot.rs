@@ -8,7 +8,6 @@ use proto::jobs::v1::Rows as Part;
 use raft::{Incoming, Parts};
 use runtime::BoxError;
 
-use super::ReplicatedState;
 use crate::core::{DiskError, RowChange, Table, layout};
 
 /// Size of a part, which its last row may exceed.
@@ -17,6 +16,9 @@ const PART_SIZE: usize = 1 << 20;
 pub const FILE_SIZE: usize = 8 << 20;
 /// Rows that arrive have no garbage.
 const ALL_LIVE: usize = usize::MAX >> 8;
+
+/// Reads a state from its rows.
+type Open<S> = fn(Arc<dyn Table>) -> Result<S, BoxError>;
 
 /// All rows but the one that says which entries they include, which Raft sends itself.
 pub fn parts(table: &dyn Table) -> Parts {
@@ -36,15 +38,16 @@ pub fn parts(table: &dyn Table) -> Parts {
 }
 
 /// Writes the parts to a table of their own.
-pub struct Receiver {
+pub struct Receiver<S> {
+    open: Open<S>,
     table: Arc<dyn Table>,
     unwritten: Vec<RowChange>,
     size: usize,
 }
 
-impl Receiver {
-    pub fn new(table: Arc<dyn Table>) -> Self {
-        Self { table, unwritten: Vec::new(), size: 0 }
+impl<S> Receiver<S> {
+    pub fn new(table: Arc<dyn Table>, open: Open<S>) -> Self {
+        Self { open, table, unwritten: Vec::new(), size: 0 }
     }
 
     fn write(&mut self) -> Result<(), DiskError> {
@@ -58,7 +61,7 @@ impl Receiver {
     }
 }
 
-impl Incoming<ReplicatedState> for Receiver {
+impl<S> Incoming<S> for Receiver<S> {
     fn add(&mut self, part: Bytes) -> Result<(), BoxError> {
         self.size += part.len();
         let Part { keys, values } = Part::decode(part)?;
@@ -69,12 +72,12 @@ impl Incoming<ReplicatedState> for Receiver {
         Ok(())
     }
 
-    fn finish(mut self: Box<Self>, meta: Bytes) -> Result<ReplicatedState, BoxError> {
+    fn finish(mut self: Box<Self>, meta: Bytes) -> Result<S, BoxError> {
         self.write()?;
         // Read before it becomes the last checkpoint.
-        ReplicatedState::on(self.table.clone())?;
+        (self.open)(self.table.clone())?;
         self.unwritten.push((layout::META.into(), Some(meta[..].into())));
         self.write()?;
-        ReplicatedState::on(self.table)
+        (self.open)(self.table)
     }
 }

@@ -7,7 +7,7 @@
 use std::io::{Read, Seek, SeekFrom};
 use std::iter;
 
-use super::Error;
+use super::error::Error;
 
 const MAGIC: u32 = 0xed0c_daed;
 const VERSION: u32 = 2;

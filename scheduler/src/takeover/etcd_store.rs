@@ -17,8 +17,8 @@ use proto::etcd::{
     AlarmMember, Compare, DeleteRangeRequest, KeyValue, LogEntry, LoggedRequest, PutRequest, TxnRequest,
 };
 
-use super::Error;
 use super::bolt::Bolt;
+use super::error::Error;
 
 const DAMAGED: Error = Error::Database("an entry cannot be decoded");
 

@@ -9,7 +9,8 @@ use proto::jobs::v1::upstream_server::{Upstream, UpstreamServer};
 use proto::jobs::v1::{FromUpstream, LogEnd, ReadUpstream, UnusableJob};
 use tonic::{Request, Response, Status};
 
-use super::{Error, UpstreamJobs};
+use super::UpstreamJobs;
+use super::error::Error;
 use crate::core::{MAX_INLINE, Record, UploadId};
 use crate::hub::MAX_WRITE;
 use crate::replicated_state::FORMAT_2;

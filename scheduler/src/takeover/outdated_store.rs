@@ -8,7 +8,7 @@ use raft::Store;
 
 use super::DATABASE;
 use super::bolt::Bolt;
-use crate::volume::folder_of;
+use crate::paths::folder_of;
 
 /// Renames `store` if upstream's scheduler has written to its `folder` since the store was created, because the jobs in
 /// the store are then outdated.
@@ -74,7 +74,7 @@ fn free_name(store: &Path) -> io::Result<PathBuf> {
 const NOTHING: &str = "nothing";
 
 /// Describes the last entry in the database.
-fn last_write(folder: &Path) -> Result<String, super::Error> {
+fn last_write(folder: &Path) -> Result<String, crate::takeover::error::Error> {
     if !folder.join(DATABASE).try_exists()? {
         return Ok(NOTHING.into());
     }

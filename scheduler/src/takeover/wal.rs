@@ -8,7 +8,7 @@ use prost::Message;
 use proto::etcd::log_record::Type;
 use proto::etcd::{LogEntry, LogRecord};
 
-use super::Error;
+use super::error::Error;
 
 const DAMAGED: Error = Error::Log("a record does not match its checksum");
 

@@ -8,7 +8,7 @@ use lsm_tree::AbstractTree as _;
 use lsm_tree::file::CURRENT_VERSION_FILE;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::damaged;
+use super::failure::damaged;
 use super::tree::Tree;
 
 const PIECE: usize = 256 << 10;

@@ -9,7 +9,7 @@ use lsm_tree::compaction::Leveled;
 use lsm_tree::file::TABLES_FOLDER;
 use runtime::resources;
 
-use super::tree::Tree;
+use super::tree::{Merging, Tree};
 
 /// Size of a merged file.
 const FILE_SIZE: u64 = 16 << 20;
@@ -21,18 +21,6 @@ const GARBAGE_WHEN_SHORT: u64 = 1 << 20;
 const LEVEL_STEP: u64 = 768 << 20;
 /// While no level can be merged, all files are after so many checkpoints.
 const MANY_UNMERGED: usize = 16;
-
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Merging {
-    pub is_running: bool,
-    is_requested: bool,
-    /// All files are being merged.
-    is_rewriting: bool,
-    /// Size of the rows at the last checkpoint; unknown before the first one of this process.
-    live: Option<u64>,
-    /// What the files took beyond the size of their rows when all were last merged.
-    excess: u64,
-}
 
 impl Tree {
     /// Lets the thread look at the files. `live`: size of the rows, if it has changed.

@@ -1,24 +1,32 @@
 //! Rows in a log-structured merge tree (`lsm-tree`). Raft's log is its write-ahead log, and each checkpoint one sorted
 //! file.
+//!
+//! A tree and its [`Folder`] know each other: a checkpoint makes its tree the current one, and the folder then lets the
+//! former one go.
 
 use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use lsm_tree::config::{CompressionPolicy, PinningPolicy};
 use lsm_tree::{AbstractTree as _, AnyTree, Cache, CompressionType, Config, SeqNo, SequenceNumberCounter};
 use parking_lot::Mutex;
+use raft::Faults;
 
-use super::Folder;
+use super::failure::{damaged, failure};
 use super::files::Files;
-use super::merging::Merging;
 use crate::core::{Bytes, DiskError, RowChange, Table, TableRows, layout};
+use crate::paths::folder_of;
 
 /// Memory for blocks of the files. The Bloom filters of ten million jobs take 25 MiB of it.
 const CACHE: u64 = 48 << 20;
 /// A checkpoint waits while so many are not merged. `lsm-tree` cannot open more than 255.
 const MAX_UNMERGED: usize = 64;
+/// The file with the number of the tree that has the last checkpoint.
+pub(super) const CURRENT: &str = "current";
 
 pub struct Tree {
     pub number: u64,
@@ -185,6 +193,121 @@ impl Table for Version {
     fn size(&self) -> u64 {
         self.files().size
     }
+}
+
+/// Clones share the folder.
+#[derive(Clone, Debug)]
+pub struct Folder(pub(super) Arc<Shared>);
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) path: PathBuf,
+    /// Number of the tree with the last checkpoint, and that tree while it is open.
+    pub(super) current: Mutex<(Option<u64>, Weak<Tree>)>,
+    pub(super) last_number: AtomicU64,
+    faults: Faults,
+    pub(super) is_full: AtomicBool,
+    /// Keeps other processes out.
+    _lock: File,
+}
+
+/// The numbers of the trees in a folder.
+pub(super) fn numbers(path: &Path) -> io::Result<Vec<u64>> {
+    let entries = fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(entries.iter().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
+}
+
+impl Folder {
+    /// Opens or creates the folder for the file of a store. If it has a checkpoint, removes the other trees.
+    pub fn open(store: &Path) -> Result<Self, DiskError> {
+        Self::open_watched(store, &Faults::default())
+    }
+
+    /// Like [`Folder::open`]. Notes damage and a full volume in `faults`.
+    pub fn open_watched(store: &Path, faults: &Faults) -> Result<Self, DiskError> {
+        let path = folder_of(store).join("state");
+        Self::open_at(&path, faults.clone()).map_err(|error| failure(faults, &path, error))
+    }
+
+    pub(super) fn failure(&self, path: &Path, error: impl Into<lsm_tree::Error>) -> DiskError {
+        failure(&self.0.faults, path, error)
+    }
+
+    pub(super) fn current_tree(&self) -> Option<Arc<Tree>> {
+        self.0.current.lock().1.upgrade()
+    }
+
+    fn open_at(path: &Path, faults: Faults) -> io::Result<Self> {
+        fs::create_dir_all(path)?;
+        let lock = File::open(path)?;
+        // Not all file systems have locks.
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            return Err(io::Error::other("another scheduler uses it"));
+        }
+        let current = match fs::read_to_string(path.join(CURRENT)) {
+            Ok(text) => Some(text.trim().parse().map_err(|_| damaged("its file `current` is no number"))?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+        let last_number = numbers(path)?.into_iter().chain(current).max().unwrap_or_default().into();
+        let (path, has_checkpoint, number) = (path.to_owned(), current.is_some(), current.unwrap_or_default());
+        let (current, is_full) = (Mutex::new((current, Weak::new())), AtomicBool::default());
+        let folder = Self(Arc::new(Shared { path, current, last_number, faults, is_full, _lock: lock }));
+        // If that file was lost, a tree may be the only copy of the jobs.
+        if has_checkpoint && folder.path_of(number).is_dir() {
+            folder.remove_unfinished()?;
+        }
+        Ok(folder)
+    }
+
+    /// Removes the trees that an earlier process left without a checkpoint.
+    pub fn remove_unfinished(&self) -> io::Result<()> {
+        let current = self.0.current.lock().0;
+        let mut others = numbers(&self.0.path)?.into_iter().filter(|number| Some(*number) != current);
+        others.try_for_each(|number| fs::remove_dir_all(self.path_of(number)))
+    }
+
+    pub(super) fn path_of(&self, number: u64) -> PathBuf {
+        self.0.path.join(number.to_string())
+    }
+
+    /// This tree has the last checkpoint from now on, also after a crash.
+    fn make_current(&self, tree: &Arc<Tree>) -> io::Result<()> {
+        let mut current = self.0.current.lock();
+        if current.0 == Some(tree.number) {
+            return Ok(());
+        }
+        tree.keep(true);
+        let draft = self.0.path.join(CURRENT).with_added_extension("draft");
+        let mut file = File::create(&draft)?;
+        writeln!(file, "{}", tree.number)?;
+        file.sync_all()?;
+        fs::rename(draft, self.0.path.join(CURRENT))?;
+        // The folders above may be new as well.
+        for folder in self.0.path.ancestors().take(3).filter(|folder| folder.is_dir()) {
+            File::open(folder)?.sync_all()?;
+        }
+        let (number, former) = std::mem::replace(&mut *current, (Some(tree.number), Arc::downgrade(tree)));
+        match (former.upgrade(), number) {
+            (Some(former), _) => former.keep(false),
+            // What remains is removed at the next start.
+            (None, Some(number)) => drop(fs::remove_dir_all(self.path_of(number))),
+            (None, None) => {}
+        }
+        Ok(())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Merging {
+    pub is_running: bool,
+    pub(super) is_requested: bool,
+    /// All files are being merged.
+    pub(super) is_rewriting: bool,
+    /// Size of the rows at the last checkpoint; unknown before the first one of this process.
+    pub(super) live: Option<u64>,
+    /// What the files took beyond the size of their rows when all were last merged.
+    pub(super) excess: u64,
 }
 
 #[cfg(test)]
