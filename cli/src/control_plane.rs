@@ -9,7 +9,7 @@ use crate::core::certificate::{self, Certificate};
 use crate::core::metrics::Metrics;
 use crate::core::pod::Pod;
 use crate::core::seen::{Seen, Unseen, optional};
-use crate::core::service::{Replica, Role, Service};
+use crate::core::service::{Role, Service, ServicePod};
 use crate::core::words::time;
 use crate::forward::Port;
 
@@ -28,14 +28,14 @@ pub async fn metrics(cluster: &Cluster, pod: &Pod) -> Seen<Metrics> {
     Port { pod, number }.get(cluster, "/metrics").await.map(Metrics)
 }
 
-async fn replica(cluster: &Cluster, role: Role, mut pod: Pod) -> Replica {
+async fn replica(cluster: &Cluster, role: Role, mut pod: Pod) -> ServicePod {
     let raft = async {
         let container = pod.container.as_ref().filter(|_| role.has_raft()).ok_or(Unseen::Absent)?;
         Port { pod: &pod, number: container.health_port }.json(cluster, "/readyz").await
     };
     let (metrics, raft) = tokio::join!(metrics(cluster, &pod), raft);
     cluster.explain_exit(&mut pod).await;
-    Replica { pod, metrics, raft }
+    ServicePod { pod, metrics, raft }
 }
 
 async fn service(cluster: &Cluster, role: Role) -> Seen<Service> {

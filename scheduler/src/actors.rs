@@ -5,13 +5,13 @@
 //!
 //! | module | has |
 //! |---|---|
-//! | `member` | the log and the leadership, as the hub needs them |
+//! | `consensus` | the log and the leadership, as the hub needs them |
 //! | `detection` | looks for a placement service |
 //! | `sidecars` | what sidecars say about placement on their streams of jobs |
 //! | `ring_port` | the port of the placement service, for sidecars before 1.19 |
 
+mod consensus;
 mod detection;
-mod member;
 mod ring_port;
 mod sidecars;
 
@@ -85,19 +85,19 @@ impl Actors {
     ) -> Result<Placement, BoxError> {
         let Self { metrics, serves, sidecars, offer } = self;
         let Surroundings { replica, peers, address, hosts } = around;
-        let (member, leadership) = member::start(replica.clone());
+        let (consensus, leadership) = consensus::start(replica.clone());
         tasks.spawn("scheduler.placement-leadership", |stop| leadership.run(stop));
         let (settings, replicas) = (config.placement.settings, config.store.members.len());
         let options = HubOptions { settings, replication_factor: REPLICATION_FACTOR, replicas };
         let gate = watch::Sender::<Gate>::default();
-        let parts = HubParts { gate: gate.subscribe(), member, clock: Clock::start(), metrics };
+        let parts = HubParts { gate: gate.subscribe(), consensus, clock: Clock::start(), metrics };
         let placement = Placement::start(tasks, options, parts, config.workload.as_ref());
         let Some(sidecars) = sidecars else { return Ok(placement) };
 
         placement.follow(tasks, peers.clone());
         let keeper = Gatekeeper { address, hosts: hosts.clone(), offer: offer.subscribe(), gate, serves };
         tasks.spawn("scheduler.placement-gate", |stop| keeper.run(stop));
-        tasks.spawn("scheduler.placement-format", |stop| member::report_old_format(replica, stop));
+        tasks.spawn("scheduler.placement-format", |stop| consensus::report_old_format(replica, stop));
         let source = Source::new(config, peers, sidecars.clone()).await?;
         tasks.spawn("scheduler.placement-detection", |stop| source.run(offer, stop));
         if let Some(port) = config.placement.port {

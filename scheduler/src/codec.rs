@@ -7,7 +7,7 @@ pub use crate::core::encoding::{
     Unreadable, read_audience, read_duration, read_job, read_trigger, write_audience, write_job, write_trigger,
 };
 use crate::core::encoding::{read_progress, read_spec, write_progress, write_spec};
-use crate::core::{Existing, Job, Jobs, Record, RequestId, UploadId};
+use crate::core::{Existing, Job, JobRecord, Jobs, RequestId, UploadId};
 
 /// Identifies a proposed log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl ProposalId {
 #[derive(Debug, PartialEq)]
 pub struct Entry {
     pub proposal: ProposalId,
-    pub records: Vec<Record>,
+    pub records: Vec<JobRecord>,
     /// Whether all jobs of upstream's scheduler are in this entry and those before.
     pub is_complete: bool,
     /// With `is_complete`: the number of those that could not be used.
@@ -59,26 +59,26 @@ pub fn placement(placement: Vec<u8>) -> Vec<u8> {
 }
 
 /// Encodes a record as part of an entry.
-pub fn write_record(record: &Record) -> Vec<u8> {
+pub fn write_record(record: &JobRecord) -> Vec<u8> {
     let change = match record {
-        Record::Put { spec, progress, existing, request } => encoded::record::Change::Put(encoded::Put {
+        JobRecord::Put { spec, progress, existing, request } => encoded::record::Change::Put(encoded::Put {
             spec: Some(write_spec(spec)),
             progress: progress.as_ref().map(write_progress),
             keep_existing: *existing == Existing::Keep,
             request: request.map(|request| request.0),
         }),
-        Record::Delete(key) => encoded::record::Change::Delete(key.to_string()),
-        Record::Settle { key, trigger, progress } => encoded::record::Change::Settle(encoded::Settlement {
+        JobRecord::Delete(key) => encoded::record::Change::Delete(key.to_string()),
+        JobRecord::Settle { key, trigger, progress } => encoded::record::Change::Settle(encoded::Settlement {
             key: key.to_string(),
             trigger: Some(write_trigger(trigger)),
             progress: progress.as_ref().map(write_progress),
         }),
-        Record::Part { upload, namespace, data } => encoded::record::Change::Part(encoded::Part {
+        JobRecord::Part { upload, namespace, data } => encoded::record::Change::Part(encoded::Part {
             upload: upload.0,
             namespace: namespace.to_string(),
             data: data.to_vec(),
         }),
-        Record::Discard(upload) => encoded::record::Change::Discard(upload.0),
+        JobRecord::Discard(upload) => encoded::record::Change::Discard(upload.0),
     };
     encoded::Batch { records: vec![encoded::Record { change: Some(change) }], ..encoded::Batch::default() }
         .encode_to_vec()
@@ -90,24 +90,24 @@ pub fn read_entry(bytes: &[u8]) -> Result<Entry, Unreadable> {
     Ok(Entry { proposal: ProposalId { term, number }, records, is_complete: complete, omitted, format, placement })
 }
 
-fn read_record(change: Option<encoded::record::Change>) -> Result<Record, Unreadable> {
+fn read_record(change: Option<encoded::record::Change>) -> Result<JobRecord, Unreadable> {
     Ok(match change.ok_or(Unreadable::Missing("the change of a record"))? {
-        encoded::record::Change::Put(encoded::Put { spec, progress, keep_existing, request }) => Record::Put {
+        encoded::record::Change::Put(encoded::Put { spec, progress, keep_existing, request }) => JobRecord::Put {
             spec: read_spec(spec)?.into(),
             progress: progress.map(read_progress).transpose()?,
             existing: if keep_existing { Existing::Keep } else { Existing::Replace },
             request: request.map(RequestId),
         },
-        encoded::record::Change::Delete(key) => Record::Delete(key.into()),
-        encoded::record::Change::Settle(encoded::Settlement { key, trigger, progress }) => Record::Settle {
+        encoded::record::Change::Delete(key) => JobRecord::Delete(key.into()),
+        encoded::record::Change::Settle(encoded::Settlement { key, trigger, progress }) => JobRecord::Settle {
             key: key.into(),
             trigger: read_trigger(trigger)?,
             progress: progress.map(read_progress).transpose()?,
         },
         encoded::record::Change::Part(encoded::Part { upload, namespace, data }) => {
-            Record::Part { upload: UploadId(upload), namespace: namespace.into(), data: data.into() }
+            JobRecord::Part { upload: UploadId(upload), namespace: namespace.into(), data: data.into() }
         }
-        encoded::record::Change::Discard(upload) => Record::Discard(UploadId(upload)),
+        encoded::record::Change::Discard(upload) => JobRecord::Discard(UploadId(upload)),
     })
 }
 
@@ -149,7 +149,7 @@ mod tests {
         Ok(jobs)
     }
 
-    fn put(request: Request, existing: Existing) -> Record {
+    fn put(request: Request, existing: Existing) -> JobRecord {
         let audience = Audience { namespace: "ns".into(), recipients: Recipients::ActorType("t||u".into()) };
         let target = Target { audience, actor_id: "1||".into() };
         let now = Timestamp::new(1_700_000_000, 5).expect("a time");
@@ -163,10 +163,10 @@ mod tests {
         };
         let progress = spec.plan.progress(Counter::default(), now).expect("a schedule");
         let request = (existing == Existing::Keep).then_some(RequestId(u64::MAX));
-        Record::Put { spec: spec.into(), progress, existing, request }
+        JobRecord::Put { spec: spec.into(), progress, existing, request }
     }
 
-    fn records() -> Vec<Record> {
+    fn records() -> Vec<JobRecord> {
         let every = |policy| Request {
             schedule: Some("@every 1s".into()),
             due_time: Some("2100-01-01T00:00:00Z".into()),
@@ -182,11 +182,11 @@ mod tests {
             put(every(None), Existing::Replace),
             put(once, Existing::Replace),
             put(lasting, Existing::Replace),
-            Record::Delete("key".into()),
-            Record::Settle { key: "key".into(), trigger, progress: None },
-            Record::Settle { key: "key".into(), trigger, progress: Some(Progress::parked(Counter::default())) },
-            Record::Part { upload: UploadId(7), namespace: "ns".into(), data: [1, 2].into() },
-            Record::Discard(UploadId(7)),
+            JobRecord::Delete("key".into()),
+            JobRecord::Settle { key: "key".into(), trigger, progress: None },
+            JobRecord::Settle { key: "key".into(), trigger, progress: Some(Progress::parked(Counter::default())) },
+            JobRecord::Part { upload: UploadId(7), namespace: "ns".into(), data: [1, 2].into() },
+            JobRecord::Discard(UploadId(7)),
         ]
     }
 
@@ -230,7 +230,7 @@ mod tests {
         let [last, tick] = [0, 1].map(|second| Timestamp::new(1_700_000_000 + second, 5).expect("a time"));
         let progress = Progress { counter: Counter { count: 3, last: Some(last), attempts: 2 }, tick, due: tick };
         let trigger = Trigger { due: last, version: Version(7), count: 3, attempts: 2 };
-        let settle = Record::Settle { key: "key".into(), trigger, progress: Some(progress) };
+        let settle = JobRecord::Settle { key: "key".into(), trigger, progress: Some(progress) };
 
         let spec = &b"\x0a\x0a\x0a\x02ns\x1a\x04t||u\x12\x031||\x1a\x04a||b\x22\x04work*\x09@every 1s2\x021s:\x021h\
             @\x04J\x06\x0a\x02\x08\x01\x10\x03R\x08\x08\x81\xe2\xcf\xaa\x06\x10\x05X\x01\
@@ -241,7 +241,7 @@ mod tests {
             \x1a\x22\x08\x03\x12\x08\x08\x80\xe2\xcf\xaa\x06\x10\x05\x18\x02"[..];
         for (record, bytes) in [
             (&put, [&b"\x1az\x0ax\x0aU"[..], spec, b"\x12\x14", times, request].concat()),
-            (&Record::Delete("key".into()), b"\x1a\x05\x12\x03key".to_vec()),
+            (&JobRecord::Delete("key".into()), b"\x1a\x05\x12\x03key".to_vec()),
             (&settle, [settled, times].concat()),
         ] {
             assert_eq!(write_record(record), bytes);

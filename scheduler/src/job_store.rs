@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use raft::Leadership;
 
-use crate::core::{Audience, Job, JobView, Jobs, MAX_INLINE, Record, Selection, Sizes, Spec, UploadId, may_repeat};
+use crate::core::{Audience, Job, JobRecord, JobView, Jobs, MAX_INLINE, Selection, Sizes, Spec, UploadId, may_repeat};
 use crate::format;
 use crate::hub::{HubHandle, Input, MAX_WRITE};
 use crate::limits::Limits;
@@ -170,7 +170,7 @@ impl JobStore {
                         return Ok((records, Some(job.spec.key.clone())));
                     }
                     size += job.spec.inline_size();
-                    records.push(Record::Delete(job.spec.key.clone()));
+                    records.push(JobRecord::Delete(job.spec.key.clone()));
                 }
                 Ok((records, None))
             });
@@ -187,18 +187,18 @@ impl JobStore {
     /// Writes all records or none, and returns the result of each. Refuses new jobs if a size limit is exceeded.
     ///
     /// The content of large jobs is written before, in parts that take turns with the records of others.
-    pub async fn write(&self, mut records: Vec<Record>) -> Result<Vec<ApplyResult>, Refusal> {
+    pub async fn write(&self, mut records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, Refusal> {
         if !self.leads() {
             return Err(Refusal::NotLeading);
         }
-        let size = |record: &Record| record.spec().map_or(0, |spec| spec.content.len());
+        let size = |record: &JobRecord| record.spec().map_or(0, |spec| spec.content.len());
         records.iter().try_for_each(|record| self.limits.check_job(size(record)))?;
-        self.raise_format_for(records.iter().filter_map(Record::spec).map(|spec| spec.size()).sum()).await;
+        self.raise_format_for(records.iter().filter_map(JobRecord::spec).map(|spec| spec.size()).sum()).await;
         let are_too_many = records.iter().map(size).sum::<usize>() > MAX_WRITE / 2;
         let inline = if are_too_many { MAX_INLINE.min(MAX_WRITE / 2 / records.len()) } else { MAX_INLINE };
         let mut uploads = Vec::new();
         if records.iter().any(|record| size(record) > inline) && self.replica.format() >= FORMAT_2 {
-            let (specs, quotas) = (records.iter().filter_map(Record::spec), self.limits.quotas(FORMAT_2));
+            let (specs, quotas) = (records.iter().filter_map(JobRecord::spec), self.limits.quotas(FORMAT_2));
             self.read(|jobs| jobs.make_room(specs.map(|spec| &**spec), &mut Sizes::default(), &quotas))??;
             for record in &mut records {
                 if size(record) > inline {
@@ -220,7 +220,7 @@ impl JobStore {
         }
     }
 
-    async fn upload(&self, put: &mut Record) -> Result<Uploading<'_>, Refusal> {
+    async fn upload(&self, put: &mut JobRecord) -> Result<Uploading<'_>, Refusal> {
         let uploading = Uploading(self, UploadId(rand::random()));
         self.uploads.lock().insert(uploading.1);
         for part in put.take_parts(uploading.1) {
@@ -239,7 +239,7 @@ impl JobStore {
         let mut unused: Vec<_> = self.read(|jobs| jobs.unused_uploads().collect())?;
         unused.retain(|id| !self.uploads.lock().contains(id));
         for id in unused {
-            self.hub.write(&[Record::Discard(id)]).await?;
+            self.hub.write(&[JobRecord::Discard(id)]).await?;
         }
         Ok(())
     }

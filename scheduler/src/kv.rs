@@ -21,7 +21,7 @@ pub use proxy::{KvProxy, leader_server};
 pub use refusal::Refusal;
 pub use service::KvService;
 
-use crate::core::{Job, JobView, Record, Selection};
+use crate::core::{Job, JobRecord, JobView, Selection};
 use crate::job_store::JobStore;
 use crate::replicated_state::ApplyResult;
 use crate::status;
@@ -52,7 +52,7 @@ pub trait JobTable: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), status::Refusal>> + Send;
 
     /// Writes all records or none, and returns the result of each.
-    fn write(&self, records: Vec<Record>) -> impl Future<Output = Result<Vec<ApplyResult>, status::Refusal>> + Send;
+    fn write(&self, records: Vec<JobRecord>) -> impl Future<Output = Result<Vec<ApplyResult>, status::Refusal>> + Send;
 }
 
 impl JobTable for JobStore {
@@ -84,8 +84,8 @@ impl JobTable for JobStore {
         self.delete(selection, deleted).await
     }
 
-    async fn write(&self, records: Vec<Record>) -> Result<Vec<ApplyResult>, status::Refusal> {
-        if !records.iter().all(|record| matches!(record, Record::Delete(_))) {
+    async fn write(&self, records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, status::Refusal> {
+        if !records.iter().all(|record| matches!(record, JobRecord::Delete(_))) {
             self.importing().await;
         }
         self.write(records).await

@@ -14,7 +14,7 @@ use runtime::BoxError;
 
 pub use self::actor_tables::ActorTables;
 use crate::codec::{self, Entry, ProposalId, Unreadable};
-use crate::core::{AlreadyExists, Change, DiskError, JobView, Jobs, Portion, Read, Record, Rows, Table, layout};
+use crate::core::{AlreadyExists, Change, DiskError, JobRecord, JobView, Jobs, Portion, Read, RowTable, Rows, layout};
 use crate::volume::Volume;
 
 /// The format with jobs on the disk, and large ones in parts.
@@ -63,7 +63,7 @@ pub struct ReplicatedState {
 
 impl ReplicatedState {
     /// Continues after the checkpoint in this table.
-    fn on(table: Arc<dyn Table>) -> Result<Self, BoxError> {
+    fn on(table: Arc<dyn RowTable>) -> Result<Self, BoxError> {
         let header =
             Header::decode(&*table.get(layout::HEADER)?.ok_or(Unreadable::Missing("the header of the jobs"))?)?;
         let Header { complete: is_complete, omitted, format, .. } = header;
@@ -113,7 +113,7 @@ impl ReplicatedState {
     }
 
     /// Stores jobs of upstream's scheduler, unless an earlier attempt has stored all of them.
-    fn take_over(&mut self, records: Vec<Record>, is_complete: bool, omitted: u64) {
+    fn take_over(&mut self, records: Vec<JobRecord>, is_complete: bool, omitted: u64) {
         // A leader that was replaced during a takeover may lead again, and continue after another one has finished it.
         if self.is_complete {
             return;
@@ -161,7 +161,7 @@ fn check_format(format: u32) -> Result<(), BoxError> {
 
 impl Durable for ReplicatedState {
     type Volume = Arc<dyn Volume>;
-    type Checkpoint = (Arc<dyn Table>, Bytes);
+    type Checkpoint = (Arc<dyn RowTable>, Bytes);
     const NEWEST_FORMAT: u32 = FORMAT_2;
 
     fn open(volume: &Self::Volume) -> Result<Self, BoxError> {
@@ -314,7 +314,7 @@ mod tests {
         }
         apply(&mut state, &codec::takeover_end(0));
         assert_eq!((deliverable(&state), matches!(state.take_updates()[..], [Update::Reset, ..])), (1, true));
-        let delivered = codec::write_record(&Record::Delete("app||ns||app||job".into()));
+        let delivered = codec::write_record(&JobRecord::Delete("app||ns||app||job".into()));
         apply(&mut state, &[codec::begin_entry(ProposalId { term: 2, number: 1 }), delivered].concat());
         apply(&mut state, &from_upstream);
         assert_eq!(deliverable(&state), 0);

@@ -24,7 +24,7 @@ use jiff::Timestamp;
 use prost::Message as _;
 use proto::scheduler::v1::StoredCounter;
 
-use crate::core::{Existing, Record};
+use crate::core::{Existing, JobRecord};
 use crate::kv::stored::{Unusable, UpstreamJob};
 pub use error::Error;
 use etcd_store::EtcdStore;
@@ -41,7 +41,7 @@ const WAL: &str = "member/wal";
 #[derive(Debug)]
 pub struct UpstreamJobs {
     /// Records that store the jobs with their progress, unless there is a job with the same name.
-    pub records: Vec<Record>,
+    pub records: Vec<JobRecord>,
     /// Keys of jobs that cannot be used, with the reasons.
     pub unusable: Vec<(String, Unusable)>,
     /// Term of the last entry in the member's log.
@@ -53,7 +53,7 @@ pub struct UpstreamJobs {
 impl UpstreamJobs {
     /// Size of all jobs, as it counts for the limit.
     pub fn size(&self) -> usize {
-        let size = |record: &Record| record.spec().map_or(0, |spec| spec.size());
+        let size = |record: &JobRecord| record.spec().map_or(0, |spec| spec.size());
         self.records.iter().map(size).sum()
     }
 }
@@ -95,12 +95,12 @@ fn load(folder: &Path) -> Result<EtcdStore, Error> {
 }
 
 /// `None` if the job is finished.
-fn record(key: &str, job: &[u8], counter: Option<&[u8]>, now: Timestamp) -> Result<Option<Record>, Unusable> {
+fn record(key: &str, job: &[u8], counter: Option<&[u8]>, now: Timestamp) -> Result<Option<JobRecord>, Unusable> {
     let counter = counter.map(StoredCounter::decode).transpose()?;
     let job = UpstreamJob::read(key, job)?;
     let Some(progress) = job.progress(counter.as_ref(), now) else { return Ok(None) };
     let (spec, progress) = (job.spec.into(), Some(progress));
-    Ok(Some(Record::Put { spec, progress, existing: Existing::Keep, request: None }))
+    Ok(Some(JobRecord::Put { spec, progress, existing: Existing::Keep, request: None }))
 }
 
 #[cfg(test)]

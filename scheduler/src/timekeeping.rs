@@ -10,7 +10,7 @@ use raft::Store;
 use runtime::{BoxError, CancellationToken};
 use tokio::time::Instant;
 
-use crate::core::{JobView, Record, Selection, TOLERANCE};
+use crate::core::{JobRecord, JobView, Selection, TOLERANCE};
 use crate::job_store::JobStore;
 use crate::replica::Replica;
 use crate::status::Refusal;
@@ -74,7 +74,7 @@ async fn rewind(jobs: &JobStore) -> Result<usize, Refusal> {
 }
 
 /// The records for some jobs from the key `from` on, and the key after them.
-fn rewound(jobs: &JobView, from: &Arc<str>, now: Timestamp) -> (Vec<Record>, Option<Arc<str>>) {
+fn rewound(jobs: &JobView, from: &Arc<str>, now: Timestamp) -> (Vec<JobRecord>, Option<Arc<str>>) {
     let (mut records, mut size) = (Vec::new(), 0);
     for (number, job) in jobs.list_from(&Selection::default(), from).enumerate() {
         if number == AT_ONCE || size > SIZE_AT_ONCE {
@@ -82,7 +82,7 @@ fn rewound(jobs: &JobView, from: &Arc<str>, now: Timestamp) -> (Vec<Record>, Opt
         }
         if let progress @ Some(_) = job.spec.plan.rewound(&job.progress, now, TOLERANCE) {
             size += job.inline_size();
-            records.push(Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress });
+            records.push(JobRecord::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress });
         }
     }
     (records, None)

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::core::{Bytes, DiskError, Room, RowChange, Table, TableRows};
+use crate::core::{Bytes, DiskError, Room, RowChange, RowTable, TableRows};
 use crate::paths::folder_of;
 use failure::damaged;
 pub use tree::Folder;
@@ -24,9 +24,9 @@ use tree::{CURRENT, Tree, numbers};
 /// Where a replica keeps its tables: a folder, or a simulated disk.
 pub trait Volume: Debug + Send + Sync {
     /// The last table that was written with the row [`META`](crate::core::layout::META).
-    fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError>;
+    fn last(&self) -> Result<Option<Arc<dyn RowTable>>, DiskError>;
     /// A table without rows.
-    fn empty(&self) -> Result<Arc<dyn Table>, DiskError>;
+    fn empty(&self) -> Result<Arc<dyn RowTable>, DiskError>;
 
     /// See [`Space::rewrite`](crate::core::Space::rewrite).
     fn rewrite_size(&self) -> u64 {
@@ -46,16 +46,16 @@ pub trait Volume: Debug + Send + Sync {
 pub struct Unusable;
 
 impl Volume for Unusable {
-    fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError> {
+    fn last(&self) -> Result<Option<Arc<dyn RowTable>>, DiskError> {
         Ok(None)
     }
 
-    fn empty(&self) -> Result<Arc<dyn Table>, DiskError> {
+    fn empty(&self) -> Result<Arc<dyn RowTable>, DiskError> {
         Ok(Arc::new(Self))
     }
 }
 
-impl Table for Unusable {
+impl RowTable for Unusable {
     fn get(&self, _key: &[u8]) -> Result<Option<Bytes>, DiskError> {
         Ok(None)
     }
@@ -64,7 +64,11 @@ impl Table for Unusable {
         Box::new(std::iter::empty())
     }
 
-    fn with(&self, _changes: &mut dyn Iterator<Item = RowChange>, _live: usize) -> Result<Arc<dyn Table>, DiskError> {
+    fn with(
+        &self,
+        _changes: &mut dyn Iterator<Item = RowChange>,
+        _live: usize,
+    ) -> Result<Arc<dyn RowTable>, DiskError> {
         Err(DiskError("the store is not open".into()))
     }
 
@@ -81,7 +85,7 @@ pub fn has_only_a_checkpoint(store: &Path) -> bool {
 impl Folder {
     /// The last checkpoint in a folder of links to a damaged one. If the small files that lead to it are wrong, takes
     /// the oldest tree and its newest list.
-    pub fn guess_checkpoint(store: &Path) -> Result<Option<Arc<dyn Table>>, DiskError> {
+    pub fn guess_checkpoint(store: &Path) -> Result<Option<Arc<dyn RowTable>>, DiskError> {
         let path = folder_of(store).join("state");
         let trees = numbers(&path).unwrap_or_default();
         let named = fs::read_to_string(path.join(CURRENT)).ok().and_then(|text| text.trim().parse().ok());
@@ -99,7 +103,7 @@ impl Folder {
 }
 
 impl Volume for Folder {
-    fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError> {
+    fn last(&self) -> Result<Option<Arc<dyn RowTable>>, DiskError> {
         let mut current = self.0.current.lock();
         let Some(number) = current.0 else {
             return Err(self.failure(&self.0.path.join(CURRENT), damaged("it is missing")));
@@ -113,7 +117,7 @@ impl Volume for Folder {
         Ok(Some(tree.first_table()))
     }
 
-    fn empty(&self) -> Result<Arc<dyn Table>, DiskError> {
+    fn empty(&self) -> Result<Arc<dyn RowTable>, DiskError> {
         let number = self.0.last_number.fetch_add(1, Ordering::Relaxed) + 1;
         Ok(Tree::open(self.clone(), number, false)?.first_table())
     }

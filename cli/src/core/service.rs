@@ -21,13 +21,13 @@ pub struct Service {
     pub role: Role,
     /// Replicas that its workload asks for; `None` without a workload.
     pub wanted: Option<usize>,
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<ServicePod>,
     /// When `kubectl dapr backup` last saved its store.
     pub backed_up: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Replica {
+pub struct ServicePod {
     pub pod: Pod,
     pub metrics: Seen<Metrics>,
     /// Upstream's services have none.

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::file::Reader;
 use super::frames::FileError;
-use crate::core::{Existing, Job, NoRoom, PART, Record};
+use crate::core::{Existing, Job, JobRecord, NoRoom, PART};
 use crate::job_store::JobStore;
 use crate::limits::Limits;
 use crate::status::Refusal;
@@ -78,7 +78,7 @@ async fn store_all(jobs: &JobStore, input: impl Read + Send + 'static, count: &m
 }
 
 struct Batch<R> {
-    records: Vec<Record>,
+    records: Vec<JobRecord>,
     /// `None` after the last job.
     rest: Option<Reader<R>>,
 }
@@ -90,7 +90,7 @@ fn read_batch<R: Read>(mut reader: Reader<R>, limits: &Limits) -> Result<Batch<R
         limits.check_job(content_size)?;
         let Job { spec, progress, .. } = reader.with_content(job)?;
         size += spec.size();
-        records.push(Record::Put { spec, progress: Some(progress), existing: Existing::Keep, request: None });
+        records.push(JobRecord::Put { spec, progress: Some(progress), existing: Existing::Keep, request: None });
     }
     Ok(Batch { records, rest: Some(reader) })
 }

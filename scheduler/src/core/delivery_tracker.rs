@@ -193,7 +193,7 @@ impl DeliveryTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::{Existing, Jobs, Record, sample};
+    use crate::core::{Existing, JobRecord, Jobs, sample};
 
     #[test]
     fn a_result_is_needed_until_the_log_contains_it() {
@@ -206,7 +206,7 @@ mod tests {
         let id = tracker.start(stream, &job, &jobs).expect("the stream is open");
         tracker.answer(stream, id, Outcome::Success).expect("it waits for a result");
         assert!(!tracker.is_settled());
-        let settled = Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress: None };
+        let settled = JobRecord::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress: None };
         tracker.apply(&jobs.apply(settled).expect("it exists").expect("it changes"));
         assert!(tracker.is_settled());
     }

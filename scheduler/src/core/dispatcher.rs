@@ -28,7 +28,7 @@ use super::event::{Command, Event};
 use super::job::{Job, Trigger};
 use super::job_queues::{JobQueues, Queue};
 use super::job_view::Portion;
-use super::jobs::{Change, Record};
+use super::jobs::{Change, JobRecord};
 use super::key::Audience;
 use super::limiter::{LimitKey, LimitState, Limiter};
 use super::now::Now;
@@ -457,7 +457,7 @@ impl Dispatcher {
         }
         self.resting.insert(*trigger);
         let rewritten = if progress.is_some() { job.inline_size() } else { 0 };
-        let record = Record::Settle { key: job.spec.key.clone(), trigger: *trigger, progress };
+        let record = JobRecord::Settle { key: job.spec.key.clone(), trigger: *trigger, progress };
         self.commands.push(Command::Propose(record, rewritten));
     }
 

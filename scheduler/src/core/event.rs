@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::job::{Job, Trigger};
 use super::job_view::{JobView, Portion, Read};
-use super::jobs::{Change, Record};
+use super::jobs::{Change, JobRecord};
 use super::plan::Outcome;
 use super::streams::{StreamId, Watch};
 use schedule::ScheduleError;
@@ -90,7 +90,7 @@ pub enum Command {
     Read(Read),
     /// Replicate a record. Repeat it until it is applied or the leadership ends: the job rests until then. With the
     /// bytes of the row that it writes again.
-    Propose(Record, usize),
+    Propose(JobRecord, usize),
     /// The last attempt at a tick has failed. The job may be a [stub](Job::stub).
     GaveUp {
         job: Arc<Job>,

@@ -1,6 +1,6 @@
 //! All jobs and their progress.
 //!
-//! Raft's state machine applies [`Record`]s in log order. Everything that depends on a clock, a parser or random
+//! Raft's state machine applies [`JobRecord`]s in log order. Everything that depends on a clock, a parser or random
 //! numbers is decided before a record is proposed, so that replicas of different builds have the same state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -30,7 +30,7 @@ pub enum Existing {
 
 /// A change that all replicas apply in the same order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum JobRecord {
     Put {
         spec: Arc<Spec>,
         /// The first tick. `None` if there is none; then nothing is stored.
@@ -54,7 +54,7 @@ pub enum Record {
     Discard(UploadId),
 }
 
-impl Record {
+impl JobRecord {
     /// Key of the changed job.
     pub fn key(&self) -> Option<&str> {
         match self {
@@ -236,9 +236,9 @@ impl Jobs {
     }
 
     /// Applies a record. A repeated request, and a late or repeated settlement, change nothing.
-    pub fn apply(&mut self, record: Record) -> Result<Option<Change>, AlreadyExists> {
+    pub fn apply(&mut self, record: JobRecord) -> Result<Option<Change>, AlreadyExists> {
         match record {
-            Record::Put { spec, progress, existing, request } => {
+            JobRecord::Put { spec, progress, existing, request } => {
                 let upload = spec.upload;
                 let stored = self.put(spec, progress, existing, request);
                 if let Some(unused) = upload {
@@ -246,13 +246,13 @@ impl Jobs {
                 }
                 stored
             }
-            Record::Delete(key) => Ok(self.change(self.get(&key), None)),
-            Record::Settle { key, trigger, progress } => {
+            JobRecord::Delete(key) => Ok(self.change(self.get(&key), None)),
+            JobRecord::Settle { key, trigger, progress } => {
                 let Some(job) = self.get(&key).filter(|job| job.trigger() == trigger) else { return Ok(None) };
                 let after = progress.map(|progress| Job { progress, ..Job::clone(&job) });
                 Ok(self.change(Some(job), after))
             }
-            Record::Part { upload, namespace, data } => {
+            JobRecord::Part { upload, namespace, data } => {
                 let (namespace, size) = self.uploads.entry(upload).or_insert((namespace, 0));
                 *self.sizes.entry(namespace.clone()).or_default() += data.len();
                 let part = *size / PART;
@@ -260,7 +260,7 @@ impl Jobs {
                 self.view.rows.set(layout::part(upload, part).into(), Some(data), false);
                 Ok(None)
             }
-            Record::Discard(upload) => {
+            JobRecord::Discard(upload) => {
                 self.discard(upload);
                 Ok(None)
             }

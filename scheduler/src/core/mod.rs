@@ -1,8 +1,8 @@
 //! The decisions of the scheduler, without I/O: records, events and the time go in, changes and commands come out.
 //!
-//! [`Jobs`] is the replicated state: every replica applies the same [`Record`]s to it. [`Dispatcher`] runs only on the
-//! leader and decides which job is delivered when, and on which stream. [`DeliveryTracker`] records the deliveries on
-//! the streams of one replica. Start reading at [`Dispatcher::step`].
+//! [`Jobs`] is the replicated state: every replica applies the same [`JobRecord`]s to it. [`Dispatcher`] runs only on
+//! the leader and decides which job is delivered when, and on which stream. [`DeliveryTracker`] records the deliveries
+//! on the streams of one replica. Start reading at [`Dispatcher::step`].
 
 mod arrivals;
 mod authority;
@@ -52,7 +52,7 @@ pub use hosts::{Hosts, SentHosts};
 pub use idempotency::{RecentRequests, RequestId, SIDECARS_REPEAT, may_repeat};
 pub use job::{Job, MAX_INLINE, PART, Spec, Trigger, Upload, UploadId, Version};
 pub use job_view::{JobView, Limited, Portion, Read};
-pub use jobs::{AlreadyExists, Change, Existing, Jobs, Record};
+pub use jobs::{AlreadyExists, Change, Existing, JobRecord, Jobs};
 pub use key::{Audience, InvalidName, MAX_KEY_LENGTH, Recipients, Target};
 pub use limiter::LimitState;
 pub use now::Now;
@@ -62,7 +62,7 @@ pub use readable_rows::readable_rows;
 pub use request::{FailurePolicy, InvalidJob, MAX_TEXT_LENGTH, Request};
 pub use reserved_types::{ForeignType, is_activity_result, workflow_audiences};
 pub use room::{Room, Space};
-pub use rows::{Bytes, DiskError, Row, RowChange, Rows, Table, TableRows};
+pub use rows::{Bytes, DiskError, Row, RowChange, RowTable, Rows, TableRows};
 pub use schedule::{FieldError, MAX_MISSED, Schedule, ScheduleError};
 pub use selection::Selection;
 pub use sizes::{NoRoom, Quotas, Sizes};

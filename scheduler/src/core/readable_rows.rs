@@ -3,13 +3,13 @@
 use std::iter;
 
 use super::key::MAX_KEY_LENGTH;
-use super::rows::{Row, Table, end_of};
+use super::rows::{Row, RowTable, end_of};
 
 /// Keys are compared as numbers with so many bytes. No key is longer.
 const DIGITS: usize = MAX_KEY_LENGTH + 64;
 
 /// The rows with this prefix, and `None` for each gap between them.
-pub fn readable_rows(table: &dyn Table, prefix: &[u8]) -> impl Iterator<Item = Option<Row>> {
+pub fn readable_rows(table: &dyn RowTable, prefix: &[u8]) -> impl Iterator<Item = Option<Row>> {
     let (mut last, until) = (prefix.to_vec(), end_of(prefix));
     let mut rows = table.range(&last, &until);
     iter::from_fn(move || {
@@ -25,7 +25,7 @@ pub fn readable_rows(table: &dyn Table, prefix: &[u8]) -> impl Iterator<Item = O
 }
 
 /// A key after `bad` from which on a row can be read, and just before which none can; `until` if there is none.
-fn next_readable(table: &dyn Table, bad: &[u8], until: &[u8]) -> Vec<u8> {
+fn next_readable(table: &dyn RowTable, bad: &[u8], until: &[u8]) -> Vec<u8> {
     let padded = |key: &[u8]| key.iter().copied().chain(iter::repeat(0)).take(DIGITS).collect::<Vec<_>>();
     let (mut bad, mut good) = (padded(bad), padded(until));
     loop {
@@ -64,7 +64,7 @@ mod tests {
     #[derive(Debug)]
     struct Damaged(Vec<u8>);
 
-    impl Table for Damaged {
+    impl RowTable for Damaged {
         fn get(&self, _key: &[u8]) -> Result<Option<Bytes>, DiskError> {
             Ok(None)
         }
@@ -77,7 +77,7 @@ mod tests {
             Box::new(all.filter(|(_, key)| **key >= *from).map(row).collect::<Vec<_>>().into_iter())
         }
 
-        fn with(&self, _: &mut dyn Iterator<Item = RowChange>, _live: usize) -> Result<Arc<dyn Table>, DiskError> {
+        fn with(&self, _: &mut dyn Iterator<Item = RowChange>, _live: usize) -> Result<Arc<dyn RowTable>, DiskError> {
             Err(DiskError("it is only read".into()))
         }
 

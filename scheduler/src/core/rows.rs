@@ -25,7 +25,7 @@ pub type TableRows = Box<dyn Iterator<Item = Result<Row, DiskError>> + Send>;
 pub struct DiskError(pub String);
 
 /// Rows on a disk, as they were at one time.
-pub trait Table: Debug + Send + Sync {
+pub trait RowTable: Debug + Send + Sync {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DiskError>;
 
     /// The rows from the key `from` to the one before `until`. They are read one by one, as they were at this call.
@@ -33,7 +33,7 @@ pub trait Table: Debug + Send + Sync {
 
     /// Writes changes, which are in the order of their keys: all of them or, after a crash, none. Returns the new table.
     /// `live`: approximate bytes of its rows, above which the disk has garbage.
-    fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, live: usize) -> Result<Arc<dyn Table>, DiskError>;
+    fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, live: usize) -> Result<Arc<dyn RowTable>, DiskError>;
 
     /// Bytes on the disk.
     fn size(&self) -> u64;
@@ -66,17 +66,17 @@ pub struct Rows {
     changed: Layer,
     /// The changes of the checkpoint that is being written.
     saving: Layer,
-    table: Option<Arc<dyn Table>>,
+    table: Option<Arc<dyn RowTable>>,
     /// The first failure of any copy.
     failure: Arc<OnceLock<DiskError>>,
 }
 
 impl Rows {
-    pub fn on(table: Arc<dyn Table>) -> Self {
+    pub fn on(table: Arc<dyn RowTable>) -> Self {
         Self { table: Some(table), ..Self::default() }
     }
 
-    pub fn table(&self) -> Option<&Arc<dyn Table>> {
+    pub fn table(&self) -> Option<&Arc<dyn RowTable>> {
         self.table.as_ref()
     }
 
@@ -132,7 +132,10 @@ impl Rows {
     }
 
     /// Begins a checkpoint. The result writes it.
-    pub fn begin_saving(&mut self, live: usize) -> impl FnOnce() -> Result<Arc<dyn Table>, DiskError> + Send + use<> {
+    pub fn begin_saving(
+        &mut self,
+        live: usize,
+    ) -> impl FnOnce() -> Result<Arc<dyn RowTable>, DiskError> + Send + use<> {
         let is_under_way = self.saving.size > 0;
         if self.table.is_some() && !is_under_way {
             self.saving = mem::take(&mut self.changed);
@@ -147,7 +150,7 @@ impl Rows {
     }
 
     /// Takes the result of [`Self::begin_saving`].
-    pub fn saved(&mut self, table: Arc<dyn Table>) {
+    pub fn saved(&mut self, table: Arc<dyn RowTable>) {
         (self.saving, self.table) = (Layer::default(), Some(table));
     }
 }

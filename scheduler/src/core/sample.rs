@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::{Audience, Counter, Existing, Job, Recipients, Record, Request, Spec, Target, Version};
+use super::{Audience, Counter, Existing, Job, JobRecord, Recipients, Request, Spec, Target, Version};
 
 /// A job that is due at once. Its content has `size` bytes.
 pub fn spec(size: usize) -> Spec {
@@ -17,9 +17,9 @@ pub fn spec(size: usize) -> Spec {
 }
 
 /// The record that stores it.
-pub fn put(size: usize, existing: Existing) -> Record {
+pub fn put(size: usize, existing: Existing) -> JobRecord {
     let Job { spec, progress, .. } = Arc::unwrap_or_clone(job(size));
-    Record::Put { spec, progress: Some(progress), existing, request: None }
+    JobRecord::Put { spec, progress: Some(progress), existing, request: None }
 }
 
 /// The job after it was stored.

@@ -15,7 +15,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::request_id::request_id;
-use crate::core::{Counter, Existing, InvalidJob, MAX_INLINE, Record, RequestId, Selection};
+use crate::core::{Counter, Existing, InvalidJob, JobRecord, MAX_INLINE, RequestId, Selection};
 use crate::job_store::JobStore;
 use crate::status::Refusal;
 use crate::wire;
@@ -49,7 +49,8 @@ impl LeaderService {
         let progress = spec.plan.progress(Counter::default(), now);
         let progress = progress.map_err(|error| Refusal::Job(InvalidJob::Schedule(error)))?;
         let spec = Arc::new(spec);
-        for result in self.0.write(vec![Record::Put { spec: spec.clone(), progress, existing, request: id }]).await? {
+        for result in self.0.write(vec![JobRecord::Put { spec: spec.clone(), progress, existing, request: id }]).await?
+        {
             if let Err(exists) = result
                 && !self.0.is_repeated(&spec).await?
             {
@@ -84,7 +85,7 @@ impl Scheduler for LeaderService {
     async fn delete_job(&self, request: Request<DeleteJobRequest>) -> Result<Response<DeleteJobResponse>, Status> {
         let DeleteJobRequest { name, metadata } = request.into_inner();
         let key = wire::target(metadata.as_ref())?.key(&name).map_err(Refusal::Name)?;
-        self.0.write(vec![Record::Delete(key)]).await?;
+        self.0.write(vec![JobRecord::Delete(key)]).await?;
         Ok(Response::new(DeleteJobResponse {}))
     }
 

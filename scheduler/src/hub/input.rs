@@ -14,7 +14,9 @@ use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use crate::codec;
-use crate::core::{Audience, GivenUp, GivenUpTick, HostList, Outcome, Record, SIDECARS_REPEAT, Spec, StreamId, Watch};
+use crate::core::{
+    Audience, GivenUp, GivenUpTick, HostList, JobRecord, Outcome, SIDECARS_REPEAT, Spec, StreamId, Watch,
+};
 use crate::outbox::Outbox;
 use crate::replicated_state::ApplyResult;
 use crate::status::Refusal;
@@ -111,14 +113,14 @@ pub enum Input {
 }
 
 impl Write {
-    pub fn new(records: &[Record]) -> Self {
+    pub fn new(records: &[JobRecord]) -> Self {
         Self {
             records: records.iter().map(codec::write_record).collect::<Vec<_>>().concat(),
             rewritten: 0,
             count: records.len(),
-            namespace: records.first().map(Record::namespace).unwrap_or_default().into(),
-            jobs: records.iter().filter_map(Record::spec).cloned().collect(),
-            may_wait: matches!(records, [Record::Settle { progress: None, .. }]),
+            namespace: records.first().map(JobRecord::namespace).unwrap_or_default().into(),
+            jobs: records.iter().filter_map(JobRecord::spec).cloned().collect(),
+            may_wait: matches!(records, [JobRecord::Settle { progress: None, .. }]),
             reply: None,
         }
     }
@@ -144,7 +146,7 @@ impl HubHandle {
     }
 
     /// Replicates records in one log entry. Returns the result of each once it is applied here.
-    pub async fn write(&self, records: &[Record]) -> Result<Vec<ApplyResult>, Refusal> {
+    pub async fn write(&self, records: &[JobRecord]) -> Result<Vec<ApplyResult>, Refusal> {
         let write = Write::new(records);
         if write.records.len() > MAX_WRITE {
             return Err(Refusal::LongEntry { size: write.records.len(), most: MAX_WRITE });

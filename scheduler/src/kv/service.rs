@@ -19,7 +19,7 @@ use super::key_range::{Folder, KeyRange, Keys, selection};
 use super::refusal::Refusal;
 use super::stored::{self, Unusable, UpstreamJob};
 use super::{JobTable, listing};
-use crate::core::{Existing, Job, JobView, Record};
+use crate::core::{Existing, Job, JobRecord, JobView};
 
 /// Operations in a transaction, as in etcd. `dapr scheduler import` sends as many.
 const MAX_OPERATIONS: usize = 128;
@@ -121,7 +121,7 @@ impl<T: JobTable> KvService<T> {
         };
         match keys {
             Keys::One(key) => {
-                let results = self.table.write(vec![Record::Delete(key.as_str().into())]).await?;
+                let results = self.table.write(vec![JobRecord::Delete(key.as_str().into())]).await?;
                 results.into_iter().flatten().flatten().filter_map(|change| change.before).for_each(count);
             }
             Keys::Prefix(prefix) => self.table.delete(&selection(prefix), count).await?,
@@ -193,12 +193,12 @@ fn change(
     records: &JobRecords,
     known: Option<Arc<Job>>,
     now: Timestamp,
-) -> Result<Option<Record>, Unusable> {
+) -> Result<Option<JobRecord>, Unusable> {
     let counter = records.counter.as_deref().map(StoredCounter::decode).transpose()?;
     let Some(job) = &records.job else {
         let Some((job, counter)) = known.zip(counter) else { return Ok(None) };
         let progress = stored::progress(&job.spec.plan, stored::read_counter(&counter), now);
-        let settle = |progress| Record::Settle { key: key.into(), trigger: job.trigger(), progress: Some(progress) };
+        let settle = |progress| JobRecord::Settle { key: key.into(), trigger: job.trigger(), progress: Some(progress) };
         return Ok(progress.map(settle));
     };
     let job = UpstreamJob::read(key, job)?;
@@ -206,7 +206,7 @@ fn change(
     if let (None, Some(progress)) = (counter, &mut progress) {
         progress.due = progress.due.max(now.checked_add(COUNTER_DELAY).unwrap_or(now));
     }
-    Ok(Some(Record::Put { spec: job.spec.into(), progress, existing: Existing::Replace, request: None }))
+    Ok(Some(JobRecord::Put { spec: job.spec.into(), progress, existing: Existing::Replace, request: None }))
 }
 
 /// Clients of etcd require a header, but the CLI does not read its fields.

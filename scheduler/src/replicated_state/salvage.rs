@@ -14,7 +14,7 @@ use runtime::BoxError;
 use super::{FORMAT_2, ReplicatedState, free_memory};
 use crate::codec;
 use crate::core::{
-    Bytes, DiskError, Existing, Job, Jobs, PART, Record, Rows, Spec, Table, Trigger, UploadId, Version, encoding,
+    Bytes, DiskError, Existing, Job, JobRecord, Jobs, PART, RowTable, Rows, Spec, Trigger, UploadId, Version, encoding,
     layout, readable_rows,
 };
 use crate::volume::Volume;
@@ -37,7 +37,7 @@ impl ReplicatedState {
     /// Returns a state on `volume`, and the report for the user. Fails if `volume` does.
     pub fn salvage(
         volume: &Arc<dyn Volume>,
-        checkpoint: Result<Option<Arc<dyn Table>>, DiskError>,
+        checkpoint: Result<Option<Arc<dyn RowTable>>, DiskError>,
         remains: &Remains,
     ) -> Result<(Self, Vec<String>), BoxError> {
         let jobs = Jobs::open(Rows::on(volume.empty()?), Header::default());
@@ -64,14 +64,14 @@ impl ReplicatedState {
 }
 
 impl Salvage {
-    fn apply(&mut self, record: Record) -> Result<(), DiskError> {
+    fn apply(&mut self, record: JobRecord) -> Result<(), DiskError> {
         // A job that exists was refused before, too.
         drop(self.jobs.apply(record));
         free_memory(&mut self.jobs)
     }
 
     fn put(&mut self, Job { spec, progress, .. }: Job) -> Result<(), DiskError> {
-        self.apply(Record::Put { spec, progress: Some(progress), existing: Existing::Replace, request: None })
+        self.apply(JobRecord::Put { spec, progress: Some(progress), existing: Existing::Replace, request: None })
     }
 
     fn take_snapshot(&mut self, snapshot: &[u8]) -> Result<(), DiskError> {
@@ -90,7 +90,7 @@ impl Salvage {
     }
 
     /// Returns the last entry of the log that it includes, if that is known.
-    fn take_checkpoint(&mut self, table: &dyn Table) -> Result<Option<u64>, DiskError> {
+    fn take_checkpoint(&mut self, table: &dyn RowTable) -> Result<Option<u64>, DiskError> {
         let (mut last, mut gaps) = (Bytes::default(), Vec::new());
         for row in readable_rows(table, layout::JOBS) {
             let Some((key, job)) = row else {
@@ -120,7 +120,7 @@ impl Salvage {
         Ok(table.get(layout::META).ok().flatten().and_then(|meta| Remains::last_in(&meta)))
     }
 
-    fn take_job(&mut self, table: &dyn Table, key: &[u8], row: Option<Bytes>) -> Result<(), DiskError> {
+    fn take_job(&mut self, table: &dyn RowTable, key: &[u8], row: Option<Bytes>) -> Result<(), DiskError> {
         let job = row.and_then(|row| encoding::read_job(proto::jobs::v1::Job::decode(&*row).ok()?).ok());
         let Some(mut job) = job else {
             self.lost.insert(String::from_utf8_lossy(key).into());
@@ -135,7 +135,7 @@ impl Salvage {
                     self.lost.insert(job.spec.key.clone());
                     return Ok(());
                 };
-                self.apply(Record::Part { upload: upload.id, namespace: namespace.clone(), data })?;
+                self.apply(JobRecord::Part { upload: upload.id, namespace: namespace.clone(), data })?;
             }
             job.spec = Spec { upload: Some(upload), ..Spec::clone(&job.spec) }.into();
         }
@@ -176,13 +176,13 @@ impl Salvage {
             }
         }
         let unused: Vec<_> = self.jobs.unused_uploads().collect();
-        unused.into_iter().try_for_each(|upload| self.apply(Record::Discard(upload)))
+        unused.into_iter().try_for_each(|upload| self.apply(JobRecord::Discard(upload)))
     }
 
-    fn take_record(&mut self, mut record: Record, is_saved: bool) -> Result<(), DiskError> {
+    fn take_record(&mut self, mut record: JobRecord, is_saved: bool) -> Result<(), DiskError> {
         match &mut record {
-            Record::Put { spec, .. } if !self.jobs.has_parts(spec) => drop(self.lost.insert(spec.key.clone())),
-            Record::Put { spec, .. } => {
+            JobRecord::Put { spec, .. } if !self.jobs.has_parts(spec) => drop(self.lost.insert(spec.key.clone())),
+            JobRecord::Put { spec, .. } => {
                 let (key, before) = (spec.key.clone(), self.jobs.last_version());
                 self.apply(record)?;
                 if self.jobs.last_version() > before {
@@ -192,8 +192,8 @@ impl Salvage {
                 }
                 return Ok(());
             }
-            Record::Delete(key) => drop(self.lost.remove(key)),
-            Record::Settle { key, trigger, progress } => {
+            JobRecord::Delete(key) => drop(self.lost.remove(key)),
+            JobRecord::Settle { key, trigger, progress } => {
                 let Some(job) = self.jobs.get(key) else {
                     if progress.is_none() {
                         self.lost.remove(key);
@@ -207,7 +207,7 @@ impl Salvage {
                 }
                 *trigger = Trigger { version: job.version, ..*trigger };
             }
-            Record::Part { .. } | Record::Discard(_) => {}
+            JobRecord::Part { .. } | JobRecord::Discard(_) => {}
         }
         self.apply(record)
     }

@@ -8,7 +8,7 @@ use proto::jobs::v1::Rows as Part;
 use raft::{Incoming, Parts};
 use runtime::BoxError;
 
-use crate::core::{DiskError, RowChange, Table, layout};
+use crate::core::{DiskError, RowChange, RowTable, layout};
 
 /// Size of a part, which its last row may exceed.
 const PART_SIZE: usize = 1 << 20;
@@ -18,10 +18,10 @@ pub const FILE_SIZE: usize = 8 << 20;
 const ALL_LIVE: usize = usize::MAX >> 8;
 
 /// Reads a state from its rows.
-type Open<S> = fn(Arc<dyn Table>) -> Result<S, BoxError>;
+type Open<S> = fn(Arc<dyn RowTable>) -> Result<S, BoxError>;
 
 /// All rows but the one that says which entries they include, which Raft sends itself.
-pub fn parts(table: &dyn Table) -> Parts {
+pub fn parts(table: &dyn RowTable) -> Parts {
     let mut rows = table.range(&[], layout::END).filter(|row| !matches!(row, Ok((key, _)) if **key == *layout::META));
     let mut next = move || -> Result<Option<Bytes>, BoxError> {
         let (mut part, mut size) = (Part::default(), 0);
@@ -40,13 +40,13 @@ pub fn parts(table: &dyn Table) -> Parts {
 /// Writes the parts to a table of their own.
 pub struct Receiver<S> {
     open: Open<S>,
-    table: Arc<dyn Table>,
+    table: Arc<dyn RowTable>,
     unwritten: Vec<RowChange>,
     size: usize,
 }
 
 impl<S> Receiver<S> {
-    pub fn new(table: Arc<dyn Table>, open: Open<S>) -> Self {
+    pub fn new(table: Arc<dyn RowTable>, open: Open<S>) -> Self {
         Self { open, table, unwritten: Vec::new(), size: 0 }
     }
 

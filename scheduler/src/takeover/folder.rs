@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 
 use super::UpstreamJobs;
 use super::error::Error;
-use crate::core::{MAX_INLINE, Record, UploadId};
+use crate::core::{JobRecord, MAX_INLINE, UploadId};
 use crate::hub::MAX_WRITE;
 use crate::replicated_state::FORMAT_2;
 use crate::{clock, codec};
@@ -85,10 +85,10 @@ pub fn check_size(folder: &Path, most: usize) -> Result<(), Error> {
 fn parts(jobs: UpstreamJobs, format: u32) -> Result<impl Iterator<Item = FromUpstream>, Error> {
     let UpstreamJobs { records, unusable, term, index } = jobs;
     let has_parts = format >= FORMAT_2;
-    if let Some(spec) = records.iter().filter_map(Record::spec).find(|spec| !has_parts && spec.size() > MAX_WRITE) {
+    if let Some(spec) = records.iter().filter_map(JobRecord::spec).find(|spec| !has_parts && spec.size() > MAX_WRITE) {
         return Err(Error::Large(spec.key.to_string()));
     }
-    let in_parts = move |mut record: Record| {
+    let in_parts = move |mut record: JobRecord| {
         let is_large = has_parts && record.spec().is_some_and(|spec| spec.content.len() > MAX_INLINE);
         let parts = is_large.then(|| record.take_parts(UploadId(rand::random())));
         parts.into_iter().flatten().chain([record])

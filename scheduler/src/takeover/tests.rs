@@ -60,7 +60,7 @@ fn jobs_continue_with_the_progress_that_upstream_stored() {
     assert!(matches!(unusable[..], [("app||default||shop||broken", Unusable::Encoding(_))]), "{unusable:?}");
     let find = |end: &str| {
         let job = found.records.iter().find_map(|record| match record {
-            Record::Put { spec, progress: Some(progress), existing: Existing::Keep, .. } => {
+            JobRecord::Put { spec, progress: Some(progress), existing: Existing::Keep, .. } => {
                 spec.key.ends_with(end).then_some((spec, progress))
             }
             _ => None,

@@ -18,7 +18,7 @@ use raft::Faults;
 
 use super::failure::{damaged, failure};
 use super::files::Files;
-use crate::core::{Bytes, DiskError, RowChange, Table, TableRows, layout};
+use crate::core::{Bytes, DiskError, RowChange, RowTable, TableRows, layout};
 use crate::paths::folder_of;
 
 /// Memory for blocks of the files. The Bloom filters of ten million jobs take 25 MiB of it.
@@ -92,11 +92,11 @@ impl Tree {
     }
 
     /// The rows as they were opened.
-    pub fn first_table(self: &Arc<Self>) -> Arc<dyn Table> {
+    pub fn first_table(self: &Arc<Self>) -> Arc<dyn RowTable> {
         self.add_table(&mut self.tables.lock())
     }
 
-    fn add_table(self: &Arc<Self>, tables: &mut Vec<Weak<Version>>) -> Arc<dyn Table> {
+    fn add_table(self: &Arc<Self>, tables: &mut Vec<Weak<Version>>) -> Arc<dyn RowTable> {
         let table = Arc::new(Version { files: Mutex::new(self.files()), tree: self.clone() });
         tables.retain(|table| table.strong_count() > 0);
         tables.push(Arc::downgrade(&table));
@@ -146,7 +146,7 @@ fn shortened(key: &[u8]) -> &[u8] {
     &key[..key.len().min(u16::MAX.into())]
 }
 
-impl Table for Version {
+impl RowTable for Version {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DiskError> {
         let value = self.files().get(shortened(key)).map_err(|error| self.tree.failure(error))?;
         Ok(value.map(|value| Bytes::from(&*value)))
@@ -163,7 +163,7 @@ impl Table for Version {
         }))
     }
 
-    fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, live: usize) -> Result<Arc<dyn Table>, DiskError> {
+    fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, live: usize) -> Result<Arc<dyn RowTable>, DiskError> {
         let (tree, mut is_checkpoint) = (&self.tree, false);
         let write = || -> lsm_tree::Result<_> {
             if tree.rows.l0_run_count() >= MAX_UNMERGED {
@@ -318,7 +318,7 @@ mod tests {
         Tree::open(Folder::open(&folder.path().join("jobs.redb")).expect("a folder"), 1, true).expect("it opens")
     }
 
-    fn write(table: &dyn Table, value: u16) -> Arc<dyn Table> {
+    fn write(table: &dyn RowTable, value: u16) -> Arc<dyn RowTable> {
         let row = (b"key".as_slice().into(), Some(value.to_be_bytes().into()));
         table.with(&mut [row].into_iter(), 0).expect("the disk works")
     }

@@ -16,7 +16,7 @@ use proto::etcd::{
 };
 use proto::scheduler::v1::WatchJobsResponse;
 use proto::scheduler::v1::{StoredCounter, StoredJob};
-use scheduler::core::{Existing, Job, JobView, Jobs, Record, Selection, Spec, UploadId};
+use scheduler::core::{Existing, Job, JobRecord, JobView, Jobs, Selection, Spec, UploadId};
 use scheduler::kv::{JobTable, KvService};
 use scheduler::replicated_state::ApplyResult;
 use scheduler::status::Refusal;
@@ -53,12 +53,12 @@ impl JobTable for Table {
 
     async fn delete(&self, selection: &Selection, deleted: impl FnMut(Arc<Job>)) -> Result<(), Refusal> {
         let jobs = self.jobs(selection).await?;
-        self.write(jobs.iter().map(|job| Record::Delete(job.spec.key.clone())).collect()).await?;
+        self.write(jobs.iter().map(|job| JobRecord::Delete(job.spec.key.clone())).collect()).await?;
         jobs.into_iter().for_each(deleted);
         Ok(())
     }
 
-    async fn write(&self, records: Vec<Record>) -> Result<Vec<ApplyResult>, Refusal> {
+    async fn write(&self, records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, Refusal> {
         Ok(records.into_iter().map(|record| self.0.lock().apply(record)).collect())
     }
 }
@@ -415,7 +415,7 @@ async fn a_list_loads_only_the_payloads_that_it_returns() {
         let content = WatchJobsResponse { data, metadata: metadata.clone(), ..<_>::default() }.encode_to_vec().into();
         let spec = Spec { key: format!("{REPORT}{number}").into(), content, ..small.clone() };
         let progress = spec.plan.progress(<_>::default(), now()).expect("a schedule");
-        let mut put = Record::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None };
+        let mut put = JobRecord::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None };
         let parts: Vec<_> = if size > 1000 { put.take_parts(UploadId(number)).collect() } else { Vec::new() };
         table.write([parts, vec![put]].concat()).await.expect("memory");
     }

@@ -15,7 +15,7 @@ use proto::scheduler::v1::{
 };
 use runtime::CancellationToken;
 use runtime::health::Health;
-use scheduler::core::{Jobs, Record, UploadId};
+use scheduler::core::{JobRecord, Jobs, UploadId};
 use scheduler::grpc::LeaderService;
 use scheduler::kv::{KvService, stored};
 use scheduler::namespaces::NamespacesTask;
@@ -272,7 +272,7 @@ async fn the_parts_of_a_request_that_was_given_up_are_removed() {
     let server = Server::start().await;
     let mut sidecar = server.sidecar("app").await;
     assert!(sidecar.list(sidecar.jobs()).await.is_empty(), "this waits for a leader");
-    let part = Record::Part { upload: UploadId(7), namespace: "ns".into(), data: [1, 2, 3].into() };
+    let part = JobRecord::Part { upload: UploadId(7), namespace: "ns".into(), data: [1, 2, 3].into() };
     server.scheduler.hub.write(&[part]).await.expect("it is stored");
     let size = || server.scheduler.jobs.read(Jobs::size).expect("it leads");
     assert_eq!(size(), 3);

@@ -13,7 +13,9 @@ use proptest::prelude::*;
 use raft::Durable as _;
 use rand::{Rng as _, SeedableRng as _};
 use scheduler::codec::{self, ProposalId};
-use scheduler::core::{Audience, Counter, Existing, Recipients, Record, Request, Rows, Spec, Target, UploadId, layout};
+use scheduler::core::{
+    Audience, Counter, Existing, JobRecord, Recipients, Request, Rows, Spec, Target, UploadId, layout,
+};
 use scheduler::replicated_state::ReplicatedState;
 use scheduler::volume::{Folder, Volume};
 use tempfile::TempDir;
@@ -28,7 +30,7 @@ async fn volume(folder: &TempDir) -> Arc<dyn Volume> {
 }
 
 /// A job whose content cannot be compressed.
-fn put(name: u64, size: usize) -> Record {
+fn put(name: u64, size: usize) -> JobRecord {
     let audience = Audience { namespace: "ns".into(), recipients: Recipients::App("app".into()) };
     let (target, now) = (Target { audience, actor_id: "".into() }, Timestamp::UNIX_EPOCH);
     let plan = Request { due_time: Some("1h".into()), ..Request::default() }.plan(now).expect("a valid job");
@@ -37,7 +39,7 @@ fn put(name: u64, size: usize) -> Record {
     rand::rngs::SmallRng::seed_from_u64(name).fill(&mut content[..]);
     let key = target.key(&name.to_string()).expect("a valid name");
     let spec = Spec { key, target, concurrency_key: None, plan, content: content.into(), upload: None }.into();
-    Record::Put { spec, progress, existing: Existing::Replace, request: None }
+    JobRecord::Put { spec, progress, existing: Existing::Replace, request: None }
 }
 
 fn store_inline(state: &mut ReplicatedState, name: u64, size: usize) {
@@ -52,7 +54,7 @@ fn store(state: &mut ReplicatedState, name: u64, size: usize) {
     }
 }
 
-fn apply(state: &mut ReplicatedState, record: &Record) {
+fn apply(state: &mut ReplicatedState, record: &JobRecord) {
     let entry = [codec::begin_entry(ProposalId { term: 1, number: 1 }), codec::write_record(record)].concat();
     state.apply(&entry).expect("an entry");
 }
@@ -149,7 +151,7 @@ async fn the_space_of_deleted_jobs_is_freed() {
     (0..2).for_each(|name| store(&mut state, name, 12 << 20));
     checkpoint(&mut state, "stored");
     assert!(size(&folder) > 24 << 20);
-    (0..2).for_each(|name| apply(&mut state, &Record::Delete(format!("app||ns||app||{name}").into())));
+    (0..2).for_each(|name| apply(&mut state, &JobRecord::Delete(format!("app||ns||app||{name}").into())));
     checkpoint(&mut state, "deleted");
     wait_until("the files are small", DEADLINE, || async { (size(&folder) < 1 << 20).then_some(()) }).await;
 }
@@ -164,7 +166,7 @@ async fn a_damaged_file_is_an_error_that_names_its_folder_and_is_never_saved() {
     let table = files(folder.path()).into_iter().find(|file| file.parent().is_some_and(|of| of.ends_with("tables")));
     let table = fs::OpenOptions::new().write(true).open(table.expect("there is a file")).expect("a file");
     std::os::unix::fs::FileExt::write_all_at(&table, &[0xff; 8], 60).expect("the disk works");
-    let deletion = codec::write_record(&Record::Delete("app||ns||app||1".into()));
+    let deletion = codec::write_record(&JobRecord::Delete("app||ns||app||1".into()));
     let entry = [codec::begin_entry(ProposalId { term: 1, number: 1 }), deletion].concat();
     let error = state.apply(&entry).expect_err("the job cannot be read").to_string();
     assert!(error.contains("jobs.redb.d/state/1"), "{error}");

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use raft::{Faults, Origin, Store};
 use redb::StorageBackend;
 use runtime::BoxError;
-use scheduler::core::{Bytes, DiskError, RowChange, Table, TableRows, layout};
+use scheduler::core::{Bytes, DiskError, RowChange, RowTable, TableRows, layout};
 use scheduler::volume::Volume;
 use testkit::disk::{Disk, Harm, Plug};
 use tokio::time::{Instant, sleep_until};
@@ -145,17 +145,17 @@ impl Mount {
         Ok(())
     }
 
-    fn table(&self, rows: Rows) -> Arc<dyn Table> {
+    fn table(&self, rows: Rows) -> Arc<dyn RowTable> {
         Arc::new(Stored { mount: self.clone(), rows })
     }
 }
 
 impl Volume for Mount {
-    fn last(&self) -> Result<Option<Arc<dyn Table>>, DiskError> {
+    fn last(&self) -> Result<Option<Arc<dyn RowTable>>, DiskError> {
         Ok(self.drive.checkpoint.lock().clone().map(|rows| self.table(rows)))
     }
 
-    fn empty(&self) -> Result<Arc<dyn Table>, DiskError> {
+    fn empty(&self) -> Result<Arc<dyn RowTable>, DiskError> {
         Ok(self.table(Rows::default()))
     }
 
@@ -170,7 +170,7 @@ struct Stored {
     rows: Rows,
 }
 
-impl Table for Stored {
+impl RowTable for Stored {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DiskError> {
         self.rows.get(key).map(|value| self.mount.read(key).map(|()| value.clone())).transpose()
     }
@@ -184,7 +184,7 @@ impl Table for Stored {
         )
     }
 
-    fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, _live: usize) -> Result<Arc<dyn Table>, DiskError> {
+    fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, _live: usize) -> Result<Arc<dyn RowTable>, DiskError> {
         let Mount { drive, plug, .. } = &self.mount;
         plug.len().map_err(|gone| DiskError(gone.to_string()))?;
         if drive.is_full.load(Ordering::Relaxed) {

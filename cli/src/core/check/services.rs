@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rules::sidecar::annotations::parse_release;
 
 use super::{Facts, Verdict};
-use crate::core::service::{Replica, Role, Service};
+use crate::core::service::{Role, Service, ServicePod};
 use crate::core::words::{count, minor_version, some};
 
 const SYMPTOMS: &str = "docs/troubleshooting.md#symptoms";
@@ -25,7 +25,7 @@ fn effect(role: Role) -> &'static str {
     }
 }
 
-fn trouble(replica: &Replica) -> Option<String> {
+fn trouble(replica: &ServicePod) -> Option<String> {
     let left = replica.metrics.as_ref().ok().and_then(|metrics| metrics.sum("dapr_certificate_expiry_seconds"));
     let expired = left.is_some_and(|seconds| seconds < 0.0).then_some("its certificate has expired");
     expired.or(replica.pod.trouble.as_deref()).map(|trouble| format!("{}: {trouble}", replica.pod.name))
@@ -65,7 +65,7 @@ pub fn replicas(facts: &Facts, role: Role) -> Verdict {
     }
 }
 
-fn release(replica: &Replica) -> String {
+fn release(replica: &ServicePod) -> String {
     let whose = if replica.pod.is_ours { "" } else { "upstream's " };
     format!("{whose}{}", replica.pod.version().unwrap_or("an image without a tag"))
 }

@@ -8,7 +8,7 @@ use super::*;
 use crate::core::metrics::Metrics;
 use crate::core::sample::{self, now, root};
 use crate::core::seen::Unseen;
-use crate::core::service::{Raft, Replica, Room};
+use crate::core::service::{Raft, Room, ServicePod};
 
 const STORE: &str = "etcd_server_quota_backend_bytes 1000\netcd_mvcc_db_total_size_in_bytes ";
 
@@ -22,7 +22,7 @@ fn service(role: Role) -> Service {
         pod.is_ours = true;
         let room = (role == Role::Scheduler).then_some(Room::Enough);
         let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, room, ..Raft::default() };
-        Replica { pod, metrics: Ok(Metrics(format!("{STORE}10\n"))), raft: Ok(raft) }
+        ServicePod { pod, metrics: Ok(Metrics(format!("{STORE}10\n"))), raft: Ok(raft) }
     };
     Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect(), backed_up: None }
 }
@@ -60,7 +60,7 @@ fn of(facts: &mut Facts, role: Role) -> &mut Service {
     facts.services.as_mut().unwrap().iter_mut().find(|service| service.role == role).unwrap()
 }
 
-fn each(facts: &mut Facts, role: Role, change: impl Fn(&mut Replica)) {
+fn each(facts: &mut Facts, role: Role, change: impl Fn(&mut ServicePod)) {
     of(facts, role).replicas.iter_mut().for_each(change);
 }
 
@@ -140,7 +140,7 @@ fn faults_of_the_cluster_and_its_crds_are_named() {
 
 #[test]
 fn faults_of_replicas_are_named() {
-    let stop = |replica: &mut Replica| (replica.pod.is_ready, replica.pod.trouble) = (false, Some("no node".into()));
+    let stop = |replica: &mut ServicePod| (replica.pod.is_ready, replica.pod.trouble) = (false, Some("no node".into()));
     assert_named(
         |f| stop(&mut of(f, Role::Sentry).replicas[1]),
         &["sentry: Warning: 2 of 3 replicas ready; sentry-1: no node"],

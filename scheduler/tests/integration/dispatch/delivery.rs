@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use scheduler::core::{Event, Outcome, Record, StreamId, UnknownId};
+use scheduler::core::{Event, JobRecord, Outcome, StreamId, UnknownId};
 
 use super::model::{HOLD, Model, actor, app, every, once, seconds};
 
@@ -165,7 +165,7 @@ fn a_waiting_job_that_is_replaced_or_deleted_never_fires() {
     model.schedule(&app("a"), "replaced", once("0s"));
     model.schedule(&app("a"), "deleted", once("0s"));
     model.schedule(&app("a"), "replaced", once("1h"));
-    model.apply(Record::Delete("app||ns||a||deleted".into())).unwrap();
+    model.apply(JobRecord::Delete("app||ns||a||deleted".into())).unwrap();
     model.open(&[&app("a")]);
     model.pass(seconds(3599));
     assert!(model.delivered.is_empty());
@@ -190,7 +190,7 @@ fn a_job_deleted_while_under_way_does_not_come_back_when_its_stream_ends() {
     let stream = model.open(&[&app("a")]);
     model.schedule(&app("a"), "job", once("0s"));
     model.open(&[&app("a")]);
-    model.apply(Record::Delete("app||ns||a||job".into())).unwrap();
+    model.apply(JobRecord::Delete("app||ns||a||job".into())).unwrap();
     model.close(stream);
     assert_eq!(model.delivered.len(), 1);
 }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 use scheduler::codec;
 use scheduler::core::{
-    Command, Counter, Dispatcher, Event, Existing, FailurePolicy, Jobs, MAX_AT_ONCE, Outcome, Progress, Record,
+    Command, Counter, Dispatcher, Event, Existing, FailurePolicy, JobRecord, Jobs, MAX_AT_ONCE, Outcome, Progress,
     Request, SIZE_AT_ONCE, Schedule, Selection, Spec, StreamId, Target, Watch,
 };
 
@@ -20,7 +20,7 @@ fn a_job_whose_schedule_cannot_be_read_any_more_is_suspended() {
     let mut spec = spec(&app("a"), "job", every("@every 1s"), model.now).unwrap();
     let progress = spec.plan.progress(Counter::default(), model.now).unwrap();
     spec.plan.request.schedule = Some("TZ=Gone/Away 0 0 0 * * *".into());
-    model.apply(Record::Put { spec: spec.into(), progress, existing: Existing::Replace, request: None }).unwrap();
+    model.apply(JobRecord::Put { spec: spec.into(), progress, existing: Existing::Replace, request: None }).unwrap();
     model.pass(seconds(3600));
     assert_eq!((model.names(), &*model.parked), (vec!["job"], &["job".to_owned()][..]));
     assert_eq!(model.list(&Selection::of(&app("a"))), ["job"], "it is still there to be read and replaced");
@@ -33,7 +33,7 @@ fn a_job_that_was_taken_over_with_an_unreadable_schedule_is_reported_by_each_lea
     spec.plan.request.schedule = Some("TZ=Gone/Away 0 0 0 * * *".into());
     let progress = Some(Progress::parked(Counter::default()));
     // The dispatcher gets no change for it.
-    model.jobs.apply(Record::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None }).unwrap();
+    model.jobs.apply(JobRecord::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None }).unwrap();
     model.open(&[&app("a")]);
     model.change_leader();
     assert_eq!(model.parked, ["job", "job"]);
@@ -157,7 +157,7 @@ proptest! {
             prop_assert!(codec::write_job(&job).encoded_len() < job.spec.size());
             let outcome = if is_success { Outcome::Success } else { Outcome::Failed };
             let progress = job.spec.plan.settle(&job.progress, outcome, start()).expect("it was read before");
-            record = Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress };
+            record = JobRecord::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress };
         }
     }
 

@@ -1,6 +1,6 @@
 //! Jobs under way when a leader, a replica or its connection is lost.
 
-use scheduler::core::{Event, Outcome, Record};
+use scheduler::core::{Event, JobRecord, Outcome};
 
 use super::model::{HOLD, Model, app, every, once, seconds};
 
@@ -52,7 +52,7 @@ fn assert_delivered_again_after_the_hold(model: &mut Model) {
 fn settle_late(model: &mut Model) {
     let job = model.jobs.all().next().expect("it recurs");
     let progress = job.spec.plan.settle(&job.progress, Outcome::Success, model.now).expect("a valid schedule");
-    let settled = Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress };
+    let settled = JobRecord::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress };
     model.apply(settled).expect("nothing is put");
 }
 

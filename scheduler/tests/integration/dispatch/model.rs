@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use scheduler::core::{
-    AlreadyExists, Audience, Command, Counter, DeliveryTracker, Dispatcher, Event, Existing, Jobs, Limit, Now, Outcome,
-    Recipients, Record, Request, Selection, Spec, StreamId, Target, UnknownId, WINDOW, Watch,
+    AlreadyExists, Audience, Command, Counter, DeliveryTracker, Dispatcher, Event, Existing, JobRecord, Jobs, Limit,
+    Now, Outcome, Recipients, Request, Selection, Spec, StreamId, Target, UnknownId, WINDOW, Watch,
 };
 
 /// How long streams of an unreachable replica may stay open.
@@ -57,9 +57,9 @@ pub fn spec(target: &Target, name: &str, request: Request, now: Timestamp) -> Re
     })
 }
 
-pub fn put(spec: Spec, existing: Existing, now: Timestamp) -> Record {
+pub fn put(spec: Spec, existing: Existing, now: Timestamp) -> JobRecord {
     let progress = spec.plan.progress(Counter::default(), now).expect("the schedule was read before");
-    Record::Put { spec: spec.into(), progress, existing, request: None }
+    JobRecord::Put { spec: spec.into(), progress, existing, request: None }
 }
 
 /// Makes a new leader.
@@ -169,13 +169,13 @@ impl Model {
         self.apply(put(spec, existing, self.now))
     }
 
-    pub fn apply(&mut self, record: Record) -> Result<(), AlreadyExists> {
+    pub fn apply(&mut self, record: JobRecord) -> Result<(), AlreadyExists> {
         let event = self.change(record)?;
         self.feed(event);
         Ok(())
     }
 
-    fn change(&mut self, record: Record) -> Result<Event, AlreadyExists> {
+    fn change(&mut self, record: JobRecord) -> Result<Event, AlreadyExists> {
         let change = self.jobs.apply(record)?;
         if let Some(change) = &change {
             self.tracker.apply(change);
@@ -324,7 +324,7 @@ impl Model {
 
     pub fn delete(&mut self, selection: &Selection) {
         for job in self.jobs.list(selection).collect::<Vec<_>>() {
-            self.apply(Record::Delete(job.spec.key.clone())).expect("nothing is put");
+            self.apply(JobRecord::Delete(job.spec.key.clone())).expect("nothing is put");
         }
     }
 }

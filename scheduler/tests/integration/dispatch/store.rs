@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 use scheduler::core::{
-    Audience, Existing, FailurePolicy, Jobs, MAX_KEY_LENGTH, PART, Quotas, Recipients, Record, Request, Room,
+    Audience, Existing, FailurePolicy, JobRecord, Jobs, MAX_KEY_LENGTH, PART, Quotas, Recipients, Request, Room,
     Selection, Sizes, Spec, Target, UploadId,
 };
 
@@ -268,7 +268,7 @@ fn an_app_at_its_quota_can_replace_and_delete_jobs_and_others_can_store_more() {
     }
     assert!(store(&model, &[job("a", "3")]).is_err());
     assert_eq!(store(&model, &[job("a", "2"), job("b", "1")]), Ok(()));
-    model.apply(Record::Delete("app||ns||a||1".into())).unwrap();
+    model.apply(JobRecord::Delete("app||ns||a||1".into())).unwrap();
     assert_eq!(store(&model, &[job("a", "3")]), Ok(()));
 }
 
@@ -293,7 +293,7 @@ fn jobs_that_are_refused_together_take_no_room_from_others() {
 }
 
 /// The records that store a job with content in three parts.
-fn in_parts(name: &str, existing: Existing, upload: u64) -> Vec<Record> {
+fn in_parts(name: &str, existing: Existing, upload: u64) -> Vec<JobRecord> {
     let content = (0..=2 * PART).map(|at| u8::try_from(at % 251).expect("small")).collect();
     let large = Spec { content, ..spec(&app("a"), name, once("1h"), start()).expect("a valid job") };
     let mut put = put(large, existing, start());
@@ -311,7 +311,7 @@ fn the_parts_of_a_large_job_count_once_and_go_with_it() {
     assert!(job.spec.content.is_empty() && content.len() == 2 * PART + 1);
     assert!(content.iter().enumerate().all(|(at, byte)| usize::from(*byte) == at % 251));
     assert_eq!((jobs.size(), jobs.size_of(&app("a").audience)), (job.spec.size(), job.spec.size()));
-    jobs.apply(Record::Delete(job.spec.key.clone())).unwrap();
+    jobs.apply(JobRecord::Delete(job.spec.key.clone())).unwrap();
     assert_eq!((jobs.whole(job), jobs.size(), jobs.rows().unsaved()), (None, 0, 0));
 }
 
@@ -326,7 +326,7 @@ fn parts_whose_job_is_refused_or_never_comes_are_removed() {
     assert_eq!((jobs.size(), jobs.rows().unsaved()), before);
 
     let mut records = in_parts("other", Existing::Keep, 2);
-    records.insert(3, Record::Discard(UploadId(2)));
+    records.insert(3, JobRecord::Discard(UploadId(2)));
     for (number, record) in records.into_iter().enumerate() {
         assert_eq!(jobs.apply(record), Ok(None), "a job without its parts is not stored");
         assert_eq!(jobs.unused_uploads().count(), usize::from(number < 3));

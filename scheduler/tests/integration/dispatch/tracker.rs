@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scheduler::core::{DeliveryTracker, Event, Existing, Job, Jobs, Outcome, Record, Spec, StreamId};
+use scheduler::core::{DeliveryTracker, Event, Existing, Job, JobRecord, Jobs, Outcome, Spec, StreamId};
 
 use super::model::{app, once, put, spec, start};
 
@@ -28,7 +28,7 @@ fn kept(tracker: &DeliveryTracker) -> usize {
 #[test]
 fn the_answer_for_a_job_that_was_deleted_on_its_way_to_the_stream_is_not_kept() {
     let (mut tracker, [stream, _], mut jobs, job) = tracker();
-    let change = jobs.apply(Record::Delete(job.spec.key.clone())).expect("nothing is put");
+    let change = jobs.apply(JobRecord::Delete(job.spec.key.clone())).expect("nothing is put");
     tracker.apply(&change.expect("it was there"));
     let id = tracker.start(stream, &job, &jobs).expect("the stream is open");
     assert_eq!(kept(&tracker), 1);
@@ -44,7 +44,7 @@ fn of_a_job_that_was_delivered_twice_the_last_answer_is_kept_until_the_log_has_i
         tracker.answer(stream, id, Outcome::Success).expect("it was given");
         assert_eq!(kept(&tracker), 1);
     }
-    let settled = Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress: None };
+    let settled = JobRecord::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress: None };
     let change = jobs.apply(settled).expect("nothing is put");
     tracker.apply(&change.expect("it was there"));
     assert_eq!(kept(&tracker), 0);

@@ -1,7 +1,9 @@
 //! The leader has only those jobs in memory that it can deliver soon.
 
 use jiff::SignedDuration;
-use scheduler::core::{Command, Event, Existing, IMPORT_PAUSE, Jobs, Outcome, Record, Spec, StreamId, Target, Watch};
+use scheduler::core::{
+    Command, Event, Existing, IMPORT_PAUSE, JobRecord, Jobs, Outcome, Spec, StreamId, Target, Watch,
+};
 
 use super::model::{HOLD, Model, actor, app, at, every, lead, once, put, seconds, spec, start};
 
@@ -146,7 +148,7 @@ fn a_running_job_whose_progress_is_imported_again_continues() {
     model.pass(seconds(1));
     let job = model.jobs.all().next().unwrap();
     model
-        .apply(Record::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress: Some(job.progress) })
+        .apply(JobRecord::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress: Some(job.progress) })
         .unwrap();
     model.answer_nth(0, Outcome::Success);
     model.pass(seconds(1));
@@ -182,7 +184,7 @@ fn jobs_that_change_while_they_are_read_are_delivered_as_they_are_afterwards() {
     };
     change(&mut jobs, store("early"));
     let portion = jobs.read(read.clone());
-    for record in [store("replaced"), Record::Delete("app||ns||a||deleted".into()), store("late")] {
+    for record in [store("replaced"), JobRecord::Delete("app||ns||a||deleted".into()), store("late")] {
         change(&mut jobs, record);
     }
     let deliveries =
@@ -196,7 +198,7 @@ fn an_overdue_job_that_is_imported_waits_for_the_end_of_the_import_and_other_app
     let (mut model, pause) = (Model::new(), SignedDuration::try_from(IMPORT_PAUSE).unwrap());
     model.open(&[&app("a"), &app("b")]);
     let mut imported = put(spec(&app("a"), "imported", once("-1h"), start()).unwrap(), Existing::Replace, start());
-    let Record::Put { progress: Some(progress), .. } = &mut imported else { panic!("it has a tick") };
+    let JobRecord::Put { progress: Some(progress), .. } = &mut imported else { panic!("it has a tick") };
     progress.due = start() + pause;
     model.apply(imported).unwrap();
     model.schedule(&app("b"), "other", once("20s"));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use actor_placement::consensus::{Consensus, Leadership};
 use actor_placement::ledgers::{Ledgers, Log, NamespaceRecord};
-use actor_placement::member::{Leadership, Member};
 use bytes::Bytes;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
@@ -30,13 +30,13 @@ impl Log for Replica {
 /// Tells the hub whether this replica leads.
 pub struct LeadershipTask {
     replica: Replica,
-    member: Member,
+    consensus: Consensus,
     changes: watch::Sender<Leadership>,
 }
 
-pub fn start(replica: Replica) -> (Member, LeadershipTask) {
-    let (member, changes) = Member::new(replica.node.clone(), replica.clone());
-    (member.clone(), LeadershipTask { replica, member, changes })
+pub fn start(replica: Replica) -> (Consensus, LeadershipTask) {
+    let (consensus, changes) = Consensus::new(replica.node.clone(), replica.clone());
+    (consensus.clone(), LeadershipTask { replica, consensus, changes })
 }
 
 impl LeadershipTask {
@@ -46,7 +46,11 @@ impl LeadershipTask {
             let leadership = *of_raft.borrow_and_update();
             // A replica of format 1 would skip the records.
             let must_wait = matches!(leadership, raft::Leadership::Leading { .. }) && self.replica.format() < FORMAT_2;
-            self.changes.send_replace(if must_wait { Leadership::Unknown } else { self.member.describe(leadership) });
+            self.changes.send_replace(if must_wait {
+                Leadership::Unknown
+            } else {
+                self.consensus.describe(leadership)
+            });
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
