@@ -20,8 +20,8 @@ use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE, collection};
 use crate::core::backup::{
     CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums,
 };
+use crate::core::role::Role;
 use crate::core::seen::optional;
-use crate::core::service::Role;
 use crate::core::words::printable;
 use crate::jobs;
 
@@ -165,7 +165,7 @@ impl<'a> Verified<'a> {
             }),
             Err(error) => return Err(error).context(format!("cannot read {}; use --dapr-namespace", path.display())),
         };
-        let name = crate::args::name(noted.trim_start_matches('\u{feff}').trim());
+        let name = crate::connection::name(noted.trim_start_matches('\u{feff}').trim());
         name.map_err(|allowed| anyhow!("the backup names no valid namespace: {allowed}; use --dapr-namespace"))
     }
 

@@ -12,8 +12,8 @@ use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Report
 use crate::core::health::Apps;
 use crate::core::pod::Pod;
 use crate::core::resource::Survey;
+use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen, optional};
-use crate::core::service::Role;
 use crate::core::words::text;
 use crate::health::Asked;
 use crate::{control_plane, health, inventory};

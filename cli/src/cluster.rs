@@ -9,7 +9,7 @@ use kube::Client;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use crate::args::Connection;
+use crate::connection::Connection;
 use crate::core::log::Log;
 use crate::core::mask::quote;
 use crate::core::pod::Pod;
@@ -150,7 +150,7 @@ impl Cluster {
         let cluster = self.within_part(0.5);
         for (path, field) in NAMING_THE_NAMESPACE {
             if let Some(Value::String(namespace)) = cluster.get(path).await.unwrap_or_default().pointer(field) {
-                return crate::args::name(namespace).ok();
+                return crate::connection::name(namespace).ok();
             }
         }
         None

@@ -9,12 +9,13 @@ use jiff::Timestamp;
 use rules::{Kind, Object};
 use serde::Serialize;
 
-use crate::args::{Args, Command, Connection, Described, Format, Output, Restart, Workflows};
+use crate::args::{Args, Command, Described, Format, Output, Restart, Workflows};
 use crate::cluster::Cluster;
+use crate::connection::{CHECK_TIME, Connection, TIME};
 use crate::core::check::{Report, Status};
 use crate::core::resource::{Gap, none_unless};
 use crate::core::restart::plan::Action;
-use crate::core::service::Role;
+use crate::core::role::Role;
 use crate::core::version::{Program, Versions};
 use crate::core::view::{self, Block, Colours};
 use crate::core::words::printable;
@@ -23,10 +24,6 @@ use crate::core::{self, explain, sidecar};
 use crate::health::Asked;
 use crate::restart::Restarts;
 use crate::{analyze, apps, backup, check, complete, control_plane, health, inventory, jobs, traffic, ui, workflows};
-
-/// Leaves a second of five for the start and the output.
-pub const CHECK_TIME: Duration = Duration::from_secs(4);
-pub const TIME: Duration = Duration::from_secs(30);
 
 fn colours() -> Colours {
     let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
@@ -166,7 +163,7 @@ async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
     if let Some(cluster) = &cluster {
         let (cluster, objects) = (cluster.within(time), &mut loaded.inventory);
         let mut named = objects.namespaces();
-        named.retain(|name| crate::args::name(name).is_ok());
+        named.retain(|name| crate::connection::name(name).is_ok());
         let namespaces: Vec<_> = match scope(flags, &cluster) {
             Some(_) if !named.is_empty() => named.iter().map(|name| Some(name.as_str())).collect(),
             scope => vec![scope],

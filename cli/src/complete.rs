@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, ValueHint};
 
-use crate::args::{Args, Connection};
+use crate::args::Args;
 use crate::cluster::Cluster;
+use crate::connection::Connection;
 use crate::core::manual::PAGES;
 use crate::core::words::text;
 use crate::inventory;

@@ -8,8 +8,9 @@ use crate::core::backup::{LAST_BACKUP, SECRET};
 use crate::core::certificate::{self, Certificate};
 use crate::core::metrics::Metrics;
 use crate::core::pod::Pod;
+use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen, optional};
-use crate::core::service::{Role, Service, ServicePod};
+use crate::core::service::{Service, ServicePod};
 use crate::core::words::time;
 use crate::forward::Port;
 

@@ -15,8 +15,8 @@ use crate::control_plane;
 use crate::core::jobs::{COUNTERS, JOBS, Jobs, Records};
 use crate::core::log::Log;
 use crate::core::pod::Pod;
+use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen};
-use crate::core::service::Role;
 use crate::forward::Port;
 
 /// Jobs with one prefix that are read by default.

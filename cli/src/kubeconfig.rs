@@ -16,7 +16,7 @@ use secrecy::ExposeSecret as _;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::args::Connection;
+use crate::connection::Connection;
 use crate::core::proxy;
 
 /// Requests that may wait to be sent, as in the library's own client.

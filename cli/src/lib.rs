@@ -11,6 +11,7 @@ mod check;
 mod cluster;
 mod commands;
 mod complete;
+mod connection;
 mod control_plane;
 mod core;
 mod forward;
@@ -27,8 +28,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-/// The command could not do its work. With 1 it did, and found a fault.
-const ERROR: u8 = 2;
+use crate::core::exit_code::ERROR;
 
 /// Runs the command of the process's arguments. `commit`: of this build, for `--version`.
 pub fn run(commit: Option<&str>) -> ExitCode {

@@ -1,5 +1,6 @@
 //! `ui`: read-only pages on loopback, made with the rights of the user who runs it.
 
+mod cell;
 mod html;
 mod options;
 mod pages;
@@ -21,8 +22,8 @@ use axum::response::{IntoResponse as _, Response};
 use http::{HeaderValue, StatusCode, header};
 use tokio::net::TcpListener;
 
-use crate::args::Connection;
 use crate::cluster::{Cluster, collection};
+use crate::connection::Connection;
 use crate::core::seen::Unseen;
 
 const HEADERS: [(header::HeaderName, &str); 4] = [

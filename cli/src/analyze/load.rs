@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use rules::{Inventory, Kind, Object, Usage};
 
+use super::args::Args;
 use super::files::{Error, name};
+use super::render;
 use super::walk::{self, Found};
-use super::{Args, render};
 use crate::core::repository::Manifest;
 use crate::core::words::{count, some};
 

@@ -1,5 +1,7 @@
 //! The public facts of certificates.
 
+mod page;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -8,9 +10,8 @@ use serde::Serialize;
 use serde_json::Value;
 use x509_parser::extensions::GeneralName;
 
-use super::pod::Pod;
-use super::seen::{Seen, Unseen};
-use super::view::{Block, Cell, Tone};
+pub use self::page::view;
+use super::view::{Cell, Tone};
 use super::words::{self, text};
 
 /// An authority that expires within this time needs attention.
@@ -131,44 +132,6 @@ impl Trust {
             None => Cell::none(),
         }
     }
-}
-
-/// The authorities, and the sidecars that lack one of the roots.
-pub fn view(
-    anchors: &Seen<Vec<Certificate>>,
-    chain: &Seen<Vec<Certificate>>,
-    pods: &Seen<Vec<Pod>>,
-    now: Timestamp,
-) -> Vec<Block> {
-    let unknown = |reason: &Unseen| Block::warning(format!("Not known: {reason}."));
-    let authorities = |certificates: &Vec<Certificate>| {
-        let rows = certificates.iter().map(|one| {
-            let end = one.not_after.strftime("%Y-%m-%d %H:%M UTC").to_string();
-            vec![(&one.name).into(), one.expiry(RENEWAL_TIME, now), end.into(), (&one.sha256).into()]
-        });
-        Block::table(&["name", "validity", "until", "SHA-256"], rows, "None.")
-    };
-    let behind = |(anchors, pods): (&Vec<Certificate>, &Vec<Pod>)| {
-        let rows = pods.iter().filter_map(|pod| {
-            let trust =
-                Trust::of(&pod.container.as_ref()?.anchors, anchors).filter(|trust| *trust != Trust::Current)?;
-            let app = Cell::app(&pod.namespace, pod.app_id.as_ref()?);
-            Some(vec![(&pod.namespace).into(), app, (&pod.name).into(), Trust::cell(Some(trust))])
-        });
-        Block::table(
-            &["namespace", "app", "pod", "roots"],
-            rows,
-            "None. The page of an app has the certificates of its pods.",
-        )
-    };
-    vec![
-        Block::Heading("Roots".into()),
-        anchors.as_ref().map_or_else(unknown, authorities),
-        Block::Heading("Issuer".into()),
-        chain.as_ref().map_or_else(unknown, authorities),
-        Block::Heading("Sidecars that lack a root".into()),
-        anchors.as_ref().and_then(|anchors| Ok((anchors, pods.as_ref()?))).map_or_else(unknown, behind),
-    ]
 }
 
 #[cfg(test)]

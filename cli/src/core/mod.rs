@@ -7,6 +7,7 @@ pub mod certificate;
 pub mod check;
 pub mod delivery;
 pub mod event;
+pub mod exit_code;
 pub mod explain;
 pub mod given_up;
 pub mod graph;
@@ -21,6 +22,7 @@ pub mod proxy;
 pub mod repository;
 pub mod resource;
 pub mod restart;
+pub mod role;
 #[cfg(test)]
 pub mod sample;
 pub mod seen;

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::certificate::Certificate;
 use super::mask::quote;
-use super::service::Role;
+use super::role::Role;
 use super::words::{items, text, time};
 
 pub const SIDECAR: &str = "daprd";

@@ -5,13 +5,15 @@
 pub mod dapr_run;
 pub mod glob;
 pub mod kustomization;
+mod path;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use rules::{Object, Usage};
 
 use self::kustomization::Kustomization;
+pub use self::path::clean;
 
 /// Names of folders that say where their files are used.
 const CLUSTER_FOLDERS: [&str; 9] = ["aks", "deploy", "eks", "gke", "helm", "k8s", "kube", "kubernetes", "manifests"];
@@ -40,19 +42,6 @@ pub struct Layout {
     pub mentioned: BTreeSet<PathBuf>,
     /// Files and folders that a script or a page gives to `kubectl apply`.
     pub applied: BTreeSet<PathBuf>,
-}
-
-/// Resolves `.` and `..` by the text alone.
-pub fn clean(path: &Path) -> PathBuf {
-    let mut clean = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => drop(clean.pop()),
-            Component::CurDir => {}
-            _ => clean.push(part),
-        }
-    }
-    clean
 }
 
 impl Manifest {

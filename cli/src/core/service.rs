@@ -5,16 +5,8 @@ use serde::Deserialize;
 
 use super::metrics::Metrics;
 use super::pod::Pod;
+use super::role::Role;
 use super::seen::Seen;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    Operator,
-    Sentry,
-    Injector,
-    Placement,
-    Scheduler,
-}
 
 #[derive(Clone, Debug)]
 pub struct Service {
@@ -60,35 +52,6 @@ pub enum Room {
     Enough,
     Short,
     Full,
-}
-
-impl Role {
-    pub const ALL: [Self; 5] = [Self::Operator, Self::Sentry, Self::Injector, Self::Placement, Self::Scheduler];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Operator => "operator",
-            Self::Sentry => "sentry",
-            Self::Injector => "injector",
-            Self::Placement => "placement",
-            Self::Scheduler => "scheduler",
-        }
-    }
-
-    /// The name of its workload, and the label `app` of its pods.
-    pub fn workload(self) -> &'static str {
-        match self {
-            Self::Operator => "dapr-operator",
-            Self::Sentry => "dapr-sentry",
-            Self::Injector => "dapr-sidecar-injector",
-            Self::Placement => "dapr-placement-server",
-            Self::Scheduler => "dapr-scheduler-server",
-        }
-    }
-
-    pub fn has_raft(self) -> bool {
-        matches!(self, Self::Placement | Self::Scheduler)
-    }
 }
 
 impl Service {

@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, html};
 
+use super::cell::class;
 use super::options::Options;
 use super::table::table;
-use crate::cluster::escaped;
-use crate::core::view::{Block, Tone};
+use crate::core::view::Block;
 use crate::core::words::printable;
 
 /// Seconds after which a page loads itself again.
@@ -92,21 +92,6 @@ impl Frame<'_> {
             }
         }
     }
-}
-
-pub fn class(tone: Tone) -> Option<&'static str> {
-    match tone {
-        Tone::Plain => None,
-        Tone::Good => Some("good"),
-        Tone::Warning => Some("warning"),
-        Tone::Bad => Some("bad"),
-        Tone::Muted => Some("muted"),
-    }
-}
-
-/// `root`: the path of the overview.
-pub fn link(root: &str, parts: &[impl AsRef<str>]) -> String {
-    root.to_owned() + &parts.iter().map(|part| escaped(part.as_ref())).collect::<Vec<_>>().join("/")
 }
 
 pub fn blocks(blocks: &[Block], options: &Options, root: &str) -> Markup {

@@ -21,7 +21,7 @@ use crate::core::graph::Graph;
 use crate::core::resource::{findings_table, incomplete};
 use crate::core::view::Block;
 use crate::core::{self, certificate, usage};
-use crate::{apps, args, check, control_plane, health, inventory, jobs, traffic};
+use crate::{apps, check, connection, control_plane, health, inventory, jobs, traffic};
 
 /// Apps in the picture of a namespace, and pictures on a page.
 const DRAWN_APPS: usize = 40;
@@ -61,7 +61,7 @@ async fn valid_namespace(
     request: Request,
     next: Next,
 ) -> Response {
-    match site.scope(&options).map(args::name) {
+    match site.scope(&options).map(connection::name) {
         Some(Err(allowed)) => site.not_found(&format!("That is not the name of a namespace: {allowed}.")),
         _ => next.run(request).await,
     }

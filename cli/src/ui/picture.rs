@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::html::{class, link};
+use super::cell::{class, link};
 use crate::core::graph::{Graph, Node};
 use crate::core::words::{count, printable};
 

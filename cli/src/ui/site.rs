@@ -10,9 +10,9 @@ use maud::{Markup, html};
 
 use super::html::{self, Frame};
 use super::options::Options;
-use crate::args;
 use crate::cluster::Cluster;
-use crate::commands::{CHECK_TIME, TIME};
+use crate::connection;
+use crate::connection::{CHECK_TIME, TIME};
 use crate::core::health::Apps;
 use crate::core::resource::Survey;
 use crate::core::view::Block;
@@ -54,7 +54,7 @@ impl Site {
 
     /// Whether it is a name, which may become a part of paths, and the pages may show that namespace.
     pub fn shows(&self, namespace: &str) -> bool {
-        args::name(namespace).is_ok() && self.scope.as_ref().is_none_or(|scope| scope == namespace)
+        connection::name(namespace).is_ok() && self.scope.as_ref().is_none_or(|scope| scope == namespace)
     }
 
     pub fn frame<'a>(&'a self, title: &'a str, options: &'a Options) -> Frame<'a> {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::html::{class, link};
+use super::cell::{class, link};
 use super::options::Options;
 use crate::core::view::Cell;
 use crate::core::words::printable;

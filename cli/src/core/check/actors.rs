@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use literals::duration::GoDuration;
 
+use super::facts::Facts;
 use super::sidecars::listed;
-use super::{Facts, Verdict};
+use super::verdict::Verdict;
 use crate::core::pod::Pod;
-use crate::core::service::{Role, Service};
+use crate::core::role::Role;
+use crate::core::service::Service;
 use crate::core::words::{count, minor_version, some};
 
 const STRANDED: &str = "dapr_operator_stranded_sidecars";

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{Status, Verdict};
+use super::verdict::{Status, Verdict};
 use crate::core::health::{AppHealth, Apps};
 use crate::core::words::{count, some};
 

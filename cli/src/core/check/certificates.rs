@@ -5,11 +5,13 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::{Facts, Verdict};
+use super::facts::Facts;
+use super::verdict::Verdict;
 use crate::core::certificate::{RENEWAL_TIME, chain_end, signers_end};
 use crate::core::metrics::Metrics;
+use crate::core::role::Role;
 use crate::core::seen::Unseen;
-use crate::core::service::{Role, Service};
+use crate::core::service::Service;
 use crate::core::words::{items, span, text, when};
 
 const OWN_CA: &str = "docs/sentry.md#bring-your-own-ca";

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::{Setup, Verdict};
+use super::Setup;
+use super::verdict::Verdict;
 use crate::core::seen::Seen;
 use crate::core::words::{count, items, minor_version, text};
 

@@ -2,21 +2,17 @@
 
 use serde_json::Value;
 
-use super::{Facts, Verdict};
-use crate::core::seen::{Seen, Unseen};
-use crate::core::service::{Role, Service};
+use super::facts::{Definition, Facts};
+use super::verdict::Verdict;
+use crate::core::role::Role;
+use crate::core::seen::Unseen;
+use crate::core::service::Service;
 use crate::core::words::{count, items, some, text};
 
 const APPLY: &str = "kubectl apply --server-side --force-conflicts --filename crds.yaml, with the file of the release";
 const UPGRADE: &str = "docs/upgrade.md#to-a-newer-release";
 /// Sidecars of every supported release list these at their start.
 const ESSENTIAL: [&str; 5] = ["Component", "Configuration", "HTTPEndpoint", "Resiliency", "Subscription"];
-
-#[derive(Clone, Debug)]
-pub struct Definition {
-    pub released: Value,
-    pub installed: Seen<Value>,
-}
 
 impl Definition {
     fn kind(&self) -> &str {

@@ -9,9 +9,11 @@ use rules::sidecar::annotations::{self as key, parse_release};
 use rules::sidecar::pod::SIDECAR_NAME;
 use serde_json::Value;
 
-use super::{Facts, Verdict};
+use super::facts::Facts;
+use super::verdict::Verdict;
 use crate::core::pod::Pod;
-use crate::core::service::{Role, Service};
+use crate::core::role::Role;
+use crate::core::service::Service;
 use crate::core::words::{items, some, text};
 
 const DIFFERENCES: &str = "docs/differences.md";

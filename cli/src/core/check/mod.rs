@@ -6,77 +6,31 @@ mod certificates;
 mod cluster;
 mod crds;
 mod differences;
+mod facts;
 mod services;
 mod sidecars;
 mod stores;
 #[cfg(test)]
 mod tests;
+mod verdict;
 mod webhooks;
 
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use serde::Serialize;
-use serde_json::Value;
 
-use super::certificate::Certificate;
 use super::health::Apps;
 use super::manual;
-use super::pod::Pod;
+use super::role::Role;
 use super::seen::Seen;
-use super::service::{Role, Service};
+use super::service::Service;
 use super::view::{Block, Cell, Colours, Tone};
 use super::words::printable;
 pub use cluster::{Prerequisites, RIGHTS, Right};
-pub use crds::Definition;
 pub use differences::Setup;
-pub use webhooks::Probe;
-
-/// All that `check` has asked the cluster.
-#[derive(Clone, Debug)]
-pub struct Facts {
-    pub now: Timestamp,
-    /// The namespace of the control plane.
-    pub namespace: String,
-    pub kubernetes: String,
-    pub definitions: Vec<Definition>,
-    /// One for each role.
-    pub services: Seen<Vec<Service>>,
-    /// Its MutatingWebhookConfiguration, which explains a failed probe.
-    pub injector_webhook: Seen<Value>,
-    pub injection: Probe,
-    /// A dry run of a Subscription in the version in which it is not stored.
-    pub conversion: Seen<()>,
-    pub anchors: Seen<Vec<Certificate>>,
-    pub issuer_chain: Seen<Vec<Certificate>>,
-    /// The CronJob that the chart has if backups are scheduled.
-    pub backups: Seen<Value>,
-    /// The pods of all apps.
-    pub pods: Seen<Vec<Pod>>,
-    /// The objects for which `analyze` finds an error.
-    pub faulty_objects: Seen<Vec<String>>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Status {
-    Ok,
-    /// It could not be checked.
-    Unknown,
-    Warning,
-    Failed,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Verdict {
-    pub status: Status,
-    pub message: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub fix: Option<String>,
-    /// A page of the manual.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub link: Option<&'static str>,
-}
+pub use facts::{Definition, Facts, Probe};
+pub use verdict::{Status, Verdict};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
@@ -91,47 +45,6 @@ pub struct Report {
     pub checks: Vec<Row>,
 }
 
-impl Verdict {
-    fn ok(message: impl Into<String>) -> Self {
-        Self { status: Status::Ok, message: message.into(), fix: None, link: None }
-    }
-
-    fn unknown(reason: &impl ToString) -> Self {
-        Self { status: Status::Unknown, ..Self::ok(format!("not checked: {}", reason.to_string())) }
-    }
-
-    fn warning(message: impl Into<String>, fix: impl Into<String>, link: &'static str) -> Self {
-        Self { status: Status::Warning, message: message.into(), fix: Some(fix.into()), link: Some(link) }
-    }
-
-    fn failed(message: impl Into<String>, fix: impl Into<String>, link: &'static str) -> Self {
-        Self { status: Status::Failed, ..Self::warning(message, fix, link) }
-    }
-
-    /// Judges a fact, if it is known.
-    fn of<T>(seen: &Seen<T>, judge: impl FnOnce(&T) -> Self) -> Self {
-        seen.as_ref().map_or_else(Self::unknown, judge)
-    }
-}
-
-impl Facts {
-    fn service(&self, role: Role) -> Option<&Service> {
-        self.services.as_ref().ok()?.iter().find(|service| service.role == role)
-    }
-
-    /// Judges a service; `None` if it is not installed.
-    fn of_service(&self, role: Role, judge: impl FnOnce(&Service) -> Option<Verdict>) -> Option<Verdict> {
-        match &self.services {
-            Err(reason) => Some(Verdict::unknown(reason)),
-            Ok(_) => self.service(role).filter(|service| service.wanted.is_some()).and_then(judge),
-        }
-    }
-
-    fn lacks_control_plane(&self) -> bool {
-        self.services.as_ref().is_ok_and(|services| services.iter().all(|service| service.wanted.is_none()))
-    }
-}
-
 impl Row {
     /// Its ID, which leads to the page about its subject.
     fn cell(&self) -> Cell {
@@ -144,17 +57,6 @@ impl Row {
             _ => &["events"],
         };
         Cell::from(&self.id).linked(page)
-    }
-}
-
-impl Status {
-    fn cell(self) -> Cell {
-        match self {
-            Self::Ok => Cell::toned("ok", Tone::Good),
-            Self::Unknown => Cell::toned("?", Tone::Muted),
-            Self::Warning => Cell::toned("warn", Tone::Warning),
-            Self::Failed => Cell::toned("FAIL", Tone::Bad),
-        }
     }
 }
 

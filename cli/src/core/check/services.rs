@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use rules::sidecar::annotations::parse_release;
 
-use super::{Facts, Verdict};
-use crate::core::service::{Role, Service, ServicePod};
+use super::facts::Facts;
+use super::verdict::Verdict;
+use crate::core::role::Role;
+use crate::core::service::{Service, ServicePod};
 use crate::core::words::{count, minor_version, some};
 
 const SYMPTOMS: &str = "docs/troubleshooting.md#symptoms";

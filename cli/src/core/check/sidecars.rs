@@ -6,11 +6,12 @@ use std::ops::Range;
 use jiff::{SignedDuration, Timestamp};
 use rules::sidecar::annotations::parse_release;
 
+use super::facts::Facts;
 use super::services::OLDEST;
-use super::{Facts, Verdict};
+use super::verdict::Verdict;
 use crate::core::certificate::Trust;
 use crate::core::pod::Pod;
-use crate::core::service::Role;
+use crate::core::role::Role;
 use crate::core::words::{count, minor_version, some, when};
 
 const VULNERABLE: Range<[u32; 3]> = [1, 19, 0]..[1, 19, 2];

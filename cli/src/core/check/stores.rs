@@ -2,10 +2,12 @@
 
 use jiff::SignedDuration;
 
-use super::{Facts, Verdict};
+use super::facts::Facts;
+use super::verdict::Verdict;
 use crate::core::metrics::Metrics;
+use crate::core::role::Role;
 use crate::core::seen::Unseen;
-use crate::core::service::{Raft, Role, Room, Service};
+use crate::core::service::{Raft, Room, Service};
 use crate::core::words::{count, items, size, time, when};
 
 const LOST: &str = "docs/placement.md#lost-replicas";

@@ -2,10 +2,12 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
+use crate::core::certificate::Certificate;
 use crate::core::metrics::Metrics;
+use crate::core::pod::Pod;
 use crate::core::sample::{self, now, root};
 use crate::core::seen::Unseen;
 use crate::core::service::{Raft, Room, ServicePod};

@@ -2,23 +2,14 @@
 
 use serde_json::Value;
 
-use super::{Facts, Verdict};
+use super::facts::{Facts, Probe};
+use super::verdict::Verdict;
 use crate::core::certificate::{Certificate, Trust};
-use crate::core::seen::{Seen, Unseen};
-use crate::core::service::Role;
+use crate::core::role::Role;
+use crate::core::seen::Unseen;
 use crate::core::words::text;
 
 const NETWORK: &str = "docs/install.md#what-it-needs";
-
-/// A dry run of a pod, for which the API server must call the injector.
-#[derive(Clone, Debug)]
-pub struct Probe {
-    pub namespace: String,
-    /// The API server accepts the pod also if the call fails.
-    pub answer: Seen<()>,
-    /// Whether the injector counted a request meanwhile.
-    pub was_counted: Seen<bool>,
-}
 
 /// The cause of a failed call and its fix, as far as the configuration and the pods tell.
 fn diagnosis(facts: &Facts, role: Role, client: &Value) -> (String, String) {

@@ -7,7 +7,7 @@ use rules::rule;
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
 use crate::core::jobs::INTERNAL;
-use crate::core::service::Role;
+use crate::core::role::Role;
 use crate::core::sidecar::Metadata;
 use crate::core::words::some;
 

@@ -7,7 +7,7 @@ use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
 use crate::core::mask::quote;
 use crate::core::pod::Pod;
-use crate::core::service::Role;
+use crate::core::role::Role;
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     let of = |sidecar: Running<'_>, cause: Option<Cause>| Some(cause?.of(sidecar.pod));

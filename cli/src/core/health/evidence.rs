@@ -10,8 +10,8 @@ use crate::core::jobs::Jobs;
 use crate::core::log::Log;
 use crate::core::metrics::Metrics;
 use crate::core::resource::Gap;
+use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen};
-use crate::core::service::Role;
 use crate::core::sidecar::Metadata;
 
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
 use crate::core::given_up::GivenUp;
 use crate::core::jobs::Job;
-use crate::core::service::Role;
+use crate::core::role::Role;
 use crate::core::words::{count, some};
 
 /// By default a tick is given up after three retries, so a job with more has a policy that insists on it.

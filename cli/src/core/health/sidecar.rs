@@ -7,7 +7,7 @@ use super::cause::Cause;
 use super::subject::{Running, Subject};
 use crate::core::log::{Line, Log};
 use crate::core::pod::{Exit, Pod, SIDECAR};
-use crate::core::service::Role;
+use crate::core::role::Role;
 use crate::core::sidecar::Metadata;
 use crate::core::words::some;
 

@@ -10,8 +10,8 @@ use crate::core::given_up::GivenUp;
 use crate::core::jobs::{Job, Jobs};
 use crate::core::log::Log;
 use crate::core::metrics::Metrics;
+use crate::core::role::Role;
 use crate::core::sample::{self, now};
-use crate::core::service::Role;
 
 const REDIS: &str = "Failed to init component ledger (state.redis/v1): [INIT_COMPONENT_FAILURE]: initialization error \
                      occurred for ledger (state.redis/v1): redis store: error connecting to redis at \

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use super::clean;
+use super::path::clean;
 use crate::core::words::{items, text};
 
 const RUN_FILE_FIELDS: [&str; 3] = ["resourcesPath", "resourcesPaths", "configFilePath"];

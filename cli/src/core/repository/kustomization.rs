@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use rules::Object;
 use serde_json::Value;
 
-use super::clean;
+use super::path::clean;
 use crate::core::words::{items, text};
 
 pub const FILE_NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::Status;
+use super::status::Status;
 use super::wire::{Event, Failure, What};
 use crate::core::mask::quote;
 

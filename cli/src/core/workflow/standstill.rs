@@ -1,27 +1,17 @@
 //! What an unfinished workflow waits for.
 
 use jiff::Timestamp;
-use serde::Serialize;
 
 use super::history::Kind;
-use super::{Host, Hosts, Instance, Status, Step};
+use super::instance::{Instance, Standstill};
+use super::status::Status;
+use super::{Host, Hosts, Step};
 use crate::core::jobs::Job;
 use crate::core::log::Log;
 use crate::core::words::{count, span, when};
 
 /// Fewer failures in a row may be an accident.
 const FAILURES: usize = 3;
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Standstill {
-    /// Such as `NoWorker`. It stays the same in later releases.
-    pub reason: &'static str,
-    /// Whether something is wrong. Otherwise the workflow waits as its code says.
-    pub is_stuck: bool,
-    pub message: String,
-    pub fix: Option<String>,
-}
 
 struct Case<'a> {
     instance: &'a Instance,

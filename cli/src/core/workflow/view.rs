@@ -3,7 +3,9 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::history::Kind;
-use super::{Instance, Status, Step, Workflows};
+use super::instance::Instance;
+use super::status::Status;
+use super::{Step, Workflows};
 use crate::core::view::{Block, Cell, Tone};
 use crate::core::words::{span, when};
 

@@ -1,0 +1,70 @@
+//! What the checks know about the cluster.
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::core::certificate::Certificate;
+use crate::core::check::verdict::Verdict;
+use crate::core::pod::Pod;
+use crate::core::role::Role;
+use crate::core::seen::Seen;
+use crate::core::service::Service;
+
+/// All that `check` has asked the cluster.
+#[derive(Clone, Debug)]
+pub struct Facts {
+    pub now: Timestamp,
+    /// The namespace of the control plane.
+    pub namespace: String,
+    pub kubernetes: String,
+    pub definitions: Vec<Definition>,
+    /// One for each role.
+    pub services: Seen<Vec<Service>>,
+    /// Its MutatingWebhookConfiguration, which explains a failed probe.
+    pub injector_webhook: Seen<Value>,
+    pub injection: Probe,
+    /// A dry run of a Subscription in the version in which it is not stored.
+    pub conversion: Seen<()>,
+    pub anchors: Seen<Vec<Certificate>>,
+    pub issuer_chain: Seen<Vec<Certificate>>,
+    /// The CronJob that the chart has if backups are scheduled.
+    pub backups: Seen<Value>,
+    /// The pods of all apps.
+    pub pods: Seen<Vec<Pod>>,
+    /// The objects for which `analyze` finds an error.
+    pub faulty_objects: Seen<Vec<String>>,
+}
+
+impl Facts {
+    pub(super) fn service(&self, role: Role) -> Option<&Service> {
+        self.services.as_ref().ok()?.iter().find(|service| service.role == role)
+    }
+
+    /// Judges a service; `None` if it is not installed.
+    pub(super) fn of_service(&self, role: Role, judge: impl FnOnce(&Service) -> Option<Verdict>) -> Option<Verdict> {
+        match &self.services {
+            Err(reason) => Some(Verdict::unknown(reason)),
+            Ok(_) => self.service(role).filter(|service| service.wanted.is_some()).and_then(judge),
+        }
+    }
+
+    pub(super) fn lacks_control_plane(&self) -> bool {
+        self.services.as_ref().is_ok_and(|services| services.iter().all(|service| service.wanted.is_none()))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Definition {
+    pub released: Value,
+    pub installed: Seen<Value>,
+}
+
+/// A dry run of a pod, for which the API server must call the injector.
+#[derive(Clone, Debug)]
+pub struct Probe {
+    pub namespace: String,
+    /// The API server accepts the pod also if the call fails.
+    pub answer: Seen<()>,
+    /// Whether the injector counted a request meanwhile.
+    pub was_counted: Seen<bool>,
+}

@@ -1,0 +1,61 @@
+//! The result of one check.
+
+use serde::Serialize;
+
+use crate::core::seen::Seen;
+use crate::core::view::{Cell, Tone};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Status {
+    Ok,
+    /// It could not be checked.
+    Unknown,
+    Warning,
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Verdict {
+    pub status: Status,
+    pub message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fix: Option<String>,
+    /// A page of the manual.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<&'static str>,
+}
+
+impl Verdict {
+    pub(super) fn ok(message: impl Into<String>) -> Self {
+        Self { status: Status::Ok, message: message.into(), fix: None, link: None }
+    }
+
+    pub(super) fn unknown(reason: &impl ToString) -> Self {
+        Self { status: Status::Unknown, ..Self::ok(format!("not checked: {}", reason.to_string())) }
+    }
+
+    pub(super) fn warning(message: impl Into<String>, fix: impl Into<String>, link: &'static str) -> Self {
+        Self { status: Status::Warning, message: message.into(), fix: Some(fix.into()), link: Some(link) }
+    }
+
+    pub(super) fn failed(message: impl Into<String>, fix: impl Into<String>, link: &'static str) -> Self {
+        Self { status: Status::Failed, ..Self::warning(message, fix, link) }
+    }
+
+    /// Judges a fact, if it is known.
+    pub(super) fn of<T>(seen: &Seen<T>, judge: impl FnOnce(&T) -> Self) -> Self {
+        seen.as_ref().map_or_else(Self::unknown, judge)
+    }
+}
+
+impl Status {
+    pub(super) fn cell(self) -> Cell {
+        match self {
+            Self::Ok => Cell::toned("ok", Tone::Good),
+            Self::Unknown => Cell::toned("?", Tone::Muted),
+            Self::Warning => Cell::toned("warn", Tone::Warning),
+            Self::Failed => Cell::toned("FAIL", Tone::Bad),
+        }
+    }
+}
