@@ -8,7 +8,8 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, escaped};
+use crate::cluster::Cluster;
+use crate::collection::escaped;
 use crate::core::actors::{Actors, Hash};
 use crate::core::app::{self, App, AppPod};
 use crate::core::certificate::Certificate;

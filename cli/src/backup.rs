@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use aws_lc_rs::digest;
-use http::Method;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Namespace, Secret};
 use proto::jobs::v1::backups_client::BackupsClient;
 use proto::jobs::v1::{BackupChunk, SaveBackup};
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use crate::args::Part;
-use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE, collection};
+use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE};
 use crate::core::backup::{
     CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums,
 };
@@ -69,8 +70,9 @@ fn sum(path: &Path) -> Result<String> {
     Ok(hex::encode(hash.finish()))
 }
 
+/// As JSON, because it is saved and written back with all its fields.
 async fn stored_ca(cluster: &Cluster) -> Result<Option<Value>> {
-    let secret = optional(cluster.own_object("v1", "secrets", SECRET).await);
+    let secret = optional(cluster.own_objects::<Secret>().json().get(SECRET).await);
     secret.with_context(|| format!("cannot read the Secret {SECRET}"))
 }
 
@@ -90,10 +92,8 @@ async fn save_jobs(cluster: &Cluster, mut file: File) -> Result<()> {
 
 /// For `check`. The backup is good also if the user may not write this.
 async fn record(cluster: &Cluster, time: jiff::Timestamp) {
-    let all = collection("apps/v1", "statefulsets", Some(cluster.dapr_namespace()));
     let patch = json!({"metadata": {"annotations": {LAST_BACKUP: format!("{time:.0}")}}});
-    let path = format!("{all}/{}", Role::Scheduler.workload());
-    if let Err(reason) = cluster.send(Method::PATCH, &path, Some(&patch)).await {
+    if let Err(reason) = cluster.own_objects::<StatefulSet>().merge(Role::Scheduler.workload(), &patch).await {
         eprintln!("warning: `check` will not know of this backup: {}", printable(&reason.to_string()));
     }
 }
@@ -191,7 +191,7 @@ impl<'a> Verified<'a> {
             ca = Some((saved, stored.unwrap_or_default(), step));
         }
         if is_dry_run {
-            let found = optional(cluster.object("/api/v1/namespaces", cluster.dapr_namespace()).await);
+            let found = optional(cluster.objects::<Namespace>(None).get(cluster.dapr_namespace()).await);
             ensure!(!matches!(found, Ok(None)), "the namespace {} does not exist", cluster.dapr_namespace());
             match ca.map(|(_, _, step)| step) {
                 Some(CaStep::Keep) => eprintln!("the cluster has this CA already"),
@@ -220,7 +220,7 @@ impl<'a> Verified<'a> {
     }
 
     async fn restore_ca(&self, cluster: &Cluster, saved: &Value, mut stored: Value, step: CaStep) -> Result<()> {
-        let secrets = collection("v1", "secrets", Some(cluster.dapr_namespace()));
+        let secrets = cluster.own_objects::<Secret>().json();
         if step == CaStep::Replace {
             let path =
                 self.folder.join(jiff::Timestamp::now().strftime("replaced-ca-%Y-%m-%dT%H-%M-%SZ.json").to_string());
@@ -232,11 +232,11 @@ impl<'a> Verified<'a> {
                 eprintln!("the cluster has this CA already");
                 return Ok(());
             }
-            CaStep::Create => cluster.send(Method::POST, &secrets, Some(saved)).await,
+            CaStep::Create => secrets.create(saved).await,
             // The resource version refuses the write if the Secret has changed since the decision.
             CaStep::Fill | CaStep::Replace => {
                 stored["data"] = saved["data"].clone();
-                cluster.send(Method::PUT, &format!("{secrets}/{SECRET}"), Some(&stored)).await
+                secrets.replace(SECRET, &stored).await
             }
         };
         written.with_context(|| {

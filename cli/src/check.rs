@@ -4,10 +4,18 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::{join_all, try_join_all};
-use http::Method;
+use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
+use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview};
+use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::core::v1 as k8s;
+use k8s_openapi::api::storage::v1::StorageClass;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{ApiResource, GroupVersionKind};
+use rules::Kind;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, collection};
+use crate::cluster::Cluster;
+use crate::collection::resource_of;
 use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Report, Right, Setup};
 use crate::core::health::Apps;
 use crate::core::pod::Pod;
@@ -31,17 +39,16 @@ const CRDS: [&str; 7] = [
 
 async fn definition(cluster: &Cluster, yaml: &str) -> Definition {
     let released: Value = serde_yaml::from_str(yaml).expect("the chart's CRDs are YAML");
-    let all = collection("apiextensions.k8s.io/v1", "customresourcedefinitions", None);
-    Definition { installed: cluster.object(&all, text(&released["metadata"]["name"])).await, released }
+    let all = cluster.objects::<CustomResourceDefinition>(None).json();
+    Definition { installed: all.get(text(&released["metadata"]["name"])).await, released }
 }
 
-async fn dry_run(cluster: &Cluster, plural: &str, object: &Value) -> Seen<()> {
-    let path = collection(text(&object["apiVersion"]), plural, Some(&cluster.namespace)) + "?dryRun=All";
-    match cluster.send(Method::POST, &path, Some(object)).await {
+async fn dry_run(cluster: &Cluster, resource: &ApiResource, object: &Value) -> Seen<()> {
+    match cluster.json_objects(resource, Some(&cluster.namespace)).dry_run(object).await {
         Err(Unseen::Absent) => {
             Err(Unseen::Failed(format!("the namespace {} or the kind does not exist", cluster.namespace)))
         }
-        answer => answer.map(drop),
+        answer => answer,
     }
 }
 
@@ -62,6 +69,10 @@ fn probe_pod() -> Value {
     })
 }
 
+async fn dry_run_pod(cluster: &Cluster) -> Seen<()> {
+    dry_run(cluster, &resource_of(Kind::Pod), &probe_pod()).await
+}
+
 /// The requests that each replica of the injector has counted. A counter may be missing until the first request.
 async fn requests(cluster: &Cluster, pods: &[Pod]) -> Vec<Seen<f64>> {
     let pages = join_all(pods.iter().map(|pod| control_plane::metrics(cluster, pod))).await;
@@ -74,7 +85,7 @@ async fn is_counted(cluster: &Cluster) -> Seen<bool> {
     let mut pods = control_plane::pods(&early, Role::Injector).await?;
     pods.retain(|pod| pod.running().is_some());
     let before = requests(&early, &pods).await;
-    let answer = dry_run(cluster, "pods", &probe_pod()).await;
+    let answer = dry_run_pod(cluster).await;
     let after = requests(cluster, &pods).await;
     let grown: Vec<Seen<bool>> = before.into_iter().zip(after).map(|(before, after)| Ok(before? < after?)).collect();
     if grown.contains(&Ok(true)) {
@@ -85,8 +96,7 @@ async fn is_counted(cluster: &Cluster) -> Seen<bool> {
 
 /// One dry run has all the time, so that it is late only if the webhook makes it wait.
 async fn injection(cluster: &Cluster) -> Probe {
-    let pod = probe_pod();
-    let (answer, was_counted) = tokio::join!(dry_run(cluster, "pods", &pod), is_counted(cluster));
+    let (answer, was_counted) = tokio::join!(dry_run_pod(cluster), is_counted(cluster));
     Probe { namespace: cluster.namespace.clone(), answer, was_counted }
 }
 
@@ -97,7 +107,9 @@ async fn conversion(cluster: &Cluster) -> Seen<()> {
         "metadata": {"generateName": "dapr-check-"},
         "spec": {"pubsubname": "none", "topic": "none", "route": "/none"},
     });
-    dry_run(cluster, "subscriptions", &subscription).await
+    let former_version = GroupVersionKind::gvk("dapr.io", "v1alpha1", Kind::Subscription.name());
+    dry_run(cluster, &ApiResource::from_gvk_with_plural(&former_version, Kind::Subscription.plural()), &subscription)
+        .await
 }
 
 /// `scope`: the namespace of the apps; `None` for all.
@@ -120,16 +132,15 @@ pub async fn readiness(cluster: &Cluster, kubernetes: String, scope: Option<&str
 }
 
 async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output = Arc<Survey>>) -> Facts {
-    let webhooks = collection("admissionregistration.k8s.io/v1", "mutatingwebhookconfigurations", None);
     let (definitions, services, injector_webhook, injection, conversion, anchors, issuer_chain, backups, survey) = tokio::join!(
         join_all(CRDS.map(|yaml| definition(cluster, yaml))),
         control_plane::services(cluster),
-        cluster.object(&webhooks, Role::Injector.workload()),
+        cluster.objects::<MutatingWebhookConfiguration>(None).get(Role::Injector.workload()),
         injection(cluster),
         conversion(cluster),
         control_plane::anchors(cluster),
         control_plane::issuer_chain(cluster),
-        cluster.own_object("batch/v1", "cronjobs", "dapr-scheduler-backup"),
+        cluster.own_objects::<CronJob>().get("dapr-scheduler-backup"),
         survey,
     );
     Facts {
@@ -151,37 +162,41 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
 
 async fn is_denied(cluster: &Cluster, right: Right) -> Seen<Option<&'static str>> {
     let namespace = if right.is_namespaced { cluster.dapr_namespace() } else { "" };
-    let asked = json!({"verb": "create", "group": right.group, "resource": right.resource, "namespace": namespace});
-    let review = json!({"spec": {"resourceAttributes": asked}});
-    let path = collection("authorization.k8s.io/v1", "selfsubjectaccessreviews", None);
-    let answer = cluster.send(Method::POST, &path, Some(&review)).await?;
-    Ok((answer["status"]["allowed"] != true).then_some(right.resource))
+    let [verb, group, resource, namespace] =
+        ["create", right.group, right.resource, namespace].map(|text| Some(text.to_owned()));
+    let asked = ResourceAttributes { verb, group, resource, namespace, ..ResourceAttributes::default() };
+    let mut review = SelfSubjectAccessReview::default();
+    review.spec.resource_attributes = Some(asked);
+    let answer = cluster.objects::<SelfSubjectAccessReview>(None).create(&review).await?;
+    Ok(answer.status.is_none_or(|status| !status.allowed).then_some(right.resource))
 }
 
 async fn prerequisites(cluster: &Cluster) -> Prerequisites {
     let (denied, nodes, storage_classes, setup) = tokio::join!(
         try_join_all(RIGHTS.map(|right| is_denied(cluster, right))),
-        cluster.list("/api/v1/nodes", Some),
-        cluster.list("/apis/storage.k8s.io/v1/storageclasses", Some),
+        cluster.objects::<k8s::Node>(None).list(Some),
+        cluster.objects::<StorageClass>(None).list(Some),
         setup(cluster),
     );
     Prerequisites { denied: denied.map(|denied| denied.into_iter().flatten().collect()), nodes, storage_classes, setup }
 }
 
 async fn setup(cluster: &Cluster) -> Seen<Setup> {
-    let own = async |plural| cluster.list(&collection("v1", plural, Some(cluster.dapr_namespace())), Some).await;
-    let of_dapr = |pod: Value| {
-        pod["metadata"]["annotations"].as_object()?.keys().any(|key| key.starts_with("dapr.io/")).then_some(pod)
+    let of_dapr = |pod: k8s::Pod| {
+        let has_annotation = pod.metadata.annotations.as_ref()?.keys().any(|key| key.starts_with("dapr.io/"));
+        has_annotation.then_some(pod)
     };
+    let of_scheduler = format!("app={}", Role::Scheduler.workload());
+    let of_kind = |kind, namespace| cluster.json_objects(&resource_of(kind), namespace);
     let (pods, namespaces, policies, subscriptions, system, quotas, ranges, claims, trust_bundle) = tokio::join!(
-        cluster.list("/api/v1/pods", of_dapr),
-        cluster.list("/api/v1/namespaces", Some),
-        cluster.list("/apis/dapr.io/v1alpha1/workflowaccesspolicies", Some),
-        cluster.list("/apis/dapr.io/v2alpha1/subscriptions", Some),
-        cluster.own_object("dapr.io/v1alpha1", "configurations", "daprsystem"),
-        own("resourcequotas"),
-        own("limitranges"),
-        own("persistentvolumeclaims?labelSelector=app%3Ddapr-scheduler-server"),
+        cluster.objects(None).list(of_dapr),
+        cluster.objects::<k8s::Namespace>(None).list(Some),
+        of_kind(Kind::WorkflowAccessPolicy, None).list(Some),
+        of_kind(Kind::Subscription, None).list(Some),
+        of_kind(Kind::Configuration, Some(cluster.dapr_namespace())).get("daprsystem"),
+        cluster.own_objects::<k8s::ResourceQuota>().list(Some),
+        cluster.own_objects::<k8s::LimitRange>().list(Some),
+        cluster.own_objects::<k8s::PersistentVolumeClaim>().with_labels(&of_scheduler).list(Some),
         control_plane::published(cluster),
     );
     let (policies, system) = (optional(policies)?.unwrap_or_default(), optional(system)?.unwrap_or_default());
@@ -191,7 +206,8 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
         policies,
         subscriptions: optional(subscriptions)?.unwrap_or_default(),
         system,
-        quotas: [quotas?, ranges?].concat(),
+        quotas: quotas?,
+        ranges: ranges?,
         claims: claims?,
         // The row `root` reports a ConfigMap that cannot be read, and the differences do not need it.
         trust_bundle: trust_bundle.unwrap_or_default(),

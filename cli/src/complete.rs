@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, ValueHint};
+use k8s_openapi::api::core::v1::Namespace;
 
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::core::manual::PAGES;
-use crate::core::words::text;
 use crate::inventory;
 
 pub const SCRIPT: &str = "#!/bin/sh\nexec kubectl dapr __complete -- \"$@\"\n";
@@ -43,7 +43,7 @@ async fn from_cluster(words: &[String], wants_apps: bool) -> Option<Vec<String>>
         Connection::from_arg_matches(&Args::command().ignore_errors(true).try_get_matches_from(words).ok()?).ok()?;
     let cluster = Cluster::new(&Connection { timeout: Some(TIME), ..flags }, TIME).await.ok()?;
     if !wants_apps {
-        return cluster.list("/api/v1/namespaces", |one| Some(text(&one["metadata"]["name"]).into())).await.ok();
+        return cluster.objects::<Namespace>(None).list(|namespace| namespace.metadata.name).await.ok();
     }
     let survey = inventory::survey(&cluster, Some(&cluster.namespace)).await;
     let of_pods = survey.pods.iter().filter_map(|pod| pod.app_id.clone());

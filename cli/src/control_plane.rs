@@ -1,24 +1,25 @@
 //! Reads the state of the control plane.
 
 use futures::future::{join_all, try_join_all};
-use serde_json::Value;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::ObjectMeta;
 
-use crate::cluster::{Cluster, collection};
+use crate::cluster::Cluster;
 use crate::core::backup::{LAST_BACKUP, SECRET};
 use crate::core::certificate::{self, Certificate};
 use crate::core::metrics::Metrics;
+use crate::core::object::annotation;
 use crate::core::pod::Pod;
 use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen, optional};
 use crate::core::service::{Service, ServicePod};
-use crate::core::words::time;
 use crate::forward::Port;
 
 /// The ready ones come first.
 pub async fn pods(cluster: &Cluster, role: Role) -> Seen<Vec<Pod>> {
-    let path = collection("v1", "pods", Some(cluster.dapr_namespace()));
-    let mut pods =
-        cluster.list(&format!("{path}?labelSelector=app%3D{}", role.workload()), |pod| Pod::read(&pod)).await?;
+    let labelled = cluster.own_objects().with_labels(&format!("app={}", role.workload()));
+    let mut pods = labelled.list(|pod| Pod::read(&pod)).await?;
     pods.sort_by_key(|pod| !pod.is_ready);
     Ok(pods)
 }
@@ -39,14 +40,24 @@ async fn replica(cluster: &Cluster, role: Role, mut pod: Pod) -> ServicePod {
     ServicePod { pod, metrics, raft }
 }
 
+/// The metadata of the service's workload, and the replicas that it asks for.
+async fn workload(cluster: &Cluster, role: Role) -> Seen<(ObjectMeta, Option<i32>)> {
+    if role.has_raft() {
+        let StatefulSet { metadata, spec, .. } = cluster.own_objects().get(role.workload()).await?;
+        Ok((metadata, spec.and_then(|spec| spec.replicas)))
+    } else {
+        let Deployment { metadata, spec, .. } = cluster.own_objects().get(role.workload()).await?;
+        Ok((metadata, spec.and_then(|spec| spec.replicas)))
+    }
+}
+
 async fn service(cluster: &Cluster, role: Role) -> Seen<Service> {
-    let plural = if role.has_raft() { "statefulsets" } else { "deployments" };
-    let (workload, pods) = tokio::join!(cluster.own_object("apps/v1", plural, role.workload()), pods(cluster, role));
+    let (workload, pods) = tokio::join!(workload(cluster, role), pods(cluster, role));
     let workload = optional(workload)?;
-    let backed_up = workload.as_ref().and_then(|workload| time(&workload["metadata"]["annotations"][LAST_BACKUP]));
-    let wanted = workload.map(|workload| workload["spec"]["replicas"].as_u64().unwrap_or(1));
+    let backed_up = workload.as_ref().and_then(|(metadata, _)| annotation(metadata, LAST_BACKUP).parse().ok());
+    let wanted = workload.and_then(|(_, replicas)| replicas.unwrap_or(1).try_into().ok());
     let replicas = join_all(pods?.into_iter().map(|pod| replica(cluster, role, pod))).await;
-    Ok(Service { role, wanted: wanted.and_then(|wanted| wanted.try_into().ok()), replicas, backed_up })
+    Ok(Service { role, wanted, replicas, backed_up })
 }
 
 pub async fn services(cluster: &Cluster) -> Seen<Vec<Service>> {
@@ -59,12 +70,12 @@ pub async fn anchors(cluster: &Cluster) -> Seen<Vec<Certificate>> {
 }
 
 /// The ConfigMap with the public part of the trust bundle.
-pub async fn published(cluster: &Cluster) -> Seen<Value> {
-    cluster.own_object("v1", "configmaps", SECRET).await
+pub async fn published(cluster: &Cluster) -> Seen<ConfigMap> {
+    cluster.own_objects().get(SECRET).await
 }
 
 /// Only the certificates are kept of the Secret.
 pub async fn issuer_chain(cluster: &Cluster) -> Seen<Vec<Certificate>> {
-    let secret = cluster.own_object("v1", "secrets", SECRET).await?;
+    let secret = cluster.own_objects().get(SECRET).await?;
     certificate::issuer_chain(&secret).ok_or_else(|| Unseen::Failed("the Secret has no key issuer.crt".into()))
 }

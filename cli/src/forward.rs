@@ -15,10 +15,11 @@ use serde::de::DeserializeOwned;
 use tokio::io::DuplexStream;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::cluster::{Cluster, root_cause};
+use crate::cluster::Cluster;
 use crate::core::certificate::Certificate;
 use crate::core::pod::Pod;
 use crate::core::seen::{Seen, Unseen};
+use crate::failure::root_cause;
 
 /// Size limit of a page of a pod.
 const PAGE_BYTES: usize = 64 << 20;

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
-use serde_json::Value;
+use k8s_openapi::api::core::v1 as k8s;
 
-use crate::cluster::{Cluster, Run, collection};
+use crate::cluster::{Cluster, Run};
 use crate::core::event::Event;
 use crate::core::health::{Answers, Apps, Evidence, has_failed_deliveries};
 use crate::core::jobs::Jobs;
+use crate::core::object::{name, namespace};
 use crate::core::pod::Pod;
 use crate::core::resource::Survey;
 use crate::core::role::Role;
 use crate::core::seen::Seen;
-use crate::core::words::text;
 use crate::forward::Port;
 use crate::{control_plane, jobs};
 
@@ -86,17 +86,16 @@ async fn ask_about(cluster: &Cluster, survey: &Survey, app_id: &str) -> HashMap<
     answers
 }
 
-async fn services(cluster: &Cluster, scope: Option<&str>) -> Seen<HashMap<String, Value>> {
-    let of_app = |mut service: Value| {
-        let path = format!("{}/{}", text(&service["metadata"]["namespace"]), text(&service["metadata"]["name"]));
-        path.ends_with("-dapr").then(|| (path, service["spec"].take()))
+async fn services(cluster: &Cluster, scope: Option<&str>) -> Seen<HashMap<String, k8s::ServiceSpec>> {
+    let of_app = |service: k8s::Service| {
+        let path = format!("{}/{}", namespace(&service.metadata), name(&service.metadata));
+        path.ends_with("-dapr").then(|| (path, service.spec.unwrap_or_default()))
     };
-    Ok(cluster.list(&collection("v1", "services", scope), of_app).await?.into_iter().collect())
+    Ok(cluster.objects(scope).list(of_app).await?.into_iter().collect())
 }
 
 pub async fn warnings(cluster: &Cluster, scope: Option<&str>) -> Seen<Vec<Event>> {
-    let path = collection("v1", "events", scope) + "?fieldSelector=type%3DWarning";
-    cluster.list(&path, |event| Some(Event::read(&event))).await
+    cluster.objects(scope).with_fields("type=Warning").list(|event| Some(Event::read(event))).await
 }
 
 /// The services without a ready replica, and the jobs. An installation without a scheduler has none.

@@ -5,7 +5,8 @@ use futures::future::join_all;
 use rules::{Inventory, Kind, Object};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, collection};
+use crate::cluster::Cluster;
+use crate::collection::resource_of;
 use crate::core::resource::{Gap, Resource, Survey};
 use crate::core::seen::{Seen, Unseen};
 
@@ -21,7 +22,7 @@ fn object(kind: Kind, mut json: Value) -> Option<Object> {
 }
 
 async fn list(cluster: &Cluster, kind: Kind, namespace: Option<&str>) -> Seen<Vec<Object>> {
-    match cluster.list(&collection(kind.api_version(), kind.plural(), namespace), |json| object(kind, json)).await {
+    match cluster.json_objects(&resource_of(kind), namespace).list(|json| object(kind, json)).await {
         // Without its CRD a kind has no objects.
         Err(Unseen::Absent) => Ok(Vec::new()),
         listed => listed,
@@ -29,7 +30,7 @@ async fn list(cluster: &Cluster, kind: Kind, namespace: Option<&str>) -> Seen<Ve
 }
 
 async fn get(cluster: &Cluster, kind: Kind, namespace: Option<&str>, name: &str) -> Seen<Option<Object>> {
-    cluster.object(&collection(kind.api_version(), kind.plural(), namespace), name).await.map(|json| object(kind, json))
+    cluster.json_objects(&resource_of(kind), namespace).get(name).await.map(|json| object(kind, json))
 }
 
 async fn add_namespace(cluster: &Cluster, inventory: &mut Inventory, namespace: Option<&str>) -> Vec<Gap> {

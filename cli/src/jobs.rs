@@ -10,13 +10,14 @@ use proto::jobs::v1::{InspectRequest, Inspection};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::cluster::{Cluster, Run, root_cause};
+use crate::cluster::{Cluster, Run};
 use crate::control_plane;
 use crate::core::jobs::{COUNTERS, JOBS, Jobs, Records};
 use crate::core::log::Log;
 use crate::core::pod::Pod;
 use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen};
+use crate::failure::root_cause;
 use crate::forward::Port;
 
 /// Jobs with one prefix that are read by default.

@@ -1,7 +1,7 @@
 //! `kubectl dapr`: whether Dapr is healthy, what is wrong, and why. `docs/kubectl-dapr.md` is for users.
 //!
-//! `commands` runs a command. The modules beside it gather facts through `cluster` and `forward`; `core` judges them
-//! and describes the result, which the terminal and `ui` render.
+//! `commands` runs a command. The modules beside it gather facts through `cluster`, `collection` and `forward`;
+//! `core` judges them and describes the result, which the terminal and `ui` render.
 
 pub mod analyze;
 mod apps;
@@ -9,11 +9,13 @@ mod args;
 mod backup;
 mod check;
 mod cluster;
+mod collection;
 mod commands;
 mod complete;
 mod connection;
 mod control_plane;
 mod core;
+mod failure;
 mod forward;
 mod health;
 mod inventory;

@@ -20,9 +20,10 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderValue, StatusCode, header};
+use k8s_openapi::api::core::v1::Pod;
 use tokio::net::TcpListener;
 
-use crate::cluster::{Cluster, collection};
+use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::core::seen::Unseen;
 
@@ -59,7 +60,7 @@ fn guarded(pages: Router, base: &str) -> Router {
 
 /// Shows all namespaces, unless the flag names one or the user may not list all pods.
 pub async fn serve(cluster: Cluster, flags: &Connection, port: u16) -> Result<()> {
-    let all_pods = cluster.get(&(collection("v1", "pods", None) + "?limit=1")).await;
+    let all_pods = cluster.objects::<Pod>(None).try_listing().await;
     let is_narrow =
         !flags.all_namespaces && (flags.namespace.is_some() || matches!(all_pods, Err(Unseen::Forbidden(_))));
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;

@@ -4,25 +4,27 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use http::uri::PathAndQuery;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
 use prost::Message;
+use rules::Kind;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::cluster::{Cluster, Run, collection, root_cause};
+use crate::cluster::{Cluster, Run};
+use crate::collection::resource_of;
 use crate::core::jobs::{INTERNAL, Jobs};
 use crate::core::log::Log;
 use crate::core::mask::quote;
 use crate::core::pod::Pod;
 use crate::core::seen::{Seen, Unseen};
-use crate::core::words::{some, text};
+use crate::core::words::some;
 use crate::core::workflow::{Filter, Host, Hosts, Instance, Status, Workflows, history, wire};
+use crate::failure::root_cause;
 use crate::forward::Port;
 use crate::{apps, jobs};
 
@@ -63,8 +65,8 @@ impl<'a> Hub<'a> {
         let daprd = pod.container.as_ref().ok_or(Unseen::Absent)?;
         let mut token = None;
         if let Some((name, key)) = &daprd.api_token {
-            let secret = cluster.object(&collection("v1", "secrets", Some(&pod.namespace)), name).await?;
-            token = BASE64_STANDARD.decode(text(&secret["data"][key])).ok().and_then(|bytes| bytes.try_into().ok());
+            let secret = cluster.objects::<Secret>(Some(&pod.namespace)).get(name).await?;
+            token = secret.data.unwrap_or_default().remove(key).unwrap_or_default().0.try_into().ok();
         }
         let port = Port { pod, number: daprd.port("--dapr-grpc-port", 50_001) };
         Ok(Self { cluster, channel: port.channel(&cluster.within_part(0.3)).await?, token })
@@ -244,12 +246,11 @@ async fn read_app<'a>(
 async fn hosts(cluster: &Cluster, pods: &[Pod], scope: Option<&str>) -> (Hosts, Vec<String>) {
     let prefix =
         [scope.map_or_else(|| "actorreminder||".into(), |scope| format!("actorreminder||{scope}||{INTERNAL}"))];
-    let path = collection("dapr.io/v1alpha1", "configurations", scope);
     let brief = cluster.within_part(0.3);
     let (sidecars, jobs, configurations) = tokio::join!(
         apps::ask_all(cluster, pods.to_vec()),
         jobs::read(&brief, &prefix, REMINDERS),
-        brief.list(&path, Some)
+        brief.json_objects(&resource_of(Kind::Configuration), scope).list(Some)
     );
     let mut not_known = Vec::from_iter(match &jobs {
         Ok(Jobs { total, jobs, .. }) => (jobs.len() < *total)

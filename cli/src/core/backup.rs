@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::certificate::{Certificate, chain_end, issuer_chain};
+use super::certificate::{chain_end, in_secret, issuer_chain};
+use super::object::typed;
 use super::words::when;
 
 /// As `scheduler backup` writes it.
@@ -56,7 +57,8 @@ pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, Refusal> 
 }
 
 fn issuer_end(secret: &Value) -> Option<Timestamp> {
-    chain_end(&issuer_chain(secret)?, &Certificate::from_base64(&secret["data"]["ca.crt"]))
+    let secret = typed(secret)?;
+    chain_end(&issuer_chain(&secret)?, &in_secret(&secret, "ca.crt").unwrap_or_default())
 }
 
 /// The Secret without what ties it to a cluster, and without commands for sentry. Helm's marks stay, so that a release

@@ -3,16 +3,14 @@
 mod page;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde::Serialize;
-use serde_json::Value;
 use x509_parser::extensions::GeneralName;
 
 pub use self::page::view;
 use super::view::{Cell, Tone};
-use super::words::{self, text};
+use super::words;
 
 /// An authority that expires within this time needs attention.
 pub const RENEWAL_TIME: SignedDuration = SignedDuration::from_hours(30 * 24);
@@ -69,11 +67,6 @@ impl Certificate {
         blocks.iter().filter_map(|block| Self::from_der(block.contents())).collect()
     }
 
-    /// From a field of bytes in an object, such as a `caBundle`.
-    pub fn from_base64(field: &Value) -> Vec<Self> {
-        Self::from_pem(&BASE64_STANDARD.decode(text(field)).unwrap_or_default())
-    }
-
     /// `warning`: how long before its end it needs attention.
     pub fn expiry(&self, warning: SignedDuration, now: Timestamp) -> Cell {
         let left = self.not_after.duration_since(now);
@@ -88,14 +81,18 @@ impl Certificate {
 }
 
 /// The trust anchors in the ConfigMap `dapr-trust-bundle`, whose keys can be renamed.
-pub fn published(config_map: &Value) -> Vec<Certificate> {
-    let values = config_map["data"].as_object().into_iter().flat_map(serde_json::Map::values);
-    values.flat_map(|value| Certificate::from_pem(text(value).as_bytes())).collect()
+pub fn published(config_map: &ConfigMap) -> Vec<Certificate> {
+    config_map.data.iter().flatten().flat_map(|(_, value)| Certificate::from_pem(value.as_bytes())).collect()
 }
 
 /// The issuer's chain in the Secret `dapr-trust-bundle`, under sentry's name or cert-manager's.
-pub fn issuer_chain(secret: &Value) -> Option<Vec<Certificate>> {
-    ["issuer.crt", "tls.crt"].iter().find_map(|key| secret["data"].get(key)).map(Certificate::from_base64)
+pub fn issuer_chain(secret: &Secret) -> Option<Vec<Certificate>> {
+    ["issuer.crt", "tls.crt"].into_iter().find_map(|key| in_secret(secret, key))
+}
+
+/// `None` if the Secret lacks the key.
+pub fn in_secret(secret: &Secret, key: &str) -> Option<Vec<Certificate>> {
+    Some(Certificate::from_pem(&secret.data.as_ref()?.get(key)?.0))
 }
 
 /// When the chain from the issuer to its root ends. During a rotation it goes on to the old root, which does not count.

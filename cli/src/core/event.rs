@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use serde_json::Value;
+use k8s_openapi::api::core::v1 as k8s;
 
 use super::mask::quote;
 use super::resource::Survey;
 use super::seen::Seen;
 use super::view::{Block, Cell};
-use super::words::{text, time, when};
+use super::words::when;
 
 #[derive(Clone, Debug)]
 pub struct Event {
@@ -26,16 +26,17 @@ pub struct Event {
 
 impl Event {
     /// Reads the fields of both APIs for Events.
-    pub fn read(event: &Value) -> Self {
-        let first = time(&event["firstTimestamp"]).or(time(&event["eventTime"]));
+    pub fn read(event: k8s::Event) -> Self {
+        let first = event.first_timestamp.map(|time| time.0).or(event.event_time.map(|time| time.0));
+        let observed = event.series.and_then(|series| series.last_observed_time).map(|time| time.0);
         Self {
-            namespace: text(&event["metadata"]["namespace"]).into(),
-            kind: text(&event["involvedObject"]["kind"]).into(),
-            name: text(&event["involvedObject"]["name"]).into(),
-            reason: text(&event["reason"]).into(),
-            message: text(&event["message"]).into(),
+            namespace: event.metadata.namespace.unwrap_or_default(),
+            kind: event.involved_object.kind.unwrap_or_default(),
+            name: event.involved_object.name.unwrap_or_default(),
+            reason: event.reason.unwrap_or_default(),
+            message: event.message.unwrap_or_default(),
             first,
-            last: time(&event["series"]["lastObservedTime"]).or(time(&event["lastTimestamp"])).or(first),
+            last: observed.or(event.last_timestamp.map(|time| time.0)).or(first),
         }
     }
 }

@@ -17,6 +17,7 @@ pub mod log;
 pub mod manual;
 pub mod mask;
 pub mod metrics;
+pub mod object;
 pub mod pod;
 pub mod proxy;
 pub mod repository;

@@ -1,14 +1,18 @@
 //! The facts of a pod that matter for Dapr.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use jiff::{SignedDuration, Timestamp};
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{
+    self as k8s, ContainerStateRunning, ContainerStatus, PodCondition, PodSpec, PodStatus, Probe,
+};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::certificate::Certificate;
 use super::mask::quote;
+use super::object;
 use super::role::Role;
-use super::words::{items, text, time};
 
 pub const SIDECAR: &str = "daprd";
 
@@ -26,7 +30,7 @@ pub struct Pod {
     pub since: Option<Timestamp>,
     /// The time that the probes of the app's containers allow for their start.
     pub start_time: SignedDuration,
-    pub labels: Value,
+    pub labels: BTreeMap<String, String>,
     /// The name of the Job that has made it.
     pub job: Option<String>,
     /// Whether it is the pod of a Job, and all containers of the app have succeeded.
@@ -94,35 +98,37 @@ pub enum Obstacle {
 
 impl Pod {
     /// `None` if it has ended or is being deleted.
-    pub fn read(pod: &Value) -> Option<Self> {
-        let (metadata, status) = (&pod["metadata"], &pod["status"]);
-        if !metadata["deletionTimestamp"].is_null() || matches!(text(&status["phase"]), "Succeeded" | "Failed") {
+    pub fn read(pod: &k8s::Pod) -> Option<Self> {
+        let (no_spec, no_status) = (PodSpec::default(), PodStatus::default());
+        let (metadata, spec, status) =
+            (&pod.metadata, pod.spec.as_ref().unwrap_or(&no_spec), pod.status.as_ref().unwrap_or(&no_status));
+        if metadata.deletion_timestamp.is_some() || matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
             return None;
         }
-        let annotation = |key: &str| metadata["annotations"][key].as_str().filter(|value| !value.is_empty());
-        let (name, label) = (text(&metadata["name"]), text(&metadata["labels"]["app"]));
+        let annotation = |key: &str| Some(object::annotation(metadata, key)).filter(|value| !value.is_empty());
+        let (name, label) = (object::name(metadata), object::label(metadata, "app"));
         let wanted = if Role::ALL.iter().any(|role| role.workload() == label) { label } else { SIDECAR };
-        let container = named(&pod["spec"], ["containers", "initContainers"], wanted);
-        let container = container.map(|container| Container::read(container, status));
+        let container = container_named(spec, wanted).map(|container| Container::read(container, status));
         let enabled = annotation("dapr.io/enabled").unwrap_or_default().trim().to_lowercase();
         let asks = matches!(enabled.as_str(), "true" | "t" | "yes" | "y" | "on" | "1");
         let sidecar = container.as_ref().filter(|container| container.name == SIDECAR);
         let app_id = sidecar.and_then(|sidecar| sidecar.flag("--app-id")).or(annotation("dapr.io/app-id"));
-        let is_ready = condition(status, "Ready").is_some_and(|ready| ready["status"] == "True");
+        let ready = condition(status, "Ready");
+        let is_ready = ready.is_some_and(|ready| ready.status == "True");
         let obstacle = (!is_ready).then(|| Obstacle::of(status));
-        let changed = condition(status, "Ready").and_then(|ready| time(&ready["lastTransitionTime"]));
-        let job = items(&metadata["ownerReferences"]).iter().find(|owner| owner["kind"] == "Job");
+        let changed = ready.and_then(|ready| ready.last_transition_time.as_ref());
+        let job = metadata.owner_references.iter().flatten().find(|owner| owner.kind == "Job");
         Some(Self {
-            namespace: text(&metadata["namespace"]).into(),
+            namespace: object::namespace(metadata).into(),
             name: name.into(),
-            is_ours: metadata["labels"]["dapr.io/implementation"] == "rust",
+            is_ours: object::label(metadata, "dapr.io/implementation") == "rust",
             app_id: (asks || sidecar.is_some()).then(|| app_id.unwrap_or(name).into()),
-            address: status["podIP"].as_str().map(Into::into),
+            address: status.pod_ip.clone(),
             is_ready,
-            since: changed.or(time(&metadata["creationTimestamp"])),
-            start_time: start_time(&pod["spec"]),
-            labels: metadata["labels"].clone(),
-            job: job.map(|job| text(&job["name"]).into()),
+            since: changed.or(metadata.creation_timestamp.as_ref()).map(|time| time.0),
+            start_time: start_time(spec),
+            labels: metadata.labels.clone().unwrap_or_default(),
+            job: job.map(|job| job.name.clone()),
             has_done_its_work: job.is_some() && has_app_succeeded(status),
             trouble: obstacle.as_ref().map(ToString::to_string),
             obstacle,
@@ -132,7 +138,7 @@ impl Pod {
     }
 
     /// The same for the pods of apps only.
-    pub fn of_app(pod: &Value) -> Option<Self> {
+    pub fn of_app(pod: &k8s::Pod) -> Option<Self> {
         Self::read(pod).filter(|pod| pod.app_id.is_some())
     }
 
@@ -152,34 +158,33 @@ impl Pod {
 }
 
 impl Container {
-    fn read(container: &Value, pod_status: &Value) -> Self {
-        let name = text(&container["name"]);
-        let status = named(pod_status, ["containerStatuses", "initContainerStatuses"], name).unwrap_or(&Value::Null);
-        let anchors = named(container, ["env"], "DAPR_TRUST_ANCHORS").map(|variable| text(&variable["value"]));
-        let port = |field: &Value| u16::try_from(field.as_u64()?).ok();
-        let exit = Exit::of(status);
+    fn read(container: &k8s::Container, pod_status: &PodStatus) -> Self {
+        let name = &container.name;
+        let mut statuses = pod_status.container_statuses.iter().chain(&pod_status.init_container_statuses).flatten();
+        let status = statuses.find(|status| status.name == *name);
+        let (is_ready, running, exit) =
+            (status.is_some_and(|status| status.ready), status.and_then(running), status.and_then(Exit::of));
+        let variable = |name: &str| container.env.iter().flatten().find(|variable| variable.name == name);
+        let anchors = variable("DAPR_TRUST_ANCHORS").and_then(|variable| variable.value.as_deref());
         let token =
-            named(container, ["env"], "DAPR_API_TOKEN").and_then(|variable| variable["valueFrom"].get("secretKeyRef"));
-        let metrics = named(container, ["ports"], if name == SIDECAR { "dapr-metrics" } else { "metrics" });
+            variable("DAPR_API_TOKEN").and_then(|variable| variable.value_from.as_ref()?.secret_key_ref.as_ref());
+        let metrics = if name == SIDECAR { "dapr-metrics" } else { "metrics" };
+        let metrics = container.ports.iter().flatten().find(|port| port.name.as_deref() == Some(metrics));
         Self {
-            name: name.into(),
-            version: tag(text(&container["image"])).map(Into::into),
-            arguments: ["command", "args"]
-                .iter()
-                .flat_map(|list| items(&container[list]))
-                .map(|argument| text(argument).into())
-                .collect(),
+            name: name.clone(),
+            version: container.image.as_deref().and_then(tag).map(Into::into),
+            arguments: container.command.iter().chain(&container.args).flatten().cloned().collect(),
             anchors: Certificate::from_pem(anchors.unwrap_or_default().as_bytes()),
-            is_running: status["state"]["running"].is_object(),
-            restarts: status["restartCount"].as_u64().unwrap_or_default(),
-            is_ready: status["ready"] == true,
-            started: time(&status["state"]["running"]["startedAt"]),
-            has_exited: status["ready"] != true && exit.is_some(),
+            is_running: running.is_some(),
+            restarts: status.and_then(|status| status.restart_count.try_into().ok()).unwrap_or_default(),
+            is_ready,
+            started: running.and_then(|running| running.started_at.as_ref()).map(|time| time.0),
+            has_exited: !is_ready && exit.is_some(),
             exit,
-            api_token: token.map(|secret| (text(&secret["name"]).into(), text(&secret["key"]).into())),
-            memory_limit: container["resources"]["limits"]["memory"].as_str().map(Into::into),
-            health_port: port(&container["readinessProbe"]["httpGet"]["port"]).unwrap_or(8080),
-            metrics_port: metrics.and_then(|named| port(&named["containerPort"])),
+            api_token: token.map(|secret| (secret.name.clone(), secret.key.clone())),
+            memory_limit: memory_limit(container).map(Into::into),
+            health_port: readiness_port(container).unwrap_or(8080),
+            metrics_port: metrics.and_then(|port| port.container_port.try_into().ok()),
         }
     }
 
@@ -214,32 +219,48 @@ impl Container {
     }
 }
 
-fn named<'a, const N: usize>(parent: &'a Value, lists: [&str; N], name: &str) -> Option<&'a Value> {
-    lists.into_iter().flat_map(|list| items(&parent[list])).find(|item| item["name"] == name)
+/// Also among the init containers.
+pub fn container_named<'a>(spec: &'a PodSpec, name: &str) -> Option<&'a k8s::Container> {
+    spec.containers.iter().chain(spec.init_containers.iter().flatten()).find(|container| container.name == name)
 }
 
-pub fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
-    items(&status["conditions"]).iter().find(|condition| condition["type"] == kind)
+pub fn memory_limit(container: &k8s::Container) -> Option<&str> {
+    Some(&container.resources.as_ref()?.limits.as_ref()?.get("memory")?.0)
+}
+
+/// `None` for a port that is given by its name.
+fn readiness_port(container: &k8s::Container) -> Option<u16> {
+    match container.readiness_probe.as_ref()?.http_get.as_ref()?.port {
+        IntOrString::Int(port) => port.try_into().ok(),
+        IntOrString::String(_) => None,
+    }
+}
+
+fn running(status: &ContainerStatus) -> Option<&ContainerStateRunning> {
+    status.state.as_ref()?.running.as_ref()
+}
+
+fn condition<'a>(status: &'a PodStatus, kind: &str) -> Option<&'a PodCondition> {
+    status.conditions.iter().flatten().find(|condition| condition.type_ == kind)
 }
 
 /// A container that needs longer than its liveness or startup probe allows is restarted.
-fn start_time(spec: &Value) -> SignedDuration {
-    let of_container = |container: &Value| {
-        let field = |probe: &str, name: &str, default| container[probe][name].as_i64().unwrap_or(default);
-        let delay = |probe| field(probe, "initialDelaySeconds", 0);
-        let tries =
-            field("startupProbe", "failureThreshold", 3).saturating_mul(field("startupProbe", "periodSeconds", 10));
-        let startup =
-            if container["startupProbe"].is_object() { delay("startupProbe").saturating_add(tries) } else { 0 };
-        startup.max(delay("readinessProbe")).max(delay("livenessProbe"))
+fn start_time(spec: &PodSpec) -> SignedDuration {
+    let delay = |probe: &Probe| i64::from(probe.initial_delay_seconds.unwrap_or(0));
+    let tries =
+        |probe: &Probe| i64::from(probe.failure_threshold.unwrap_or(3)) * i64::from(probe.period_seconds.unwrap_or(10));
+    let of_container = |container: &k8s::Container| {
+        let startup = container.startup_probe.as_ref().map_or(0, |probe| delay(probe) + tries(probe));
+        container.readiness_probe.iter().chain(&container.liveness_probe).map(delay).fold(startup, i64::max)
     };
-    let of_app = items(&spec["containers"]).iter().filter(|container| container["name"] != SIDECAR);
+    let of_app = spec.containers.iter().filter(|container| container.name != SIDECAR);
     SignedDuration::from_secs(of_app.map(of_container).max().unwrap_or_default())
 }
 
-fn has_app_succeeded(status: &Value) -> bool {
-    let mut of_app = items(&status["containerStatuses"]).iter().filter(|one| one["name"] != SIDECAR).peekable();
-    of_app.peek().is_some() && of_app.all(|one| one["state"]["terminated"]["exitCode"] == 0)
+fn has_app_succeeded(status: &PodStatus) -> bool {
+    let mut of_app = status.container_statuses.iter().flatten().filter(|one| one.name != SIDECAR).peekable();
+    let code = |one: &ContainerStatus| Some(one.state.as_ref()?.terminated.as_ref()?.exit_code);
+    of_app.peek().is_some() && of_app.all(|one| code(one) == Some(0))
 }
 
 fn tag(image: &str) -> Option<&str> {
@@ -248,29 +269,27 @@ fn tag(image: &str) -> Option<&str> {
 }
 
 impl Exit {
-    fn of(container: &Value) -> Option<Self> {
-        let end = ["state", "lastState"]
-            .into_iter()
-            .map(|state| &container[state]["terminated"])
-            .find(|end| end.is_object())?;
+    fn of(container: &ContainerStatus) -> Option<Self> {
+        let end = container.state.iter().chain(&container.last_state).find_map(|state| state.terminated.as_ref())?;
+        let [reason, message] = [&end.reason, &end.message].map(|text| text.as_deref().unwrap_or_default());
         Some(Self {
-            code: end["exitCode"].as_i64().unwrap_or_default(),
+            code: end.exit_code.into(),
             // The second is the runtime's message if the limit is too low even for the start.
-            is_out_of_memory: end["reason"] == "OOMKilled" || text(&end["message"]).contains("OOM-killed"),
-            at: time(&end["finishedAt"]),
-            start_error: (end["reason"] == "StartError").then(|| quote(text(&end["message"]))),
+            is_out_of_memory: reason == "OOMKilled" || message.contains("OOM-killed"),
+            at: end.finished_at.as_ref().map(|time| time.0),
+            start_error: (reason == "StartError").then(|| quote(message)),
         })
     }
 }
 
 impl Obstacle {
     /// A sidecar that has failed is blamed first, because many apps exit without it.
-    fn of(status: &Value) -> Self {
-        if let Some(scheduled) = condition(status, "PodScheduled").filter(|scheduled| scheduled["status"] == "False") {
-            return Self::NoNode(quote(text(&scheduled["message"])));
+    fn of(status: &PodStatus) -> Self {
+        if let Some(scheduled) = condition(status, "PodScheduled").filter(|scheduled| scheduled.status == "False") {
+            return Self::NoNode(quote(scheduled.message.as_deref().unwrap_or_default()));
         }
-        let all = items(&status["initContainerStatuses"]).iter().chain(items(&status["containerStatuses"]));
-        let unready: Vec<_> = all.filter(|container| container["ready"] != true).collect();
+        let all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+        let unready: Vec<_> = all.filter(|container| !container.ready).collect();
         let stopped =
             unready.iter().filter_map(|container| Self::of_container(container)).min_by_key(|one| match one {
                 Self::Exited { container, exit, is_running: false, .. } if container == SIDECAR && exit.code != 0 => 0,
@@ -278,18 +297,19 @@ impl Obstacle {
                 Self::Exited { is_running: true, container, .. } if container != SIDECAR => 2,
                 _ => 1,
             });
-        stopped.unwrap_or_else(|| Self::NotReady(unready.first().map(|container| text(&container["name"]).into())))
+        stopped.unwrap_or_else(|| Self::NotReady(unready.first().map(|container| container.name.clone())))
     }
 
-    fn of_container(status: &Value) -> Option<Self> {
-        let (container, waiting) = (text(&status["name"]).to_owned(), &status["state"]["waiting"]);
-        match (Exit::of(status), waiting["reason"].as_str()) {
+    fn of_container(status: &ContainerStatus) -> Option<Self> {
+        let (container, waiting) =
+            (status.name.clone(), status.state.as_ref().and_then(|state| state.waiting.as_ref()));
+        match (Exit::of(status), waiting.and_then(|waiting| waiting.reason.as_deref())) {
             (Some(exit), None | Some("CrashLoopBackOff" | "RunContainerError")) => {
-                let restarts = status["restartCount"].as_u64().and_then(|number| number.try_into().ok()).unwrap_or(0);
-                Some(Self::Exited { container, exit, restarts, is_running: status["state"]["running"].is_object() })
+                let restarts = status.restart_count.try_into().unwrap_or(0);
+                Some(Self::Exited { container, exit, restarts, is_running: running(status).is_some() })
             }
             (_, reason) => {
-                Some(Self::Waits { container, reason: reason?.into(), message: waiting["message"].as_str().map(quote) })
+                Some(Self::Waits { container, reason: reason?.into(), message: waiting?.message.as_deref().map(quote) })
             }
         }
     }
@@ -328,7 +348,7 @@ mod tests {
         let mut pod = sample::pod("web-1", "annotated");
         pod["spec"]["initContainers"] = pod["spec"]["containers"].take();
         pod["spec"]["initContainers"][0]["args"] = json!(["--app-id-prefix=no", "--app-id", "web"]);
-        assert_eq!(Pod::of_app(&pod).unwrap().app_id.as_deref(), Some("web"));
+        assert_eq!(Pod::of_app(&sample::typed(&pod)).unwrap().app_id.as_deref(), Some("web"));
     }
 
     #[test]
@@ -336,7 +356,7 @@ mod tests {
         let mut ended = sample::pod("web-1", "web");
         ended["status"]["phase"] = json!("Succeeded");
         let other = json!({"metadata": {"name": "a", "annotations": {"dapr.io/enabled": "false"}}});
-        assert!(Pod::of_app(&ended).is_none() && Pod::of_app(&other).is_none());
+        assert!(Pod::of_app(&sample::typed(&ended)).is_none() && Pod::of_app(&sample::typed(&other)).is_none());
     }
 
     #[test]
@@ -352,6 +372,6 @@ mod tests {
             {"name": "daprd", "ready": false, "state": {"waiting": {"reason": "CrashLoopBackOff"}},
              "lastState": {"terminated": {"exitCode": 1}}},
         ]});
-        assert_eq!(Obstacle::of(&status).to_string(), "daprd exited with 1");
+        assert_eq!(Obstacle::of(&sample::typed(&status)).to_string(), "daprd exited with 1");
     }
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use rules::{Finding, Inventory, Object, Severity};
 use serde::Serialize;
 
+use super::object::typed;
 use super::pod::Pod;
 use super::seen::{Seen, Unseen};
 use super::view::{Block, Cell, Tone};
@@ -127,7 +128,7 @@ impl Resource {
 impl Survey {
     pub fn new(inventory: Inventory, gaps: Vec<Gap>) -> Self {
         let pods = inventory.objects().filter(|object| object.kind().name() == "Pod");
-        let mut pods: Vec<_> = pods.filter_map(|pod| Pod::of_app(pod.json())).collect();
+        let mut pods: Vec<_> = pods.filter_map(|pod| Pod::of_app(&typed(pod.json())?)).collect();
         pods.sort_by_cached_key(|pod| (pod.namespace.clone(), pod.app_id.clone(), pod.name.clone()));
         let mut resources: Vec<_> = inventory.objects().filter_map(Resource::read).collect();
         resources.sort();

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use rules::{Inventory, Object};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::health::{Apps, Evidence};
@@ -42,9 +43,17 @@ pub fn pod(name: &str, app_id: &str) -> Value {
     })
 }
 
+pub fn read_pod(json: &Value) -> Pod {
+    Pod::read(&typed(json)).unwrap()
+}
+
+pub fn typed<K: DeserializeOwned>(json: &Value) -> K {
+    K::deserialize(json).unwrap()
+}
+
 pub fn sidecar(name: &str, app_id: &str, reported: Seen<Value>) -> Sidecar {
     let reported = reported.map(|reported| serde_json::from_value(reported).unwrap());
-    Sidecar::new(&Pod::read(&pod(name, app_id)).unwrap(), reported, &[])
+    Sidecar::new(&read_pod(&pod(name, app_id)), reported, &[])
 }
 
 pub fn component(name: &str, kind: &str, scopes: &[&str]) -> Value {

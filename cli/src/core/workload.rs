@@ -1,11 +1,14 @@
 //! The facts of a workload that has pods of an app, or should have them.
+//!
+//! It reads the JSON that the rules have, in which five kinds share most fields.
 
 use jiff::Timestamp;
 use rules::{Finding, Kind, Object, Severity};
 use serde_json::Value;
 
-use super::pod::{Pod, condition};
-use super::words::{text, time};
+use super::object::typed;
+use super::pod::Pod;
+use super::words::{items, text, time};
 
 #[derive(Clone, Debug)]
 pub struct Workload {
@@ -33,7 +36,10 @@ impl Workload {
         let (json, kind) = (object.json(), object.kind());
         let (spec, status) = (&json["spec"], &json["status"]);
         let number = |field: &Value| field.as_u64().and_then(|number| usize::try_from(number).ok());
-        let holds = |kind| condition(status, kind).filter(|condition| condition["status"] == "True");
+        let holds = |kind: &str| {
+            let conditions = items(&status["conditions"]);
+            conditions.iter().find(|one| one["type"] == kind).filter(|one| one["status"] == "True")
+        };
         let (wanted, present) = match kind {
             _ if !json["metadata"]["deletionTimestamp"].is_null() => return None,
             Kind::Deployment | Kind::StatefulSet => (number(&spec["replicas"]).unwrap_or(1), "replicas"),
@@ -43,7 +49,7 @@ impl Workload {
             _ => return None,
         };
         let template = if kind == Kind::CronJob { &spec["jobTemplate"]["spec"]["template"] } else { &spec["template"] };
-        let asked = Pod::of_app(template).and_then(|pod| pod.app_id);
+        let asked = typed(template).and_then(|template| Pod::of_app(&template)?.app_id);
         let meant = || {
             let id =
                 [template, json].into_iter().find_map(|of| of["metadata"]["annotations"]["dapr.io/app-id"].as_str())?;

@@ -10,10 +10,11 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::cluster::{Cluster, unseen};
+use crate::cluster::Cluster;
 use crate::core::restart::controller::Controller;
 use crate::core::restart::target::{Name, Target};
 use crate::core::seen::{Seen, Unseen};
+use crate::failure::unseen;
 
 /// Objects in one answer to a list.
 const PAGE: u32 = 500;

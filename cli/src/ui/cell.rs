@@ -1,6 +1,6 @@
 //! The colour and the link of a cell, in tables and in pictures.
 
-use crate::cluster::escaped;
+use crate::collection::escaped;
 use crate::core::view::Tone;
 
 pub fn class(tone: Tone) -> Option<&'static str> {

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::cluster::escaped;
+use crate::collection::escaped;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::Value;
 
 use super::facts::Facts;
@@ -126,9 +127,9 @@ pub fn issuer(facts: &Facts) -> Verdict {
 }
 
 /// `None` if this release's default sidecar accepts the keys of tokens in the ConfigMap, whose items can be renamed.
-pub fn jwt_key(config_map: &Value) -> Option<Verdict> {
-    let values = config_map["data"].as_object()?.values();
-    let sets: Vec<Value> = values.filter_map(|value| serde_json::from_str(text(value)).ok()).collect();
+pub fn jwt_key(config_map: &ConfigMap) -> Option<Verdict> {
+    let values = config_map.data.as_ref()?.values();
+    let sets: Vec<Value> = values.filter_map(|value| serde_json::from_str(value).ok()).collect();
     let keys = sets.iter().flat_map(|set| items(&set["keys"]));
     let moduli = keys.filter_map(|key| BASE64_URL_SAFE_NO_PAD.decode(text(&key["n"]).trim_end_matches('=')).ok());
     let bits = moduli.map(|modulus| 8 * modulus.iter().skip_while(|byte| **byte == 0).count()).max()?;

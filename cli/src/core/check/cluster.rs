@@ -1,11 +1,13 @@
 //! What Dapr needs of Kubernetes.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::storage::v1::StorageClass;
 
 use super::Setup;
 use super::verdict::Verdict;
+use crate::core::object::{annotation, label, name};
 use crate::core::seen::Seen;
-use crate::core::words::{count, items, minor_version, text};
+use crate::core::words::{count, minor_version};
 
 const OLDEST: (u32, u32) = (1, 30);
 const NEEDS: &str = "docs/install.md#what-it-needs";
@@ -34,8 +36,8 @@ pub const RIGHTS: [Right; 8] = [
 pub struct Prerequisites {
     /// The resources of [`RIGHTS`] that the user may not create.
     pub denied: Seen<Vec<&'static str>>,
-    pub nodes: Seen<Vec<Value>>,
-    pub storage_classes: Seen<Vec<Value>>,
+    pub nodes: Seen<Vec<Node>>,
+    pub storage_classes: Seen<Vec<StorageClass>>,
     pub setup: Seen<Setup>,
 }
 
@@ -59,11 +61,11 @@ pub fn rights(prerequisites: &Prerequisites) -> Verdict {
 }
 
 pub fn nodes(prerequisites: &Prerequisites) -> Verdict {
-    let is_usable = |node: &&Value| {
-        let is_ready = |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
-        node["metadata"]["labels"]["kubernetes.io/os"] == "linux"
-            && node["spec"]["unschedulable"] != true
-            && items(&node["status"]["conditions"]).iter().any(is_ready)
+    let is_usable = |node: &&Node| {
+        let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        label(&node.metadata, "kubernetes.io/os") == "linux"
+            && node.spec.as_ref().is_none_or(|spec| spec.unschedulable != Some(true))
+            && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
     };
     Verdict::of(&prerequisites.nodes, |nodes| match nodes.iter().filter(is_usable).count() {
         0 => Verdict::failed("no Linux node is ready and schedulable", "add or uncordon one", "docs/support.md"),
@@ -73,9 +75,9 @@ pub fn nodes(prerequisites: &Prerequisites) -> Verdict {
 
 pub fn storage(prerequisites: &Prerequisites) -> Verdict {
     let is_default =
-        |class: &&Value| class["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true";
+        |class: &&StorageClass| annotation(&class.metadata, "storageclass.kubernetes.io/is-default-class") == "true";
     Verdict::of(&prerequisites.storage_classes, |classes| match classes.iter().find(is_default) {
-        Some(class) => Verdict::ok(format!("the default StorageClass is {}", text(&class["metadata"]["name"]))),
+        Some(class) => Verdict::ok(format!("the default StorageClass is {}", name(&class.metadata))),
         None => Verdict::warning(
             "there is no default StorageClass, so the scheduler's pods would get no volumes",
             "mark one as the default, or name one in dapr_scheduler.cluster.storageClassName",

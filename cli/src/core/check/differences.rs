@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::{self as k8s, PodSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use literals::duration::GoDuration;
 use literals::quantity;
 use rules::sidecar::annotations::{self as key, parse_release};
 use rules::sidecar::pod::SIDECAR_NAME;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::core::pod::Pod;
+use crate::core::object::{annotation, namespace, typed};
+use crate::core::pod::{Pod, container_named, memory_limit};
 use crate::core::role::Role;
 use crate::core::service::Service;
 use crate::core::words::{items, some, text};
@@ -20,31 +23,31 @@ const DIFFERENCES: &str = "docs/differences.md";
 const FROM_UPSTREAM: &str = "docs/upgrade.md#from-upstreams-chart";
 const TAKEOVER: &str = "docs/scheduler.md#coming-from-upstreams-scheduler";
 
-/// The objects as the API server has them.
+/// The objects as the API server has them. Dapr's are JSON, because upstream's CRDs admit other fields.
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
     /// Those with an annotation of Dapr, also of the control plane.
-    pub pods: Vec<Value>,
-    pub namespaces: Vec<Value>,
+    pub pods: Vec<k8s::Pod>,
+    pub namespaces: Vec<k8s::Namespace>,
     /// The WorkflowAccessPolicies of all namespaces; none if their CRD is missing.
     pub policies: Vec<Value>,
     /// The Subscriptions of all namespaces.
     pub subscriptions: Vec<Value>,
     /// The Configuration `daprsystem`.
     pub system: Value,
-    /// The ResourceQuotas and LimitRanges beside the control plane.
-    pub quotas: Vec<Value>,
+    /// Those beside the control plane.
+    pub quotas: Vec<k8s::ResourceQuota>,
+    pub ranges: Vec<k8s::LimitRange>,
     /// The scheduler's PersistentVolumeClaims.
-    pub claims: Vec<Value>,
+    pub claims: Vec<k8s::PersistentVolumeClaim>,
     /// The ConfigMap `dapr-trust-bundle`.
-    pub trust_bundle: Value,
+    pub trust_bundle: k8s::ConfigMap,
 }
 
 /// A row for each difference that matters here, by its id.
 pub fn find(setup: &Setup, facts: &Facts) -> Vec<(&'static str, Verdict)> {
     let (services, apps): (Vec<_>, Vec<_>) = setup.pods.iter().partition(|pod| !service_of(pod).is_empty());
-    let services: Vec<_> =
-        services.into_iter().filter(|pod| pod["metadata"]["namespace"] == *facts.namespace).collect();
+    let services: Vec<_> = services.into_iter().filter(|pod| namespace(&pod.metadata) == facts.namespace).collect();
     let rows = [
         ("late-annotation", late_annotation(&apps)),
         ("native-sidecars", native_sidecars(&apps)),
@@ -59,7 +62,7 @@ pub fn find(setup: &Setup, facts: &Facts) -> Vec<(&'static str, Verdict)> {
         ("lifetimes", lifetimes(&setup.system)),
         ("proxy", proxy(&services)),
         ("mirror", mirror(&services)),
-        ("requests", requests(&services, &setup.quotas)),
+        ("requests", requests(&services, setup)),
         ("jobs-in-memory", jobs_in_memory(&services)),
         ("room-for-takeover", room_for_takeover(&services, &setup.claims, facts)),
     ];
@@ -71,45 +74,47 @@ pub fn find(setup: &Setup, facts: &Facts) -> Vec<(&'static str, Verdict)> {
     }
 }
 
-fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
-    text(&object["metadata"]["annotations"][key])
+fn is_enabled(pod: &k8s::Pod) -> bool {
+    annotation(&pod.metadata, key::ENABLED.key).eq_ignore_ascii_case("true")
 }
 
-fn is_enabled(pod: &Value) -> bool {
-    annotation(pod, key::ENABLED.key).eq_ignore_ascii_case("true")
+fn service_of(pod: &k8s::Pod) -> &str {
+    annotation(&pod.metadata, "dapr.io/control-plane")
 }
 
-fn service_of(pod: &Value) -> &str {
-    annotation(pod, "dapr.io/control-plane")
-}
-
-/// The names of the objects that match; `None` if none does.
-fn named<'a>(objects: impl IntoIterator<Item = &'a Value>, matches: impl Fn(&Value) -> bool) -> Option<String> {
-    let path = |object: &Value| {
-        let parts = ["namespace", "name"].into_iter().filter_map(|field| object["metadata"][field].as_str());
-        parts.collect::<Vec<_>>().join("/")
+/// The names of these objects; `None` if there is none.
+fn listed<'a>(objects: impl IntoIterator<Item = &'a ObjectMeta>) -> Option<String> {
+    let path = |object: &ObjectMeta| {
+        let parts = object.namespace.iter().chain(&object.name);
+        parts.map(String::as_str).collect::<Vec<_>>().join("/")
     };
-    let names: Vec<_> = objects.into_iter().filter(|object| matches(object)).map(path).collect();
+    let names: Vec<_> = objects.into_iter().map(path).collect();
     (!names.is_empty()).then(|| some(names))
 }
 
+/// The same for the pods that match.
+fn named(pods: &[&k8s::Pod], matches: impl Fn(&k8s::Pod, &PodSpec) -> bool) -> Option<String> {
+    let matching = pods.iter().filter(|pod| pod.spec.as_ref().is_some_and(|spec| matches(pod, spec)));
+    listed(matching.map(|pod| &pod.metadata))
+}
+
 /// A field that a webhook adds has no manager. The API server does not call a webhook again that it has skipped.
-fn late_annotation(apps: &[&Value]) -> Option<Verdict> {
-    let pods = named(apps.iter().copied(), |pod| {
-        let managers = items(&pod["metadata"]["managedFields"]);
-        let lacks_it =
-            |manager: &Value| manager["fieldsV1"]["f:metadata"]["f:annotations"]["f:dapr.io/enabled"].is_null();
-        is_enabled(pod) && !managers.is_empty() && managers.iter().all(lacks_it)
+fn late_annotation(apps: &[&k8s::Pod]) -> Option<Verdict> {
+    let pods = named(apps, |pod, _| {
+        let managers = pod.metadata.managed_fields.as_deref().unwrap_or_default();
+        let mut fields = managers.iter().filter_map(|manager| manager.fields_v1.as_ref());
+        let is_managed = fields.any(|fields| !fields.0["f:metadata"]["f:annotations"]["f:dapr.io/enabled"].is_null());
+        is_enabled(pod) && !managers.is_empty() && !is_managed
     })?;
     let message = format!("a webhook has added dapr.io/enabled to {pods}, so such pods may get no sidecar");
     Some(Verdict::warning(message, "set dapr_sidecar_injector.webhookOnlyAnnotatedPods=false", DIFFERENCES))
 }
 
-fn native_sidecars(apps: &[&Value]) -> Option<Verdict> {
+fn native_sidecars(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let threshold = key::STARTUP_THRESHOLD.key;
-    let pods = named(apps.iter().copied(), |pod| {
-        let is_native = items(&pod["spec"]["initContainers"]).iter().any(|container| container["name"] == SIDECAR_NAME);
-        is_native && items(&pod["spec"]["containers"]).len() > 1 && annotation(pod, threshold).is_empty()
+    let pods = named(apps, |pod, spec| {
+        let is_native = spec.init_containers.iter().flatten().any(|container| container.name == SIDECAR_NAME);
+        is_native && spec.containers.len() > 1 && annotation(&pod.metadata, threshold).is_empty()
     })?;
     Some(Verdict::warning(
         format!("the containers of {pods} will wait for their native sidecar, for ever if it needs one of them"),
@@ -118,16 +123,19 @@ fn native_sidecars(apps: &[&Value]) -> Option<Verdict> {
     ))
 }
 
-fn shared_app_ids(apps: &[&Value]) -> Option<Verdict> {
+fn shared_app_ids(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let mut workloads = BTreeMap::<_, BTreeSet<&str>>::new();
     for pod in apps.iter().filter(|pod| is_enabled(pod)) {
-        let (metadata, owner) = (&pod["metadata"], &pod["metadata"]["ownerReferences"][0]);
-        let workload = match text(&owner["kind"]) {
-            "ReplicaSet" => text(&owner["name"]).rsplit_once('-').unwrap_or_default().0,
-            "StatefulSet" => text(&owner["name"]),
+        let Some(owner) = pod.metadata.owner_references.iter().flatten().next() else { continue };
+        let workload = match owner.kind.as_str() {
+            "ReplicaSet" => owner.name.rsplit_once('-').unwrap_or_default().0,
+            "StatefulSet" => &owner.name,
             _ => continue,
         };
-        workloads.entry([text(&metadata["namespace"]), annotation(pod, key::APP_ID.key)]).or_default().insert(workload);
+        workloads
+            .entry([namespace(&pod.metadata), annotation(&pod.metadata, key::APP_ID.key)])
+            .or_default()
+            .insert(workload);
     }
     workloads.retain(|[_, app_id], names| !app_id.is_empty() && names.len() > 1);
     let shared = some(workloads.keys().map(|app| app.join("/")));
@@ -136,67 +144,68 @@ fn shared_app_ids(apps: &[&Value]) -> Option<Verdict> {
     (!workloads.is_empty()).then(|| Verdict::warning(message, fix, "docs/operator.md#services"))
 }
 
-fn untagged_sidecars(apps: &[&Value], policies: &[Value]) -> Option<Verdict> {
+fn untagged_sidecars(apps: &[&k8s::Pod], policies: &[Value]) -> Option<Verdict> {
     let conditional = policies.iter().filter(|policy| policy["spec"].to_string().contains("\"requires\":"));
     let namespaces: BTreeSet<_> = conditional.map(|policy| text(&policy["metadata"]["namespace"])).collect();
     let is_untagged = |pod: Pod| pod.version().and_then(|tag| parse_release(tag.trim_start_matches('v'))).is_none();
-    let pods = named(apps.iter().copied(), |pod| {
-        namespaces.contains(text(&pod["metadata"]["namespace"])) && Pod::of_app(pod).is_some_and(is_untagged)
+    let pods = named(apps, |pod, _| {
+        namespaces.contains(namespace(&pod.metadata)) && Pod::of_app(pod).is_some_and(is_untagged)
     })?;
     let message = format!("the image of daprd has no version in {pods}, so they will get no grants with `requires`");
     Some(Verdict::warning(message, "give the image its version as tag", "docs/operator.md#workflow-access-policies"))
 }
 
-fn sidecar(pod: &Value) -> &Value {
-    let mut all = ["containers", "initContainers"].into_iter().flat_map(|list| items(&pod["spec"][list]));
-    all.find(|container| container["name"] == SIDECAR_NAME).unwrap_or(&Value::Null)
-}
-
 /// Upstream's injector gives this user to a sidecar with `SSL_CERT_DIR`.
-fn brings_certificates(pod: &Value) -> bool {
-    sidecar(pod)["securityContext"]["windowsOptions"]["runAsUserName"] == "ContainerAdministrator"
+fn brings_certificates(spec: &PodSpec) -> bool {
+    let context = container_named(spec, SIDECAR_NAME).and_then(|sidecar| sidecar.security_context.as_ref());
+    let user = context.and_then(|context| context.windows_options.as_ref()?.run_as_user_name.as_deref());
+    user == Some("ContainerAdministrator")
 }
 
-fn is_for_linux(pod: &Value) -> bool {
-    pod["spec"]["nodeSelector"]["kubernetes.io/os"] == "linux"
+fn is_for_linux(spec: &PodSpec) -> bool {
+    spec.node_selector.as_ref().and_then(|labels| labels.get("kubernetes.io/os")).is_some_and(|os| os == "linux")
 }
 
 /// Of upstream's images only that for Windows has an entry point, which installs certificates.
-fn entry_point(apps: &[&Value]) -> Option<Verdict> {
-    let pods = named(apps.iter().copied(), |pod| {
-        let tolerates_all =
-            |it: &Value| text(&it["key"]).is_empty() && matches!(text(&it["effect"]), "" | "NoSchedule");
-        brings_certificates(pod) && !is_for_linux(pod) && items(&pod["spec"]["tolerations"]).iter().any(tolerates_all)
+fn entry_point(apps: &[&k8s::Pod]) -> Option<Verdict> {
+    let pods = named(apps, |_, spec| {
+        let tolerates_all = |it: &k8s::Toleration| {
+            matches!((it.key.as_deref(), it.effect.as_deref()), (None | Some(""), None | Some("" | "NoSchedule")))
+        };
+        brings_certificates(spec) && !is_for_linux(spec) && spec.tolerations.iter().flatten().any(tolerates_all)
     })?;
     let message = format!("the sidecars of {pods} will skip the entry point that installs certificates on Windows");
     Some(Verdict::warning(message, "give each toleration of these pods a key", DIFFERENCES))
 }
 
-fn security_context(apps: &[&Value]) -> Option<Verdict> {
-    let pods = named(apps.iter().copied(), |pod| brings_certificates(pod) && is_for_linux(pod))?;
+fn security_context(apps: &[&k8s::Pod]) -> Option<Verdict> {
+    let pods = named(apps, |_, spec| brings_certificates(spec) && is_for_linux(spec))?;
     let message = format!("SSL_CERT_DIR will no longer let the sidecars of {pods} run as root or write to their image");
     Some(Verdict::warning(message, "mount a volume where they write, and use an image without root", DIFFERENCES))
 }
 
 /// Upstream's CRD drops the field, so only the copy that kubectl keeps of the manifest has it.
 fn ignored_scopes(subscriptions: &[Value]) -> Option<Verdict> {
-    let names = named(subscriptions, |subscription| {
-        let applied = annotation(subscription, "kubectl.kubernetes.io/last-applied-configuration");
-        let applied: Value = serde_json::from_str(applied).unwrap_or_default();
+    let has_ignored_scopes = |subscription: &&Value| {
+        let applied = &subscription["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"];
+        let applied: Value = serde_json::from_str(text(applied)).unwrap_or_default();
         subscription["scopes"].is_null() && !items(&applied["spec"]["scopes"]).is_empty()
-    })?;
+    };
+    let found: Vec<ObjectMeta> =
+        subscriptions.iter().filter(has_ignored_scopes).filter_map(|one| typed(&one["metadata"])).collect();
+    let names = listed(&found)?;
     let message =
         format!("upstream ignores spec.scopes of the Subscriptions {names}, but it will count at the next apply");
     Some(Verdict::warning(message, "remove it if other apps need the messages", "docs/operator.md#subscriptions"))
 }
 
-fn namespace_defaults(namespaces: &[Value]) -> Option<Verdict> {
-    let names = named(namespaces, |namespace| {
-        let mut annotations = namespace["metadata"]["annotations"].as_object().into_iter().flatten();
-        annotations.any(|(key, value)| {
-            key.starts_with("dapr.io/") && rules::sidecar::defaults::default_problem(key, text(value)).is_none()
+fn namespace_defaults(namespaces: &[k8s::Namespace]) -> Option<Verdict> {
+    let has_defaults = |metadata: &&ObjectMeta| {
+        metadata.annotations.iter().flatten().any(|(key, value)| {
+            key.starts_with("dapr.io/") && rules::sidecar::defaults::default_problem(key, value).is_none()
         })
-    })?;
+    };
+    let names = listed(namespaces.iter().map(|namespace| &namespace.metadata).filter(has_defaults))?;
     let message = format!("annotations of Dapr on the Namespaces {names} will become defaults of their pods");
     Some(Verdict::warning(message, "remove those that are not meant so", "docs/injector.md#defaults"))
 }
@@ -228,31 +237,34 @@ fn lifetimes(system: &Value) -> Option<Verdict> {
     })
 }
 
-fn container(pod: &Value) -> &Value {
-    let own = items(&pod["spec"]["containers"]).iter().find(|container| text(&container["name"]).starts_with("dapr-"));
-    own.unwrap_or(&Value::Null)
+/// That of a service of the control plane.
+fn container(pod: &k8s::Pod) -> Option<&k8s::Container> {
+    pod.spec.as_ref()?.containers.iter().find(|container| container.name.starts_with("dapr-"))
 }
 
-fn proxy(services: &[&Value]) -> Option<Verdict> {
-    let pods = named(services.iter().copied(), |pod| {
-        let has = |name| items(&container(pod)["env"]).iter().any(|it| text(&it["name"]).eq_ignore_ascii_case(name));
+fn proxy(services: &[&k8s::Pod]) -> Option<Verdict> {
+    let pods = named(services, |pod, _| {
+        let variables = container(pod).and_then(|container| container.env.as_deref()).unwrap_or_default();
+        let has = |name| variables.iter().any(|variable| variable.name.eq_ignore_ascii_case(name));
         has("HTTPS_PROXY") && !has("NO_PROXY")
     })?;
     let message = format!("{pods} reach the API server by HTTPS_PROXY, which this control plane ignores");
     Some(Verdict::warning(message, "allow them a direct connection", DIFFERENCES))
 }
 
-fn mirror(services: &[&Value]) -> Option<Verdict> {
+fn mirror(services: &[&k8s::Pod]) -> Option<Verdict> {
     let is_public = |image: &&str| ["ghcr.io/", "docker.io/", "daprio/"].iter().any(|start| image.starts_with(start));
-    let image = services.iter().filter_map(|pod| container(pod)["image"].as_str()).find(|image| !is_public(image))?;
+    let image = services.iter().filter_map(|pod| container(pod)?.image.as_deref()).find(|image| !is_public(image))?;
     let message = format!("{image} is from a mirror, but global.registry does not apply to this control plane");
     Some(Verdict::warning(message, "copy its images there, and set global.controlPlane.registry", FROM_UPSTREAM))
 }
 
-fn requests(services: &[&Value], quotas: &[Value]) -> Option<Verdict> {
+fn requests(services: &[&k8s::Pod], setup: &Setup) -> Option<Verdict> {
     services.first()?;
-    let names =
-        named(quotas, |quota| ["cpu\"", "memory\""].iter().any(|name| quota["spec"].to_string().contains(name)))?;
+    let limits_them = |spec: Value| ["cpu\"", "memory\""].iter().any(|name| spec.to_string().contains(name));
+    let quotas = setup.quotas.iter().filter(|quota| limits_them(json!(quota.spec))).map(|quota| &quota.metadata);
+    let ranges = setup.ranges.iter().filter(|range| limits_them(json!(range.spec))).map(|range| &range.metadata);
+    let names = listed(quotas.chain(ranges))?;
     let message = format!("this control plane has requests by default, which the quotas or ranges {names} may refuse");
     Some(Verdict::warning(
         message,
@@ -261,22 +273,31 @@ fn requests(services: &[&Value], quotas: &[Value]) -> Option<Verdict> {
     ))
 }
 
-fn jobs_in_memory(services: &[&Value]) -> Option<Verdict> {
+fn jobs_in_memory(services: &[&k8s::Pod]) -> Option<Verdict> {
     let scheduler = services.iter().find(|pod| service_of(pod) == Role::Scheduler.name())?;
-    let is_external = items(&container(scheduler)["args"]).iter().any(|flag| flag == "--etcd-embed=false");
-    let has_volume = items(&scheduler["spec"]["volumes"]).iter().any(|it| it["persistentVolumeClaim"].is_object());
+    let flags = container(scheduler).and_then(|container| container.args.as_deref()).unwrap_or_default();
+    let is_external = flags.iter().any(|flag| flag == "--etcd-embed=false");
+    let mut volumes = scheduler.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let has_volume = volumes.any(|volume| volume.persistent_volume_claim.is_some());
     let message = "upstream's scheduler has its jobs and reminders only in memory, so the upgrade loses them";
     (!is_external && !has_volume).then(|| Verdict::warning(message, "run `dapr scheduler export` first", TAKEOVER))
 }
 
 /// The size of etcd's data includes old revisions, so the jobs may fit all the same.
-fn room_for_takeover(services: &[&Value], claims: &[Value], facts: &Facts) -> Option<Verdict> {
+fn room_for_takeover(services: &[&k8s::Pod], claims: &[k8s::PersistentVolumeClaim], facts: &Facts) -> Option<Verdict> {
     let mut metrics = facts.service(Role::Scheduler).into_iter().flat_map(Service::metrics);
     let used = metrics.find_map(|(_, metrics)| metrics.sum("etcd_mvcc_db_total_size_in_use_in_bytes"))?;
-    let exceeds = |size: &Value, part: f64| quantity::parse(text(size)).is_ok_and(|bytes| used > bytes / part);
-    let schedulers = services.iter().copied().filter(|pod| service_of(pod) == Role::Scheduler.name());
-    let names = named(claims, |claim| exceeds(&claim["status"]["capacity"]["storage"], 3.0))
-        .or_else(|| named(schedulers, |pod| exceeds(&container(pod)["resources"]["limits"]["memory"], 4.0)))?;
+    let exceeds = |size: &str, part: f64| quantity::parse(size).is_ok_and(|bytes| used > bytes / part);
+    let is_small = |claim: &&k8s::PersistentVolumeClaim| {
+        let capacity = claim.status.as_ref().and_then(|status| status.capacity.as_ref()?.get("storage"));
+        capacity.is_some_and(|size| exceeds(&size.0, 3.0))
+    };
+    let lacks_memory = |pod: &k8s::Pod, _: &PodSpec| {
+        let limit = container(pod).and_then(memory_limit);
+        service_of(pod) == Role::Scheduler.name() && limit.is_some_and(|limit| exceeds(limit, 4.0))
+    };
+    let names = listed(claims.iter().filter(is_small).map(|claim| &claim.metadata))
+        .or_else(|| named(services, lacks_memory))?;
     let message = format!("the jobs may not fit into a third of the volume or a quarter of the memory of {names}");
     Some(Verdict::warning(message, "give the scheduler more, or delete jobs", TAKEOVER))
 }

@@ -1,6 +1,8 @@
 //! What the checks know about the cluster.
 
 use jiff::Timestamp;
+use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
+use k8s_openapi::api::batch::v1::CronJob;
 use serde_json::Value;
 
 use crate::core::certificate::Certificate;
@@ -21,14 +23,14 @@ pub struct Facts {
     /// One for each role.
     pub services: Seen<Vec<Service>>,
     /// Its MutatingWebhookConfiguration, which explains a failed probe.
-    pub injector_webhook: Seen<Value>,
+    pub injector_webhook: Seen<MutatingWebhookConfiguration>,
     pub injection: Probe,
     /// A dry run of a Subscription in the version in which it is not stored.
     pub conversion: Seen<()>,
     pub anchors: Seen<Vec<Certificate>>,
     pub issuer_chain: Seen<Vec<Certificate>>,
     /// The CronJob that the chart has if backups are scheduled.
-    pub backups: Seen<Value>,
+    pub backups: Seen<CronJob>,
     /// The pods of all apps.
     pub pods: Seen<Vec<Pod>>,
     /// The objects for which `analyze` finds an error.
@@ -53,6 +55,7 @@ impl Facts {
     }
 }
 
+/// A CRD as JSON, because its schema is compared field by field, in the order in which it is written.
 #[derive(Clone, Debug)]
 pub struct Definition {
     pub released: Value,

@@ -8,7 +8,7 @@ use crate::core::metrics::Metrics;
 use crate::core::role::Role;
 use crate::core::seen::Unseen;
 use crate::core::service::{Raft, Room, Service};
-use crate::core::words::{count, items, size, time, when};
+use crate::core::words::{count, size, when};
 
 const LOST: &str = "docs/placement.md#lost-replicas";
 const LIMITS: &str = "docs/scheduler.md#size-limits";
@@ -162,11 +162,11 @@ pub fn backup(facts: &Facts, scheduler: &Service) -> Verdict {
         Err(Unseen::Absent) => return Verdict::ok(format!("{}; none is scheduled", age(None))),
         Err(reason) => return Verdict::unknown(reason),
     };
-    let status = &cron_job["status"];
-    let succeeded = time(&status["lastSuccessfulTime"]);
+    let status = cron_job.status.clone().unwrap_or_default();
+    let succeeded = status.last_successful_time.map(|time| time.0);
     let last = age(succeeded);
     let namespace = &facts.namespace;
-    if cron_job["spec"]["suspend"] == true {
+    if cron_job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true)) {
         let fix = format!(
             r#"kubectl patch --namespace {namespace} cronjob/dapr-scheduler-backup --patch '{{"spec":{{"suspend":false}}}}'"#
         );
@@ -175,8 +175,8 @@ pub fn backup(facts: &Facts, scheduler: &Service) -> Verdict {
     let fix = format!(
         "kubectl describe pods --namespace {namespace} --selector app=dapr-scheduler-backup, and read their logs"
     );
-    match time(&status["lastScheduleTime"]).filter(|began| Some(*began) > succeeded) {
-        Some(began) if items(&status["active"]).is_empty() => {
+    match status.last_schedule_time.map(|time| time.0).filter(|began| Some(*began) > succeeded) {
+        Some(began) if status.active.as_ref().is_none_or(Vec::is_empty) => {
             let message = format!("the scheduled backup of {} has failed; {last}", when(began, facts.now));
             if scheduler.backed_up > Some(began) {
                 Verdict::warning(message, fix, SCHEDULED)

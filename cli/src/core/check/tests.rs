@@ -8,7 +8,7 @@ use super::*;
 use crate::core::certificate::Certificate;
 use crate::core::metrics::Metrics;
 use crate::core::pod::Pod;
-use crate::core::sample::{self, now, root};
+use crate::core::sample::{self, now, root, typed};
 use crate::core::seen::Unseen;
 use crate::core::service::{Raft, Room, ServicePod};
 
@@ -20,7 +20,7 @@ fn certificates(days: i64) -> Vec<Certificate> {
 
 fn service(role: Role) -> Service {
     let replica = |number| {
-        let mut pod = Pod::read(&sample::pod(&format!("{}-{number}", role.name()), "")).unwrap();
+        let mut pod = sample::read_pod(&sample::pod(&format!("{}-{number}", role.name()), ""));
         pod.is_ours = true;
         let room = (role == Role::Scheduler).then_some(Room::Enough);
         let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, room, ..Raft::default() };
@@ -39,7 +39,7 @@ fn healthy() -> Facts {
         "versions": [{"name": "v2alpha1", "served": true, "schema": schema}],
         "conversion": {"strategy": "Webhook", "webhook": {"clientConfig": client}},
     }});
-    let mut pod = Pod::read(&sample::pod("cart-0", "cart")).unwrap();
+    let mut pod = sample::read_pod(&sample::pod("cart-0", "cart"));
     pod.container.as_mut().unwrap().anchors = anchors.clone();
     Facts {
         now: now(),
@@ -47,7 +47,7 @@ fn healthy() -> Facts {
         kubernetes: "v1.30.0".into(),
         definitions: vec![Definition { released: crd.clone(), installed: Ok(crd) }],
         services: Ok(Role::ALL.map(service).into()),
-        injector_webhook: Ok(json!({"webhooks": [{"clientConfig": client, "namespaceSelector": {}}]})),
+        injector_webhook: Ok(typed(&json!({"webhooks": [{"clientConfig": client, "namespaceSelector": {}}]}))),
         injection: Probe { namespace: "shop".into(), answer: Ok(()), was_counted: Ok(true) },
         conversion: Ok(()),
         anchors: Ok(anchors),
@@ -168,7 +168,9 @@ fn a_webhook_that_fails_open_is_not_taken_for_reached() {
     let with = |field: &'static str, value: Value| {
         move |f: &mut Facts| {
             unreached(f);
-            f.injector_webhook.as_mut().unwrap()["webhooks"][0][field] = value;
+            let mut configuration = json!(f.injector_webhook.as_ref().unwrap());
+            configuration["webhooks"][0][field] = value;
+            f.injector_webhook = Ok(typed(&configuration));
         }
     };
     assert_named(with("clientConfig", json!({})), &["injector-webhook: Failed: caBundle lacks the root"]);
@@ -204,7 +206,7 @@ fn an_external_issuer_is_judged_by_its_renewal() {
         external(-3, 1, &[2]),
         &["issuer: Warning: overdue by 3h (unavailable); it signs until 2026-01-03 09:00"],
     );
-    assert_named(external(-30, 0, &[1]), &["issuer: Failed: it signs until 2026-01-02 06:00 UTC, for 18h"]);
+    assert_named(external(-30, 0, &[json!({})]), &["issuer: Failed: it signs until 2026-01-02 06:00 UTC, for 18h"]);
     assert_named(external(24, 0, &[3, 20]), &["issuer: Warning: the signer of the issuer expires in 20d"]);
     let unmoved = "dapr_sentry_issuer_problem{reason=\"unbridgeable\"} 1\ndapr_sentry_issuer_expiry_seconds 8640000";
     assert_named(
@@ -354,24 +356,24 @@ fn faults_of_the_store_and_its_backups_are_named() {
     assert_named(|f| reports(f, Role::Scheduler, &format!("{STORE}950")), &["room-for-jobs: Failed: is full"]);
     let unlimited = STORE.replace("1000", "9.2e+18") + "10";
     assert_named(|f| reports(f, Role::Scheduler, &unlimited), &["room-for-jobs: Unknown: only the volumes"]);
-    let began = |time: &str, active: &[u8]| {
+    let began = |time: &str, active: &[Value]| {
         let status = json!({"lastSuccessfulTime": "2025-12-29T12:00:00Z", "lastScheduleTime": time, "active": active});
-        move |f: &mut Facts| f.backups = Ok(json!({"status": status}))
+        move |f: &mut Facts| f.backups = Ok(typed(&json!({"status": status})))
     };
     assert_named(began("2025-12-29T11:59:00Z", &[]), &[]);
-    assert_named(began("2026-01-01T11:59:00Z", &[1]), &[]);
-    assert_named(began("2026-01-01T09:00:00Z", &[1]), &["backup: Warning: has not ended"]);
+    assert_named(began("2026-01-01T11:59:00Z", &[json!({})]), &[]);
+    assert_named(began("2026-01-01T09:00:00Z", &[json!({})]), &["backup: Warning: has not ended"]);
     assert_named(
         began("2026-01-01T09:00:00Z", &[]),
         &["backup: Failed: 3h ago has failed; the last backup was made 3d ago"],
     );
-    assert_named(|f| f.backups = Ok(json!({"spec": {"suspend": true}})), &["backup: Warning: suspended"]);
+    assert_named(|f| f.backups = Ok(typed(&json!({"spec": {"suspend": true}}))), &["backup: Warning: suspended"]);
 }
 
 #[test]
 fn the_newer_of_a_scheduled_backup_and_one_by_hand_counts() {
     let row = |by_hand: &str, cron_job: Seen<Value>| {
-        let mut facts = Facts { backups: cron_job, ..healthy() };
+        let mut facts = Facts { backups: cron_job.map(|json| typed(&json)), ..healthy() };
         of(&mut facts, Role::Scheduler).backed_up = by_hand.parse().ok();
         let verdict = Report::health(&facts).checks.into_iter().find(|row| row.id == "backup").unwrap().verdict;
         format!("{:?}: {}", verdict.status, verdict.message)
@@ -400,7 +402,7 @@ fn faults_of_sidecars_are_named() {
 fn before_an_install_rights_nodes_and_storage_count_and_before_an_upgrade_the_version() {
     let lacking = Prerequisites {
         denied: Ok(vec!["secrets"]),
-        nodes: Ok(vec![json!({})]),
+        nodes: Ok(vec![typed(&json!({}))]),
         storage_classes: Ok(vec![]),
         setup: Ok(Setup::default()),
     };
@@ -423,9 +425,9 @@ fn a_jwt_key_that_the_new_sidecar_refuses_is_named_before_an_upgrade() {
     for (bytes, expected) in [(512, &[][..]), (1024, &["jwt-key: Warning: 8192 bits"])] {
         let modulus = base64::prelude::BASE64_URL_SAFE_NO_PAD.encode([vec![0], vec![0xff; bytes]].concat());
         let keys = json!({"keys": [{"kty": "EC"}, {"kty": "RSA", "n": modulus}]});
-        let trust_bundle = json!({"data": {"ca.crt": root(300), "jwks.json": keys.to_string()}});
+        let trust_bundle = typed(&json!({"data": {"ca.crt": root(300), "jwks.json": keys.to_string()}}));
         let setup = Ok(Setup { trust_bundle, ..Setup::default() });
-        let [nodes, storage_classes] = [(); 2].map(|()| Ok(Vec::new()));
+        let (nodes, storage_classes) = (Ok(Vec::new()), Ok(Vec::new()));
         let mut report =
             Report::readiness(&healthy(), &Prerequisites { denied: Ok(Vec::new()), nodes, storage_classes, setup });
         report.checks.retain(|row| row.id != "nodes");
@@ -446,6 +448,19 @@ fn a_vulnerable_patch_and_a_downgrade_are_notes() {
         let verdicts = [sidecars::versions(facts.pods.as_ref().unwrap(), &facts), services::upgrade(&facts)];
         let notes = verdicts.map(|verdict| (verdict.status, verdict.message.contains("note: ")));
         assert_eq!(notes, [(Status::Ok, is_vulnerable), (Status::Ok, is_newer)], "{version}");
+    }
+}
+
+fn setup_of(all: &Value) -> Setup {
+    Setup {
+        pods: typed(&all["pods"]),
+        namespaces: typed(&all["namespaces"]),
+        policies: typed(&all["policies"]),
+        subscriptions: typed(&all["subscriptions"]),
+        system: all["system"].clone(),
+        quotas: typed(&all["quotas"]),
+        claims: typed(&all["claims"]),
+        ..Setup::default()
     }
 }
 
@@ -504,12 +519,7 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
     ] {
         let mut all = harmless.clone();
         *all.pointer_mut(pointer).unwrap() = value;
-        let lists = ["pods", "namespaces", "policies", "subscriptions", "quotas", "claims"];
-        let [pods, namespaces, policies, subscriptions, quotas, claims] =
-            lists.map(|name| all[name].as_array().unwrap().clone());
-        let system = all["system"].take();
-        let setup = Setup { pods, namespaces, policies, subscriptions, system, quotas, claims, ..Setup::default() };
-        assert_eq!(differences::find(&setup, &facts).into_iter().map(|(id, _)| id).collect::<Vec<_>>(), [id]);
+        assert_eq!(differences::find(&setup_of(&all), &facts).into_iter().map(|(id, _)| id).collect::<Vec<_>>(), [id]);
     }
 }
 
@@ -533,7 +543,7 @@ fn message_of(facts: &Facts, id: &str) -> Option<String> {
 fn pod_with(name: &str, tag: &str, arguments: &[&str]) -> Pod {
     let mut pod = sample::pod(name, "cart");
     pod["spec"]["containers"] = json!([{"name": "daprd", "image": format!("daprd:{tag}"), "args": arguments}]);
-    Pod { is_ours: true, ..Pod::read(&pod).unwrap() }
+    Pod { is_ours: true, ..sample::read_pod(&pod) }
 }
 
 #[test]

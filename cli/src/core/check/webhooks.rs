@@ -1,27 +1,34 @@
 //! Whether the API server reaches the webhooks. Only a request through it can show that.
 
-use serde_json::Value;
+use k8s_openapi::api::admissionregistration::v1::WebhookClientConfig;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::facts::{Facts, Probe};
 use super::verdict::Verdict;
 use crate::core::certificate::{Certificate, Trust};
+use crate::core::object::typed;
 use crate::core::role::Role;
 use crate::core::seen::Unseen;
-use crate::core::words::text;
 
 const NETWORK: &str = "docs/install.md#what-it-needs";
 
+/// `None` for a webhook with a URL.
+fn namespace_of(client: &WebhookClientConfig) -> Option<&str> {
+    Some(&client.service.as_ref()?.namespace)
+}
+
 /// The cause of a failed call and its fix, as far as the configuration and the pods tell.
-fn diagnosis(facts: &Facts, role: Role, client: &Value) -> (String, String) {
+fn diagnosis(facts: &Facts, role: Role, client: Option<&WebhookClientConfig>) -> (String, String) {
     let (name, port) = (role.name(), if role == Role::Injector { 4000 } else { 19_443 });
-    let bundle = Certificate::from_base64(&client["caBundle"]);
+    let bundle = client.and_then(|client| client.ca_bundle.as_ref());
+    let bundle = bundle.map(|pem| Certificate::from_pem(&pem.0)).unwrap_or_default();
     let trust = facts.anchors.as_ref().ok().and_then(|anchors| Trust::of(&bundle, anchors));
-    let target = &client["service"]["namespace"];
+    let target = client.and_then(namespace_of);
     if facts.service(role).is_some_and(|service| service.ready() == 0) {
         (format!("no replica of the {name} is ready"), format!("see the check `{name}`"))
-    } else if target.is_string() && *target != facts.namespace {
-        (format!("the webhook names the namespace {}", text(target)), format!("correct it to {}", facts.namespace))
-    } else if client.is_object() && (bundle.is_empty() || trust == Some(Trust::Foreign)) {
+    } else if let Some(target) = target.filter(|target| *target != facts.namespace) {
+        (format!("the webhook names the namespace {target}"), format!("correct it to {}", facts.namespace))
+    } else if client.is_some() && (bundle.is_empty() || trust == Some(Trust::Foreign)) {
         let fix = format!("the {name} writes it: read its log, and stop tools that overwrite it");
         ("the webhook's caBundle lacks the root".into(), fix)
     } else {
@@ -38,11 +45,12 @@ pub fn injection(facts: &Facts) -> Verdict {
                 "the MutatingWebhookConfiguration dapr-sidecar-injector does not exist: new pods get no sidecar";
             return Verdict::failed(message, "run helm upgrade", "docs/upgrade.md");
         }
-        Err(_) => &Value::Null,
-        Ok(configuration) => &configuration["webhooks"][0],
+        Err(_) => None,
+        Ok(configuration) => configuration.webhooks.iter().flatten().next(),
     };
     let Probe { namespace, answer, was_counted } = &facts.injection;
-    let selects = |selector: &str| webhook[selector].as_object().is_some_and(|terms| !terms.is_empty());
+    let mut selectors = webhook.into_iter().flat_map(|one| one.namespace_selector.iter().chain(&one.object_selector));
+    let has_selectors = selectors.any(|selector| *selector != LabelSelector::default());
     let symptom = match (answer, was_counted) {
         (Err(Unseen::Late), _) => "a new pod waits for the injector".into(),
         (Err(Unseen::Failed(error)), _) if error.contains("\"sidecar-injector.dapr.io\"") => error.clone(),
@@ -52,14 +60,14 @@ pub fn injection(facts: &Facts) -> Verdict {
             "new pods get no sidecar".into()
         }
         (_, Err(reason)) => return Verdict::unknown(reason),
-        _ if selects("namespaceSelector") || selects("objectSelector") => {
+        _ if has_selectors => {
             let reason =
                 format!("the webhook has selectors, and was not called for a pod in {namespace}; try --namespace");
             return Verdict::unknown(&reason);
         }
         _ => "the API server does not reach the injector, so new pods get no sidecar".to_owned(),
     };
-    let (cause, fix) = diagnosis(facts, Role::Injector, &webhook["clientConfig"]);
+    let (cause, fix) = diagnosis(facts, Role::Injector, webhook.map(|webhook| &webhook.client_config));
     Verdict::failed(format!("{symptom}; {cause}"), fix, NETWORK)
 }
 
@@ -78,14 +86,16 @@ pub fn conversion(facts: &Facts) -> Verdict {
         }
         Err(reason) => return Verdict::unknown(&format!("a dry run of a Subscription: {reason}")),
     };
-    let client = conversion.map_or(&Value::Null, |conversion| &conversion["webhook"]["clientConfig"]);
-    let (cause, fix) = diagnosis(facts, Role::Operator, client);
+    // It has the same fields as that of an admission webhook.
+    let client = conversion.and_then(|conversion| typed(&conversion["webhook"]["clientConfig"]));
+    let (cause, fix) = diagnosis(facts, Role::Operator, client.as_ref());
     Verdict::failed(format!("{symptom}; {cause}"), fix, NETWORK)
 }
 
 /// Before an install: a cluster has one control plane, because the webhooks belong to the whole cluster.
 pub fn other_control_plane(facts: &Facts) -> Option<Verdict> {
-    let namespace = text(&facts.injector_webhook.as_ref().ok()?["webhooks"][0]["clientConfig"]["service"]["namespace"]);
+    let webhook = facts.injector_webhook.as_ref().ok()?.webhooks.iter().flatten().next();
+    let namespace = webhook.and_then(|webhook| namespace_of(&webhook.client_config)).unwrap_or_default();
     let message = format!("the injector's webhook exists, and belongs to a control plane in the namespace {namespace}");
     Some(Verdict::failed(message, "upgrade or uninstall that one", "docs/install.md#uninstall"))
 }

@@ -1,7 +1,6 @@
 //! Why calls do not reach an app whose pods are ready.
 
 use rules::Kind;
-use serde_json::Value;
 
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
@@ -61,8 +60,8 @@ fn service(app: &Subject<'_>) -> Option<Cause> {
     let refusal =
         app.workloads.iter().find_map(|one| app.event(&one.name, |event| event.reason.starts_with("DaprService")));
     if let Some(spec) = services.get(&format!("{}/{name}", app.namespace)) {
-        let selector = spec["selector"].as_object()?;
-        let selects = |pod: &&Pod| selector.iter().all(|(label, value): (_, &Value)| pod.labels[label] == *value);
+        let selector = spec.selector.as_ref()?;
+        let selects = |pod: &&Pod| selector.iter().all(|(label, value)| pod.labels.get(label) == Some(value));
         let message = format!("other apps cannot call it, because the Service {name} selects none of its pods");
         let fix = "correct the Service's selector, or delete the Service, so that the operator creates it anew";
         return (!app.pods.iter().any(selects)).then(|| Cause::fault("ServiceSelectsNoPod", message, fix));

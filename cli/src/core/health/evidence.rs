@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use serde_json::Value;
+use k8s_openapi::api::core::v1::ServiceSpec;
 
 use crate::core::event::Event;
 use crate::core::jobs::Jobs;
@@ -22,7 +22,7 @@ pub struct Evidence {
     /// The warnings.
     pub events: Seen<Vec<Event>>,
     /// The `spec` of each Service whose name ends in `-dapr`, by "namespace/name".
-    pub services: Seen<HashMap<String, Value>>,
+    pub services: Seen<HashMap<String, ServiceSpec>>,
     pub jobs: Seen<Jobs>,
     /// The services of the control plane that are known to have no ready replica.
     pub stopped: Vec<Role>,

@@ -43,7 +43,7 @@ impl Shop {
         self.objects.push(pod);
         let answers = Answers { reported: Ok(default()), log: Ok(default()), former_log: None, metrics: None };
         self.evidence.answers.insert(format!("shop/{name}"), answers);
-        self.evidence.services.as_mut().unwrap().insert(format!("shop/{app_id}-dapr"), json!({}));
+        self.evidence.services.as_mut().unwrap().insert(format!("shop/{app_id}-dapr"), default());
     }
 
     fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -352,7 +352,8 @@ fn actors_need_a_store_from_1_18_on_a_type_of_their_own_and_placement() {
 fn a_missing_service_is_a_note_and_one_that_selects_no_pod_a_fault() {
     let with = |spec: Option<Value>| {
         Shop::new().with(|shop| {
-            shop.evidence.services = Ok(spec.map(|spec| ("shop/cart-dapr".into(), spec)).into_iter().collect());
+            shop.evidence.services =
+                Ok(spec.map(|spec| ("shop/cart-dapr".into(), sample::typed(&spec))).into_iter().collect());
         })
     };
     with(None).is(Health::Healthy, "(NoService)");

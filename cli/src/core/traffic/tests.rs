@@ -10,7 +10,7 @@ const CALLS: &str = "dapr_runtime_service_invocation";
 /// The table for two seconds between the pages of a sidecar of `cart`.
 fn between(before: &str, after: &str) -> String {
     let [before, after] = [before, after].map(|page| Scrape::read(&Metrics(page.into())));
-    let mut pod = Pod::read(&sample::pod("cart-0", "cart")).unwrap();
+    let mut pod = sample::read_pod(&sample::pod("cart-0", "cart"));
     pod.container.as_mut().unwrap().memory_limit = Some("128Mi".into());
     let traffic = Traffic::new(&[Interval { pod: &pod, seconds: 2.0, counted: Ok(after.since(&before)) }]);
     text(&traffic.view(), Colours::Off).split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")

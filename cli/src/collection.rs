@@ -1,0 +1,173 @@
+//! The objects of one kind in the API server, and the requests for them.
+//!
+//! A kind of Kubernetes is read as its type. An object is read as JSON only if the rules judge it, or if it must be
+//! kept or compared as it is. kube's `Api` is not used, because one odd object would fail its whole list.
+
+use std::marker::PhantomData;
+
+use kube::api::{ApiResource, DynamicObject, GetParams, ListParams, Patch, PatchParams, PostParams};
+use kube::core::{GroupVersionKind, Request};
+use kube::{Client, Resource as _};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use crate::core::object::typed;
+use crate::core::seen::{Seen, Unseen};
+use crate::core::words::text;
+use crate::failure::unseen;
+
+/// Objects in one answer to a list.
+const PAGE: u32 = 500;
+
+type Built = Result<http::Request<Vec<u8>>, kube::core::request::Error>;
+
+/// The objects in one namespace or in all. No request for them outlasts the deadline.
+pub struct Collection<K> {
+    client: Client,
+    deadline: Instant,
+    requests: Request,
+    selection: ListParams,
+    kind: PhantomData<fn() -> K>,
+}
+
+/// A kind that the rules know, in the version in which they read it.
+pub fn resource_of(kind: rules::Kind) -> ApiResource {
+    let (group, version) = kind.api_version().split_once('/').unwrap_or(("", kind.api_version()));
+    ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind.name()), kind.plural())
+}
+
+/// For a part of a URL.
+pub fn escaped(text: &str) -> String {
+    let byte = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || byte == b'-' { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    text.bytes().map(byte).collect()
+}
+
+fn failed(error: &impl ToString) -> Unseen {
+    Unseen::Failed(error.to_string())
+}
+
+impl<K: DeserializeOwned> Collection<K> {
+    pub fn new(client: Client, deadline: Instant, resource: &ApiResource, namespace: Option<&str>) -> Self {
+        let requests = Request::new(DynamicObject::url_path(resource, namespace));
+        Self { client, deadline, requests, selection: ListParams::default(), kind: PhantomData }
+    }
+
+    /// The same objects as JSON.
+    pub fn json(self) -> Collection<Value> {
+        let Self { client, deadline, requests, selection, kind: _ } = self;
+        Collection { client, deadline, requests, selection, kind: PhantomData }
+    }
+
+    /// Lists only the objects whose labels match the selector.
+    pub fn with_labels(self, selector: &str) -> Self {
+        Self { selection: self.selection.labels(selector), ..self }
+    }
+
+    /// Lists only the objects whose fields match the selector.
+    pub fn with_fields(self, selector: &str) -> Self {
+        Self { selection: self.selection.fields(selector), ..self }
+    }
+
+    pub async fn get(self, name: &str) -> Seen<K> {
+        // The name may be a tenant's text.
+        self.object(self.requests.get(&escaped(name), &GetParams::default())).await
+    }
+
+    /// Lists in pages, and keeps only what `keep` makes of each object. Leaves out those that cannot be read.
+    pub async fn list<T>(self, keep: impl Fn(K) -> Option<T>) -> Seen<Vec<T>> {
+        let (mut kept, mut selection) = (Vec::new(), self.selection.clone().limit(PAGE));
+        loop {
+            let mut page = self.send(self.requests.list(&selection)).await?;
+            if let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) {
+                kept.extend(items.into_iter().filter_map(|item| serde_json::from_value(item).ok()).filter_map(&keep));
+            }
+            match text(&page["metadata"]["continue"]) {
+                "" => return Ok(kept),
+                next => selection = selection.continue_token(next),
+            }
+        }
+    }
+
+    /// Succeeds if the objects can be listed. Asks for one.
+    pub async fn try_listing(self) -> Seen<()> {
+        self.send(self.requests.list(&self.selection.clone().limit(1))).await.map(drop)
+    }
+
+    /// Returns the object that the API server has made of it.
+    pub async fn create(self, object: &impl Serialize) -> Seen<K> {
+        self.object(self.requests.create(&PostParams::default(), encoded(object)?)).await
+    }
+
+    /// Has the API server and its webhooks admit the object, and stores nothing.
+    pub async fn dry_run(self, object: &impl Serialize) -> Seen<()> {
+        let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+        self.send(self.requests.create(&dry_run, encoded(object)?)).await.map(drop)
+    }
+
+    pub async fn replace(self, name: &str, object: &impl Serialize) -> Seen<K> {
+        self.object(self.requests.replace(&escaped(name), &PostParams::default(), encoded(object)?)).await
+    }
+
+    /// Applies a JSON merge patch.
+    pub async fn merge(self, name: &str, patch: &impl Serialize) -> Seen<()> {
+        self.send(self.requests.patch(&escaped(name), &PatchParams::default(), &Patch::Merge(patch))).await.map(drop)
+    }
+
+    async fn object(&self, request: Built) -> Seen<K> {
+        let answer = self.send(request).await?;
+        typed(&answer).ok_or_else(|| failed(&"the answer is no object of this kind"))
+    }
+
+    async fn send(&self, request: Built) -> Seen<Value> {
+        let answer = Box::pin(self.client.request(request.map_err(|error| failed(&error))?));
+        timeout_at(self.deadline, answer).await.map_err(|_| Unseen::Late)?.map_err(|error| unseen(&error))
+    }
+}
+
+fn encoded(object: &impl Serialize) -> Seen<Vec<u8>> {
+    serde_json::to_vec(object).map_err(|error| failed(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use k8s_openapi::api::core::v1::Pod;
+    use kube::client::Body;
+    use serde_json::json;
+
+    use super::*;
+
+    /// The pods of `shop`, at a server that answers each URL so.
+    fn pods(answer: fn(&str) -> Value) -> Collection<Pod> {
+        let server = tower::service_fn(move |request: http::Request<Body>| async move {
+            let body = answer(&request.uri().to_string()).to_string().into_bytes();
+            Ok::<_, Infallible>(http::Response::new(Body::from(body)))
+        });
+        let deadline = Instant::now() + Duration::from_mins(1);
+        Collection::new(Client::new(server, "default"), deadline, &resource_of(rules::Kind::Pod), Some("shop"))
+    }
+
+    #[tokio::test]
+    async fn an_odd_object_fails_neither_its_page_nor_the_list() {
+        let answer = |url: &str| {
+            if url.ends_with("&continue=a%2Fb") {
+                return json!({"items": [{"metadata": {"name": "last"}}]});
+            }
+            let odd = json!({"metadata": {"name": "odd"}, "spec": {"containers": 7}});
+            json!({"metadata": {"continue": "a/b"}, "items": [odd, {"metadata": {"name": "first"}}]})
+        };
+        assert_eq!(pods(answer).list(|pod| pod.metadata.name).await.unwrap(), ["first", "last"]);
+    }
+
+    #[tokio::test]
+    async fn a_name_cannot_lead_to_another_path() {
+        let pod = pods(|url| json!({"metadata": {"name": url}})).get("../a?b").await.unwrap();
+        assert_eq!(pod.metadata.name.unwrap(), "/api/v1/namespaces/shop/pods/%2E%2E%2Fa%3Fb");
+    }
+}
