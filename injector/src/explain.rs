@@ -21,7 +21,7 @@ use crate::core::allowed_users::AllowedUsers;
 use crate::core::components::ComponentResource;
 use crate::core::context::{Mtls, TokenVolume};
 use crate::core::defaults::NamespaceDefaults;
-use crate::core::finding::Finding;
+use crate::core::finding::PodFinding;
 use crate::core::workload::Workload;
 use crate::core::{ClusterState, Outcome, ReviewContext, Reviewed};
 use values::ChartSettings;
@@ -150,7 +150,7 @@ impl Explain {
 
     fn explain(&self, workload: &Workload<'_>, context: &ReviewContext<'_>, report: &mut Report) {
         let reviewed = examine(workload, context);
-        let is_fault = |finding: &Finding| self.strict || finding.effect.is_fatal();
+        let is_fault = |finding: &PodFinding| self.strict || finding.effect.is_fatal();
         report.is_fine &= !matches!(reviewed.outcome, Outcome::Denied(_)) && !reviewed.findings.iter().any(is_fault);
         let patched = reviewed.answer.patch().map(|patch| manifest::patched(workload, patch));
         report.text += "---\n";

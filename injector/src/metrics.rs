@@ -15,7 +15,7 @@ use prometheus_client::registry::Registry;
 use runtime::metrics::{AppIds, Origin};
 
 use crate::ages::Ages;
-use crate::core::finding::Finding;
+use crate::core::finding::PodFinding;
 use crate::core::{Outcome, Reviewed};
 
 /// Clones share the metrics.
@@ -168,10 +168,10 @@ impl Metrics {
         }
     }
 
-    pub fn reviewed(&self, outcome: &Outcome, findings: &[Finding]) {
+    pub fn reviewed(&self, outcome: &Outcome, findings: &[PodFinding]) {
         let (outcome, reason) = outcome.name();
         self.reviews.get_or_create(&ReviewLabels { outcome, reason }).inc();
-        for Finding { problem, effect, .. } in findings {
+        for PodFinding { problem, effect, .. } in findings {
             self.findings.get_or_create(&FindingLabels { problem: problem.name(), effect: effect.name() }).inc();
         }
     }

@@ -63,7 +63,7 @@ use identity::{Alpn, ControlPlaneService, SpiffeId, Workload};
 use kube::Client;
 use runtime::events::Events;
 use runtime::health::Health;
-use runtime::lease::Lease;
+use runtime::lease::LeaderElector;
 use runtime::{CancellationToken, TaskSet, admin};
 use tokio::sync::watch;
 
@@ -422,7 +422,7 @@ impl Operator {
         let namespace =
             std::fs::read_to_string(POD_NAMESPACE).unwrap_or_else(|_not_in_a_pod| self.config.namespace.to_string());
         let identity = format!("{}_{:032x}", runtime::hostname(), rand::random::<u128>());
-        let (lease, leading) = Lease::new(self.client.clone(), namespace.trim(), LEASE, &identity);
+        let (lease, leading) = LeaderElector::new(self.client.clone(), namespace.trim(), LEASE, &identity);
         self.tasks.spawn("operator.lease", |stop| lease.run(stop));
         leading
     }

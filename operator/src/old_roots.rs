@@ -16,7 +16,7 @@ use runtime::events::{Events, Report, Severity};
 use tokio::time::{Instant, sleep};
 
 use self::cluster::{CALL_LIMIT, Cluster, Obstacle};
-use crate::core::old_roots::{Replica, Roots, is_whole, old_ones, pause};
+use crate::core::old_roots::{Roots, WorkloadPod, is_whole, old_ones, pause};
 use crate::eviction::{Attempt, try_to_evict};
 use crate::metrics::root_evictions::{EvictionMetrics, Stop};
 
@@ -96,7 +96,7 @@ impl OldRoots {
     }
 
     /// Skips one of several namespaces if it cannot be listed, because the rights in a namespace are deleted with it.
-    async fn old_pods(&self, roots: &Roots) -> Result<Vec<Replica>, Obstacle> {
+    async fn old_pods(&self, roots: &Roots) -> Result<Vec<WorkloadPod>, Obstacle> {
         let (mut pods, mut failures) = (Vec::new(), 0);
         for scope in &self.scopes {
             match self.cluster.replicas(scope.as_ref(), roots, |pod| pod.end.is_some()).await {
@@ -112,7 +112,7 @@ impl OldRoots {
     }
 
     /// Returns whether the pod is gone.
-    async fn replace(&self, pod: &Replica, roots: &Roots) -> Result<bool, Obstacle> {
+    async fn replace(&self, pod: &WorkloadPod, roots: &Roots) -> Result<bool, Obstacle> {
         let (siblings, wanted) = self.cluster.siblings(pod, roots).await?;
         let Some(pod) = siblings.iter().find(|sibling| sibling.uid == pod.uid) else { return Ok(false) };
         let mut old = old_ones(&siblings);
@@ -149,7 +149,7 @@ impl OldRoots {
     }
 
     /// Has no time limit: that is how the evictions stop.
-    async fn await_replacement(&self, pod: &Replica, old: &BTreeSet<String>) {
+    async fn await_replacement(&self, pod: &WorkloadPod, old: &BTreeSet<String>) {
         let overdue_at = Instant::now() + PATIENCE;
         loop {
             sleep(if Instant::now() < overdue_at { LOOK_EVERY } else { RETRY }).await;
@@ -175,7 +175,7 @@ impl OldRoots {
     }
 
     /// The Event is on the controller, which outlasts the pod.
-    fn tell(&self, pod: &Replica, severity: Severity, reason: &'static str, note: String) {
+    fn tell(&self, pod: &WorkloadPod, severity: Severity, reason: &'static str, note: String) {
         let about = ObjectReference {
             api_version: Some(pod.controller.api_version.clone()),
             kind: Some(pod.controller.kind.clone()),

@@ -24,7 +24,7 @@ use crate::core::bundle::{StoredX509, X509Bundle};
 use crate::core::dns_names::{ClusterNames, all_dns_names};
 use crate::core::external::{self, Adoption};
 use crate::core::issuer_failure::{Cause, Failure};
-use crate::core::issuer_record::Record;
+use crate::core::issuer_record::IssuerRecord;
 use crate::core::keys::{KeyType, PrivateKey};
 use crate::core::profile::issuer_request;
 use crate::core::rotation::{self, RENEW, Successor, Trigger};
@@ -137,7 +137,7 @@ impl ExternalIssuer {
 
     /// Asks the authority once and stores the result, unless another replica is asking or has just failed.
     pub async fn attempt(&self, read: Read) -> Result<(), StoreError> {
-        let (mut record, now) = (Record::of(&read.snapshot), self.options.clock.now());
+        let (mut record, now) = (IssuerRecord::of(&read.snapshot), self.options.clock.now());
         let is_commanded = read.snapshot.rotation.command.as_deref() == Some(RENEW);
         let pauses = now < record.retry_at && self.has_asked.load(Ordering::Relaxed) && !is_commanded;
         if now < record.claimed_until || pauses {
@@ -216,7 +216,7 @@ impl ExternalIssuer {
             Ok(Obtained::Bundle(new)) => self.adopt(&snapshot, new, now),
             Ok(Obtained::Later { secs }) => {
                 let mut next = snapshot.clone();
-                Record::of(&snapshot).waiting(now + secs).put(&mut next);
+                IssuerRecord::of(&snapshot).waiting(now + secs).put(&mut next);
                 tracing::info!(seconds = secs, "new issuer is signed, waiting until it is valid by every clock");
                 return self.store.write(&next, revision).await;
             }
@@ -226,7 +226,7 @@ impl ExternalIssuer {
             Ok(None) => return Ok(()),
             Ok(Some((next, stored))) => (next, Ok(stored)),
             Err(failure) => {
-                let (mut next, record) = (snapshot.clone(), Record::of(&snapshot));
+                let (mut next, record) = (snapshot.clone(), IssuerRecord::of(&snapshot));
                 let retry_at = now + self.pause_after(record.failures.saturating_add(1));
                 record.failed(failure.clone(), retry_at).put(&mut next);
                 (next, Err(failure))
@@ -264,7 +264,7 @@ impl ExternalIssuer {
             }
         };
         next.rotation.requested_key.clear();
-        Record::succeeded(snapshot, new.issuer_id(), now).put(&mut next);
+        IssuerRecord::succeeded(snapshot, new.issuer_id(), now).put(&mut next);
         Ok(Some((next, stored)))
     }
 
@@ -278,7 +278,7 @@ impl ExternalIssuer {
     }
 
     fn show(&self, snapshot: &Snapshot) {
-        let failure = self.refused.lock().clone().or(Record::of(snapshot).failure);
-        self.metrics.renewal.show(Record::renewal_in(snapshot), failure.map(|failure| failure.cause));
+        let failure = self.refused.lock().clone().or(IssuerRecord::of(snapshot).failure);
+        self.metrics.renewal.show(IssuerRecord::renewal_in(snapshot), failure.map(|failure| failure.cause));
     }
 }

@@ -15,7 +15,7 @@ use crate::clock::ApiClock;
 use crate::cluster_cache::{AnchorWatch, ClusterCache};
 use crate::core::bundle::Bundle;
 use crate::core::issuer_failure::Failure;
-use crate::core::issuer_record::Record;
+use crate::core::issuer_record::IssuerRecord;
 use crate::core::rotation::{self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View};
 use crate::core::validity::{Lifetimes, date};
 use crate::crypto::CryptoError;
@@ -158,7 +158,7 @@ impl Rotation {
             Sidecars::Unseen => None,
         };
         let held_until = held_until.filter(|end| *end < x509.root_not_after());
-        let signers_until = Record::renewal_in(view.snapshot).map(|_| x509.lineage().end_of_signers());
+        let signers_until = IssuerRecord::renewal_in(view.snapshot).map(|_| x509.lineage().end_of_signers());
         let old_root_end = held_until.into_iter().chain(plan.needed_until).min();
         self.metrics.old_root_end.set(old_root_end.unwrap_or_default());
         self.metrics.show_earliest_end(x509, old_root_end.into_iter().chain(signers_until).min());
@@ -189,7 +189,7 @@ impl Rotation {
         if self.warned_at.is_some_and(|at| at.elapsed() < WARN_EVERY) {
             return;
         }
-        let note = if plan.blocked.is_some() && Record::renewal_in(view.snapshot).is_some() {
+        let note = if plan.blocked.is_some() && IssuerRecord::renewal_in(view.snapshot).is_some() {
             let refusal = Failure::unbridgeable("a path length leaves no room for a new CA below the issuer");
             format!("no external authority is named, so the issuer is not renewed, but {refusal}")
         } else if let Some(blocked) = plan.blocked {

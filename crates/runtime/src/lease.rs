@@ -7,7 +7,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
-use k8s_openapi::api::coordination::v1::{Lease as LeaseObject, LeaseSpec};
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
@@ -26,8 +26,8 @@ pub const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 pub const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// A candidate for a Lease.
-pub struct Lease {
-    api: Api<LeaseObject>,
+pub struct LeaderElector {
+    api: Api<Lease>,
     name: String,
     identity: String,
     leading: watch::Sender<bool>,
@@ -60,7 +60,7 @@ struct Observed {
     since: Instant,
 }
 
-impl Lease {
+impl LeaderElector {
     /// `identity` must be unique for each process. The returned channel is `true` while this candidate is the leader.
     pub fn new(client: Client, namespace: &str, name: &str, identity: &str) -> (Self, watch::Receiver<bool>) {
         let (leading, leading_rx) = watch::channel(false);
@@ -148,7 +148,7 @@ impl Lease {
     }
 
     /// `Ok(false)` if another candidate was faster.
-    async fn replace(&self, object: &LeaseObject) -> Result<bool, kube::Error> {
+    async fn replace(&self, object: &Lease) -> Result<bool, kube::Error> {
         match self.api.replace(&self.name, &PostParams::default(), object).await {
             Ok(_) => Ok(true),
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
@@ -158,7 +158,7 @@ impl Lease {
 
     async fn create(&self) -> Result<bool, kube::Error> {
         let now = MicroTime(Timestamp::now());
-        let object = LeaseObject {
+        let object = Lease {
             metadata: ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() },
             spec: Some(LeaseSpec {
                 holder_identity: Some(self.identity.clone()),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::answer::{Answer, Response};
 use super::context::ReviewContext;
-use super::finding::{Effect, Finding, Problem};
+use super::finding::{Effect, PodFinding, Problem};
 use super::outcome::{Denial, Outcome};
 use super::request::Review;
 use super::review::{Reviewed, review};
@@ -96,6 +96,6 @@ fn examine_request(new: &Value, old: &Value, namespace: &str, context: &ReviewCo
     (!is_same && !workload.is_made_by_another()).then(|| examine(&workload, &context))
 }
 
-fn refusal(denial: &Denial) -> Finding {
-    Finding::new("pod template", Problem::Conflict { what: denial.to_string() }, Effect::Refused)
+fn refusal(denial: &Denial) -> PodFinding {
+    PodFinding::new("pod template", Problem::Conflict { what: denial.to_string() }, Effect::Refused)
 }

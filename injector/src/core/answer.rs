@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::finding::{Finding, cut};
+use super::finding::{PodFinding, cut};
 use super::patch::Patch;
 
 /// Kubernetes forwards up to this many bytes of warnings. If there are more, it truncates each to 256.
@@ -70,7 +70,7 @@ impl Answer {
 }
 
 impl Response {
-    pub fn allow(patch: Option<Patch>, findings: &[Finding]) -> Self {
+    pub fn allow(patch: Option<Patch>, findings: &[PodFinding]) -> Self {
         let patch_type = patch.is_some().then_some("JSONPatch");
         Self { allowed: true, patch, patch_type, warnings: warnings(findings), ..Self::default() }
     }
@@ -106,8 +106,8 @@ mod tests {
     use super::*;
     use crate::core::finding::{Effect, Problem};
 
-    fn finding(length: usize) -> Finding {
-        Finding::new("x".repeat(length), Problem::Unlisted { entry: None }, Effect::Bare)
+    fn finding(length: usize) -> PodFinding {
+        PodFinding::new("x".repeat(length), Problem::Unlisted { entry: None }, Effect::Bare)
     }
 
     #[test]

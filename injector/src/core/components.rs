@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::annotations::COMPONENT_CONTAINER;
 use super::app_id::SidecarAppId;
 use super::env::sockets_folder;
-use super::finding::{Effect, Finding, Problem};
+use super::finding::{Effect, PodFinding, Problem};
 use super::parse::canonical_names;
 use super::pod::{self, Metadata, Pod, SIDECAR_NAME, or_null};
 use super::volumes::{empty_dir, mount};
@@ -109,7 +109,7 @@ impl Declared {
 pub fn injectable(
     app_id: &SidecarAppId,
     components: &[ComponentResource],
-    findings: &mut Vec<Finding>,
+    findings: &mut Vec<PodFinding>,
 ) -> Vec<Declared> {
     let mut images = BTreeSet::new();
     let mut containers = Vec::new();
@@ -121,7 +121,7 @@ pub fn injectable(
             Ok(container) => container,
             Err(error) => {
                 let problem = Problem::malformed(json, format!("a container: {error}"));
-                findings.push(Finding::new(format!("Component {}", component.name), problem, Effect::Ignored));
+                findings.push(PodFinding::new(format!("Component {}", component.name), problem, Effect::Ignored));
                 continue;
             }
         };

@@ -2,7 +2,7 @@
 
 use runtime::names::is_subdomain;
 
-use super::finding::Finding;
+use super::finding::PodFinding;
 use super::outcome::Outcome;
 use super::pod::Owner;
 use super::request::Request;
@@ -41,7 +41,7 @@ pub struct Controller {
 
 impl Notice {
     /// `None` for dry runs, for pods without a controller, and for pods that got what they asked for.
-    pub(super) fn of(request: &Request<'_>, outcome: &Outcome, findings: &[Finding]) -> Option<Self> {
+    pub(super) fn of(request: &Request<'_>, outcome: &Outcome, findings: &[PodFinding]) -> Option<Self> {
         let (reason, note) = match outcome {
             Outcome::AlmostAsked | Outcome::Unlisted { .. } => {
                 ("SidecarInjectionSkipped", findings.first()?.to_string())

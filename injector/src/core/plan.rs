@@ -10,7 +10,7 @@ use super::app_id::SidecarAppId;
 use super::components::{self, Additions};
 use super::context::{PodContext, TokenVolume};
 use super::env::{plain, sockets_folder};
-use super::finding::Finding;
+use super::finding::PodFinding;
 use super::installation::{Installation, NativeSidecars};
 use super::keepalive;
 use super::options::Options;
@@ -64,7 +64,7 @@ pub fn plan(
     app_id: SidecarAppId,
     options: &Options<'_>,
     context: &PodContext<'_>,
-    findings: &mut Vec<Finding>,
+    findings: &mut Vec<PodFinding>,
 ) -> Injection {
     findings.extend(unknown_flags(pod, options.container.image.unwrap_or(&context.installation.image)));
     let place = place(pod, options, context.installation);
@@ -86,7 +86,7 @@ pub fn plan(
     if place == Place::Containers {
         findings.extend(endless_job(pod, options));
     } else {
-        let late: Vec<Finding> = late_components(pod, options).collect();
+        let late: Vec<PodFinding> = late_components(pod, options).collect();
         // The app must not wait for a sidecar that waits for a debugger, or for containers that start later.
         let is_waited_for = late.is_empty() && options.container.debug_port.is_none();
         container = sidecar::native(container, if is_waited_for { options.lifecycle.startup_threshold } else { 0 });
@@ -135,7 +135,7 @@ fn plan_components(
     app_id: &SidecarAppId,
     options: &Options<'_>,
     context: &PodContext<'_>,
-    findings: &mut Vec<Finding>,
+    findings: &mut Vec<PodFinding>,
 ) -> Option<Components> {
     let names: BTreeSet<String> = options.components.names.iter().map(|name| (*name).to_owned()).collect();
     let is_named = pod.all_containers().any(|container| names.contains(&container.name));

@@ -11,7 +11,7 @@ use super::app_id::{self, SidecarAppId};
 use super::checks::check_pod;
 use super::context::{PodContext, ReviewContext};
 use super::defaults::Defaults;
-use super::finding::{Effect, Finding, Problem, cut, quoted};
+use super::finding::{Effect, PodFinding, Problem, cut, quoted};
 use super::notice::Notice;
 use super::options::Options;
 use super::outcome::{Denial, Outcome};
@@ -33,7 +33,7 @@ const MAX_ANNOTATED: usize = 250 << 10;
 pub struct Reviewed {
     pub answer: Answer,
     pub outcome: Outcome,
-    pub findings: Vec<Finding>,
+    pub findings: Vec<PodFinding>,
     /// Event for the pod's controller.
     pub notice: Option<Notice>,
     pub namespace: String,
@@ -44,7 +44,7 @@ pub struct Reviewed {
 struct Decision {
     outcome: Outcome,
     patch: Option<Patch>,
-    findings: Vec<Finding>,
+    findings: Vec<PodFinding>,
     app_id: String,
 }
 
@@ -79,7 +79,7 @@ fn decide(request: &Request<'_>, context: &ReviewContext<'_>) -> Decision {
         Some(Ok(Enabled::No)) => return Outcome::NotAsked.into(),
         Some(Ok(Enabled::Almost(found))) => {
             let problem = Problem::malformed(&found, "\"true\"");
-            return skip(request, Outcome::AlmostAsked, Finding::new(ENABLED.key, problem, Effect::Bare));
+            return skip(request, Outcome::AlmostAsked, PodFinding::new(ENABLED.key, problem, Effect::Bare));
         }
         Some(Ok(Enabled::Yes) | Err(_)) | None => {}
     }
@@ -106,12 +106,12 @@ fn read_pod(request: &Request<'_>) -> Result<Pod, Denial> {
 fn refuse_user(request: &Request<'_>) -> Decision {
     let username = quoted(request.user_info.username.as_deref().unwrap_or_default());
     let problem = Problem::Unlisted { entry: request.user_info.service_account().map(quoted) };
-    let finding = Finding::new(format!("user {username}"), problem, Effect::Bare);
+    let finding = PodFinding::new(format!("user {username}"), problem, Effect::Bare);
     skip(request, Outcome::Unlisted { username }, finding)
 }
 
 /// The pod gets no sidecar, but an annotation with the reason, because its controller drops the warning.
-fn skip(request: &Request<'_>, outcome: Outcome, finding: Finding) -> Decision {
+fn skip(request: &Request<'_>, outcome: Outcome, finding: PodFinding) -> Decision {
     let has_annotations = |pod: &&RawValue| matches!(Enabled::of(pod), Ok(Enabled::Yes | Enabled::Almost(_)));
     let pod = request.object.filter(|pod| pod.get().len() < MAX_ANNOTATED).filter(has_annotations);
     let patch = pod.map(|_| Patch::default().annotated(SKIPPED, &finding.to_string()));

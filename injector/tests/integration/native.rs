@@ -1,7 +1,7 @@
 //! Native sidecars: daprd as an init container with `restartPolicy: Always`.
 
 use injector::args::Config;
-use injector::core::finding::Finding;
+use injector::core::finding::PodFinding;
 use serde_json::{Value, json};
 
 use crate::support::{answered, chart_env, config, dapr_pod, names, patched};
@@ -97,7 +97,7 @@ fn the_installation_can_limit_native_sidecars_to_jobs() {
 fn a_job_that_its_sidecar_keeps_running_gets_a_warning() {
     let told = |native: &str, pod: &Value| -> Vec<String> {
         let findings = answered(&installation(native, &[]), pod, &[]).findings;
-        findings.iter().map(Finding::to_string).collect()
+        findings.iter().map(PodFinding::to_string).collect()
     };
     let plain = dapr_pod(&json!({}), &json!({"containers": [{"name": "app"}]}));
     let job = of_job(plain.clone());

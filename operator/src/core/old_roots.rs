@@ -36,7 +36,7 @@ pub enum ControllerKind {
 
 /// A pod with a sidecar and such a controller.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Replica {
+pub struct WorkloadPod {
     pub namespace: String,
     pub name: String,
     pub uid: String,
@@ -59,7 +59,7 @@ impl Roots {
     }
 }
 
-impl Replica {
+impl WorkloadPod {
     /// `None` for the pods that are spared, and for those that are being deleted.
     pub fn of(pod: &Pod, roots: &Roots) -> Option<Self> {
         let owner = controller(pod).filter(|_| pod.metadata.deletion_timestamp.is_none())?;
@@ -97,13 +97,13 @@ fn time_left(end: Timestamp, now: Timestamp) -> Duration {
 }
 
 /// The UIDs of the pods that lack the current root.
-pub fn old_ones(pods: &[Replica]) -> BTreeSet<String> {
+pub fn old_ones(pods: &[WorkloadPod]) -> BTreeSet<String> {
     pods.iter().filter(|pod| pod.end.is_some()).map(|pod| pod.uid.clone()).collect()
 }
 
 /// Whether a controller has all `wanted` pods, and each that is not among the `old` is ready and has the current root.
 /// Old ones need not be ready, because the lack of the root may be the reason.
-pub fn is_whole(pods: &[Replica], old: &BTreeSet<String>, wanted: usize) -> bool {
+pub fn is_whole(pods: &[WorkloadPod], old: &BTreeSet<String>, wanted: usize) -> bool {
     pods.iter().filter(|pod| old.contains(&pod.uid) || (pod.is_ready && pod.end.is_none())).count() >= wanted
 }
 
@@ -124,7 +124,7 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn read(held: &str, roots: &Roots, change: impl FnOnce(&mut Value)) -> Option<Replica> {
+    fn read(held: &str, roots: &Roots, change: impl FnOnce(&mut Value)) -> Option<WorkloadPod> {
         let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "c", "uid": "c", "controller": true});
         let sidecar = json!({"name": "daprd", "env": [{"name": "DAPR_TRUST_ANCHORS", "value": held}]});
         let mut pod = json!({
@@ -132,7 +132,7 @@ mod tests {
             "spec": {"containers": [{"name": "app"}], "initContainers": [sidecar]},
         });
         change(&mut pod);
-        Replica::of(&serde_json::from_value(pod).unwrap(), roots)
+        WorkloadPod::of(&serde_json::from_value(pod).unwrap(), roots)
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
         let unready = read("", &roots, |_| {}).unwrap();
         let old = old_ones(std::slice::from_ref(&unready));
         let with = |is_ready, end| {
-            is_whole(&[unready.clone(), Replica { uid: "2".into(), is_ready, end, ..unready.clone() }], &old, 2)
+            is_whole(&[unready.clone(), WorkloadPod { uid: "2".into(), is_ready, end, ..unready.clone() }], &old, 2)
         };
         assert_eq!([with(true, None), with(false, None), with(true, Some(at(0)))], [true, false, false]);
         assert!(!is_whole(&[unready], &old, 2), "the new pod is refused");

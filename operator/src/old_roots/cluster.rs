@@ -12,7 +12,7 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::core::old_roots::{ControllerKind, Replica, Roots};
+use crate::core::old_roots::{ControllerKind, Roots, WorkloadPod};
 use crate::core::watchdog::{INJECTED, WEBHOOK, is_injector_ready};
 use crate::pod_reader::all_pods;
 
@@ -80,15 +80,19 @@ impl Cluster {
         &self,
         namespace: Option<&Namespace>,
         roots: &Roots,
-        is_wanted: impl Fn(&Replica) -> bool + Send + Sync,
-    ) -> Result<Vec<Replica>, Obstacle> {
-        let read = |json: &str| Replica::of(&serde_json::from_str::<Pod>(json).ok()?, roots).filter(&is_wanted);
+        is_wanted: impl Fn(&WorkloadPod) -> bool + Send + Sync,
+    ) -> Result<Vec<WorkloadPod>, Obstacle> {
+        let read = |json: &str| WorkloadPod::of(&serde_json::from_str::<Pod>(json).ok()?, roots).filter(&is_wanted);
         let pods = all_pods(namespace).with_labels(INJECTED);
         Ok(list(&self.client, &pods, |pod| read(pod.json().get())).await?)
     }
 
     /// The pods of the controller of `pod`, and how many it wants. One that is gone wants none.
-    pub(super) async fn siblings(&self, pod: &Replica, roots: &Roots) -> Result<(Vec<Replica>, usize), Obstacle> {
+    pub(super) async fn siblings(
+        &self,
+        pod: &WorkloadPod,
+        roots: &Roots,
+    ) -> Result<(Vec<WorkloadPod>, usize), Obstacle> {
         let Ok(parsed) = Namespace::parse(&pod.namespace) else { return Ok((Vec::new(), 0)) };
         let (namespace, name) = (&pod.namespace, &pod.controller.name);
         let wanted = match pod.kind {

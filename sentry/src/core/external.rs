@@ -17,7 +17,7 @@ use super::bundle::X509Bundle;
 use super::bundle_error::BundleError;
 use super::certificate_id::CertificateId;
 use super::issuer_failure::{Cause, Failure};
-use super::issuer_record::Record;
+use super::issuer_record::IssuerRecord;
 use super::lineage::Lineage;
 use super::rotation::{self, Phase, RENEW};
 use super::snapshot::{Snapshot, StoredRotation};
@@ -40,7 +40,7 @@ pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bo
         return check_move(snapshot, policy, now).map(|()| true);
     }
     let has_pinned_root = lineage.roots().iter().any(|root| policy.roots.iter().any(|pinned| pinned.der == root.der));
-    let is_due = Record::of(snapshot).renewal(&lineage).is_none_or(|renewal| renewal.due <= now);
+    let is_due = IssuerRecord::of(snapshot).renewal(&lineage).is_none_or(|renewal| renewal.due <= now);
     let is_asked = snapshot.rotation.command.as_deref() == Some(RENEW) || !snapshot.rotation.requested_key.is_empty();
     Ok(is_due || is_asked || !has_pinned_root)
 }

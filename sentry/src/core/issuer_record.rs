@@ -15,7 +15,7 @@ const LIFE_PART: i64 = 3;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Record {
+pub struct IssuerRecord {
     /// The newest issuer from an authority, and the one before it, which signs until a move reaches the phase Sign.
     issuers: Vec<Obtained>,
     /// Until then, a replica is asking, or an answer is too fresh.
@@ -46,7 +46,7 @@ pub struct Renewal {
     pub end: i64,
 }
 
-impl Record {
+impl IssuerRecord {
     /// Empty if none is stored, or if it cannot be read.
     pub fn of(snapshot: &Snapshot) -> Self {
         serde_json::from_slice(&snapshot.rotation.external).unwrap_or_default()

@@ -25,7 +25,7 @@ use super::bundle::{StoredX509, X509Bundle};
 use super::bundle_error::BundlePart;
 use super::ca_certificate::CaCertificate;
 use super::certificate_id::{CertificateId, pem_without};
-use super::issuer_record::Record;
+use super::issuer_record::IssuerRecord;
 use super::snapshot::{Snapshot, StoredRotation};
 
 /// The command that asks an external authority for a new issuer.
@@ -257,7 +257,7 @@ fn plan_start(view: View<'_>) -> Plan {
     let is_near =
         view.settings.before > 0 && bundle.chain_not_after() - view.now <= view.settings.before.min(life / LIFE_PART);
     let has_room = bundle.has_room_for_successor();
-    let renewal = Record::renewal_in(view.snapshot);
+    let renewal = IssuerRecord::renewal_in(view.snapshot);
     let (step, blocked) = match view.command() {
         Some("start") if view.settings.is_external => {
             (refuse(view, "the root is that of an external authority; the command renew replaces the issuer"), None)

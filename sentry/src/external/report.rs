@@ -3,7 +3,7 @@
 use runtime::events::Severity;
 
 use crate::core::issuer_failure::Failure;
-use crate::core::issuer_record::Record;
+use crate::core::issuer_record::IssuerRecord;
 use crate::core::snapshot::Snapshot;
 use crate::core::validity::date;
 use crate::events::Events;
@@ -20,7 +20,7 @@ pub fn success(events: &Events, stored: Stored, snapshot: &Snapshot) {
     let announced = "the external root is published beside the old one, and its issuer signs soon";
     let (severity, reason, note) = match stored {
         Stored::Issuer => {
-            let until = Record::renewal_in(snapshot).map_or_else(String::new, |renewal| {
+            let until = IssuerRecord::renewal_in(snapshot).map_or_else(String::new, |renewal| {
                 format!(": it is valid until {}, and is renewed on {}", date(renewal.end), date(renewal.due))
             });
             (Severity::Normal, "IssuerRenewed", format!("the external authority signed a new issuer{until}"))

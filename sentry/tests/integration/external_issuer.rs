@@ -6,7 +6,7 @@ mod site;
 use rcgen::{BasicConstraints, CertificateParams, GeneralSubtree, IsCa, NameConstraints};
 use sentry::args::Args;
 use sentry::core::external::valid_since;
-use sentry::core::issuer_record::Record;
+use sentry::core::issuer_record::IssuerRecord;
 use sentry::core::rotation::{self, Blocked, Change, Phase, Settings, Step, Trigger};
 
 use crate::support::{Ca, certificates};
@@ -19,7 +19,7 @@ async fn phase(site: &Site) -> Option<Phase> {
 }
 
 async fn failure(site: &Site) -> String {
-    Record::of(&site.stored().await).failure.map(|failure| failure.to_string()).unwrap_or_default()
+    IssuerRecord::of(&site.stored().await).failure.map(|failure| failure.to_string()).unwrap_or_default()
 }
 
 /// Goes from the phase Announce to the phase Sign.
@@ -119,7 +119,7 @@ async fn an_authority_that_is_slow_or_down_is_asked_again_after_a_pause() {
 async fn an_issuer_that_is_not_dated_back_waits_for_the_allowed_clock_skew() {
     let (site, pki, replica) = Site::external().await;
     let (stored, now) = (site.stored().await, site.now());
-    let end = Record::renewal_in(&stored).unwrap().end;
+    let end = IssuerRecord::renewal_in(&stored).unwrap().end;
     assert_eq!([now, end - 600, end + 1].map(|now| now - valid_since(&stored, 900, now)), [900, 60, 3]);
     *pki.answer.lock() = Answer::TooFresh(900);
     site.pass(31 * DAY);
@@ -127,7 +127,7 @@ async fn an_issuer_that_is_not_dated_back_waits_for_the_allowed_clock_skew() {
     site.pass(800);
     replica.issuer.check().await;
     assert_eq!((pki.requests(), replica.problem()), (2, None));
-    assert!(Record::renewal_in(&site.stored().await).unwrap().due > site.now(), "the renewal counts as overdue");
+    assert!(IssuerRecord::renewal_in(&site.stored().await).unwrap().due > site.now(), "the renewal counts as overdue");
     *pki.answer.lock() = Answer::TooFresh(DAY);
     site.pass(200);
     replica.issuer.check().await;
@@ -204,7 +204,7 @@ async fn peers_with_either_root_accept_each_other_in_a_move_to_an_authority_to_a
     begin_to_sign(&site, BUILT_IN).await;
     assert!(site.is_trusted_by(&old).await);
     finish(&site, BUILT_IN, false).await;
-    assert!(!site.is_trusted_by(&old).await && Record::renewal_in(&site.stored().await).is_none());
+    assert!(!site.is_trusted_by(&old).await && IssuerRecord::renewal_in(&site.stored().await).is_none());
     assert_eq!(site.rotate(BUILT_IN, 0, false).await.step, Step::Stay);
 }
 
@@ -226,7 +226,7 @@ async fn the_root_of_signed_workflows_outlives_a_move_renewals_and_a_cancelled_m
     site.command("retire").await;
     site.rotate(EXTERNAL, 0, true).await;
     let stored = site.stored().await;
-    assert!(stored.anchors == second.root.as_bytes() && Record::renewal_in(&stored).is_some());
+    assert!(stored.anchors == second.root.as_bytes() && IssuerRecord::renewal_in(&stored).is_some());
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ use crate::sidecar::annotations::{self as key, Annotation};
 use crate::sidecar::app_id::{BadAppId, SidecarAppId};
 use crate::sidecar::checks::{AUTOMOUNT, check_pod};
 use crate::sidecar::defaults::{Defaults, NamespaceDefaults};
-use crate::sidecar::finding::{Effect, Finding, Problem, quoted};
+use crate::sidecar::finding::{Effect, PodFinding, Problem, quoted};
 use crate::sidecar::installed::check_by_default;
 use crate::sidecar::options::Options;
 use crate::sidecar::pod::{Container, Pod, SIDECAR_NAME};
@@ -55,7 +55,7 @@ pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
     let Some(workload) = AppWorkload::of(object, None) else {
         if is_truthy(text(enabled)) {
             let problem = Problem::malformed(text(enabled), "\"true\"");
-            add_finding(report, template, &Finding::new(key::ENABLED.key, problem, Effect::Bare));
+            add_finding(report, template, &PodFinding::new(key::ENABLED.key, problem, Effect::Bare));
         }
         return;
     };
@@ -113,7 +113,7 @@ fn annotations_of_pod(
 }
 
 /// What may still work is only a note: the installation may differ, and a sidecar that starts again finds a component.
-fn add_installed(report: &mut Report<'_>, workload: AppWorkload<'_>, found: &Finding) {
+fn add_installed(report: &mut Report<'_>, workload: AppWorkload<'_>, found: &PodFinding) {
     let annotations = &workload.template["metadata"]["annotations"];
     let at = annotations.get(&found.place).unwrap_or(annotations);
     match found.effect {
@@ -148,7 +148,7 @@ pub fn declared_container(report: &mut Report<'_>) {
 }
 
 /// Gives a code and a place to a finding of the injector.
-fn add_finding(report: &mut Report<'_>, template: &Value, found: &Finding) {
+fn add_finding(report: &mut Report<'_>, template: &Value, found: &PodFinding) {
     let (annotations, spec) = (&template["metadata"]["annotations"], &template["spec"]);
     let field = found.place.strip_prefix("spec.").map(|field| spec.get(field));
     if found.place == AUTOMOUNT && field == Some(None) {
@@ -165,7 +165,7 @@ fn add_finding(report: &mut Report<'_>, template: &Value, found: &Finding) {
     add(report, rule, field.flatten().or(annotations.get(&found.place)).unwrap_or(annotations), found);
 }
 
-fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &Finding) {
+fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &PodFinding) {
     let place = &found.place;
     let draft = match &found.problem {
         Problem::Unknown { nearest } => rule.at(at, format!("Dapr has no annotation {place}")).nearest(*nearest),

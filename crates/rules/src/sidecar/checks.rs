@@ -6,7 +6,7 @@ use literals::quantity;
 
 use super::annotations::{self as key, Annotation};
 use super::env_list;
-use super::finding::{Effect, Finding, MAX_FINDINGS, Problem, quoted, shortened};
+use super::finding::{Effect, MAX_FINDINGS, PodFinding, Problem, quoted, shortened};
 use super::options::Options;
 use super::pod::Pod;
 use super::reader::Reader;
@@ -23,7 +23,7 @@ pub const AUTOMOUNT: &str = "spec.automountServiceAccountToken";
 const API_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Returns the problems of the pod.
-pub fn check_pod(pod: &Pod, options: &Options<'_>) -> Vec<Finding> {
+pub fn check_pod(pod: &Pod, options: &Options<'_>) -> Vec<PodFinding> {
     let annotations = &pod.metadata.annotations;
     let each = annotations.iter().filter_map(|(key, value)| check_annotation(pod, key, value));
     let together = ports(options)
@@ -37,7 +37,7 @@ pub fn check_pod(pod: &Pod, options: &Options<'_>) -> Vec<Finding> {
     each.chain(together).take(MAX_FINDINGS).collect()
 }
 
-fn check_annotation(pod: &Pod, key: &str, value: &str) -> Option<Finding> {
+fn check_annotation(pod: &Pod, key: &str, value: &str) -> Option<PodFinding> {
     key.strip_prefix("dapr.io/")?;
     let Some(annotation) = key::find(key) else {
         return Some(unknown(key));
@@ -45,27 +45,27 @@ fn check_annotation(pod: &Pod, key: &str, value: &str) -> Option<Finding> {
     if let Some(switch) = annotation.switch.filter(|switch| !Reader::new(pod).flag(switch)) {
         // If the switch is set to false, the user knows that the annotation has no effect.
         let is_forgotten = pod.annotation(switch.key).is_none();
-        return is_forgotten.then(|| Finding::new(key, Problem::Unused { switch: switch.key }, Effect::Ignored));
+        return is_forgotten.then(|| PodFinding::new(key, Problem::Unused { switch: switch.key }, Effect::Ignored));
     }
     let (problem, effect) = annotation.value_type.check(value)?;
-    Some(Finding::new(key, problem, effect))
+    Some(PodFinding::new(key, problem, effect))
 }
 
-fn unknown(key: &str) -> Finding {
+fn unknown(key: &str) -> PodFinding {
     let problem = match key::RETIRED.iter().find(|(retired, _)| *retired == key) {
         Some((_, successor)) => Problem::Retired { successor: successor.map(|successor| successor.key) },
         None => Problem::Unknown { nearest: key::nearest(key).map(|nearest| nearest.key) },
     };
-    Finding::new(shortened(key), problem, Effect::Ignored)
+    PodFinding::new(shortened(key), problem, Effect::Ignored)
 }
 
-fn conflict(annotation: &Annotation, what: String, effect: Effect) -> Finding {
-    Finding::new(annotation.key, Problem::Conflict { what }, effect)
+fn conflict(annotation: &Annotation, what: String, effect: Effect) -> PodFinding {
+    PodFinding::new(annotation.key, Problem::Conflict { what }, effect)
 }
 
 /// Two listeners use the same port, so one of them cannot start. daprd exits if the app has the port of one of its
 /// APIs, also where these have sockets instead.
-fn ports(options: &Options<'_>) -> impl Iterator<Item = Finding> {
+fn ports(options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let (app_port, apis) = (options.app.port, [HTTP_PORT, options.api.grpc_port]);
     let counts = |port| options.api.socket_path.is_none() || port == app_port;
     let listeners = [
@@ -88,11 +88,11 @@ fn ports(options: &Options<'_>) -> impl Iterator<Item = Finding> {
         let (_, other) = listeners[..at].iter().find(|(taken, _)| *taken == port)?;
         let exits = name == key::APP_PORT.key && apis.contains(&port);
         let effect = if exits { Effect::Exits } else { Effect::Fails };
-        Some(Finding::new(name, Problem::Conflict { what: format!("{port} is also {other}") }, effect))
+        Some(PodFinding::new(name, Problem::Conflict { what: format!("{port} is also {other}") }, effect))
     })
 }
 
-fn health_check(options: &Options<'_>) -> Option<Finding> {
+fn health_check(options: &Options<'_>) -> Option<PodFinding> {
     let check = options.app.health_check.as_ref()?;
     let seconds = if check.interval_seconds > 0 { check.interval_seconds } else { DEFAULT_INTERVAL_SECONDS };
     let (timeout, interval) = (i64::from(check.timeout_milliseconds), i64::from(seconds) * 1000);
@@ -100,7 +100,7 @@ fn health_check(options: &Options<'_>) -> Option<Finding> {
     (timeout > interval).then(|| conflict(&key::APP_HEALTH_PROBE_TIMEOUT, what(), Effect::Exits))
 }
 
-fn mounts(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
+fn mounts(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let both = [(&key::VOLUME_MOUNTS, options.container.mounts), (&key::VOLUME_MOUNTS_RW, options.container.mounts_rw)];
     let mounts = both.into_iter().flat_map(|(annotation, list)| {
         env_list::mounts(list).flatten().map(move |(volume, path)| (annotation, volume, path))
@@ -110,13 +110,13 @@ fn mounts(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
     mounts.filter_map(move |(annotation, volume, path)| {
         if !pod.has_volume(volume) {
             let what = format!("volume {} in the pod", quoted(volume));
-            return Some(Finding::new(annotation.key, Problem::Missing { what }, Effect::Ignored));
+            return Some(PodFinding::new(annotation.key, Problem::Missing { what }, Effect::Ignored));
         }
         // Kubernetes requires a path, and takes a space before it for a part of it.
         if path.is_empty() || path.starts_with(char::is_whitespace) {
             let effect = if path.is_empty() { Effect::Refused } else { Effect::Fails };
             let problem = Problem::malformed(&format!("{volume}:{path}"), "volume:/path");
-            return Some(Finding::new(annotation.key, problem, effect));
+            return Some(PodFinding::new(annotation.key, problem, effect));
         }
         let is_taken = !paths.insert(path);
         let what = || format!("two volumes are mounted at {}", quoted(path));
@@ -125,7 +125,7 @@ fn mounts(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
 }
 
 /// A container that has another volume at the path of the sockets does not get them, and the sidecar has no ports.
-fn sockets(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
+fn sockets(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let path = options.api.socket_path;
     let apps = pod.spec.containers.iter().filter(move |container| !options.components.has(&container.name));
     let without =
@@ -136,18 +136,18 @@ fn sockets(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
     })
 }
 
-fn component_names(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
+fn component_names(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let present: BTreeSet<&str> = pod.all_containers().map(|container| container.name.as_str()).collect();
     let names = options.components.names.iter().filter(|name| !name.is_empty());
     let missing = names.filter(move |name| !present.contains(**name));
     missing.map(|name| {
         let what = format!("container {} in the pod", quoted(name));
-        Finding::new(key::COMPONENTS.key, Problem::Missing { what }, Effect::Ignored)
+        PodFinding::new(key::COMPONENTS.key, Problem::Missing { what }, Effect::Ignored)
     })
 }
 
 /// One invalid quantity makes all four annotations ineffective, and is reported by itself.
-fn limits(options: &Options<'_>) -> impl Iterator<Item = Finding> {
+fn limits(options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let container = &options.container;
     let pairs = [
         (&key::CPU_REQUEST, container.cpu_request, &key::CPU_LIMIT, container.cpu_limit),
@@ -164,14 +164,14 @@ fn limits(options: &Options<'_>) -> impl Iterator<Item = Finding> {
 }
 
 /// Pods of a DaemonSet run on different nodes.
-fn host_network(pod: &Pod) -> Option<Finding> {
+fn host_network(pod: &Pod) -> Option<PodFinding> {
     let what = "only one such pod can run on a node, because the sidecar uses the node's ports".to_owned();
     let is_risky = pod.spec.host_network && !pod.is_owned_by("DaemonSet");
-    is_risky.then(|| Finding::new("spec.hostNetwork", Problem::Conflict { what }, Effect::Fails))
+    is_risky.then(|| PodFinding::new("spec.hostNetwork", Problem::Conflict { what }, Effect::Fails))
 }
 
 /// The built-in secret store needs credentials for the API server, which the user may also give to the sidecar alone.
-fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<Finding> {
+fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<PodFinding> {
     let container = &options.container;
     let mut mounts = [container.mounts, container.mounts_rw].into_iter().flat_map(env_list::mounts).flatten();
     let has_own = mounts.any(|(_, path)| API_TOKEN_PATH.starts_with(path.trim_end_matches('/')))
@@ -179,7 +179,7 @@ fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<Finding> {
     let is_needed = !options.control.disable_builtin_secret_store && !has_own;
     (is_needed && pod.spec.automount_service_account_token == Some(false)).then(|| {
         let what = format!("is false, but {} is not \"true\"", key::DISABLE_SECRET_STORE.key);
-        Finding::new(AUTOMOUNT, Problem::Conflict { what }, Effect::Exits)
+        PodFinding::new(AUTOMOUNT, Problem::Conflict { what }, Effect::Exits)
     })
 }
 

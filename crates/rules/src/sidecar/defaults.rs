@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::annotations::{self, APP_ID, ENABLED, SERVICE_ANNOTATIONS};
-use super::finding::{Effect, Finding, MAX_FINDINGS, Problem, shortened};
+use super::finding::{Effect, MAX_FINDINGS, PodFinding, Problem, shortened};
 use super::pod::Pod;
 
 /// Size limit for the defaults of one Namespace, because they are cached for thousands.
@@ -18,7 +18,7 @@ pub struct NamespaceDefaults {
     /// Annotation keys include `dapr.io/`.
     values: BTreeMap<String, String>,
     /// Problems with annotations that are not valid defaults.
-    findings: Vec<Finding>,
+    findings: Vec<PodFinding>,
 }
 
 /// All defaults for the pods of one namespace.
@@ -65,8 +65,8 @@ impl NamespaceDefaults {
     }
 }
 
-fn finding(key: &str, problem: Problem) -> Finding {
-    Finding::new(format!("{} of the Namespace", shortened(key)), problem, Effect::Ignored)
+fn finding(key: &str, problem: Problem) -> PodFinding {
+    PodFinding::new(format!("{} of the Namespace", shortened(key)), problem, Effect::Ignored)
 }
 
 impl<'a> Defaults<'a> {
@@ -85,7 +85,7 @@ impl<'a> Defaults<'a> {
     }
 
     /// Problems with the Namespace's defaults.
-    pub fn findings(&self) -> &'a [Finding] {
+    pub fn findings(&self) -> &'a [PodFinding] {
         self.namespace.map(|namespace| namespace.findings.as_slice()).unwrap_or_default()
     }
 

@@ -12,7 +12,7 @@ pub const MAX_FINDINGS: usize = 32;
 const MAX_SHOWN: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub struct PodFinding {
     /// Key of an annotation, field of the pod, or name of a Component.
     pub place: String,
     pub problem: Problem,
@@ -104,13 +104,13 @@ impl fmt::Display for Effect {
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for PodFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}: {}", self.place, self.problem, self.effect)
     }
 }
 
-impl Finding {
+impl PodFinding {
     pub fn new(place: impl Into<String>, problem: Problem, effect: Effect) -> Self {
         Self { place: place.into(), problem, effect }
     }

@@ -2,7 +2,7 @@
 //! pluggable components. The installation decides these, unless an annotation does.
 
 use super::annotations::{self, COMPONENTS, NATIVE, SOCKETS_FOLDER};
-use super::finding::{Effect, Finding, Problem, quoted};
+use super::finding::{Effect, PodFinding, Problem, quoted};
 use super::options::Options;
 use super::pod::Pod;
 use super::{COMPONENT_SOCKETS_VOLUME, SOCKETS_PATH, TOKEN_PATH, env_list};
@@ -13,7 +13,7 @@ const OLDEST_RELEASE: [u32; 3] = [1, 16, 0];
 const DEFAULT_FOLDER: &str = "/tmp/dapr-components-sockets";
 
 /// All of them, as far as the pod's annotations decide, and otherwise for a default installation.
-pub fn check_by_default(pod: &Pod, options: &Options<'_>) -> Vec<Finding> {
+pub fn check_by_default(pod: &Pod, options: &Options<'_>) -> Vec<PodFinding> {
     let mut findings: Vec<_> = unknown_flags(pod, options.container.image.unwrap_or_default()).collect();
     findings.extend(endless_job(pod, options));
     findings.extend(late_components(pod, options).filter(|_| options.container.native == Some(true)));
@@ -26,7 +26,7 @@ pub fn check_by_default(pod: &Pod, options: &Options<'_>) -> Vec<Finding> {
 
 /// Annotations whose flag the sidecar does not know, because its release is too old. Without a release in the tag of
 /// `image`, nothing is reported.
-pub fn unknown_flags(pod: &Pod, image: &str) -> impl Iterator<Item = Finding> {
+pub fn unknown_flags(pod: &Pod, image: &str) -> impl Iterator<Item = PodFinding> {
     let name = image.split_once('@').map_or(image, |(name, _digest)| name);
     let tag = name.rsplit(':').next().unwrap_or_default();
     let release = annotations::parse_release(tag).filter(|release| *release >= OLDEST_RELEASE);
@@ -34,19 +34,19 @@ pub fn unknown_flags(pod: &Pod, image: &str) -> impl Iterator<Item = Finding> {
     let unknown = given.filter(move |annotation| release.is_some_and(|release| !annotation.is_known_to(release)));
     unknown.map(move |annotation| {
         let what = format!("daprd {} has no flag {}", quoted(tag), annotation.flag);
-        Finding::new(annotation.key, Problem::Conflict { what }, Effect::Exits)
+        PodFinding::new(annotation.key, Problem::Conflict { what }, Effect::Exits)
     })
 }
 
 /// If the annotation is `false`, the user knows the consequence.
-pub fn endless_job(pod: &Pod, options: &Options<'_>) -> Option<Finding> {
+pub fn endless_job(pod: &Pod, options: &Options<'_>) -> Option<PodFinding> {
     let what = "a Job waits for its sidecar, unless this is \"true\"".to_owned();
     let is_endless = pod.is_owned_by("Job") && options.container.native.is_none();
-    is_endless.then(|| Finding::new(NATIVE.key, Problem::Conflict { what }, Effect::Hangs))
+    is_endless.then(|| PodFinding::new(NATIVE.key, Problem::Conflict { what }, Effect::Hangs))
 }
 
 /// Ordinary containers start after all init containers, and so after a native sidecar.
-pub fn late_components(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Finding> {
+pub fn late_components(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let late = pod.spec.containers.iter().filter(|container| options.components.has(&container.name));
     late.map(|container| {
         let what = format!(
@@ -54,27 +54,27 @@ pub fn late_components(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item =
              starts before it",
             quoted(&container.name)
         );
-        Finding::new(COMPONENTS.key, Problem::Conflict { what }, Effect::Fails)
+        PodFinding::new(COMPONENTS.key, Problem::Conflict { what }, Effect::Fails)
     })
 }
 
 /// Components whose sockets are in another volume than the one that the sidecar searches.
-pub fn hidden_components(pod: &Pod, options: &Options<'_>, folder: &str) -> impl Iterator<Item = Finding> {
+pub fn hidden_components(pod: &Pod, options: &Options<'_>, folder: &str) -> impl Iterator<Item = PodFinding> {
     let own = pod.all_containers().filter(move |container| options.components.has(&container.name));
     let hidden = own.filter(move |container| container.has_other_volume_at(folder, COMPONENT_SOCKETS_VOLUME));
     hidden.map(move |container| {
         let what = format!("{} mounts another volume at {}", quoted(&container.name), quoted(folder));
-        Finding::new(COMPONENTS.key, Problem::Conflict { what }, Effect::Fails)
+        PodFinding::new(COMPONENTS.key, Problem::Conflict { what }, Effect::Fails)
     })
 }
 
 /// Kubernetes refuses a container with two volumes at one path.
-pub fn second_volume(pod: &Pod, options: &Options<'_>, folder: &str) -> Option<Finding> {
+pub fn second_volume(pod: &Pod, options: &Options<'_>, folder: &str) -> Option<PodFinding> {
     let annotated = [options.container.mounts, options.container.mounts_rw].into_iter().flat_map(env_list::mounts);
     let paths = annotated.flatten().filter(|(volume, _)| pod.has_volume(volume)).map(|(_, path)| path);
     let mut paths = paths.chain(options.api.socket_path.map(|_| SOCKETS_PATH)).chain([TOKEN_PATH]);
     paths.any(|path| path == folder).then(|| {
         let what = format!("two volumes are mounted at {}", quoted(folder));
-        Finding::new(SOCKETS_FOLDER.key, Problem::Conflict { what }, Effect::Refused)
+        PodFinding::new(SOCKETS_FOLDER.key, Problem::Conflict { what }, Effect::Refused)
     })
 }

@@ -4,7 +4,7 @@ use literals::is_truthy;
 use serde_json::{Map, Value, json};
 
 use super::annotations::{self, ENABLED};
-use super::finding::{Effect, Finding, Problem};
+use super::finding::{Effect, PodFinding, Problem};
 
 /// JSON pointers to the pod template of each kind. A Pod is its own template.
 const TEMPLATES: [&str; 3] = ["/spec/jobTemplate/spec/template", "/spec/template", "/template"];
@@ -78,7 +78,7 @@ impl<'a> Workload<'a> {
     }
 
     /// Annotations of Dapr on the workload itself, where they have no effect.
-    pub fn misplaced(&self) -> Vec<Finding> {
+    pub fn misplaced(&self) -> Vec<PodFinding> {
         let kind = self.object["kind"].as_str().unwrap_or_default();
         let own = self.object["metadata"]["annotations"].as_object().filter(|_| !self.template.is_empty());
         let on_pods = self.pod_annotations();
@@ -89,20 +89,24 @@ impl<'a> Workload<'a> {
             .map(|(key, value)| {
                 let what = format!("is set on the {kind}, not on its pods ({}/metadata)", self.template);
                 let is_enabled = *key == ENABLED.key && is_yes(value);
-                Finding::new(key, Problem::Conflict { what }, if is_enabled { Effect::Bare } else { Effect::Ignored })
+                PodFinding::new(
+                    key,
+                    Problem::Conflict { what },
+                    if is_enabled { Effect::Bare } else { Effect::Ignored },
+                )
             })
             .collect()
     }
 
     /// The annotation of its pods that is probably meant to be `dapr.io/enabled`, if they lack that one.
-    pub fn misspelt(&self) -> Option<Finding> {
+    pub fn misspelt(&self) -> Option<PodFinding> {
         let all = self.pod_annotations().filter(|all| !all.contains_key(ENABLED.key))?;
         let unknown = all.iter().filter(|(key, _)| key.starts_with("dapr.io/") && annotations::find(key).is_none());
         // Limits the work for a forged review.
         let mut unknown = unknown.take(annotations::ALL.len());
         let is_meant = |key: &str| annotations::nearest(key).is_some_and(|nearest| nearest.key == ENABLED.key);
         let (key, _) = unknown.find(|(key, value)| is_yes(value) && is_meant(key))?;
-        Some(Finding::new(key, Problem::Unknown { nearest: Some(ENABLED.key) }, Effect::Bare))
+        Some(PodFinding::new(key, Problem::Unknown { nearest: Some(ENABLED.key) }, Effect::Bare))
     }
 }
 

@@ -45,7 +45,7 @@ fn api_server_that_goes_silent() -> Client {
 
 #[tokio::test(start_paused = true)]
 async fn a_holder_gives_up_ten_seconds_after_its_last_renewal_began() {
-    let (lease, mut leads) = Lease::new(api_server_that_goes_silent(), "default", "lease", "me");
+    let (lease, mut leads) = LeaderElector::new(api_server_that_goes_silent(), "default", "lease", "me");
     let (start, stop) = (Instant::now(), CancellationToken::new());
     let watch = async {
         leads.wait_for(|leads| *leads).await.unwrap();
@@ -63,7 +63,7 @@ fn candidate(server: &ApiServer, identity: &str) -> Candidate {
     let (is_cut_off, stop) = (Arc::new(AtomicBool::new(false)), CancellationToken::new());
     let (cut, late) = (Arc::clone(&is_cut_off), Fault::Late(Duration::from_millis(10)));
     let client = server.faulty_client(move |_| Some(if cut.load(Ordering::Relaxed) { Fault::Silence } else { late }));
-    let (lease, leads) = Lease::new(client, "default", "lease", identity);
+    let (lease, leads) = LeaderElector::new(client, "default", "lease", identity);
     let mut task = JoinSet::new();
     task.spawn(lease.run(stop.clone()));
     Candidate { leads, stop, is_cut_off, _task: task }
