@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use clap::Parser;
 use identity::workload::{Host, TokenError, TokenSource};
 use identity::{AppId, NameError, Namespace, SpiffeId, TrustDomain};
+use literals::is_truthy;
 use runtime::args::{HealthArgs, KubeArgs, LogArgs, MetricsArgs};
-use runtime::is_truthy;
 
 use crate::core::Advice;
 use crate::core::allowed_users::{AccountPattern, PatternError};

@@ -6,7 +6,7 @@ use std::io;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use runtime::quantity::{self, NotAQuantity};
+use literals::quantity::{self, NotAQuantity};
 use runtime::resolv_conf;
 use serde_json::{Map, Value};
 

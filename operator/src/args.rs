@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Parser;
 use identity::workload::{Host, TokenError, TokenSource};
 use identity::{AppId, Namespace};
+use literals::duration::GoDuration;
 use runtime::args::{HealthArgs, KubeArgs, LogArgs, MetricsArgs};
-use runtime::duration::GoDuration;
 
 use crate::core::condition::StatusMode;
 use crate::core::watchdog::Labelling;

@@ -10,9 +10,9 @@ use informer::{Collection, list};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::api::ApiResource;
+use literals::names::is_subdomain;
 use parking_lot::Mutex;
 use runtime::log_limiter::{LogLimiter, cut};
-use runtime::names::is_subdomain;
 use tokio::time::timeout;
 
 use crate::core::app_pod::AppPod;

@@ -8,11 +8,12 @@ use actor_placement::hub::HubOptions;
 use clap::Parser;
 use identity::workload::{Host, WorkloadOptions};
 use identity::{AppId, ControlPlaneService};
+use literals::duration::GoDuration;
+use literals::is_truthy;
 use raft::Members;
 use raft::args::{IdentityArgs, IdentityEnvironment, IdentityError, ListenArgs, PeerArgs, name};
+use runtime::RunsAsRoot;
 use runtime::args::LogArgs;
-use runtime::duration::GoDuration;
-use runtime::{RunsAsRoot, is_truthy};
 
 use crate::raft::ReplicaOptions;
 

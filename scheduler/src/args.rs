@@ -9,10 +9,10 @@ use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
 use clap::Parser;
 use identity::workload::{Host, WorkloadOptions};
 use identity::{ControlPlaneService, Namespace, SpiffeId};
+use literals::duration::GoDuration;
 use raft::args::{IdentityArgs, IdentityEnvironment, IdentityError, ListenArgs, PeerArgs};
 use raft::{Discovery, Members};
 use runtime::args::{KubeArgs, LogArgs};
-use runtime::duration::GoDuration;
 
 use crate::address::Broadcast;
 use crate::core::Quotas;

@@ -3,7 +3,7 @@
 /// Returns the number of bytes, rounded up. `None` if the text is no quantity.
 pub fn parse(text: &str) -> Option<u64> {
     let is_size = text.starts_with(|c: char| c.is_ascii_digit() || c == '.');
-    let bytes = runtime::quantity::parse(text).ok().filter(|_| is_size)?.ceil();
+    let bytes = literals::quantity::parse(text).ok().filter(|_| is_size)?.ceil();
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is positive, and saturates")]
     let bytes = bytes as u64;
     Some(bytes)

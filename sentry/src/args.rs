@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use literals::duration::GoDuration;
 use runtime::args::{HealthArgs, KubeArgs, LogArgs, MetricsArgs};
-use runtime::duration::GoDuration;
 
 /// The certificate authority of the Dapr control plane.
 #[derive(Debug, Clone, Parser)]

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use identity::{NameError, Namespace, SpiffeId, TrustDomain};
+use literals::duration::GoDuration;
 use runtime::args::{HealthArgs, KubeArgs, MetricsArgs};
-use runtime::duration::GoDuration;
 
 use crate::args::{Args, JwtArgs, OidcArgs, RotationArgs};
 use crate::core::go_url::url_fault;

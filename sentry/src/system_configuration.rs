@@ -6,7 +6,7 @@ use std::time::Duration;
 use kube::Client;
 use kube::core::Request;
 use kube::core::params::GetParams;
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -171,7 +171,7 @@ fn duration(field: &'static str, text: Option<&str>, default: Duration) -> Resul
     let Some(text) = text.filter(|text| !text.is_empty()) else {
         return Ok(default);
     };
-    let parsed: GoDuration = text.parse().map_err(|error: runtime::duration::ParseDurationError| {
+    let parsed: GoDuration = text.parse().map_err(|error: literals::duration::ParseDurationError| {
         ConfigurationError::Duration { field, reason: error.to_string() }
     })?;
     parsed.to_std().ok_or_else(|| ConfigurationError::Duration { field, reason: format!("{text} is negative") })

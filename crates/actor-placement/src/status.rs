@@ -1,7 +1,7 @@
 //! Maps every end of a stream to a gRPC status. Sidecars and upstream's tests know some of the texts:
 //! docs/compatibility/placement.md#fixed-texts.
 
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 use tonic::{Code, Status};
 
 use crate::core::{EndReason, Protocol, Refusal};

@@ -54,7 +54,6 @@ pub use backoff::Backoff;
 pub use client_limits::log_limiter;
 pub use commit::{commit, set_commit};
 pub use kube_client::{KubeConfigError, kube_client, kube_client_with_observer, kube_client_without_retries};
-pub use literals::{duration, is_truthy, names, quantity};
 pub use tasks::{BoxError, TaskError, TaskSet, block_on, block_on_with};
 pub use tokio_util::sync::CancellationToken;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 use tokio::time::Instant;
 
 /// Longest limit that the API server allows for webhooks. Also the default.

@@ -1,6 +1,6 @@
 //! Messages for the controllers of pods without a sidecar. Controllers drop the warnings that are meant for users.
 
-use runtime::names::is_subdomain;
+use literals::names::is_subdomain;
 
 use super::finding::PodFinding;
 use super::outcome::Outcome;

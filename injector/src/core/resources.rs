@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{EnvVar, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use runtime::quantity::{self, NotAQuantity};
+use literals::quantity::{self, NotAQuantity};
 
 use super::env::plain;
 use super::options::ContainerOptions;

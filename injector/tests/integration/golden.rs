@@ -12,7 +12,7 @@ use injector::core::annotations::{ALL, STARTUP_THRESHOLD};
 use injector::core::components::ComponentResource;
 use injector::core::context::Mtls;
 use injector::core::glob::Glob;
-use runtime::quantity;
+use literals::quantity;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use identity::AppId;
+use literals::is_truthy;
 use rules::sidecar::annotations::COMPONENTS;
-use runtime::is_truthy;
 
 /// The annotations of a Dapr-enabled pod that matter here.
 #[derive(Debug, Clone, PartialEq, Eq)]

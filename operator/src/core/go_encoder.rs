@@ -6,7 +6,7 @@
 //! fails its own object. Fields that the type lacks follow its own, unchanged: they come from a newer CRD.
 
 use crds::go::{Field, GoType, Unset};
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 use serde_json::value::RawValue;
 
 use super::go_json;

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use identity::Namespace;
+use literals::names::is_subdomain;
 use runtime::Backoff;
-use runtime::names::is_subdomain;
 
 use self::answer::Verdict;
 use self::namespace_requests::{Attempt, NamespaceRequests};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use runtime::names::is_subdomain;
+use literals::names::is_subdomain;
 
 use super::api_kind::ApiKind;
 use super::template::{Absence, Lookup};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use runtime::{is_truthy, names};
+use literals::{is_truthy, names};
 use serde_json::{Map, Value, json};
 
 use super::label_selector;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use crds::go::{Field, GoType};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta, OwnerReference, Time};
+use literals::duration::GoDuration;
 use operator::core::api_kind::{ApiKind, Served as _};
 use operator::core::object;
 use operator::core::sidecar_version::SidecarVersion;
 use proptest::prelude::*;
 use proptest::{collection, option, sample};
-use runtime::duration::GoDuration;
 use serde_json::{Map, Value, json};
 
 /// Properties of a CRD that are not sent to sidecars, with the reasons.

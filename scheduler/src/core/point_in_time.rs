@@ -4,7 +4,7 @@ use jiff::civil::Date;
 use jiff::fmt::temporal::{Pieces, SpanParser};
 use jiff::tz::Offset;
 use jiff::{SignedDuration, Span, Timestamp};
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 
 /// Why a text is not a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

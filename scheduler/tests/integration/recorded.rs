@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 use scheduler::core::{Audience, Counter, FailurePolicy, Outcome, Plan, Recipients, Request, Schedule, Target};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use http::{HeaderValue, Uri};
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 
 use crate::args::{CertManagerArgs, ExternalArgs, OpenBaoArgs};
 use crate::core::external::{PinnedRoots, Policy};

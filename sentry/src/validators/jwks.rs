@@ -17,7 +17,7 @@ use arc_swap::ArcSwapOption;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use identity::{AppId, Namespace, SpiffeId};
-use runtime::duration::GoDuration;
+use literals::duration::GoDuration;
 use runtime::health::Target;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::{Notify, watch};
