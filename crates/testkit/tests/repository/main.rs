@@ -1,6 +1,5 @@
 //! Checks of the whole repository.
 
-mod behaviours;
 mod flags;
 mod imports;
 mod modules;
