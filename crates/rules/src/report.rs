@@ -8,6 +8,7 @@ use std::rc::Rc;
 use serde_json::Value;
 
 use crate::budget::Budget;
+use crate::finding::is_active;
 use crate::finding::{Finding, Position, Reference};
 use crate::json::{entries, items, text};
 use crate::object::Object;

@@ -310,7 +310,7 @@ fn hollow(mut request: wire::Request, fault: Fault) -> wire::Request {
 }
 
 fn hollow_out(payload: &mut entry::Payload) {
-    let entry::Payload::LedgerRecord(record) = payload else { return };
+    let entry::Payload::Record(record) = payload else { return };
     let mut changed = NamespaceRecord::decode(record).expect("a record of a namespace");
     if let LedgerRecord::Table { changes, .. } = &mut changed.record {
         changes.clear();

@@ -206,7 +206,7 @@ fn an_external_issuer_is_judged_by_its_renewal() {
         external(-3, 1, &[2]),
         &["issuer: Warning: overdue by 3h (unavailable); it signs until 2026-01-03 09:00"],
     );
-    assert_named(external(-30, 0, &[json!({})]), &["issuer: Failed: it signs until 2026-01-02 06:00 UTC, for 18h"]);
+    assert_named(external(-30, 0, &[1]), &["issuer: Failed: it signs until 2026-01-02 06:00 UTC, for 18h"]);
     assert_named(external(24, 0, &[3, 20]), &["issuer: Warning: the signer of the issuer expires in 20d"]);
     let unmoved = "dapr_sentry_issuer_problem{reason=\"unbridgeable\"} 1\ndapr_sentry_issuer_expiry_seconds 8640000";
     assert_named(

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 pub use history::Step;
 pub use host::{Host, Hosts};
-pub use instance::{Instance, Standstill};
+pub use instance::Instance;
 pub use status::Status;
 
 #[derive(Clone, Debug, Default, Serialize)]

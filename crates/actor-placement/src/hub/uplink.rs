@@ -21,7 +21,7 @@ pub struct Uplink {
     pub(super) to_leader: mpsc::Sender<ToLeader>,
     /// When the leader last sent something; `None` until the hub has the link.
     pub(super) last_message: Option<Moment>,
-    _open: oneshot::Sender<()>,
+    pub(super) _open: oneshot::Sender<()>,
 }
 
 impl Uplink {
