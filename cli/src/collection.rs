@@ -108,13 +108,25 @@ impl<K: DeserializeOwned> Collection<K> {
         self.send(self.requests.create(&dry_run, encoded(object)?)).await.map(drop)
     }
 
+    /// Like [`Self::dry_run`], and returns the object as it would be stored.
+    pub async fn preview(self, object: &impl Serialize) -> Seen<K> {
+        let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+        self.object(self.requests.create(&dry_run, encoded(object)?)).await
+    }
+
     pub async fn replace(self, name: &str, object: &impl Serialize) -> Seen<K> {
         self.object(self.requests.replace(&escaped(name), &PostParams::default(), encoded(object)?)).await
     }
 
     /// Applies a JSON merge patch.
     pub async fn merge(self, name: &str, patch: &impl Serialize) -> Seen<()> {
-        self.send(self.requests.patch(&escaped(name), &PatchParams::default(), &Patch::Merge(patch))).await.map(drop)
+        self.merge_as(None, name, patch).await
+    }
+
+    /// The same in the name of a field manager.
+    pub async fn merge_as(self, manager: Option<&str>, name: &str, patch: &impl Serialize) -> Seen<()> {
+        let params = PatchParams { field_manager: manager.map(Into::into), ..PatchParams::default() };
+        self.send(self.requests.patch(&escaped(name), &params, &Patch::Merge(patch))).await.map(drop)
     }
 
     async fn object(&self, request: Built) -> Seen<K> {

@@ -36,8 +36,8 @@ fn a_silent_replica_leaves_a_gap_only_for_its_own_sidecars() {
 #[test]
 fn with_upstreams_operator_the_sidecars_still_tell_what_they_have_loaded() {
     let mut world = shop::world();
-    for object in &mut world.objects {
-        object["metadata"]["labels"]["dapr.io/implementation"].take();
+    for labels in world.objects.iter_mut().filter_map(|object| object["metadata"]["labels"].as_object_mut()) {
+        labels.remove("dapr.io/implementation");
     }
     let gap = "What was sent to cart-0, cart-1 is not known: upstream's operator does not tell.";
     assert_has(&described(world), &[gap, "carts state.in-memory - by 2 of 2 pods\n"]);

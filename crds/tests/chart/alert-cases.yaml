@@ -233,7 +233,8 @@ DaprJobsWithoutSidecar:
     dapr_scheduler_jobs_without_sidecar{pod="a",app_namespace="shop",app_id="cart"}: _ 3x7 stale
     dapr_scheduler_jobs_without_sidecar{pod="b",app_namespace="shop",app_id="cart"}: _x9 3x20
   fires: 16
-  labels: {app_namespace: shop, app_id: cart}
+  labels: {app_namespace: shop, app_id: cart, actor_type: ''}
+  value: '3'
 - series: {'dapr_scheduler_jobs_without_sidecar{app_namespace="shop",actor_type="Cart"}': _ 3x12 stale}
 DaprSchedulerStoreDamaged:
 - series: {'dapr_scheduler_store_damaged{pod="a"}': 0 1x20, 'dapr_scheduler_store_damaged{pod="b"}': 0x20}

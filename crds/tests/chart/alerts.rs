@@ -20,7 +20,7 @@ struct Case {
     series: BTreeMap<String, String>,
     /// The first minute in which the alert fires. `None` if it does not.
     fires: Option<u32>,
-    /// Labels of the alert, besides its severity.
+    /// Labels of the alert, besides its severity. An empty one is absent.
     #[serde(default)]
     labels: BTreeMap<String, String>,
     /// How the summary shows `$value`.
@@ -54,7 +54,9 @@ impl Case {
         let mut alert = json!({ "exp_labels": rule["labels"], "exp_annotations": rule["annotations"] });
         let mut summary = rule["annotations"]["summary"].as_str().unwrap().to_owned();
         for (label, value) in &self.labels {
-            alert["exp_labels"][label] = json!(value);
+            if !value.is_empty() {
+                alert["exp_labels"][label] = json!(value);
+            }
             summary = summary.replace(&format!("{{{{ $labels.{label} }}}}"), value);
         }
         if let Some(value) = &self.value {

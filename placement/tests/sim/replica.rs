@@ -122,18 +122,10 @@ impl Process {
         let metrics = Metrics::register(&mut Registry::default());
         let clock = Clock::start();
         let refused = metrics.refused.clone();
+        let (settings, consensus) = (settings(network.seed(), fault, leases), replica.consensus().clone());
         let (hub, handle) = Hub::new(
-            HubOptions {
-                settings: settings(network.seed(), fault, leases),
-                replication_factor: 100,
-                replicas: fleet.size,
-            },
-            HubParts {
-                gate: Gate::always_open(),
-                consensus: replica.consensus().clone(),
-                clock: clock.clone(),
-                metrics,
-            },
+            HubOptions { settings, replication_factor: 100, replicas: fleet.size },
+            HubParts { gate: Gate::always_open(), consensus, clock: clock.clone(), metrics },
         );
         let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), operator: None };
         let (service, readers) = PlacementService::new(service, handle.clone(), refused);

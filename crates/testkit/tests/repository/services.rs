@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 /// Their tests of authorization call `testkit::rpcs::assert_complete`.
 const FOR_SIDECARS: [&str; 4] = ["CA", "Operator", "Placement", "Scheduler"];
 /// `no_sidecar_reaches_an_rpc_of_the_replicas` of placement and of the scheduler call all their methods.
-const FOR_REPLICAS: [&str; 7] = ["Backups", "Forwarding", "KV", "Links", "Raft", "Repairs", "Upstream"];
+const FOR_REPLICAS: [&str; 8] = ["Backups", "Forwarding", "Inspector", "KV", "Links", "Raft", "Repairs", "Upstream"];
 /// `only_the_operator_learns_which_sidecars_are_absent` of placement calls its method.
 const FOR_THE_OPERATOR: [&str; 1] = ["Absences"];
 
