@@ -207,5 +207,10 @@ fn names_an_object(word: &str, objects: &Objects) -> bool {
     let is_ours = name.starts_with("dapr-") && !["dapr-system"].contains(&name);
     // The first pod of a StatefulSet.
     let name = name.strip_suffix("-0").unwrap_or(name);
-    !is_ours || objects.keys().any(|(_, _, other)| other == name)
+    let is_claim = |set: &Value| {
+        let mut claims = set["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
+        let named = |object: &Value| object["metadata"]["name"].as_str().unwrap().to_owned();
+        claims.any(|claim| format!("{}-{}", named(claim), named(set)) == name)
+    };
+    !is_ours || objects.iter().any(|((_, _, other), object)| other == name || is_claim(object))
 }
