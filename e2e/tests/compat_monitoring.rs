@@ -37,6 +37,9 @@ const VALUES: &str = r#"global.prometheus={"podMonitor":{"enabled":true},"dashbo
 /// They have a series for each such pod or app, so a healthy cluster has only their descriptions.
 const WITHOUT_SERIES: [&str; 3] =
     ["dapr_operator_pods_without_sidecar", "dapr_operator_stranded_sidecars", "dapr_scheduler_jobs_without_sidecar"];
+/// Only a sentry with an external issuer has these. `compat_external_issuer` reads them through `kubectl dapr check`.
+const OF_EXTERNAL_ISSUERS: [&str; 3] =
+    ["dapr_sentry_issuer_problem", "dapr_sentry_issuer_remaining_seconds", "dapr_sentry_issuer_renewal_seconds"];
 
 async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar() -> Result<()> {
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
@@ -222,7 +225,7 @@ impl Prometheus {
     /// The selectors of a query that match nothing. With them, `or` and `>` would hide a wrong name or label.
     async fn unknown(&self, query: &str) -> Result<Vec<String>> {
         let mut unknown = Vec::new();
-        for selector in selectors(query) {
+        for selector in selectors(query).into_iter().filter(|selector| !OF_EXTERNAL_ISSUERS.contains(selector)) {
             let name = selector.split('{').next().unwrap_or_default();
             let exists = if WITHOUT_SERIES.contains(&name) {
                 self.get(&format!("metadata?metric={name}")).await?.get(name).is_some()
