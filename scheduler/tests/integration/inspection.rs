@@ -91,7 +91,8 @@ async fn every_replica_tells_an_autoscaler_the_due_and_running_jobs_of_an_app() 
     let _one = crate::ONE_CLUSTER.lock().await;
     let (replicas, _) = Replica::cluster().await;
     let mut sidecar = Sidecar { app_id: "cart".into(), ..replicas[0].sidecar().await };
-    let path = &path.replace("shop", &sidecar.jobs().namespace);
+    // A job that becomes due while the test waits would count without looking ahead.
+    let path = &path.replace("shop", &sidecar.jobs().namespace).replace("withinSeconds=60", "withinSeconds=600");
     let all_answer = async |jobs: u8| {
         for replica in &replicas {
             let has_it = || async {
@@ -107,7 +108,7 @@ async fn every_replica_tells_an_autoscaler_the_due_and_running_jobs_of_an_app() 
     for (name, of) in types.map(|name| (name.clone(), sidecar.reminders(&name, "1"))) {
         sidecar.schedule(&of, &name, once("0s")).await.expect("it is stored");
     }
-    for due in ["0s", "50s", "1h"] {
+    for due in ["0s", "9m", "1h"] {
         sidecar.schedule(&sidecar.jobs(), due, once(due)).await.expect("it is stored");
     }
     let mut stream = sidecar.watch(&[]).await;
