@@ -280,6 +280,13 @@ async fn restart(flags: &Connection, args: &Restart) -> Result<u8> {
     explain_emptiness(flags, &cluster, args.app.is_none() && plan.workloads.is_empty());
     show(args.output, &plan, &plan.view())?;
     let entries = plan.with(Action::Restart);
+    if let Some(down) = plan.with(Action::Unavailable).first() {
+        let name = printable(&down.name.to_string()).into_owned();
+        eprintln!(
+            "Nothing is restarted while the {name} lacks pods. Mend it, or leave it out with --selector or --app."
+        );
+        return Ok(1);
+    }
     let has_succeeded = args.dry_run || entries.is_empty() || restarts.carry_out(&entries).await?;
     Ok(u8::from(!has_succeeded || !plan.with(Action::Blocked).is_empty()))
 }

@@ -71,7 +71,7 @@ impl Restarts<'_> {
             gaps.push(Gap { plural: "sentry's roots", reason });
             Vec::new()
         });
-        (Facts { published, reloads: Reloads::of(&objects) }, gaps)
+        (Facts { published, reloads: Reloads::of(&objects), now: Timestamp::now() }, gaps)
     }
 
     async fn given(&self, target: &Target, facts: &Facts) -> Result<Sidecar, String> {
@@ -117,10 +117,10 @@ impl Restarts<'_> {
             if let Outcome::Failed { cause, fix } = Box::pin(self.restart(entry)).await? {
                 say(&format!("  failed: {cause}"));
                 say(&format!("  fix: {fix}"));
-                say(&format!(
-                    "Stopped before {}. Run the command again to go on.",
-                    count(entries.len() - at - 1, "more workload")
-                ));
+                if at + 1 < entries.len() {
+                    let rest = count(entries.len() - at - 1, "more workload");
+                    say(&format!("Stopped before {rest}. Mend the cause, and run the command again to go on."));
+                }
                 return Ok(false);
             }
         }
@@ -140,6 +140,10 @@ impl Restarts<'_> {
         let entry = Entry::of(&target, &given, &facts);
         let given = match (entry.as_ref().map(|entry| entry.action), given) {
             (Some(Action::Restart), Ok(given)) => given,
+            _ if target.controller.is_none() => {
+                say("  skipped: it was deleted");
+                return Ok(Outcome::Done);
+            }
             (Some(Action::Blocked), Err(cause)) => {
                 return Ok(Outcome::Failed { cause, fix: "`kubectl dapr check` tests the injector".into() });
             }
@@ -179,6 +183,10 @@ impl Restarts<'_> {
             judged = Instant::now();
             let target = match workloads::target(&self.step(), &entry.name).await {
                 Err(Unseen::Late | Unseen::Failed(_)) if !rollout.is_overdue(Timestamp::now()) => continue,
+                Err(Unseen::Absent) => {
+                    say("  it was deleted meanwhile");
+                    return Ok(Outcome::Done);
+                }
                 found => found?,
             };
             let apps = self.health(entry).await;

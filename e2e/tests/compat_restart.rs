@@ -75,7 +75,11 @@ async fn deploy(trial: &Trial) -> Result<()> {
     for object in [
         web.deployment(),
         workload(&shards, "StatefulSet", &json!({ "podManagementPolicy": "Parallel" })),
-        workload(&agent, "DaemonSet", &json!({})),
+        workload(
+            &agent,
+            "DaemonSet",
+            &json!({ "updateStrategy": { "rollingUpdate": { "maxSurge": 1, "maxUnavailable": 0 } } }),
+        ),
         ledger,
         json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": { "name": "report" }, "spec": spec }),
     ] {

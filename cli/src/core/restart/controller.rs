@@ -1,11 +1,15 @@
 //! The workloads that replace their pods one by one when their template changes.
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::hazard::Hazard;
+
+/// The annotation of a pod template with which kubectl and this plugin restart a workload.
+pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
 #[derive(Clone, Debug)]
 pub struct Controller {
@@ -21,16 +25,42 @@ fn owner(metadata: &ObjectMeta) -> Option<Hazard> {
     metadata.owner_references.iter().flatten().next().map(|owner| Hazard::Owned(owner.kind.clone()))
 }
 
+/// The pods that a field such as `maxUnavailable` stands for, if a share is rounded up or down.
+fn pods(field: Option<IntOrString>, default: &str, of: i32, rounds_up: bool) -> i64 {
+    match field.unwrap_or_else(|| IntOrString::String(default.into())) {
+        IntOrString::Int(pods) => pods.into(),
+        IntOrString::String(text) => match text.strip_suffix('%') {
+            Some(share) => (share.parse::<i64>().unwrap_or(0) * i64::from(of) + if rounds_up { 99 } else { 0 }) / 100,
+            None => text.parse().unwrap_or(0),
+        },
+    }
+}
+
+/// If a strategy allows neither a spare pod nor a missing one, Kubernetes stops one.
+fn stops_all(surge: i64, unavailable: i64, wanted: i32) -> Option<Hazard> {
+    (wanted > 0 && unavailable.max((surge == 0).into()) >= wanted.into()).then_some(Hazard::AllUnavailable)
+}
+
+impl Controller {
+    /// Whether it was restarted within a day, and lacks available pods.
+    pub fn is_down_since_restart(&self, now: Timestamp) -> bool {
+        let annotations = self.template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
+        let restarted = annotations.and_then(|all| all.get(RESTARTED_AT)?.parse::<Timestamp>().ok());
+        !self.is_available && restarted.is_some_and(|at| now.duration_since(at) < SignedDuration::from_hours(24))
+    }
+}
+
 impl From<Deployment> for Controller {
     fn from(Deployment { metadata, spec, status }: Deployment) -> Self {
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let (wanted, strategy) = (spec.replicas.unwrap_or(1), spec.strategy.unwrap_or_default());
-        let hazard = match strategy.rolling_update.and_then(|update| update.max_unavailable) {
+        let update = strategy.rolling_update.unwrap_or_default();
+        let (surge, unavailable) =
+            (pods(update.max_surge, "25%", wanted, true), pods(update.max_unavailable, "25%", wanted, false));
+        let hazard = match strategy.type_.as_deref() {
             _ if spec.paused == Some(true) => Some(Hazard::Paused),
-            _ if strategy.type_.as_deref() == Some("Recreate") => Some(Hazard::Recreate),
-            Some(IntOrString::Int(most)) if most >= wanted => Some(Hazard::AllUnavailable),
-            Some(IntOrString::String(most)) if most == "100%" => Some(Hazard::AllUnavailable),
-            _ => None,
+            Some("Recreate") => Some(Hazard::Recreate),
+            _ => stops_all(surge, unavailable, wanted),
         };
         let updated = status.updated_replicas.unwrap_or_default();
         Self {
@@ -47,10 +77,12 @@ impl From<StatefulSet> for Controller {
     fn from(StatefulSet { metadata, spec, status }: StatefulSet) -> Self {
         let (mut spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let (wanted, strategy) = (spec.replicas.unwrap_or(1), spec.update_strategy.unwrap_or_default());
-        let hazard = match strategy.rolling_update.and_then(|update| update.partition) {
+        let update = strategy.rolling_update.unwrap_or_default();
+        let hazard = match update.partition {
             _ if strategy.type_.as_deref() == Some("OnDelete") => Some(Hazard::OnDelete),
             Some(1..) => Some(Hazard::Partitioned),
-            _ => (wanted == 1).then_some(Hazard::OneReplica),
+            _ if wanted == 1 => Some(Hazard::OneReplica),
+            _ => stops_all(0, pods(update.max_unavailable, "1", wanted, true), wanted),
         };
         // The controller adds these volumes to each pod, and a pod that mounts them is invalid without them.
         let volumes = spec.template.spec.get_or_insert_default().volumes.get_or_insert_default();
@@ -72,11 +104,19 @@ impl From<StatefulSet> for Controller {
 impl From<DaemonSet> for Controller {
     fn from(DaemonSet { metadata, spec, status }: DaemonSet) -> Self {
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
-        let is_on_delete = spec.update_strategy.and_then(|strategy| strategy.type_).as_deref() == Some("OnDelete");
-        let wanted = status.desired_number_scheduled;
+        let (wanted, strategy) = (status.desired_number_scheduled, spec.update_strategy.unwrap_or_default());
+        let update = strategy.rolling_update.unwrap_or_default();
+        let hazard = match strategy.type_.as_deref() {
+            Some("OnDelete") => Some(Hazard::OnDelete),
+            _ => stops_all(
+                pods(update.max_surge, "0", wanted, true),
+                pods(update.max_unavailable, "1", wanted, true),
+                wanted,
+            ),
+        };
         Self {
             template: spec.template,
-            hazard: owner(&metadata).or(is_on_delete.then_some(Hazard::OnDelete)),
+            hazard: owner(&metadata).or(hazard),
             is_updated: status.observed_generation >= metadata.generation
                 && status.updated_number_scheduled.unwrap_or_default() >= wanted,
             is_available: status.number_available.unwrap_or_default() >= wanted,

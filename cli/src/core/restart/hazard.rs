@@ -21,7 +21,7 @@ pub enum Hazard {
     OnDelete,
     #[error("with the strategy Recreate, all its pods stop at once")]
     Recreate,
-    #[error("its maxUnavailable lets all its pods stop at once")]
+    #[error("its rolling update lets all its pods stop at once")]
     AllUnavailable,
     #[error("its only pod stops before the new one starts")]
     OneReplica,

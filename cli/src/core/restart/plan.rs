@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use serde::Serialize;
 
 use super::hazard::Hazard;
@@ -19,6 +20,7 @@ pub struct Facts {
     /// Sentry's trust anchors; empty if they cannot be read.
     pub published: Vec<Certificate>,
     pub reloads: Reloads,
+    pub now: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -31,6 +33,8 @@ pub enum Action {
     Skip,
     /// A restart would not bring a current sidecar, or that is not known.
     Blocked,
+    /// It is current, but an earlier restart has left it without its pods. The next one could do the same.
+    Unavailable,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -63,9 +67,13 @@ impl Entry {
         let mut outdated: BTreeSet<String> = target.sidecars().flat_map(differences).collect();
         let missed = facts.reloads.missed_by(target);
         outdated.extend((!missed.is_empty()).then(|| format!("not reloaded: {}", some(&missed))));
+        let is_down = target.controller.as_ref().is_some_and(|it| it.is_down_since_restart(facts.now));
         let (action, reason) = match (hazard, given) {
             (None, Err(why)) => (Action::Blocked, Some(why.clone())),
             // A pinned image is named in any case, because an upgrade has passed it by.
+            (None, Ok(_)) if outdated.is_empty() && is_down => {
+                (Action::Unavailable, Some("it lacks pods since its restart; `kubectl dapr apps` tells why".into()))
+            }
             (hazard, _) if outdated.is_empty() && hazard != Some(Hazard::Pinned) => return None,
             (Some(hazard), _) => (Action::Skip, Some(hazard.to_string())),
             (None, Ok(_)) => (Action::Restart, None),
@@ -106,6 +114,7 @@ impl Plan {
             (Action::Later, "Beyond the limit", PLAIN),
             (Action::Skip, "Skipped", EXPLAINED),
             (Action::Blocked, "Blocked", EXPLAINED),
+            (Action::Unavailable, "Unavailable", EXPLAINED),
         ] {
             let rows: Vec<_> = self.with(action).into_iter().map(Entry::cells).collect();
             if !rows.is_empty() {

@@ -100,12 +100,27 @@ fn strategies_that_stop_all_pods_or_replace_not_all_are_hazards() {
         |most: Value| deployment(json!({"replicas": 2, "strategy": {"rollingUpdate": {"maxUnavailable": most}}}));
     let partition = |first: u8| set(json!({"replicas": 2, "updateStrategy": {"rollingUpdate": {"partition": first}}}));
     let on_delete = json!({"replicas": 2, "updateStrategy": {"type": "OnDelete"}});
+    let without_surge = |replicas: u8| {
+        deployment(
+            json!({"replicas": replicas, "strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": "25%"}}}),
+        )
+    };
+    let daemons = |nodes: u8, update: Value| {
+        let (spec, status) =
+            (json!({"updateStrategy": {"rollingUpdate": update}}), json!({"desiredNumberScheduled": nodes}));
+        Controller::from(typed::<DaemonSet>(json!({"spec": spec, "status": status}))).hazard
+    };
+    let spare = json!({"maxSurge": 1, "maxUnavailable": 0});
+    assert_eq!([without_surge(2), daemons(2, json!({})), daemons(1, spare)], [None, None, None]);
     let owned = json!({"metadata": {"ownerReferences": owner("example.com/v1", "Shop", "a")}});
     for (found, expected) in [
         (deployment(json!({"paused": true})), Hazard::Paused),
         (deployment(json!({"strategy": {"type": "Recreate"}})), Hazard::Recreate),
         (rolling(json!(2)), Hazard::AllUnavailable),
         (rolling(json!("100%")), Hazard::AllUnavailable),
+        (without_surge(1), Hazard::AllUnavailable),
+        (daemons(1, json!({})), Hazard::AllUnavailable),
+        (daemons(3, json!({"maxUnavailable": "70%"})), Hazard::AllUnavailable),
         (set(json!({})), Hazard::OneReplica),
         (partition(1), Hazard::Partitioned),
         (set(on_delete.clone()), Hazard::OnDelete),
@@ -118,6 +133,18 @@ fn strategies_that_stop_all_pods_or_replace_not_all_are_hazards() {
         [deployment(json!({})), rolling(json!(1)), rolling(json!("25%")), partition(0)],
         [None, None, None, None]
     );
+}
+
+#[test]
+fn a_workload_is_remembered_for_a_day_if_its_restart_has_left_it_without_pods() {
+    let is_down = |hours: i64, available: u8| {
+        let now = jiff::Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_hours(hours);
+        let annotations = json!({"kubectl.kubernetes.io/restartedAt": "1970-01-01T00:00:00Z"});
+        let (spec, status) =
+            (json!({"template": {"metadata": {"annotations": annotations}}}), json!({"availableReplicas": available}));
+        Controller::from(typed::<Deployment>(json!({"spec": spec, "status": status}))).is_down_since_restart(now)
+    };
+    assert_eq!([is_down(23, 0), is_down(24, 0), is_down(1, 1)], [true, false, false]);
 }
 
 #[test]
