@@ -96,6 +96,7 @@ fn an_external_issuer_needs_its_root_and_no_authority_in_the_values() {
     let pems = "dapr_sentry.tls.root.certPEM=R,dapr_sentry.tls.issuer.certPEM=I,dapr_sentry.tls.issuer.keyPEM=K";
     for (values, why) in [
         (&[address][..], "must have the PEM of its root"),
+        (&[address, &format!("{ANCHORS}-----BEGIN EC PRIVATE KEY-----")][..], "trustAnchors has a private key"),
         (&[address, ANCHORS, "dapr_sentry.externalIssuer.certManager.issuerRef.name=root"], "set one of them"),
         (&[ANCHORS], "names no authority"),
         (&[address, ANCHORS, pems], "each upgrade would restore"),

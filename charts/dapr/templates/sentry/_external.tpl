@@ -51,6 +51,11 @@ the port of its Service is.
 {{- if and $isNamed (not (contains "-----BEGIN CERTIFICATE-----" $external.trustAnchors)) -}}
 {{- fail "dapr_sentry.externalIssuer names an authority, so dapr_sentry.externalIssuer.trustAnchors must have the PEM of its root" -}}
 {{- end -}}
+{{- range $name, $pem := dict "trustAnchors" $external.trustAnchors "openbao.caPEM" $external.openbao.caPEM -}}
+{{- if contains "PRIVATE KEY" (toString $pem) -}}
+{{- fail (printf "dapr_sentry.externalIssuer.%s has a private key, which would be readable in sentry's Deployment: give only certificates" $name) -}}
+{{- end -}}
+{{- end -}}
 {{- if and $external.trustAnchors (not $isNamed) -}}
 {{- fail "dapr_sentry.externalIssuer has trustAnchors, but names no authority: set openbao.address or certManager.issuerRef.name, or remove trustAnchors too to move back to sentry's own root" -}}
 {{- end -}}
