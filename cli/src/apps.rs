@@ -45,7 +45,13 @@ async fn sidecar(cluster: &Cluster, mut pod: Pod, anchors: &[Certificate]) -> Si
 
 pub async fn ask_all(cluster: &Cluster, pods: Vec<Pod>) -> Vec<Sidecar> {
     let anchors = control_plane::anchors(cluster).await.unwrap_or_default();
-    futures::stream::iter(pods).map(|pod| sidecar(cluster, pod, &anchors)).buffered(CONCURRENT).collect().await
+    let turns = &cluster.asking_time.map(|time| cluster.within(time));
+    let ask = async |pod: Pod| match turns {
+        Some(turns) if turns.is_late() => Sidecar::new(&pod, Err(Unseen::Late), &anchors),
+        _ => sidecar(cluster, pod, &anchors).await,
+    };
+    let asking: Vec<_> = pods.into_iter().map(|pod| Box::pin(ask(pod))).collect();
+    futures::stream::iter(asking).buffered(CONCURRENT).collect().await
 }
 
 async fn pods(cluster: &Cluster, namespace: Option<&str>) -> Result<Vec<Pod>> {

@@ -53,6 +53,8 @@ pub struct Cluster {
     pub namespace: String,
     dapr_namespace: Option<String>,
     deadline: Instant,
+    /// The time for which a list of sidecars begins to ask further ones; `None` if all are asked.
+    pub asking_time: Option<Duration>,
 }
 
 impl Cluster {
@@ -67,7 +69,14 @@ impl Cluster {
         let namespace = flags.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let client = log_in(config, flags.timeout).await?;
         let deadline = Instant::now() + timeout;
-        Ok(Self { client, server, namespace, dapr_namespace: flags.dapr_namespace.clone(), deadline })
+        Ok(Self {
+            client,
+            server,
+            namespace,
+            dapr_namespace: flags.dapr_namespace.clone(),
+            deadline,
+            asking_time: None,
+        })
     }
 
     /// The same cluster with a new deadline.

@@ -141,9 +141,10 @@ impl Reading<'_> {
         self.not_known.push(format!("{what} of {}/{}: {}", self.host.namespace, self.host.app_id, reason.to_string()));
     }
 
-    /// Those for which the scheduler has work come first.
+    /// Those for which the scheduler has work come first, and among them those whose work fails.
     async fn ids(&mut self, hub: Option<&Hub<'_>>) -> Vec<String> {
         let mut ids: Vec<String> = self.host.unfinished().cloned().collect();
+        ids.sort_by_cached_key(|id| std::cmp::Reverse(self.host.failed_attempts(id)));
         if let Some(id) = self.query.id {
             return vec![id.into()];
         }
@@ -179,15 +180,20 @@ impl Reading<'_> {
             }
         }
         if unread > 0 && hub.is_some() {
-            let reason = failure.map_or_else(|| "more than the --limit".into(), |reason| reason.to_string());
+            let beyond = ids.len().saturating_sub(self.query.limit as usize);
+            let reason = match failure {
+                Some(reason) if beyond > 0 => format!("{beyond} are beyond the --limit; of the others: {reason}"),
+                Some(reason) => reason.to_string(),
+                None => "more than the --limit".into(),
+            };
             self.lacks(&format!("the status of {unread} of the {} instances", ids.len()), &reason);
         }
     }
 
-    /// Of the oldest unfinished ones.
+    /// Of the unfinished ones whose work fails, and then of the oldest.
     async fn read_histories(&mut self, hub: &Hub<'_>) {
         let is_single = self.query.id.is_some();
-        self.instances.sort_by_key(|one| one.created);
+        self.instances.sort_by_cached_key(|one| (self.host.failed_attempts(&one.id) == 0, one.created));
         let wanted = self
             .instances
             .iter_mut()

@@ -167,7 +167,7 @@ async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
         (site.blocks(incomplete(&survey.gaps).as_slice(), &options))
         p.muted {
             "Arrows are calls, and thick lines have had traffic, since the sidecars started. A thin line is only "
-            "declared, and a dashed one by a resource without scopes."
+            "declared, and a dashed one by a resource without scopes. Red means that some calls have failed."
         }
         @if unread > 0 { p.warning { "The traffic of " (core::words::count(unread, "sidecar")) " is not known." } }
         @for (namespace, graph) in &graphs { h2 { (namespace) } (picture::draw(graph, namespace, &site.base)) }
@@ -178,7 +178,7 @@ async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
 }
 
 async fn actors(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let actors = apps::actors(&site.cluster(), site.scope(&options)).await;
+    let actors = apps::actors(&site.hurried(), site.scope(&options)).await;
     site.list("Actors", &options, actors.map(|actors| actors.view()))
 }
 

@@ -34,6 +34,13 @@ impl Site {
         self.cluster.within(self.timeout.unwrap_or(TIME))
     }
 
+    /// For a list that would ask every sidecar.
+    pub fn hurried(&self) -> Cluster {
+        let mut cluster = self.cluster();
+        cluster.asking_time = Some(self.timeout.unwrap_or(ASKING_TIME));
+        cluster
+    }
+
     /// For what a page can do without.
     pub fn briefly(&self) -> Cluster {
         self.cluster.within(self.timeout.unwrap_or(CHECK_TIME))

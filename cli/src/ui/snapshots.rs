@@ -77,7 +77,7 @@ async fn list(State(pages): State<Arc<Snapshots>>, Query(options): Query<Options
     let (site, filter) = (&pages.site, &Filter::default());
     let query =
         workflows::Query { scope: site.scope(&options), app_id: None, id: None, filter, limit: workflows::LIMIT };
-    let read = async { workflows::read(&site.cluster(), query).await };
+    let read = async { workflows::read(&site.hurried(), query).await };
     let snapshot = pages.get(query.scope.map(Into::into).into_iter().collect(), read, &options).await;
     pages.show("Workflows", &options, &snapshot, |all| site.blocks(&all.wide_view(), &options))
 }

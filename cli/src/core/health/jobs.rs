@@ -43,7 +43,7 @@ fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
         return Some(Cause::fault(
             "JobsRefused",
             message,
-            format!("let the app answer POST /job/{name}, or delete the job"),
+            format!("let the app answer POST /job/{name}, or delete the job; this shows for 5m after the last one"),
         ));
     }
     let line = recent(&["failed to invoke schedule app job", "failed to invoke scheduled actor reminder"])?;
@@ -90,7 +90,9 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
         "mend the app's handler, or give the job a failure policy with more retries; `{}` lists them",
         list(app)
     );
-    Some(Cause::fault("JobsGivenUp", message, fix).since(Some(lost.last_failure)).only_if(keeps_failing(lost)))
+    // Of several ticks, only the last one's time is known.
+    let since = (lost.ticks_in_a_row == 1).then_some(lost.last_failure);
+    Some(Cause::fault("JobsGivenUp", message, fix).since(since).only_if(keeps_failing(lost)))
 }
 
 /// A job is also late while the app works on it, and jobs outlive the apps that have scheduled them.

@@ -196,6 +196,18 @@ impl<'a> Subject<'a> {
             reasons.first().map(|reason| format!("{what} of {}: {reason}", some(pods)))
         };
         let report = sentence("the sidecar's report", |answers| answers.reported.as_ref().err());
-        report.into_iter().chain(sentence("the sidecar's log", |answers| answers.log.as_ref().err())).collect()
+        let log = sentence("the sidecar's log", |answers| answers.log.as_ref().err());
+        [report, log, self.fate_of_jobs()].into_iter().flatten().collect()
+    }
+
+    /// Whether jobs that fail are a fault is known only to the scheduler.
+    fn fate_of_jobs(&self) -> Option<String> {
+        let failure = |sidecar: Running<'a>| sidecar.logged(&["failed to invoke schedule app job"]);
+        self.serving().filter_map(failure).find(|line| self.is_recent(line))?;
+        let reason = match &self.evidence.jobs {
+            Ok(jobs) => jobs.given_up_not_known.clone()?,
+            Err(reason) => reason.to_string(),
+        };
+        Some(format!("whether the jobs that have failed were given up: {reason}"))
     }
 }

@@ -330,6 +330,8 @@ fn a_job_that_was_given_up_is_a_fault_only_if_its_last_three_ticks_were() {
     shop(2, 9, 10).is(Health::Healthy, "(JobsGivenUp)");
     shop(3, 10, 10).is(Health::Healthy, "(JobsGivenUp)");
     shop(3, 10, 3600).is(Health::Healthy, "");
+    let silent = Jobs { given_up_not_known: Some("no answer".into()), ..default() };
+    shop(3, 9, 10).with(|shop| shop.evidence.jobs = Ok(silent)).is(Health::Unknown, "(JobsFail)");
 }
 
 #[test]

@@ -100,6 +100,12 @@ impl Host {
         self.turns.keys().chain(self.activities.keys().filter(|id| !self.turns.contains_key(*id)))
     }
 
+    /// The most that a turn or an activity of the instance has failed.
+    pub fn failed_attempts(&self, id: &str) -> u32 {
+        let work = self.turns.get(id).into_iter().chain(self.activities.get(id)).flatten();
+        work.map(|job| job.failed_attempts).max().unwrap_or_default()
+    }
+
     /// The field of a limit that the waiting activities exceed, with its value.
     pub fn exceeded_limit(&self, activity: &str) -> Option<(String, u64)> {
         let waiting = self.activities.values().map(Vec::len).sum::<usize>() as u64;
