@@ -19,7 +19,7 @@ use crate::core::view::Block;
 use crate::health::{self, Asked};
 
 /// The time for which a page with many apps begins to ask further sidecars. The health of the rest is not known.
-const ASKING_TIME: Duration = Duration::from_secs(1);
+const ASKING_TIME: Duration = Duration::from_millis(700);
 
 pub struct Site {
     pub cluster: Cluster,
