@@ -1,6 +1,7 @@
 //! Gathers the facts for `check`, all at once. It changes nothing: the two requests that test webhooks are dry runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{join_all, try_join_all};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
-use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Report, Right, Setup};
+use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Report, Right, Setup, is_settling};
 use crate::core::health::Apps;
 use crate::core::pod::Pod;
 use crate::core::resource::Survey;
@@ -27,6 +28,8 @@ use crate::health::Asked;
 use crate::{control_plane, health, inventory};
 
 const REQUESTS: &str = "dapr_injector_sidecar_injection_requests_total";
+/// The pause before a webhook that is settling is tried again.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 const CRDS: [&str; 7] = [
     include_str!("../../charts/dapr/crds/components.yaml"),
     include_str!("../../charts/dapr/crds/configuration.yaml"),
@@ -115,7 +118,7 @@ async fn conversion(cluster: &Cluster) -> Seen<()> {
 /// `scope`: the namespace of the apps; `None` for all.
 pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>, asked: Asked<'_>) -> (Report, Apps) {
     let survey = inventory::survey(cluster, scope).map(Arc::new).boxed().shared();
-    let facts = facts(cluster, kubernetes, survey.clone()).boxed().shared();
+    let facts = settled_facts(cluster, kubernetes, survey.clone()).boxed().shared();
     let apps = async {
         // On a busy cluster, the requests to many sidecars must not make the other checks late.
         let _ = cluster.within_part(0.5).in_time(facts.clone().map(Ok)).await;
@@ -129,6 +132,27 @@ pub async fn readiness(cluster: &Cluster, kubernetes: String, scope: Option<&str
     let facts = facts(cluster, kubernetes, inventory::survey(cluster, scope).map(Arc::new));
     let (facts, prerequisites) = tokio::join!(facts, prerequisites(cluster));
     Report::readiness(&facts, &prerequisites)
+}
+
+/// Asks again while a webhook is settling. Only another request shows that it is reached.
+async fn settled_facts(
+    cluster: &Cluster,
+    kubernetes: String,
+    survey: impl Future<Output = Arc<Survey>> + Clone,
+) -> Facts {
+    // The last attempt ends before the deadline, so that it does not replace known facts by late ones.
+    let early = cluster.within_part(0.75);
+    let mut latest = facts(cluster, kubernetes.clone(), survey.clone()).await;
+    while is_settling(&latest) {
+        let (kubernetes, survey) = (kubernetes.clone(), survey.clone());
+        let again = async {
+            tokio::time::sleep(RETRY_AFTER).await;
+            Ok(facts(cluster, kubernetes, survey).await)
+        };
+        let Ok(newer) = early.in_time(again).await else { break };
+        latest = newer;
+    }
+    latest
 }
 
 async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output = Arc<Survey>>) -> Facts {

@@ -31,6 +31,7 @@ pub use cluster::{Prerequisites, RIGHTS, Right};
 pub use differences::Setup;
 pub use facts::{Definition, Facts, Probe};
 pub use verdict::{Status, Verdict};
+pub use webhooks::is_settling;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {

@@ -185,6 +185,21 @@ fn a_webhook_that_fails_open_is_not_taken_for_reached() {
 }
 
 #[test]
+fn only_a_failing_webhook_whose_pod_has_just_become_ready_is_settling() {
+    let settles = |fault: fn(&mut Facts), role: Role, ready_for: i64| {
+        let mut facts = healthy();
+        fault(&mut facts);
+        of(&mut facts, role).replicas[0].pod.since = Some(now() - jiff::SignedDuration::from_secs(ready_for));
+        is_settling(&facts)
+    };
+    let unreached = |f: &mut Facts| f.injection.was_counted = Ok(false);
+    let refused = |f: &mut Facts| f.conversion = Err(Unseen::Failed("conversion webhook failed".into()));
+    assert!(settles(refused, Role::Operator, 1) && settles(unreached, Role::Injector, 1));
+    assert!(!settles(refused, Role::Operator, 10) && !settles(refused, Role::Injector, 1));
+    assert!(!settles(|_| {}, Role::Operator, 1));
+}
+
+#[test]
 fn an_external_issuer_is_judged_by_its_renewal() {
     let external = |due_hours: i64, problem: u8, chain_days: &'static [i64]| {
         move |f: &mut Facts| {

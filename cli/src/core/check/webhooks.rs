@@ -1,16 +1,20 @@
 //! Whether the API server reaches the webhooks. Only a request through it can show that.
 
+use jiff::SignedDuration;
 use k8s_openapi::api::admissionregistration::v1::WebhookClientConfig;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::facts::{Facts, Probe};
-use super::verdict::Verdict;
+use super::verdict::{Status, Verdict};
 use crate::core::certificate::{Certificate, Trust};
 use crate::core::object::typed;
+use crate::core::pod::Pod;
 use crate::core::role::Role;
 use crate::core::seen::Unseen;
 
 const NETWORK: &str = "docs/install.md#what-it-needs";
+/// For so long after a pod has become ready, its Service may not lead to it yet, or the API server may lack its root.
+const SETTLING: SignedDuration = SignedDuration::from_secs(10);
 
 /// `None` for a webhook with a URL.
 fn namespace_of(client: &WebhookClientConfig) -> Option<&str> {
@@ -90,6 +94,15 @@ pub fn conversion(facts: &Facts) -> Verdict {
     let client = conversion.and_then(|conversion| typed(&conversion["webhook"]["clientConfig"]));
     let (cause, fix) = diagnosis(facts, Role::Operator, client.as_ref());
     Verdict::failed(format!("{symptom}; {cause}"), fix, NETWORK)
+}
+
+/// Whether a webhook fails that may work in a moment, as right after `helm install --wait`.
+pub fn is_settling(facts: &Facts) -> bool {
+    let is_new =
+        |pod: &Pod| pod.is_ready && pod.since.is_some_and(|since| facts.now.duration_since(since).abs() < SETTLING);
+    let has_new_pod = |role| facts.service(role).is_some_and(|it| it.replicas.iter().any(|one| is_new(&one.pod)));
+    let verdicts = [(Role::Injector, injection(facts)), (Role::Operator, conversion(facts))];
+    verdicts.into_iter().any(|(role, verdict)| verdict.status == Status::Failed && has_new_pod(role))
 }
 
 /// Before an install: a cluster has one control plane, because the webhooks belong to the whole cluster.
