@@ -30,7 +30,7 @@ use crate::{args, control_plane, health, inventory};
 
 /// Dry runs at a time.
 const CONCURRENT: usize = 8;
-/// How often the status of a rollout is read.
+/// How often the status of a rollout is read. A watch would not do, because the app's health changes without an event.
 const POLL: Duration = Duration::from_secs(1);
 /// How often the app's health is judged while its rollout lasts, which reads its whole namespace.
 const JUDGE_EVERY: Duration = Duration::from_secs(10);

@@ -81,6 +81,13 @@ pub fn of_app<'a>(namespace: &str, app_id: &str, actor_types: impl Iterator<Item
         .collect()
 }
 
+pub fn title(name: &str, actor: Option<&str>) -> String {
+    match actor {
+        Some(actor) => format!("the reminder {name} of {actor}"),
+        None => format!("the job {name}"),
+    }
+}
+
 fn time(time: prost_types::Timestamp) -> Timestamp {
     Timestamp::new(time.seconds, time.nanos).unwrap_or(Timestamp::MAX)
 }
@@ -153,10 +160,7 @@ impl Job {
     }
 
     pub fn title(&self) -> String {
-        match &self.actor {
-            Some(actor) => format!("the reminder {} of {actor}", self.name),
-            None => format!("the job {}", self.name),
-        }
+        title(&self.name, self.actor.as_deref())
     }
 
     fn cells(&self, now: Timestamp) -> Vec<Cell> {

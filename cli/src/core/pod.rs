@@ -114,7 +114,7 @@ impl Pod {
         let sidecar = container.as_ref().filter(|container| container.name == SIDECAR);
         let app_id = sidecar.and_then(|sidecar| sidecar.flag("--app-id")).or(annotation("dapr.io/app-id"));
         let ready = condition(status, "Ready");
-        let is_ready = ready.is_some_and(|ready| ready.status == "True");
+        let is_ready = is_ready(pod);
         let obstacle = (!is_ready).then(|| Obstacle::of(status));
         let changed = ready.and_then(|ready| ready.last_transition_time.as_ref());
         let job = metadata.owner_references.iter().flatten().find(|owner| owner.kind == "Job");
@@ -238,6 +238,10 @@ fn readiness_port(container: &k8s::Container) -> Option<u16> {
 
 fn running(status: &ContainerStatus) -> Option<&ContainerStateRunning> {
     status.state.as_ref()?.running.as_ref()
+}
+
+pub fn is_ready(pod: &k8s::Pod) -> bool {
+    pod.status.as_ref().and_then(|status| condition(status, "Ready")).is_some_and(|ready| ready.status == "True")
 }
 
 fn condition<'a>(status: &'a PodStatus, kind: &str) -> Option<&'a PodCondition> {

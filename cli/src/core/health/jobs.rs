@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
 use crate::core::given_up::GivenUp;
-use crate::core::jobs::Job;
+use crate::core::jobs::{Job, title};
 use crate::core::role::Role;
 use crate::core::words::{count, some};
 
@@ -78,10 +78,7 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
     let is_noted = |lost: &&GivenUp| keeps_failing(lost) || !app.has_lasted(Some(lost.last_failure), NOTED_FOR);
     let noted: Vec<&GivenUp> = app.given_up.iter().copied().filter(is_noted).collect();
     let lost = *noted.iter().find(|lost| keeps_failing(lost)).or(noted.first())?;
-    let title = match &lost.actor {
-        Some(actor) => format!("the reminder {} of {actor}", lost.name),
-        None => format!("the job {}", lost.name),
-    };
+    let title = title(&lost.name, lost.actor.as_deref());
     let what = if lost.is_gone { title } else { format!("{} of {title}", count(lost.ticks_in_a_row as usize, "tick")) };
     let others = if noted.len() > 1 { format!(", and {} more", noted.len() - 1) } else { String::new() };
     let error = lost.error_in(app.running().filter_map(Running::log)).map(|error| format!(": {error}"));

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::sidecar::Sidecar;
 use super::target::Target;
 use crate::core::health::{AppHealth, Cause};
+use crate::core::pod::is_ready;
 use crate::core::words::span;
 
 /// A fault may last this long, because a sidecar may exit once at its start, and jobs are late while their host moves.
@@ -37,11 +38,6 @@ pub enum Outcome {
 
 fn causes(apps: &[AppHealth]) -> impl Iterator<Item = &Cause> {
     apps.iter().flat_map(|app| &app.causes)
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 impl Rollout {
