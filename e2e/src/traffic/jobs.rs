@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
 use cluster::{nodes, wait_for};
+use programs::progress::say;
 use programs::upstream::Release;
 use serde_json::{Value, json};
 
@@ -19,6 +20,8 @@ const STORED: usize = 10;
 /// New jobs stay in the store for longer than a pod needs to be replaced.
 const DUE_MS: i64 = 15_000;
 const WORKFLOWS: &str = "/v1.0/workflows/dapr";
+/// daprd logs this when it drops the answer to a turn of a workflow.
+const DROPPED_ANSWER: &str = "Ignoring complete task which no longer exists: unknown instance ID";
 
 /// Has one pod, whose node stays when workers fail.
 #[derive(Clone)]
@@ -135,11 +138,27 @@ impl JobApp {
         Ok(self.gets.iter().map(series).collect())
     }
 
+    /// Outside of this code: daprd may take the answer to a cancelled turn for that to the next one (docs/limits.md#jobs).
+    /// An event repeats the turn. It does not replace a timer or an activity that the scheduler has lost.
+    async fn repeat_dropped_turn(&self) -> Result<bool> {
+        if self.sidecar.logged(DROPPED_ANSWER).await? == 0 {
+            return Ok(false);
+        }
+        say(format!("daprd {} has dropped a turn of its workflow, which therefore gets an event", self.version));
+        let path = format!("{WORKFLOWS}/{}/raiseEvent/any", name_of(Recurring::Workflow));
+        self.ask("POST", &path, Some(&json!({}))).await.map(|()| true)
+    }
+
     pub(super) async fn gets_everything_after(&self, time: i64, with_actors: bool) -> Result<()> {
+        let mut was_repeated = false;
         wait_for(&format!("everything arrives with {}", self.version), RECOVERY_LIMIT, async || {
             for Series { of, arrivals, .. } in self.series().await? {
                 let is_expected = with_actors || of == Recurring::Job;
-                ensure!(!is_expected || arrivals.last().is_some_and(|last| *last > time), "its {of:?} has stopped");
+                let has_stopped = is_expected && arrivals.last().is_none_or(|last| *last <= time);
+                if has_stopped && of == Recurring::Workflow && !was_repeated && now() > time + of.period() {
+                    was_repeated = self.repeat_dropped_turn().await?;
+                }
+                ensure!(!has_stopped, "its {of:?} has stopped");
             }
             Ok(Some(()))
         })
