@@ -39,6 +39,8 @@ const LIMIT: Duration = Duration::from_mins(2);
 const OBSERVED: Duration = Duration::from_secs(15);
 /// Jobs that are stored before logs are damaged, so that their middle is far from their end.
 const LAST_JOBS: usize = 20;
+/// Less than the margin of a replica, but enough for its log.
+const NEARLY_NOTHING: usize = 2 << 20;
 const TORN: &str = "dropped an incomplete write at the end of the log";
 const SET_ASIDE: &str = "the damaged store is set aside, and this replica gets the jobs from the others";
 
@@ -158,7 +160,7 @@ impl Stage<'_> {
     async fn survives_a_full_volume(&self, replica: &Replica<'_>) -> Result<()> {
         let (before, job) = ((replica.restarts().await?, replica.logged(SET_ASIDE).await?), distant_job());
         self.insist("POST", "spare", Some(&job)).await?;
-        replica.volume.fill()?;
+        replica.volume.fill(NEARLY_NOTHING)?;
         wait_for("new jobs are refused", LIMIT, async || {
             let status = replica.status().await?;
             ensure!(status["room"] != "enough", "{status}");
@@ -168,6 +170,8 @@ impl Stage<'_> {
             Ok(Some(()))
         })
         .await?;
+        // A write may now fail. The other replicas then go on without this one, and take new jobs again.
+        replica.volume.fill(0)?;
         self.insist("DELETE", "spare", None).await?;
         replica.volume.make_room()?;
         self.is_whole().await?;

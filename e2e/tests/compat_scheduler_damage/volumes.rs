@@ -21,9 +21,10 @@ const MOUNT: &str = r#"for folder; do mkdir -p "$folder"; mount -t tmpfs -o size
 const UNMOUNT: &str = r#"for folder; do if mountpoint -q "$folder"; then umount --lazy "$folder"; fi; done"#;
 /// Goes to the folder of the store.
 const ENTER: &str = r#"store=$(find "$0" -name jobs.redb 2>/dev/null | head -n 1); [ -n "$store" ]; cd "${store%/*}""#;
-/// Writes at most the size of the volume.
+/// Writes until `$1` bytes are free. The replica may take some of them meanwhile.
 const FILL: &str = r#"[ "$(stat --file-system --format=%T .)" = tmpfs ]
-head --bytes=256M /dev/zero >"$0/foreign" || true"#;
+free=$(($(stat --file-system --format='%a * %S' .)))
+head --bytes=$((free - $1)) /dev/zero >>"$0/foreign" || true"#;
 /// The last file is empty for a moment when it is new.
 const TEAR: &str = "truncate --size=-3 \"$(find jobs.redb.d/log -name 'r-*.wal' -size +0 | sort | tail -n 1)\"";
 /// Flips a bit in the middle of the largest file that matches `$1`.
@@ -115,9 +116,9 @@ impl Volume {
         self.nodes.run(&self.node, &["sh", "-ec", &format!("{ENTER}\n{script}"), &self.folder, argument])
     }
 
-    /// Takes all free space with a foreign file.
-    pub fn fill(&self) -> Result<()> {
-        self.run(FILL, "").map(drop)
+    /// Takes all free space but `left` bytes with a foreign file.
+    pub fn fill(&self, left: usize) -> Result<()> {
+        self.run(FILL, &left.to_string()).map(drop)
     }
 
     pub fn make_room(&self) -> Result<()> {
