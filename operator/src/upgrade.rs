@@ -121,6 +121,10 @@ impl Command {
     }
 
     async fn finish(&self, release: &Release) -> Result<()> {
+        if self.placement == Change::Remove && release.placement.exists().await? {
+            // Until a scheduler that serves placement is ready, DNS would deny the name, and that answer is cached too.
+            release.addresses.add_stable().await?;
+        }
         let started = Instant::now();
         release.wait_for_sentry().await?;
         if self.scheduler {
