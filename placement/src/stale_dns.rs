@@ -60,17 +60,19 @@ impl StaleDns {
     /// Waits for kube-proxy, and for DNS up to [`DNS_CACHE`] in all. DNS is not waited for if other replicas stop too,
     /// because they may need this one to end.
     pub async fn outlast(&self) {
-        let (expiry, before) = (*self.changed.lock() + DNS_CACHE, self.node.status());
+        let (began, before) = (Instant::now(), self.node.status());
+        // A follower may learn the address of the pod before it only after that pod is ready, and this one is stopped.
+        let expiry = || began.min(*self.changed.lock()) + DNS_CACHE;
         sleep(runtime::PROXY_DELAY).await;
         let has_sidecars = || self.sidecars.load(Ordering::Relaxed) > 0;
         let is_worth_it = || {
             let now = self.node.status();
             let stops_alone =
                 now.quorum && now.missing.is_empty() && (now.term, now.voters) == (before.term, before.voters);
-            has_sidecars() && stops_alone && now.voters > 1 && Instant::now() < expiry
+            has_sidecars() && stops_alone && now.voters > 1 && Instant::now() < expiry()
         };
         if is_worth_it() {
-            let seconds = expiry.duration_since(Instant::now()).as_secs();
+            let seconds = expiry().duration_since(Instant::now()).as_secs();
             tracing::info!(seconds, "stopping later, because DNS may still lead some sidecars to a deleted replica");
             while is_worth_it() {
                 sleep(LOOK_EVERY).await;
