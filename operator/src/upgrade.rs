@@ -32,6 +32,8 @@ pub const HELP: &str =
     "`operator upgrade` runs the steps before and after an upgrade of the chart. It has its own --help.";
 
 const SCHEDULER: &str = "dapr-scheduler-server";
+/// Label by which the Services of placement select pods of the scheduler. Upstream's scheduler does not get it.
+const SERVES_PLACEMENT: &str = "dapr.io/serves-placement";
 /// The 30 s for which clusters cache a name, and the time in which a change reaches their DNS.
 const DNS_EXPIRY: Duration = Duration::from_secs(33);
 const LIMIT: Duration = Duration::from_mins(10);
@@ -115,8 +117,7 @@ impl Command {
             Change::Keep => Ok(()),
             Change::Remove => release.placement.keep().await,
             Change::Replace if release.placement.exists().await? => release.placement.hold().await,
-            // Until the first pod has an address, DNS would deny the name, and that answer is cached too.
-            Change::Replace => release.addresses.add_stable().await.map(drop),
+            Change::Replace => release.expect_placement().await,
         }
     }
 
@@ -170,6 +171,17 @@ impl Release {
                 && status.available_replicas == status.replicas)
         })
         .await
+    }
+
+    /// Gives the name of placement the stable address. Without it DNS would deny the name until the first pod has an
+    /// address, and that answer is cached too. Pods of the scheduler leave the name, because the change replaces them.
+    async fn expect_placement(&self) -> Result<()> {
+        if self.addresses.add_stable().await? && self.scheduler.has_pods_with(SERVES_PLACEMENT).await? {
+            self.addresses.take_all_out_of_dns().await?;
+            println!("waiting {DNS_EXPIRY:?} until DNS no longer gives the pods of the scheduler for placement");
+            sleep(DNS_EXPIRY).await;
+        }
+        Ok(())
     }
 
     async fn replace_placement(&self) -> Result<()> {

@@ -59,6 +59,11 @@ impl Addresses {
         self.patch(HEADLESS, json!({ "spec": { "selector": { REVISION: revision } } })).await.map(drop)
     }
 
+    /// Leaves no pod in DNS, in a way that lets Helm change the selector afterwards.
+    pub async fn take_all_out_of_dns(&self) -> Result<()> {
+        self.patch_and_disown(HEADLESS, json!({ "selector": { REVISION: "none" } })).await
+    }
+
     /// Leaves only the pods of this revision behind the stable address. kube-proxy would use an old pod until after its
     /// network is gone. New pods serve a second or two before their probes tell it.
     pub async fn take_out_of_proxy(&self, revision: &str) -> Result<()> {
@@ -79,7 +84,11 @@ impl Addresses {
         if !selector.is_some_and(|selector| selector.contains_key(REVISION)) {
             return Ok(());
         }
-        // A selector has one manager as a whole. If that stayed ours, server-side apply could never change it again.
+        self.patch_and_disown(name, spec).await
+    }
+
+    /// A selector has one manager as a whole. If that stayed ours, server-side apply could never change it again.
+    async fn patch_and_disown(&self, name: &str, spec: Value) -> Result<()> {
         let mut managers = self.patch(name, json!({ "spec": spec })).await?.metadata.managed_fields.unwrap_or_default();
         managers.retain(|entry| entry.manager.as_deref() != Some(MANAGER));
         self.patch(name, json!({ "metadata": { "managedFields": managers } })).await.map(drop)

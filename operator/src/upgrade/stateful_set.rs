@@ -49,6 +49,10 @@ impl Set {
         Ok(self.get().await?.annotations().contains_key(STRATEGY))
     }
 
+    pub async fn has_pods_with(&self, label: &str) -> Result<bool> {
+        Ok(self.list_pods().await?.iter().any(|pod| pod.labels().contains_key(label)))
+    }
+
     /// Keeps the pods when the template changes. A set that its owner updates by hand stays as it is.
     pub async fn hold(&self) -> Result<()> {
         let strategy = self.get().await?.spec.and_then(|spec| spec.update_strategy).unwrap_or_default();
