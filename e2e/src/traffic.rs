@@ -43,9 +43,9 @@ impl Traffic {
     }
 
     /// Starts the calls, and waits until they succeed. The last application also schedules new jobs all the time.
-    pub async fn begin(trial: &Trial, apps: Vec<JobApp>) -> Result<Self> {
+    pub async fn begin(trial: &Trial, mut apps: Vec<JobApp>) -> Result<Self> {
         let caller = Caller::of(trial.access.clone()).await?;
-        tokio::try_join!(caller.works(), try_join_all(apps.iter().map(JobApp::begin)))
+        tokio::try_join!(caller.works(), try_join_all(apps.iter_mut().map(JobApp::begin)))
             .context("before the first fault")?;
         caller.start(RATE).await?;
         let new_jobs = apps.last().context("no application gets jobs")?.keep_scheduling().await?;

@@ -31,6 +31,8 @@ pub struct JobApp {
     pub sidecar: Sidecar,
     version: &'static str,
     gets: &'static [Recurring],
+    /// The id of the workflow. daprd 1.17 may refuse that of a completed one, so each has its own.
+    workflow: String,
 }
 
 /// Jobs that an application schedules one after the other. See `e2e/samples/payment-service/newjobs.go`.
@@ -38,8 +40,8 @@ pub struct NewJobs {
     app: JobApp,
 }
 
-/// The name of the job or reminder, or the id of the workflow.
-pub fn name_of(recurring: Recurring) -> String {
+/// The name of the job or reminder.
+fn name_of(recurring: Recurring) -> String {
     format!("{recurring:?}").to_lowercase()
 }
 
@@ -71,7 +73,8 @@ impl JobApp {
 
     async fn deploy(trial: &Trial, app: &App, version: &'static str, gets: &'static [Recurring]) -> Result<Self> {
         let sidecar = trial.deploy(app).await?.remove(0);
-        let started = Self { access: trial.access.clone(), namespace: trial.namespace, sidecar, version, gets };
+        let (access, namespace) = (trial.access.clone(), trial.namespace);
+        let started = Self { access, namespace, sidecar, version, gets, workflow: String::new() };
         let job = |name: &str, field: &str, time: &str| {
             (format!("/v1.0-alpha1/jobs/{name}"), json!({ field: time, "data": name, "overwrite": true }))
         };
@@ -94,9 +97,10 @@ impl JobApp {
     }
 
     /// Starts the workflow, if this application has one, and waits until everything arrives.
-    pub(super) async fn begin(&self) -> Result<()> {
+    pub(super) async fn begin(&mut self) -> Result<()> {
         if self.gets.contains(&Recurring::Workflow) {
-            let path = format!("{WORKFLOWS}/instalments/start?instanceID={}", name_of(Recurring::Workflow));
+            self.workflow = format!("workflow-{}", now());
+            let path = format!("{WORKFLOWS}/instalments/start?instanceID={}", self.workflow);
             let plan = json!({ "seconds": Recurring::Workflow.period() / 1_000 });
             wait_for(&path, RECOVERY_LIMIT, async || self.ask("POST", &path, Some(&plan)).await.map(Some)).await?;
         }
@@ -108,7 +112,7 @@ impl JobApp {
         if !self.gets.contains(&Recurring::Workflow) {
             return Ok(());
         }
-        let path = format!("{WORKFLOWS}/{}", name_of(Recurring::Workflow));
+        let path = format!("{WORKFLOWS}/{}", self.workflow);
         self.ask("POST", &format!("{path}/raiseEvent/paid"), Some(&json!({}))).await?;
         wait_for(&format!("the workflow completes with {}", self.version), RECOVERY_LIMIT, async || {
             let status = self.sidecar.ask("GET", &path, None).await?.body;
@@ -134,18 +138,20 @@ impl JobApp {
 
     pub(super) async fn series(&self) -> Result<Vec<Series>> {
         let (mut all, sidecar) = (self.arrivals().await?, self.version);
-        let series = |&of| Series { of, sidecar, arrivals: all.remove(&name_of(of)).unwrap_or_default() };
+        let name = |of| if of == Recurring::Workflow { self.workflow.clone() } else { name_of(of) };
+        let series = |&of| Series { of, sidecar, arrivals: all.remove(&name(of)).unwrap_or_default() };
         Ok(self.gets.iter().map(series).collect())
     }
 
     /// Outside of this code: daprd may take the answer to a cancelled turn for that to the next one (docs/limits.md#jobs).
     /// An event repeats the turn. It does not replace a timer or an activity that the scheduler has lost.
-    async fn repeat_dropped_turn(&self) -> Result<bool> {
-        if self.sidecar.logged(DROPPED_ANSWER).await? == 0 {
+    async fn repeat_dropped_turn(&self, last_activity: i64) -> Result<bool> {
+        let seconds = (now() - last_activity) / 1_000 + 1;
+        if !self.sidecar.log_of_last(Some(seconds)).await?.contains(DROPPED_ANSWER) {
             return Ok(false);
         }
         say(format!("daprd {} has dropped a turn of its workflow, which therefore gets an event", self.version));
-        let path = format!("{WORKFLOWS}/{}/raiseEvent/any", name_of(Recurring::Workflow));
+        let path = format!("{WORKFLOWS}/{}/raiseEvent/any", self.workflow);
         self.ask("POST", &path, Some(&json!({}))).await.map(|()| true)
     }
 
@@ -156,7 +162,7 @@ impl JobApp {
                 let is_expected = with_actors || of == Recurring::Job;
                 let has_stopped = is_expected && arrivals.last().is_none_or(|last| *last <= time);
                 if has_stopped && of == Recurring::Workflow && !was_repeated && now() > time + of.period() {
-                    was_repeated = self.repeat_dropped_turn().await?;
+                    was_repeated = self.repeat_dropped_turn(arrivals.last().copied().unwrap_or(time)).await?;
                 }
                 ensure!(!has_stopped, "its {of:?} has stopped");
             }
