@@ -14,6 +14,7 @@ pub mod timeline;
 use anyhow::{Context, Result};
 use futures::future::try_join_all;
 use programs::progress::say;
+use tokio::task::JoinSet;
 
 use self::bounds::Fault;
 use self::calls::{Caller, RATE};
@@ -28,6 +29,8 @@ pub struct Traffic {
     new_jobs: NewJobs,
     began: i64,
     events: Vec<Event>,
+    /// Ends when it is dropped.
+    _repeating_turns: JoinSet<()>,
 }
 
 impl Traffic {
@@ -49,7 +52,8 @@ impl Traffic {
             .context("before the first fault")?;
         caller.start(RATE).await?;
         let new_jobs = apps.last().context("no application gets jobs")?.keep_scheduling().await?;
-        Ok(Self { caller, apps, new_jobs, began: now(), events: Vec::new() })
+        let repeating_turns = apps.iter().cloned().map(JobApp::repeat_dropped_turns).collect();
+        Ok(Self { caller, apps, new_jobs, began: now(), events: Vec::new(), _repeating_turns: repeating_turns })
     }
 
     /// Causes a fault by `work`, and waits until the applications have recovered.

@@ -1,6 +1,7 @@
 //! An application that needs the scheduler all the time, and records what arrives.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
@@ -22,6 +23,7 @@ const DUE_MS: i64 = 15_000;
 const WORKFLOWS: &str = "/v1.0/workflows/dapr";
 /// daprd logs this when it drops the answer to a turn of a workflow.
 const DROPPED_ANSWER: &str = "Ignoring complete task which no longer exists: unknown instance ID";
+const READ_LOG_EVERY: Duration = Duration::from_secs(2);
 
 /// Has one pod, whose node stays when workers fail.
 #[derive(Clone)]
@@ -145,25 +147,31 @@ impl JobApp {
 
     /// Outside of this code: daprd may take the answer to a cancelled turn for that to the next one (docs/limits.md#jobs).
     /// An event repeats the turn. It does not replace a timer or an activity that the scheduler has lost.
-    async fn repeat_dropped_turn(&self, last_activity: i64) -> Result<bool> {
-        let seconds = (now() - last_activity) / 1_000 + 1;
-        if !self.sidecar.log_of_last(Some(seconds)).await?.contains(DROPPED_ANSWER) {
-            return Ok(false);
+    pub(super) async fn repeat_dropped_turns(self) {
+        let mut checked_until = now();
+        while self.gets.contains(&Recurring::Workflow) {
+            tokio::time::sleep(READ_LOG_EVERY).await;
+            let began = now();
+            // A fault may keep the log or the workflow away. The next round then reads these lines again.
+            if self.repeat_turn_dropped_since(checked_until).await.is_ok() {
+                checked_until = began;
+            }
+        }
+    }
+
+    async fn repeat_turn_dropped_since(&self, time: i64) -> Result<()> {
+        if !self.sidecar.log_of_last(Some((now() - time) / 1_000 + 1)).await?.contains(DROPPED_ANSWER) {
+            return Ok(());
         }
         say(format!("daprd {} has dropped a turn of its workflow, which therefore gets an event", self.version));
-        let path = format!("{WORKFLOWS}/{}/raiseEvent/any", self.workflow);
-        self.ask("POST", &path, Some(&json!({}))).await.map(|()| true)
+        self.ask("POST", &format!("{WORKFLOWS}/{}/raiseEvent/any", self.workflow), Some(&json!({}))).await
     }
 
     pub(super) async fn gets_everything_after(&self, time: i64, with_actors: bool) -> Result<()> {
-        let mut was_repeated = false;
         wait_for(&format!("everything arrives with {}", self.version), RECOVERY_LIMIT, async || {
             for Series { of, arrivals, .. } in self.series().await? {
                 let is_expected = with_actors || of == Recurring::Job;
                 let has_stopped = is_expected && arrivals.last().is_none_or(|last| *last <= time);
-                if has_stopped && of == Recurring::Workflow && !was_repeated && now() > time + of.period() {
-                    was_repeated = self.repeat_dropped_turn(arrivals.last().copied().unwrap_or(time)).await?;
-                }
                 ensure!(!has_stopped, "its {of:?} has stopped");
             }
             Ok(Some(()))
