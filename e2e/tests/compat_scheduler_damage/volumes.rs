@@ -26,7 +26,7 @@ const FILL: &str = r#"[ "$(stat --file-system --format=%T .)" = tmpfs ]
 free=$(($(stat --file-system --format='%a * %S' .)))
 head --bytes=$((free - $1)) /dev/zero >>"$0/foreign" || true"#;
 /// The last file is empty for a moment when it is new.
-const TEAR: &str = "truncate --size=-3 \"$(find jobs.redb.d/log -name 'r-*.wal' -size +0 | sort | tail -n 1)\"";
+const TEAR: &str = "truncate --size=+99 \"$(find jobs.redb.d/log -name 'r-*.wal' -size +0 | sort | tail -n 1)\"";
 /// Flips a bit in the middle of the largest file that matches `$1`.
 const FLIP: &str = r#"file=$(find jobs.redb.d -type f -path "$1" -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2)
 size=$(stat --format=%s "$file")
@@ -125,7 +125,7 @@ impl Volume {
         self.run(r#"rm "$0/foreign""#, "").map(drop)
     }
 
-    /// Cuts the last record of the log short.
+    /// Ends the log with zeros, as a power cut during a write does. Cutting a record would take an acknowledged one.
     pub fn tear_tail(&self) -> Result<()> {
         self.run(TEAR, "").map(drop)
     }
