@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::raft::v1::{self as wire, request};
+use runtime::log_limiter::LogLimiter;
 use runtime::{BoxError, CancellationToken};
 use tokio::time::Instant;
 
@@ -51,6 +52,8 @@ pub struct MembershipTask {
     waiting: Option<Waiting>,
     /// Cluster of a leader that does not match this log. Remembered, so that the warning is logged once.
     foreign: Option<ClusterId>,
+    /// Each attempt finds a lost majority again, until a person acts.
+    lost_majority: LogLimiter<()>,
 }
 
 /// Why a member without a log waits.
@@ -84,7 +87,8 @@ impl Probed {
 
 impl MembershipTask {
     pub(crate) fn new(node: Node) -> Self {
-        Self { node, started: Instant::now(), waiting: None, foreign: None }
+        let lost_majority = LogLimiter::new(1, Duration::from_mins(1));
+        Self { node, started: Instant::now(), waiting: None, foreign: None, lost_majority }
     }
 
     /// Runs until stopped. Fails if the cluster cannot continue.
@@ -292,7 +296,9 @@ impl MembershipTask {
         if !self.node.store().lasts() {
             return Err(MajorityLost { cluster });
         }
-        tracing::warn!(%cluster, "most members lost their logs: restart one that has its log with --force-new-cluster");
+        if self.lost_majority.next(()).is_some() {
+            tracing::warn!(%cluster, "most members lost their logs: restart one that has its log with --force-new-cluster");
+        }
         Ok(())
     }
 }

@@ -125,7 +125,8 @@ impl Start {
             return Ok(identity);
         }
         let cluster = self.machine.replace_cluster(identity.node, &self.options.me)?;
-        tracing::warn!(%cluster, replaced = ?identity.cluster, "started a new cluster from this member's log");
+        let replaced = identity.cluster.map(tracing::field::display);
+        tracing::warn!(%cluster, replaced, "started a new cluster from this member's log");
         Ok(self.store.identify()?)
     }
 }

@@ -6,6 +6,7 @@ use openraft::storage::RaftLogStorage as _;
 use raft::ClusterId;
 use raft::Vote;
 use testkit::disk::Disk;
+use testkit::log::LogLines;
 
 use crate::support::{
     Net, Running, THREE, blank, cluster, cluster_on, leader, let_pass, options, stored, take_leader, until, whole,
@@ -169,12 +170,13 @@ async fn a_cluster_without_a_majority_continues_only_by_force() {
         member.kill().await;
     }
     // The disks of b and c are lost.
-    let mut members = Vec::new();
+    let (mut members, log) = (Vec::new(), LogLines::of("raft"));
     for (name, store) in [("a", stored(&disks[0])), ("b", blank()), ("c", blank())] {
         members.push(Running::start(&net, options(name, &THREE), &store).await);
     }
     let_pass(Duration::from_secs(3)).await;
     assert!(!members.iter().any(Running::leads));
+    assert_eq!(log.all().iter().filter(|line| line.contains("most members lost their logs")).count(), 1);
     members.remove(0).kill().await;
     let forced = || raft::Options { force_new_cluster: true, ..options("a", &THREE) };
     members.push(Running::start(&net, forced(), &stored(&disks[0])).await);
