@@ -33,7 +33,10 @@ fn no_leader(service: &Service) -> Verdict {
     let damaged = service.named(|state| state.damage.is_some());
     let hindered = service.named(|state| state.abstains || state.damage.is_some()).len();
     let (fix, link) = if running.saturating_sub(hindered) > members / 2 {
-        (format!("let the replicas reach each other on port {port}, and read their logs"), LOST)
+        (
+            format!("let the replicas reach each other on port {port}; their logs say if most have lost their volumes"),
+            LOST,
+        )
     } else if !abstaining.is_empty() {
         (format!("bring back all replicas, and let them reach each other on port {port} to compare their logs"), DAMAGE)
     } else if running > members / 2 {
