@@ -1,9 +1,12 @@
 //! No sidecar stays locked longer than the limits of a round allow. They start again after trouble of the cluster.
+//!
+//! The time counts from the LOCK of a sidecar's newest round. Before that, one that connects or was cut off waits for the
+//! running round, which a slow neighbour can draw out to all its limits (docs/limits.md#delays-by-a-slow-sidecar).
 
 use std::time::Duration;
 
 use super::world::{Cluster, Seen};
-use super::{Chaos, Fault, Invariant, catches, holds};
+use super::{Chaos, Fault, Invariant, catches, holds, holds_for};
 
 /// LOCK 4.5 s and UPDATE 8 s, or 14 s for 1.16.
 const BOUND: Duration = Duration::from_secs(15);
@@ -15,7 +18,8 @@ impl Invariant for BoundedLock {
         let is_overdue = |since: &Duration| cluster.last_trouble().max(*since) + BOUND < cluster.now();
         // A round cannot unlock sidecars that are frozen.
         for sidecar in cluster.members.iter().map(|m| &m.sidecar).filter(|sidecar| !sidecar.was_frozen) {
-            if let Some(since) = sidecar.locked_since.filter(is_overdue) {
+            let since = sidecar.locked_since.map(|since| since.max(sidecar.newest_round.1));
+            if let Some(since) = since.filter(is_overdue) {
                 return Err(format!("{} is locked since {since:?}", sidecar.name));
             }
         }
@@ -26,6 +30,11 @@ impl Invariant for BoundedLock {
 #[test]
 fn no_sidecar_stays_locked() {
     holds("bounded lock");
+}
+
+#[test]
+fn a_sidecar_that_waits_for_the_round_of_a_flooding_neighbour_is_unlocked_by_its_own() {
+    holds_for("bounded lock", &[5254, 5400]);
 }
 
 #[test]

@@ -199,22 +199,33 @@ fn play(seed: u64, fault: Fault, chaos: Chaos) -> (Violations, Vec<Noted>) {
     })
 }
 
+fn play_healthy(seed: u64) -> (Violations, Vec<Noted>) {
+    play(seed, Fault::None, if seed % 4 == 3 { Chaos::Sidecars } else { Chaos::Everything })
+}
+
 /// The invariant holds for every seed. All invariants share the same runs.
 fn holds(name: &str) {
     static HEALTHY: OnceLock<Violations> = OnceLock::new();
     assert!(ALL.iter().any(|(known, _)| *known == name), "no invariant is called {name}");
-    let play = |seed| play(seed, Fault::None, if seed % 4 == 3 { Chaos::Sidecars } else { Chaos::Everything });
     let healthy = HEALTHY.get_or_init(|| {
         if let Some(seed) = replayed() {
-            let (violations, history) = play(seed);
+            let (violations, history) = play_healthy(seed);
             for (at, what) in history {
                 println!("{}", line(at, &what));
             }
             return violations;
         }
-        survey("cluster", wanted(SEEDS), |seed| play(seed).0)
+        survey("cluster", wanted(SEEDS), |seed| play_healthy(seed).0)
     });
     assert_eq!([healthy.get(name), healthy.get(PANIC)], [None; 2]);
+}
+
+/// The invariant holds for these seeds with rare events, which `make test` would not reach.
+fn holds_for(name: &str, seeds: &[u64]) {
+    for seed in seeds.iter().filter(|_| replayed().is_none()) {
+        let found = explore(*seed..seed + 1, |seed| play_healthy(seed).0, |_| false);
+        assert_eq!([found.get(name), found.get(PANIC)], [None; 2]);
+    }
 }
 
 fn hold_under(chaos: Chaos, names: &[&str], seeds: u64) {

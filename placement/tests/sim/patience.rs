@@ -1,8 +1,16 @@
 //! A sidecar that answers in time keeps its stream, even if a replica is suspended or cut off, or its clock leaps over
 //! the limit.
+//!
+//! No process can tell a leap of less than a second from a busy moment. So such a leap counts as a part of the time that
+//! the sidecar took, and one whose turns take nearly all of it must connect again.
+
+use std::time::Duration;
 
 use super::world::{Cluster, Seen};
-use super::{Chaos, Fault, Invariant, catches, holds};
+use super::{Chaos, Fault, Invariant, catches, holds, holds_for};
+
+/// The longest time in which a healthy sidecar ends its turns.
+pub const LONGEST_DRAIN: Duration = Duration::from_secs(4);
 
 pub struct Patience;
 
@@ -10,7 +18,9 @@ impl Invariant for Patience {
     fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
         let Seen::TimedOut(who) = seen else { return Ok(()) };
         let member = &cluster.members[*who];
-        if member.sidecar.was_frozen || member.was_greedy {
+        let took =
+            member.sidecar.drain + cluster.short_leaps_since(member.sidecar.locked_since.unwrap_or(cluster.now()));
+        if member.sidecar.was_frozen || member.was_greedy || took > LONGEST_DRAIN {
             return Ok(());
         }
         Err(format!("{} lost its stream to a limit", member.sidecar.name))
@@ -20,6 +30,11 @@ impl Invariant for Patience {
 #[test]
 fn a_healthy_sidecar_does_not_lose_its_stream_to_a_limit() {
     holds("patience");
+}
+
+#[test]
+fn a_short_leap_of_the_clock_ends_only_sidecars_with_the_longest_turns() {
+    holds_for("patience", &[3680, 6417]);
 }
 
 #[test]

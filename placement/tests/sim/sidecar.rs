@@ -43,6 +43,8 @@ pub struct Sidecar {
     /// When it got a LOCK without an UNLOCK since.
     pub locked_since: Option<Duration>,
     pub lock_version: u64,
+    /// The newest round of this stream, and when its first LOCK came (1.19).
+    pub newest_round: (u64, Duration),
     pub got_update: bool,
     /// Hosts of each type in the last UPDATE, for the life of the process (1.18).
     known: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
@@ -111,6 +113,7 @@ impl Sidecar {
             installed: None,
             locked_since: None,
             lock_version: 0,
+            newest_round: (0, Duration::ZERO),
             got_update: false,
             known: BTreeMap::new(),
             blocked: BTreeSet::new(),
@@ -209,6 +212,9 @@ impl Sidecar {
             self.given_up.clear();
             self.installed = Some(Installed::new(&self.name, &table, Protocol::Rendezvous));
             self.table = Some(table);
+        }
+        if round > self.newest_round.0 {
+            self.newest_round = (round, now);
         }
         if operation == Operation::Unlock {
             (self.unlocked_at, self.has_run) = (now, true);
@@ -318,6 +324,7 @@ impl Sidecar {
         self.stream = None;
         self.locked_since = None;
         self.lock_version = 0;
+        self.newest_round = (0, Duration::ZERO);
         self.table = None;
         self.changed.clear();
         self.busy_until = Duration::ZERO;

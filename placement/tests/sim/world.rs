@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use super::chance::{between, roll};
 use super::fleet::{Fleet, MOST};
+use super::patience::LONGEST_DRAIN;
 use super::plan::Plan;
 use super::replica::Process;
 use super::stream::{Heard, Up};
@@ -199,6 +200,8 @@ pub struct Cluster {
     harmed: BTreeSet<usize>,
     /// See [`Self::last_trouble`].
     troubled: Duration,
+    /// When a clock leapt, and how far.
+    leaps: Vec<(Duration, Duration)>,
     lines: BTreeMap<StreamId, Line>,
     pumps: JoinSet<()>,
     pub(super) overdue: Overdue,
@@ -242,6 +245,7 @@ impl Cluster {
             leading: BTreeSet::new(),
             harmed: BTreeSet::new(),
             troubled: Duration::ZERO,
+            leaps: Vec::new(),
             lines: BTreeMap::new(),
             pumps: JoinSet::new(),
             overdue: Overdue::default(),
@@ -288,8 +292,8 @@ impl Cluster {
         let version = if knows_both { SidecarVersion::V119 } else { version };
         let types = types(if alike || is_switch { u64::MAX } else { draw(2) });
         // 1.16 ends its turns after 2 s, and placement relies on that.
-        let longest = if version == SidecarVersion::V116 { 2000 } else { 4000 };
-        let drain = if quick { ms(1) } else { between(draw(3), ms(1), ms(longest)) };
+        let longest = if version == SidecarVersion::V116 { ms(2000) } else { LONGEST_DRAIN };
+        let drain = if quick { ms(1) } else { between(draw(3), ms(1), longest) };
         let sidecar = Sidecar::new(index, version, types, drain);
         let namespace = if index % 3 == 2 && !alike { "other" } else { "default" };
         let at =

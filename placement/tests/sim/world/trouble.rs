@@ -10,6 +10,8 @@ use crate::{HOLD, ms, plan};
 
 /// Followers have a link to the leader this long after the end of any trouble.
 const SETTLING: Duration = Duration::from_secs(2);
+/// The longest leap that a replica may fail to notice.
+const UNNOTICED: Duration = Duration::from_secs(1);
 
 impl Cluster {
     pub(super) fn harm(&mut self, index: usize, harm: Option<Harm>) {
@@ -23,8 +25,14 @@ impl Cluster {
     pub(super) fn leap(&mut self, index: usize, length: Duration) {
         if let Some(process) = &self.replicas[index] {
             process.leap(length);
+            self.leaps.push((self.now(), length));
             self.note_trouble(true);
         }
+    }
+
+    /// The sum of the leaps that are too short to be taken for a suspension.
+    pub fn short_leaps_since(&self, then: Duration) -> Duration {
+        self.leaps.iter().filter(|(at, length)| *at >= then && *length <= UNNOTICED).map(|(_, length)| *length).sum()
     }
 
     /// Called after each event. `is_trouble`: whether the event itself was one.
