@@ -87,23 +87,22 @@ impl Command {
 
     pub fn run(self) -> ExitCode {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let outcome = runtime.context("start the runtime").and_then(|runtime| runtime.block_on(self.run_step()));
+        let work = async { Box::pin(self.run_step(&runtime::kube_client(&self.kube, "upgrade").await?)).await };
+        let outcome = runtime.context("start the runtime").and_then(|runtime| runtime.block_on(work));
         if let Err(error) = &outcome {
             eprintln!("error: {}", runtime::error_chain(error.as_ref()));
         }
         ExitCode::from(u8::from(outcome.is_err()))
     }
 
-    async fn run_step(&self) -> Result<()> {
-        let client = runtime::kube_client(&self.kube, "upgrade").await?;
-        let release = Release::new(&client, &self.namespace);
+    async fn run_step(&self, client: &Client) -> Result<()> {
+        let release = Release::new(client, &self.namespace);
         if self.step == Step::Prepare {
-            return until_stopped(self.prepare(&client, &release)).await;
+            return until_stopped(self.prepare(client, &release)).await;
         }
         let finished = until_stopped(self.finish(&release)).await;
-        // Also after a failure, because the diverted Services would not select the pods of a later change.
-        let restored = if self.placement == Change::Keep { Ok(()) } else { release.addresses.restore().await };
-        finished.and(restored)
+        // Also after a failure or an abandoned change, because the diverted Services would not select later pods.
+        finished.and(release.addresses.restore().await)
     }
 
     async fn prepare(&self, client: &Client, release: &Release) -> Result<()> {
@@ -223,5 +222,31 @@ async fn until_stopped(work: impl Future<Output = Result<()>>) -> Result<()> {
         _ = terminate.recv() => Err(anyhow!("terminated; run the command again")),
         () = sleep(LIMIT) => Err(anyhow!("not done after {LIMIT:?}; look at the pods, and run the command again")),
         outcome = work => outcome,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use testkit::api_server::ApiServer;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_abandoned_return_of_placement_is_undone_without_placement() {
+        let (server, namespace) = (ApiServer::new(), "dapr-system");
+        server.serve("/api/v1", "services");
+        server.serve("/apis/apps/v1", "deployments");
+        server.serve("/apis/discovery.k8s.io/v1", "endpointslices");
+        server.put("deployments", namespace, "dapr-sentry", &json!({ "status": { "observedGeneration": 1 } }));
+        let selector = json!({ "app": SCHEDULER });
+        server.put("services", namespace, PLACEMENT, &json!({ "spec": { "selector": selector } }));
+        let selected = || server.get("services", namespace, PLACEMENT).unwrap()["spec"]["selector"].clone();
+
+        Addresses::new(&server.client(), namespace).take_all_out_of_dns().await.unwrap();
+        assert_ne!(selected(), selector);
+        let command = Command::parse_from(["upgrade", "finish", "--placement=keep"]);
+        Box::pin(command.run_step(&server.client())).await.unwrap();
+        assert_eq!(selected(), selector);
     }
 }

@@ -10,11 +10,12 @@ use serde_json::{Value, json};
 use crate::render::{NAMESPACE, Objects, refusal, render};
 
 /// Kind, where its group is served, plural, whether it is namespaced.
-const KINDS: [(&str, &str, &str, bool); 9] = [
+const KINDS: [(&str, &str, &str, bool); 10] = [
     ("CustomResourceDefinition", "/apis/apiextensions.k8s.io/v1", "customresourcedefinitions", false),
     ("Namespace", "/api/v1", "namespaces", false),
     ("Node", "/api/v1", "nodes", false),
     ("Secret", "/api/v1", "secrets", true),
+    ("Service", "/api/v1", "services", true),
     ("Deployment", "/apis/apps/v1", "deployments", true),
     ("StatefulSet", "/apis/apps/v1", "statefulsets", true),
     ("ClusterRole", "/apis/rbac.authorization.k8s.io/v1", "clusterroles", false),

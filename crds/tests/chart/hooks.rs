@@ -36,8 +36,15 @@ fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it(
     for set in interrupted.values_mut().filter(|object| object["kind"] == "StatefulSet") {
         set["metadata"]["annotations"] = json!({ "dapr.io/update-strategy": "{}" });
     }
+    let diverted = |values: &str| {
+        let mut objects = ours(values);
+        for service in objects.values_mut().filter(|it| it["kind"] == "Service" && it["spec"]["clusterIP"] == "None") {
+            service["spec"]["selector"]["controller-revision-hash"] = json!("none");
+        }
+        objects
+    };
     let newer = "global.controlPlane.tag=1.19.1";
-    let cases: [(Objects, &[&str], Option<&str>); 10] = [
+    let cases: [(Objects, &[&str], Option<&str>); 13] = [
         (render_upstream("default.yaml"), &[], Some("--placement=replace --scheduler")),
         (render_upstream("default.yaml"), &["dapr_scheduler.implementation=upstream"], Some("--placement=replace")),
         (ours(HA), &[ON], Some("--placement=remove")),
@@ -48,6 +55,9 @@ fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it(
         (ours("global.ha.enabled=false"), &["global.logAsJson=true"], None),
         (ours(HA), &[HA, newer], None),
         (interrupted, &[HA], Some("--placement=replace --scheduler")),
+        (diverted(HA), &[HA], Some("--placement=keep")),
+        (diverted(ON), &[ON], Some("--placement=keep")),
+        (diverted(ON), &[], Some("--placement=replace")),
     ];
     for (number, (installed, values, flags)) in cases.into_iter().enumerate() {
         let expected: Vec<_> = flags.iter().flat_map(|it| [format!("prepare {it}"), format!("finish {it}")]).collect();

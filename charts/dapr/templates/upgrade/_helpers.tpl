@@ -1,7 +1,7 @@
 {{/*
 What the hooks of this upgrade have to do, as JSON. It is empty for an installation, and if the cluster cannot be read.
   crds       true if an installed CRD is missing, or not that of this chart
-  placement  `replace` or `remove`, as for `operator upgrade --placement`
+  placement  `replace` or `remove`, as for `operator upgrade --placement`; `keep` if only its Service must be restored
   scheduler  true if this control plane's scheduler replaces upstream's
 */}}
 {{- define "dapr.upgradeSteps" -}}
@@ -26,6 +26,8 @@ What the hooks of this upgrade have to do, as JSON. It is empty for an installat
 {{- $_ := set $steps "placement" "replace" -}}
 {{- end -}}
 {{- end -}}
+{{- $selector := dig "spec" "selector" dict (lookup "v1" "Service" .Release.Namespace "dapr-placement-server") -}}
+{{- if and (not $steps.placement) (hasKey $selector "controller-revision-hash") }}{{ $_ := set $steps "placement" "keep" }}{{ end -}}
 {{- end -}}
 {{ toJson $steps }}
 {{- end -}}
