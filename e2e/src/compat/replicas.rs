@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams};
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::traffic::Traffic;
 use crate::traffic::bounds::Fault;
@@ -21,9 +22,13 @@ pub const PLACEMENT: &str = "dapr-placement-server";
 pub const SCHEDULER: &str = "dapr-scheduler-server";
 /// Time limit for a pod to be replaced, and for new members to get their votes one after the other.
 const LIMIT: Duration = Duration::from_mins(2);
+/// Time limit for one answer. After a power failure, the API server may send the request over a connection that it has
+/// kept to the pod's former address. No answer ever comes there, so only another request reaches the pod.
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 pub async fn readiness(access: &Access, pod: &str) -> Result<Value> {
-    access.ask_json(Port { namespace: NAMESPACE, pod, number: HEALTH_PORT }, "GET", "/readyz", None).await
+    let answer = access.ask_json(Port { namespace: NAMESPACE, pod, number: HEALTH_PORT }, "GET", "/readyz", None);
+    timeout(ANSWER_LIMIT, answer).await.with_context(|| format!("{pod} has not answered within {ANSWER_LIMIT:?}"))?
 }
 
 /// Waits until exactly `count` replicas vote in one cluster. Returns their names, with the leader first.
