@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use parking_lot::Mutex;
 use proto::jobs::v1::inspector_server::{self, InspectorServer};
 use proto::jobs::v1::{Arrival, GivenUpJob, InspectRequest, Inspection};
 use runtime::{BoxError, CancellationToken};
 use tonic::{Request, Response, Status};
 
+use crate::core::encoding::write_time;
 use crate::core::{Arrivals, Authority, GivenUpTick, Recipients};
 use crate::hub::HubHandle;
 use crate::replica::Replica;
@@ -51,7 +51,8 @@ impl inspector_server::Inspector for Inspector {
         let InspectRequest { prefixes, namespace } = request.into_inner();
         let given_up = self.hub.given_up(&prefixes, self.replica.clock.read().clock);
         let arrivals = self.arrivals.lock().all().to_vec();
-        let arrivals = arrivals.into_iter().map(|(version, at)| Arrival { version: version.0, time: Some(time(at)) });
+        let arrivals =
+            arrivals.into_iter().map(|(version, at)| Arrival { version: version.0, time: Some(write_time(at)) });
         let is_rendezvous = self.hub.hosts().borrow().authority(Some(&namespace)) != Authority::Ring;
         Ok(Response::new(Inspection {
             given_up: given_up.into_iter().map(given_up_job).collect(),
@@ -72,14 +73,10 @@ fn given_up_job(tick: GivenUpTick) -> GivenUpJob {
         },
         actor_id: target.actor_id.to_string(),
         name: key.strip_prefix(&target.prefix()).unwrap_or(&key).into(),
-        last_failure: Some(time(last_failure)),
+        last_failure: Some(write_time(last_failure)),
         attempts,
         in_a_row,
         finished_ticks,
         was_last,
     }
-}
-
-fn time(time: Timestamp) -> prost_types::Timestamp {
-    prost_types::Timestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
 }

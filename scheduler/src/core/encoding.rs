@@ -143,7 +143,7 @@ pub fn read_trigger(trigger: Option<encoded::Trigger>) -> Result<Trigger, Unread
     Ok(Trigger { due: read_time(due)?, version: Version(version), count, attempts })
 }
 
-fn write_time(time: Timestamp) -> prost_types::Timestamp {
+pub fn write_time(time: Timestamp) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
 }
 

@@ -6,6 +6,7 @@ use prost::Message as _;
 use proto::scheduler::v1::stored_job::Begin as StoredBegin;
 use proto::scheduler::v1::{NamedJob, StoredCounter, StoredJob, StoredRequest};
 
+use crate::core::encoding::write_time;
 use crate::core::{
     Begin, Counter, FailurePolicy, InvalidName, Job, Plan, Progress, Request, Schedule, ScheduleError, Spec,
 };
@@ -123,8 +124,4 @@ fn read_time(time: &prost_types::Timestamp) -> Timestamp {
     let time = i128::from(time.seconds) * 1_000_000_000 + i128::from(time.nanos);
     let bounded = time.clamp(Timestamp::MIN.as_nanosecond(), Timestamp::MAX.as_nanosecond());
     Timestamp::from_nanosecond(bounded).expect("it is within the bounds")
-}
-
-fn write_time(time: Timestamp) -> prost_types::Timestamp {
-    prost_types::Timestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
 }
