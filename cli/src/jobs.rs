@@ -34,8 +34,12 @@ async fn channel(cluster: &Cluster, pod: &Pod) -> Seen<Channel> {
 
 /// A connection to the first replica that can be reached. Each passes requests to the leader.
 pub async fn scheduler(cluster: &Cluster) -> Seen<Channel> {
+    first_reached(cluster, &control_plane::pods(cluster, Role::Scheduler).await?).await
+}
+
+async fn first_reached(cluster: &Cluster, pods: &[Pod]) -> Seen<Channel> {
     let mut failure = Unseen::Failed(format!("no scheduler runs in the namespace {}", cluster.dapr_namespace()));
-    for pod in control_plane::pods(cluster, Role::Scheduler).await?.iter().filter(|pod| pod.running().is_some()) {
+    for pod in pods.iter().filter(|pod| pod.running().is_some()) {
         match channel(&cluster.within_part(0.5), pod).await {
             Ok(channel) => return Ok(channel),
             Err(reason) => failure = reason,
@@ -62,8 +66,7 @@ async fn range(client: &mut KvClient<Channel>, prefix: String, limit: u32) -> Se
 }
 
 /// Connections to all ready replicas. Upstream's scheduler has nothing to inspect.
-async fn inspectors(cluster: &Cluster) -> Vec<Seen<Channel>> {
-    let pods = control_plane::pods(cluster, Role::Scheduler).await.unwrap_or_default();
+async fn inspectors(cluster: &Cluster, pods: &[Pod]) -> Vec<Seen<Channel>> {
     let ready = pods.iter().filter(|pod| pod.is_ready && pod.is_ours);
     join_all(ready.map(|pod| channel(cluster, pod))).await
 }
@@ -94,12 +97,13 @@ async fn inspect(
 pub async fn is_rendezvous(cluster: &Cluster, namespace: &str) -> Result<bool, String> {
     let (brief, request) =
         (cluster.within_part(PATIENCE), InspectRequest { prefixes: Vec::new(), namespace: namespace.into() });
-    let (answers, failure) = inspect(cluster, inspectors(&brief).await, &request).await;
+    let pods = control_plane::pods(&brief, Role::Scheduler).await.unwrap_or_default();
+    let (answers, failure) = inspect(cluster, inspectors(&brief, &pods).await, &request).await;
     answers.first().map(|answer| answer.is_rendezvous).ok_or_else(|| failure.unwrap_or_default())
 }
 
-async fn records(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Vec<Records>> {
-    let mut client = KvClient::new(scheduler(cluster).await?).max_decoding_message_size(usize::MAX);
+async fn records(cluster: &Cluster, pods: &[Pod], prefixes: &[String], limit: u32) -> Seen<Vec<Records>> {
+    let mut client = KvClient::new(first_reached(cluster, pods).await?).max_decoding_message_size(usize::MAX);
     let ask = async {
         let mut all = Vec::new();
         for prefix in prefixes {
@@ -116,8 +120,10 @@ async fn records(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Vec
 
 /// At most `limit` jobs for each of the beginnings of keys.
 pub async fn read(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Jobs> {
+    let pods = control_plane::pods(cluster, Role::Scheduler).await?;
     let brief = cluster.within_part(PATIENCE);
-    let (records, replicas) = tokio::join!(Box::pin(records(cluster, prefixes, limit)), Box::pin(inspectors(&brief)));
+    let (records, replicas) =
+        tokio::join!(Box::pin(records(cluster, &pods, prefixes, limit)), Box::pin(inspectors(&brief, &pods)));
     let (records, request) = (records?, InspectRequest { prefixes: prefixes.to_vec(), namespace: String::new() });
     // Afterwards, so that the replicas know every tick that the records count.
     let (inspections, given_up_not_known) = inspect(&cluster.within_part(PATIENCE), replicas, &request).await;
