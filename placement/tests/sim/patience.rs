@@ -1,8 +1,8 @@
 //! A sidecar that answers in time keeps its stream, even if a replica is suspended or cut off, or its clock leaps over
 //! the limit.
 //!
-//! No process can tell a leap of less than a second from a busy moment. So such a leap counts as a part of the time that
-//! the sidecar took, and one whose turns take nearly all of it must connect again.
+//! No process can tell a leap of less than a second from a busy moment. So such a leap of the leader counts as a part
+//! of the time that the sidecar took, and one whose turns take nearly all of it must connect again.
 
 use std::time::Duration;
 

@@ -200,7 +200,7 @@ pub struct Cluster {
     harmed: BTreeSet<usize>,
     /// See [`Self::last_trouble`].
     troubled: Duration,
-    /// When a clock leapt, and how far.
+    /// When the clock of a leader leapt, and how far.
     leaps: Vec<(Duration, Duration)>,
     lines: BTreeMap<StreamId, Line>,
     pumps: JoinSet<()>,

@@ -25,12 +25,14 @@ impl Cluster {
     pub(super) fn leap(&mut self, index: usize, length: Duration) {
         if let Some(process) = &self.replicas[index] {
             process.leap(length);
-            self.leaps.push((self.now(), length));
+            if self.leading.contains(&index) {
+                self.leaps.push((self.now(), length));
+            }
             self.note_trouble(true);
         }
     }
 
-    /// The sum of the leaps that are too short to be taken for a suspension.
+    /// The sum of the leader's leaps that are too short to be taken for a suspension.
     pub fn short_leaps_since(&self, then: Duration) -> Duration {
         self.leaps.iter().filter(|(at, length)| *at >= then && *length <= UNNOTICED).map(|(_, length)| *length).sum()
     }
