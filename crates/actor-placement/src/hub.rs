@@ -401,6 +401,7 @@ impl Hub {
         metrics.linked_replicas.set(gauge(totals.followers));
         metrics.streams.set(gauge(self.local.count()));
         metrics.leased.set(gauge(self.local.count_leased()));
+        metrics.with_withdrawn_lease.set(gauge(self.local.count_withdrawn()));
         metrics.lease_age.set(self.local.lease_age(now).as_secs_f64());
         let status = self.context.consensus.node().status();
         metrics.replication_lag.set(status.lag);

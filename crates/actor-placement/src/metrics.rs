@@ -97,6 +97,7 @@ pub struct Metrics {
     pub lease_age: Gauge<f64, AtomicU64>,
     pub leased: Gauge,
     pub withdrawn_leases: Counter,
+    pub with_withdrawn_lease: Gauge,
     pub pauses: Counter,
     pub leader_changes: Counter,
     pub replication_lag: Gauge<u64, AtomicU64>,
@@ -153,6 +154,7 @@ impl Metrics {
             lease_age: Gauge::default(),
             leased: Gauge::default(),
             withdrawn_leases: Counter::default(),
+            with_withdrawn_lease: Gauge::default(),
             pauses: Counter::default(),
             leader_changes: Counter::default(),
             replication_lag: Gauge::default(),
@@ -197,6 +199,8 @@ impl Metrics {
         r.register("leased_sidecars", "Sidecars whose lease this replica renews", self.leased.clone());
         let withdrawn = "Streams without a lease, because the sidecar's last one expired while it was renewed";
         r.register("withdrawn_leases", withdrawn, self.withdrawn_leases.clone());
+        let without = "Connected sidecars without a lease, because their last one expired while it was renewed";
+        r.register("sidecars_with_withdrawn_lease", without, self.with_withdrawn_lease.clone());
         r.register("pauses", "Times this process was suspended for over a second", self.pauses.clone());
         r.register("leader_changes", "Changes of leadership seen by this replica", self.leader_changes.clone());
         let failed = "Times that a panic in placement ended all streams of a namespace";

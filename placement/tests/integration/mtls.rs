@@ -104,6 +104,25 @@ async fn only_the_operator_learns_which_sidecars_are_absent() {
 }
 
 #[tokio::test]
+async fn a_sidecar_whose_lease_expired_is_reported_while_it_runs_without_one() {
+    let sentry = Sentry::start().await;
+    let [tls, anchors, address] = sentry.flags();
+    let server = Server::alone(&[&tls, &anchors, &address, "--actor-lease"]).await;
+    let metrics = &server.placement.metrics;
+    let counts = async |what: &str, expected: (i64, i64)| {
+        let found = || (metrics.leased.get(), metrics.with_withdrawn_lease.get());
+        wait_until(what, DEADLINE, || async { (found() == expected).then_some(()) }).await;
+    };
+    for (what, expected) in [("the first stream has a lease", (1, 0)), ("the second has none", (0, 1))] {
+        let (mut stream, _) = opened(&sentry, &server, Host { api_level: 20, ..app() }).await.expect("it is accepted");
+        counts(what, expected).await;
+        // As daprd does at the end of its timer.
+        stream.half_close();
+        counts("the sidecar is gone", (0, 0)).await;
+    }
+}
+
+#[tokio::test]
 async fn a_stream_that_changes_its_identity_is_ended() {
     let (sentry, server) = secured().await;
     let (mut stream, _) = opened(&sentry, &server, app()).await.expect("it is accepted");

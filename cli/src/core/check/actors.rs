@@ -14,6 +14,7 @@ use crate::core::service::Service;
 use crate::core::words::{count, minor_version, some};
 
 const STRANDED: &str = "dapr_operator_stranded_sidecars";
+const WITHDRAWN: &str = "dapr_placement_sidecars_with_withdrawn_lease";
 /// The versions of daprd with which the lease is tested.
 const TESTED: RangeInclusive<(u32, u32)> = (1, 18)..=(1, 19);
 /// A shorter timer of a sidecar stops its actors needlessly, and a longer one outlasts placement's hold.
@@ -54,6 +55,7 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
         notes.push("with a single replica, all actors stop if it stalls for 30 s".to_owned());
     }
     notes.extend(facts.pods.iter().flat_map(|pods| sidecar_notes(pods)));
+    notes.extend(withdrawal_note(service));
     Some(Verdict::ok(notes.iter().fold("on".to_owned(), |text, note| format!("{text}; note: {note}"))))
 }
 
@@ -63,6 +65,13 @@ fn has_switch(service: &Service, switch: &str) -> bool {
         .iter()
         .filter_map(|replica| replica.pod.container.as_ref())
         .any(|container| container.has_switch(switch))
+}
+
+fn withdrawal_note(service: &Service) -> Option<String> {
+    let replicas = service.metrics().filter(|(_, metrics)| metrics.sum(WITHDRAWN) > Some(0.0));
+    let names: Vec<_> = replicas.map(|(pod, _)| &pod.name).collect();
+    let fix = format!("look for \"gets no lease\" in the log of {}, and restart those pods", some(&names));
+    (!names.is_empty()).then(|| format!("some sidecars run without it, because theirs expired: {fix}"))
 }
 
 fn sidecar_notes(pods: &[Pod]) -> Vec<String> {

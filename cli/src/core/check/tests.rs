@@ -595,3 +595,16 @@ fn the_lease_is_recommended_for_three_replicas_and_its_exceptions_are_named() {
     ];
     assert_eq!(message_of(&facts, "actor-lease").unwrap(), expected.join("; note: "));
 }
+
+#[test]
+fn a_replica_is_named_while_one_of_its_sidecars_runs_with_a_withdrawn_lease() {
+    let (mut facts, gauge) =
+        (Facts { pods: Ok(Vec::new()), ..healthy() }, "dapr_placement_sidecars_with_withdrawn_lease");
+    each(&mut facts, Role::Placement, |replica| replica.pod = pod_with("other", "1.19.0", &["--actor-lease"]));
+    reports(&mut facts, Role::Placement, &format!("{gauge} 0\ndapr_placement_withdrawn_leases_total 4"));
+    assert_eq!(message_of(&facts, "actor-lease").unwrap(), "on");
+    let replica = &mut of(&mut facts, Role::Placement).replicas[1];
+    (replica.pod.name, replica.metrics) = ("placement-1".into(), Ok(Metrics(format!("{gauge} 2"))));
+    let message = message_of(&facts, "actor-lease").unwrap();
+    assert!(message.contains("run without it") && message.contains("the log of placement-1, and"), "{message}");
+}

@@ -8,7 +8,7 @@
 //!
 //! The leader sees none of this. It gets only the acknowledgements of its own orders.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,11 +72,13 @@ pub struct Renewals<F> {
     streams: BTreeMap<StreamId, ActorLease<F>>,
     /// Until when each of these hosts gets no lease.
     expired: Times<HostKey>,
+    /// The open streams that got none for that reason.
+    withdrawn: BTreeSet<StreamId>,
 }
 
 impl<F> Default for Renewals<F> {
     fn default() -> Self {
-        Self { streams: BTreeMap::new(), expired: Times::default() }
+        Self { streams: BTreeMap::new(), expired: Times::default(), withdrawn: BTreeSet::new() }
     }
 }
 
@@ -93,6 +95,7 @@ impl<F: Clone> Renewals<F> {
         }
         let host = key(namespace, state);
         if self.expired.get(&host).is_some_and(|until| state.opened < *until) {
+            self.withdrawn.insert(state.stream);
             return Grant::Withdrawn;
         }
         let (locked, update, sent, acknowledged, of_leader, renewals) = Default::default();
@@ -108,6 +111,10 @@ impl<F: Clone> Renewals<F> {
 
     pub fn count(&self) -> usize {
         self.streams.len()
+    }
+
+    pub fn count_withdrawn(&self) -> usize {
+        self.withdrawn.len()
     }
 
     /// What to send for an order of the leader; `None` if the stream has no lease.
@@ -167,6 +174,7 @@ impl<F: Clone> Renewals<F> {
 
     pub fn remove(&mut self, stream: StreamId) {
         self.streams.remove(&stream);
+        self.withdrawn.remove(&stream);
     }
 }
 
@@ -254,5 +262,17 @@ mod tests {
         assert_eq!(comes_back(&[3, 6], 16, 17), Grant::Withdrawn, "it was too busy");
         assert_eq!(comes_back(&[3, 6], 8, 9), Grant::Leased, "it has only restarted");
         assert_eq!(comes_back(&[], 2, 62), Grant::Leased);
+    }
+
+    #[test]
+    fn a_withdrawn_lease_is_counted_for_as_long_as_its_stream_lasts() {
+        let (mut renewals, _) = after_a_round();
+        renewals.closed_by_sidecar(at(2), STREAM);
+        assert_eq!(renewals.count_withdrawn(), 0, "the sidecar may be gone");
+        open(&mut renewals, (SidecarVersion::V118, 20), 3);
+        renewals.due(at(3600), |_| true);
+        assert_eq!((renewals.count(), renewals.count_withdrawn()), (0, 1));
+        renewals.remove(STREAM);
+        assert_eq!(renewals.count_withdrawn(), 0);
     }
 }

@@ -89,6 +89,10 @@ impl LocalStreams {
         self.renewals.count()
     }
 
+    pub fn count_withdrawn(&self) -> usize {
+        self.renewals.count_withdrawn()
+    }
+
     pub fn contains(&self, stream: StreamId) -> bool {
         self.outboxes.contains_key(&stream)
     }
