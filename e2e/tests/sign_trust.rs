@@ -63,9 +63,7 @@ fn upgrades_that_would_disconnect_sidecars_are_refused() -> Result<()> {
     ] {
         let mut helm = cluster.helm();
         helm.args(["upgrade", RELEASE]).arg(chart_folder()).args(["--namespace", control_plane::NAMESPACE]);
-        // The installed release allows these changes.
-        helm.args(["--reuse-values", "--dry-run=server", "--set", "global.allowDisruptiveUpgrade=false"]);
-        helm.args(["--set", values]);
+        helm.args(["--reuse-values", "--dry-run=server", "--set", values]);
         let answer = output(&mut helm).err().map(|error| format!("{error:#}")).unwrap_or_default();
         ensure!(answer.contains(refusal), "{values}: {answer}");
     }

@@ -188,12 +188,11 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
 
 /// Installs the chart, and restarts the services whose image was replaced under its name.
 fn install(chart: &mut Chart, options: &Up, imported: &Imported, cluster: &Cluster) -> Result<()> {
-    // Upstream's chart has no such value, and a later upgrade with `--reuse-values` would keep it.
-    if imported.any && options.control_plane.release().is_none() {
+    let admin = &cluster.admin();
+    if imported.any && options.control_plane.release().is_none() && chart_looks_for_images(admin)? {
         // The node reports new images up to a minute late, and until then the chart considers them missing.
         chart.values.push(cluster.state().write("images.yaml", "global: { allowDisruptiveUpgrade: true }\n")?);
     }
-    let admin = &cluster.admin();
     let workloads = output(admin.kubectl().args(["get", "deploy,statefulset", "-n", NAMESPACE, "-o", "name"]))?;
     say("installing the chart");
     delete_interrupted_operation(admin)?;
@@ -212,6 +211,15 @@ fn install(chart: &mut Chart, options: &Up, imported: &Imported, cluster: &Clust
     }
     say("the control plane is ready");
     Ok(())
+}
+
+/// The chart does so only before it replaces a control plane from a registry. In all other cases its refusals must stay
+/// on, also for a later upgrade with `--reuse-values`.
+fn chart_looks_for_images(admin: &Admin) -> Result<bool> {
+    let mut get = admin.kubectl();
+    get.args(["get", "deploy/dapr-operator", "-n", NAMESPACE, "--ignore-not-found"]);
+    let image = output(get.arg("--output=jsonpath={.spec.template.spec.containers[0].image}"))?;
+    Ok(!image.is_empty() && !image.starts_with("localhost/"))
 }
 
 /// Runs Helm, and regularly prints which pods of the control plane are not ready yet.
