@@ -19,7 +19,7 @@ use cluster::access::Access;
 use cluster::control_plane::{self, ServicePod};
 use cluster::mode::Mode;
 use cluster::scrape::Scrape;
-use cluster::state::Record;
+use cluster::state::ClusterRecord;
 use programs::ours::{self, DEBUG, cluster_profile};
 
 use self::building_blocks::Samples;
@@ -93,7 +93,7 @@ async fn counters(access: &Access) -> Result<String> {
     Ok(out)
 }
 
-fn report(record: &Record, pods: &[ServicePod], rows: &[Row], counters: &str, metrics: &str) -> Result<String> {
+fn report(record: &ClusterRecord, pods: &[ServicePod], rows: &[Row], counters: &str, metrics: &str) -> Result<String> {
     let mut out = String::new();
     writeln!(out, "Control plane in namespace {}\n{}", control_plane::NAMESPACE, services::print(pods))?;
     if cluster_profile() == DEBUG {

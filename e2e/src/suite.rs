@@ -36,7 +36,7 @@ use programs::progress::{self, finished, in_turns, say};
 
 use self::needs::{Bed, Suite, Test};
 pub use self::options::Options;
-use self::record::Record;
+use self::record::RunRecord;
 use self::test_bed::TestBed;
 use self::unit::PROGRAM;
 use crate::args::{self, Arguments};
@@ -79,7 +79,7 @@ fn run(all: &[Test], options: &Options) -> Result<bool> {
     let (selected, cache) = (plan::select(all, options)?, Cache::of_user()?);
     // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
     let lock = ClusterLock::acquire()?;
-    let record = Record::begin(&format!("{:?}", options.suite()).to_lowercase(), &cache)?;
+    let record = RunRecord::begin(&format!("{:?}", options.suite()).to_lowercase(), &cache)?;
     record.expect(all.iter().filter(|test| test.suite() == options.suite()).map(Test::name))?;
     // A build beside a test would break its bounds.
     let programs = ours::programs_in(&profile_for(&selected))?;
@@ -107,7 +107,7 @@ fn profile_for(tests: &[Test]) -> String {
 }
 
 struct Runner<'a> {
-    record: &'a Record,
+    record: &'a RunRecord,
     programs: PathBuf,
 }
 

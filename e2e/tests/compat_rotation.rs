@@ -14,7 +14,7 @@ use cluster::control_plane::{self, SERVICES, is_ours};
 use cluster::pods::{is_ready_with_sidecar, restarts};
 use cluster::scrape::Scrape;
 use cluster::{Cluster, wait_for};
-use e2e::compat::app_group::{self, Member, call_each_other, deploy, generation};
+use e2e::compat::app_group::{self, GroupMember, call_each_other, deploy, generation};
 use e2e::compat::bundle::{self, Bundle};
 use e2e::compat::{SENTRY, applying_again_changes_nothing, restart, restart_applications, wait_for_rollout};
 use e2e::compat::{change_values, replicas};
@@ -87,7 +87,7 @@ impl Rotation {
     }
 
     /// Starts a load in each member, which includes calls to all others.
-    async fn load(&self, members: &[&[Member]]) -> Result<Vec<Caller>> {
+    async fn load(&self, members: &[&[GroupMember]]) -> Result<Vec<Caller>> {
         let all = members.concat();
         let rate = RATE / f64::from(u32::try_from(all.len())?);
         let mut loads = Vec::new();
@@ -212,7 +212,7 @@ impl Rotation {
 
     /// Rolls back to upstream's sentry, which uses the stored bundle and signs certificates for restarted sidecars.
     /// Then returns to this repository's.
-    async fn roll_back_and_forth(&self, old: &[Member], others: &[Member]) -> Result<()> {
+    async fn roll_back_and_forth(&self, old: &[GroupMember], others: &[GroupMember]) -> Result<()> {
         let ours = self.image_of_sentry()?;
         self.use_sentry(UPSTREAMS_SENTRY)?;
         for member in old {
@@ -227,7 +227,7 @@ impl Rotation {
     }
 
     /// Checks the phase `announce`: both trust anchors are published, and the old issuer signs.
-    async fn announce(&self, old: &[Member]) -> Result<(Bundle, Vec<Member>, Vec<Caller>)> {
+    async fn announce(&self, old: &[GroupMember]) -> Result<(Bundle, Vec<GroupMember>, Vec<Caller>)> {
         let (before, written) = (Bundle::read(&self.access).await?, self.anchors_written().await?);
         let loads = self.load(&[old]).await?;
         bundle::command(&self.access, "start").await?;
@@ -261,7 +261,7 @@ impl Rotation {
     }
 
     /// Checks the phase `sign`: the new issuer signs, and pods with only the old trust anchor continue to work.
-    async fn sign(&self, old: &[Member], announced: &[Member], bundle: &Bundle) -> Result<Vec<Member>> {
+    async fn sign(&self, old: &[GroupMember], announced: &[GroupMember], bundle: &Bundle) -> Result<Vec<GroupMember>> {
         let since = Instant::now();
         let loads = self.load(&[old, announced]).await?;
         ensure!(bundle.chain.len() == 3, "the chain has {} certificates, not 3", bundle.chain.len());
@@ -315,7 +315,7 @@ impl Rotation {
     }
 
     /// Removes the last pods with only the old trust anchor. Then sentry retires the old root.
-    async fn retire(&self, old: &[Member], others: &[Member], new_root: &str) -> Result<()> {
+    async fn retire(&self, old: &[GroupMember], others: &[GroupMember], new_root: &str) -> Result<()> {
         restart_applications(&self.access, &self.cluster).await?;
         sleep(DNS_CACHED).await;
         let loads = self.load(&[others]).await?;

@@ -62,7 +62,7 @@ struct Mesh {
 
 /// A sidecar with its application.
 #[derive(Debug, Clone)]
-struct Member {
+struct GroupMember {
     id: u8,
     version: &'static str,
     daprd: PathBuf,
@@ -144,12 +144,12 @@ impl Mesh {
     }
 
     /// Starts one sidecar of each version with the current trust anchors.
-    fn generation(&self, first: u8) -> Result<Vec<Member>> {
+    fn generation(&self, first: u8) -> Result<Vec<GroupMember>> {
         let mut members = Vec::new();
         for (id, (release, daprd)) in (first..).zip(&self.sidecars) {
             let (http, application) = (free_port(), free_port());
             let version = release.version;
-            let member = Member { id, version, daprd: daprd.clone(), anchors: self.anchors(), http, application };
+            let member = GroupMember { id, version, daprd: daprd.clone(), anchors: self.anchors(), http, application };
             let app = Program::new(&format!("app-{id}"), &self.application)
                 .env("LISTEN", format!("127.0.0.1:{application}"))
                 .env("HOSTS_ACTORS", "no");
@@ -161,7 +161,7 @@ impl Mesh {
         Ok(members)
     }
 
-    fn start_sidecar(&self, member: &Member) -> Result<()> {
+    fn start_sidecar(&self, member: &GroupMember) -> Result<()> {
         let name = format!("daprd-{}", member.id);
         let sidecar = StandaloneSidecar {
             app_id: &member.id.to_string(),
@@ -179,11 +179,11 @@ impl Mesh {
         self.processes.wait_ready(&name, READY, health)
     }
 
-    fn stop_sidecar(&self, member: &Member) -> Result<()> {
+    fn stop_sidecar(&self, member: &GroupMember) -> Result<()> {
         self.processes.stop(&format!("daprd-{}", member.id))
     }
 
-    fn restart_sidecars(&self, members: &[Member]) -> Result<()> {
+    fn restart_sidecars(&self, members: &[GroupMember]) -> Result<()> {
         for member in members {
             self.stop_sidecar(member)?;
             self.start_sidecar(member)?;
@@ -210,7 +210,7 @@ impl Mesh {
 
 impl Calls {
     /// Each member repeatedly calls every other one.
-    fn start(members: &[&[Member]], tallies: &Tallies) -> Self {
+    fn start(members: &[&[GroupMember]], tallies: &Tallies) -> Self {
         let (all, stop) = (members.concat(), Arc::new(AtomicBool::new(false)));
         let callers = all.iter().map(|caller| {
             let (caller, others, stop, tallies) = (caller.clone(), all.clone(), stop.clone(), tallies.clone());
@@ -241,7 +241,7 @@ impl Calls {
     }
 }
 
-fn note(tallies: &Tallies, caller: &Member, other: &Member) {
+fn note(tallies: &Tallies, caller: &GroupMember, other: &GroupMember) {
     let began = Instant::now();
     let path = format!("/v1.0/invoke/{}/method/healthz", other.id);
     let failure = match http::get("127.0.0.1", caller.http, &path) {

@@ -48,16 +48,16 @@ struct Case {
 
 #[derive(Deserialize)]
 struct Upstream {
-    cases: BTreeMap<String, Record>,
+    cases: BTreeMap<String, RecordedAnswer>,
 }
 
 #[derive(Deserialize)]
 struct Difference {
-    ours: Record,
+    ours: RecordedAnswer,
 }
 
 #[derive(Deserialize)]
-struct Record {
+struct RecordedAnswer {
     patch: Option<json_patch::Patch>,
 }
 

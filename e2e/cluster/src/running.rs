@@ -16,13 +16,13 @@ use crate::mode::Mode;
 use crate::nodes::{self, Nodes};
 use crate::process::{Identity, in_cgroup};
 use crate::registry::{Loadable, Registries};
-use crate::state::{Record, State};
+use crate::state::{ClusterRecord, State};
 
 /// The cluster that `e2e up` started.
 #[derive(Debug, Clone)]
 pub struct Cluster {
     state: State,
-    record: Record,
+    record: ClusterRecord,
 }
 
 impl Cluster {
@@ -35,7 +35,7 @@ impl Cluster {
         Ok(Self { state, record })
     }
 
-    pub fn record(&self) -> &Record {
+    pub fn record(&self) -> &ClusterRecord {
         &self.record
     }
 

@@ -14,7 +14,7 @@ use crate::mode::{IpFamily, Mode, Provider};
 
 /// Path of the state folder, instead of the default.
 pub const STATE_VARIABLE: &str = "DAPRCP_STATE";
-/// File with the [`Record`].
+/// File with the [`ClusterRecord`].
 const RECORD_FILE: &str = "cluster.json";
 const PROVIDER_FILE: &str = "provider.json";
 
@@ -25,7 +25,7 @@ pub struct State {
 
 /// Information about the running cluster for later commands.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Record {
+pub struct ClusterRecord {
     pub mode: Mode,
     /// Kubeconfig of the administrator.
     pub kubeconfig: PathBuf,
@@ -120,7 +120,7 @@ impl State {
     }
 
     /// Returns `None` if no cluster is running.
-    pub fn record(&self) -> Result<Option<Record>> {
+    pub fn record(&self) -> Result<Option<ClusterRecord>> {
         self.load(RECORD_FILE)
     }
 
@@ -134,7 +134,7 @@ impl State {
     }
 
     /// Records that the cluster is running.
-    pub fn save_record(&self, record: &Record) -> Result<()> {
+    pub fn save_record(&self, record: &ClusterRecord) -> Result<()> {
         self.save(RECORD_FILE, record)
     }
 }

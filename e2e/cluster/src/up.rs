@@ -25,7 +25,7 @@ use crate::nodes::Nodes;
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::registry::{Loadable, Registries};
-use crate::state::{Record, State};
+use crate::state::{ClusterRecord, State};
 use crate::{Cluster, addons, backends, cleanup, kind, netns, reset, wait_until, without_node};
 
 /// Interval of progress messages while waiting.
@@ -183,7 +183,7 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
     addons::replace_storage(&admin, &nodes)?;
     step("waiting for the nodes and DNS", || addons::configure_dns(&admin))?;
     let (kubectl, helm) = (parts.kubectl.clone(), parts.helm.clone());
-    state.save_record(&Record { mode: Mode::Kind, kubeconfig, kubectl, helm, ip_family: options.ip_family })
+    state.save_record(&ClusterRecord { mode: Mode::Kind, kubeconfig, kubectl, helm, ip_family: options.ip_family })
 }
 
 /// Installs the chart, and restarts the services whose image was replaced under its name.

@@ -18,7 +18,7 @@ use crate::helm::chart;
 use crate::mode::{IpFamily, Mode};
 use crate::options::Up;
 use crate::processes::Processes;
-use crate::state::{Record, State};
+use crate::state::{ClusterRecord, State};
 use crate::{Cluster, backends, cleanup, control_plane_processes};
 
 /// Starts the API server and the services.
@@ -45,7 +45,7 @@ fn start_api_server(artifacts: &ApiArtifacts, helm: &Path, state: &State) -> Res
     let api = ApiServer::start(artifacts, &processes, state, Ports::USUAL)?;
     api.start_controller_manager()?;
     api.admin.apply(&backends::application_objects(&Credentials::of(state)?))?;
-    let record = Record {
+    let record = ClusterRecord {
         mode: Mode::Processes,
         kubeconfig: api.admin.kubeconfig.clone(),
         kubectl: artifacts.kubectl.clone(),

@@ -28,23 +28,23 @@ const GONE: Duration = Duration::from_mins(2);
 
 /// An application with one pod.
 #[derive(Debug, Clone)]
-pub struct Member {
+pub struct GroupMember {
     /// App id, name of the Deployment, and value of the label `app`.
     pub app: String,
     pub release: &'static Release,
 }
 
 /// Returns one member for each release.
-pub fn generation(name: &str) -> Vec<Member> {
+pub fn generation(name: &str) -> Vec<GroupMember> {
     let member = |release: &'static Release| {
         let short: String = release.version.split('.').take(2).collect();
-        Member { app: format!("group-{name}-{short}"), release }
+        GroupMember { app: format!("group-{name}-{short}"), release }
     };
     RELEASES.map(member).into()
 }
 
 /// Creates the members, and waits until each is ready and has its sidecar.
-pub async fn deploy(access: &Access, members: &[Member]) -> Result<()> {
+pub async fn deploy(access: &Access, members: &[GroupMember]) -> Result<()> {
     for member in members {
         apply(access, member.deployment()?).await?;
     }
@@ -58,7 +58,7 @@ pub async fn deploy(access: &Access, members: &[Member]) -> Result<()> {
 }
 
 /// Deletes the members, and waits until their pods have ended.
-pub async fn remove(access: &Access, members: &[Member]) -> Result<()> {
+pub async fn remove(access: &Access, members: &[GroupMember]) -> Result<()> {
     let deployments = Api::<Deployment>::namespaced(access.client(), NAMESPACE);
     for member in members {
         if deployments.get_opt(&member.app).await?.is_some() {
@@ -77,7 +77,7 @@ pub async fn remove(access: &Access, members: &[Member]) -> Result<()> {
 }
 
 /// Each caller calls every other application once. Returns the number of calls.
-pub async fn call_each_other(access: &Access, callers: &[Member], called: &[Member]) -> Result<usize> {
+pub async fn call_each_other(access: &Access, callers: &[GroupMember], called: &[GroupMember]) -> Result<usize> {
     let mut calls = 0;
     for caller in callers {
         let pod = caller.ready_pod(access).await?;
@@ -90,7 +90,7 @@ pub async fn call_each_other(access: &Access, callers: &[Member], called: &[Memb
     Ok(calls)
 }
 
-impl Member {
+impl GroupMember {
     /// The Deployment of order-processor with another name and the sidecar of the release.
     fn deployment(&self) -> Result<Value> {
         let all = objects(&e2e_folder().join("samples/manifests/30-applications.yaml"))?;

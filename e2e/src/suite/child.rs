@@ -10,7 +10,7 @@ use cluster::process::{Identity, find};
 use cluster::wait_until;
 use programs::progress::{say, step};
 
-use super::record::Record;
+use super::record::RunRecord;
 
 /// Three times as long as the longest test.
 const HANGS: Duration = Duration::from_mins(30);
@@ -20,7 +20,7 @@ const SHOWN: usize = 60;
 const OWNER_VARIABLE: &str = "DAPRCP_STARTED_BY";
 
 /// Records and returns whether the test passed.
-pub fn run(name: &str, command: &mut Command, record: &Record) -> Result<bool> {
+pub fn run(name: &str, command: &mut Command, record: &RunRecord) -> Result<bool> {
     let (path, began) = (record.folder_of(name)?.join("test.log"), Instant::now());
     let log = File::create(&path).with_context(|| format!("create {}", path.display()))?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

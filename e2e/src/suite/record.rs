@@ -18,20 +18,20 @@ enum Verdict {
     SetUpFailed,
 }
 
-pub struct Record {
+pub struct RunRecord {
     /// Has a folder with the logs of each test. The table is beside it, with the ending `txt`.
     folder: PathBuf,
-    table: Mutex<Table>,
+    table: Mutex<ResultTable>,
 }
 
-struct Table {
+struct ResultTable {
     commit: String,
     began: Instant,
     set_up: Duration,
     rows: BTreeMap<String, (Verdict, Duration)>,
 }
 
-impl Record {
+impl RunRecord {
     /// Replaces the record of the last run of this kind.
     pub fn begin(kind: &str, cache: &Cache) -> Result<Self> {
         let folder = cache.root().join(format!("last-{kind}"));
@@ -40,7 +40,7 @@ impl Record {
         }
         fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
         let commit = release::compile::commit().unwrap_or_else(|| "unknown".into());
-        let table = Table { commit, began: Instant::now(), set_up: Duration::ZERO, rows: BTreeMap::new() };
+        let table = ResultTable { commit, began: Instant::now(), set_up: Duration::ZERO, rows: BTreeMap::new() };
         Ok(Self { folder, table: Mutex::new(table) })
     }
 
@@ -81,18 +81,18 @@ impl Record {
         fs::write(&file, table.to_string()).with_context(|| format!("write {}", file.display()))
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, ResultTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Table {
+impl ResultTable {
     fn count(&self, verdict: Verdict) -> usize {
         self.rows.values().filter(|row| row.0 == verdict).count()
     }
 }
 
-impl Display for Table {
+impl Display for ResultTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [passed, failed] = [Verdict::Passed, Verdict::Failed].map(|verdict| self.count(verdict));
         let (commit, not_run) = (&self.commit, self.rows.len() - passed - failed);
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn the_file_names_every_test_before_the_end_and_a_failed_set_up_fails_the_run() {
         let folder = tempfile::tempdir().unwrap();
-        let record = Record::begin("compat", &Cache::at(folder.path().into())).unwrap();
+        let record = RunRecord::begin("compat", &Cache::at(folder.path().into())).unwrap();
         record.expect(["a::one", "a::two"].map(str::to_owned).into_iter()).unwrap();
         record.add("a::one", true, Duration::from_secs(61)).unwrap();
         let text = fs::read_to_string(folder.path().join("last-compat.txt")).unwrap();

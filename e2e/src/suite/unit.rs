@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::child;
-use super::record::Record;
+use super::record::RunRecord;
 
 const AT_ONCE: usize = 3;
 const EXAMPLES: &str = "unit::examples_in_comments";
@@ -66,11 +66,11 @@ pub fn build(targets: &[&str]) -> Result<Vec<TestProgram>> {
 
 /// `e2e unit`. Returns whether all passed.
 pub fn run_alone() -> Result<bool> {
-    let record = Record::begin("unit", &Cache::of_user()?)?;
+    let record = RunRecord::begin("unit", &Cache::of_user()?)?;
     run_all(&record).map(|()| record.end())
 }
 
-pub(super) fn run_all(record: &Record) -> Result<()> {
+pub(super) fn run_all(record: &RunRecord) -> Result<()> {
     let mut programs = build(&[])?;
     programs.retain(|program| program.target != PROGRAM);
     anyhow::ensure!(!programs.is_empty(), "cargo has named no test program in {}", workspace().display());

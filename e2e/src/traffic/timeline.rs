@@ -83,7 +83,7 @@ pub struct Series {
 }
 
 /// A line of the verdict, and the promise that it breaks.
-type Finding = (String, Option<Promise>);
+type VerdictLine = (String, Option<Promise>);
 
 impl Recurring {
     pub const fn period(self) -> i64 {
@@ -165,7 +165,7 @@ impl Timeline {
         Ok(())
     }
 
-    fn judge_delay(&self, event: &Event, series: &Series, period: &std::ops::Range<i64>) -> Option<Finding> {
+    fn judge_delay(&self, event: &Event, series: &Series, period: &std::ops::Range<i64>) -> Option<VerdictLine> {
         let arrivals = series.arrivals.iter().copied().filter(|at| (self.began..self.ended).contains(at));
         let times: Vec<_> = [self.began].into_iter().chain(arrivals).chain([self.ended]).collect();
         let gaps = times.windows(2).filter(|pair| period.contains(&pair[1])).map(|pair| (pair[1] - pair[0], pair[0]));
@@ -175,7 +175,7 @@ impl Timeline {
         (late > 1_000).then(|| (seen, (late > limit).then_some(promise)))
     }
 
-    fn judge_ticks(&self, series: &Series) -> Option<Finding> {
+    fn judge_ticks(&self, series: &Series) -> Option<VerdictLine> {
         let Series { of, sidecar, arrivals } = series;
         let may_skip = |bounds: Bounds| bounds.forgets_new_jobs || series.limit(&bounds).0 > CAUGHT_UP * of.period();
         if *of == Recurring::Workflow || self.events.iter().any(|event| may_skip(event.fault.bounds())) {
@@ -190,7 +190,7 @@ impl Timeline {
     }
 }
 
-fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<Finding> {
+fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<VerdictLine> {
     let bounds = event.fault.bounds();
     let (fail, wait) = match kind {
         ACTOR => (bounds.actors_fail, Some(bounds.actors.or_longer(ACTORS_MOVE))),

@@ -17,7 +17,7 @@ impl Invariant for BoundedLock {
     fn check(&mut self, cluster: &Cluster, _: &Seen) -> Result<(), String> {
         let is_overdue = |since: &Duration| cluster.last_trouble().max(*since) + BOUND < cluster.now();
         // A round cannot unlock sidecars that are frozen.
-        for sidecar in cluster.members.iter().map(|m| &m.sidecar).filter(|sidecar| !sidecar.was_frozen) {
+        for sidecar in cluster.pods.iter().map(|p| &p.sidecar).filter(|sidecar| !sidecar.was_frozen) {
             let since = sidecar.locked_since.map(|since| since.max(sidecar.newest_round.1));
             if let Some(since) = since.filter(is_overdue) {
                 return Err(format!("{} is locked since {since:?}", sidecar.name));

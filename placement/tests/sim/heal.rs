@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use actor_placement::core::Protocol;
 use actor_placement::ledgers::Ledgers;
 
-use super::world::{Cluster, Member, Seen};
+use super::world::{Cluster, Pod, Seen};
 use super::{Chaos, END, Fault, Invariant, catches, hold_under, holds};
 use crate::ms;
 
@@ -33,19 +33,19 @@ pub fn has_recovered(cluster: &Cluster) -> Result<(), String> {
     if statuses.len() != size || leaders.len() != 1 || leaders.contains(&None) || !whole {
         return Err(format!("not all replicas are voters under one leader: {statuses:?}"));
     }
-    cluster.members.iter().filter(|m| m.sidecar.alive).try_for_each(|member| is_well(cluster, member))
+    cluster.pods.iter().filter(|p| p.sidecar.alive).try_for_each(|pod| is_well(cluster, pod))
 }
 
-fn is_well(cluster: &Cluster, member: &Member) -> Result<(), String> {
-    let sidecar = &member.sidecar;
-    let peers = cluster.members.iter().filter(|m| m.namespace == member.namespace && m.sidecar.alive);
-    let hosting: BTreeSet<_> = peers.filter(|m| !m.sidecar.types.is_empty()).map(|m| m.sidecar.name.clone()).collect();
+fn is_well(cluster: &Cluster, pod: &Pod) -> Result<(), String> {
+    let sidecar = &pod.sidecar;
+    let peers = cluster.pods.iter().filter(|p| p.namespace == pod.namespace && p.sidecar.alive);
+    let hosting: BTreeSet<_> = peers.filter(|p| !p.sidecar.types.is_empty()).map(|p| p.sidecar.name.clone()).collect();
     let Some(table) = &sidecar.table else { return Err(format!("{} has no table", sidecar.name)) };
     if sidecar.locked_since.is_some() || !sidecar.stuck().is_empty() {
         return Err(format!("{} is locked, or has types blocked: {:?}", sidecar.name, sidecar.stuck()));
     }
     let is_last =
-        |(_, ledgers): &(usize, Ledgers)| ledgers.get(member.namespace).map_or(0, |l| l.version) == table.version;
+        |(_, ledgers): &(usize, Ledgers)| ledgers.get(pod.namespace).map_or(0, |l| l.version) == table.version;
     if sidecar.version.protocol() == Protocol::Ring && !cluster.ledgers().iter().all(is_last) {
         return Err(format!("{} holds table {}, which is not the last one", sidecar.name, table.version));
     }

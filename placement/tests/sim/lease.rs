@@ -71,9 +71,9 @@ pub struct Renewed;
 
 impl Invariant for Renewed {
     fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
-        let leased = cluster.members.iter().filter(|member| member.is_leased && !member.sidecar.was_frozen);
-        for member in leased.filter(|_| matches!(seen, Seen::Look)) {
-            let (sidecar, timer) = (&member.sidecar, &member.sidecar.timer);
+        let leased = cluster.pods.iter().filter(|pod| pod.is_leased && !pod.sidecar.was_frozen);
+        for pod in leased.filter(|_| matches!(seen, Seen::Look)) {
+            let (sidecar, timer) = (&pod.sidecar, &pod.sidecar.timer);
             let stands =
                 timer.runs_since.is_none() && timer.last.is_some_and(|(_, at)| at + LONGEST_DELAY < cluster.now());
             if sidecar.version == SidecarVersion::V118 && stands {
@@ -81,7 +81,7 @@ impl Invariant for Renewed {
             }
         }
         match seen {
-            Seen::Expired { who, is_excused: false } => Err(format!("{} expired", cluster.members[*who].sidecar.name)),
+            Seen::Expired { who, is_excused: false } => Err(format!("{} expired", cluster.pods[*who].sidecar.name)),
             _ => Ok(()),
         }
     }

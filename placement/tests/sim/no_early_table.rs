@@ -11,7 +11,7 @@ pub struct AfterLock;
 impl Invariant for AfterLock {
     fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
         let Seen::Given { who, table } = seen else { return Ok(()) };
-        let sidecar = &cluster.members[*who].sidecar;
+        let sidecar = &cluster.pods[*who].sidecar;
         let is_in_round = sidecar.table.is_some() && sidecar.version != SidecarVersion::V116;
         if is_in_round && cluster.is_steady_since(sidecar.unlocked_at) && sidecar.lock_version != table.version {
             return Err(format!("table {} was sent before {} acknowledged its lock", table.version, sidecar.name));

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use actor_placement::core::SidecarVersion;
 
-use super::world::{Cluster, LONGEST_DELAY, Member, Seen};
+use super::world::{Cluster, LONGEST_DELAY, Pod, Seen};
 use super::{Chaos, Fault, Invariant, catches, holds};
 use crate::sidecar::{Sidecar, have_one_owner};
 
@@ -32,11 +32,11 @@ impl Invariant for OneOwner {
         }
         let now = cluster.now();
         let is_provable =
-            |m: &&Member| !m.sidecar.was_frozen && !cluster.may_run_stale_actors(m) && !self.may_be_given_up(m);
-        let provable: Vec<_> = cluster.members.iter().filter(is_provable).collect();
+            |p: &&Pod| !p.sidecar.was_frozen && !cluster.may_run_stale_actors(p) && !self.may_be_given_up(p);
+        let provable: Vec<_> = cluster.pods.iter().filter(is_provable).collect();
         for namespace in ["default", "other"] {
             for actor_type in ["a", "b", "c"] {
-                let here = provable.iter().filter(|m| m.namespace == namespace).map(|m| &m.sidecar);
+                let here = provable.iter().filter(|p| p.namespace == namespace).map(|p| &p.sidecar);
                 let running = here.filter(|s| !s.given_up.contains(actor_type)).map(|s| {
                     let ending = if self.forgot(s) { 0 } else { s.drains(now, actor_type) };
                     (s, s.claims(actor_type) | ending)
@@ -50,8 +50,8 @@ impl Invariant for OneOwner {
 
 impl OneOwner {
     /// Whether the current leader may know only that an earlier stream of the sidecar has ended.
-    fn may_be_given_up(&self, member: &Member) -> bool {
-        member.has_two_streams && member.sidecar.unlocked_at <= self.led
+    fn may_be_given_up(&self, pod: &Pod) -> bool {
+        pod.has_two_streams && pod.sidecar.unlocked_at <= self.led
     }
 
     /// Whether other hosts do not wait for these turns, because an earlier leader sent the LOCK.

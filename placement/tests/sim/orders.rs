@@ -8,7 +8,7 @@ pub struct Orders;
 
 impl Invariant for Orders {
     fn check(&mut self, cluster: &Cluster, _: &Seen) -> Result<(), String> {
-        let violation = cluster.members.iter().find_map(|m| m.sidecar.violation.clone());
+        let violation = cluster.pods.iter().find_map(|p| p.sidecar.violation.clone());
         violation.map_or(Ok(()), Err)
     }
 }

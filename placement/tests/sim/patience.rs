@@ -17,13 +17,12 @@ pub struct Patience;
 impl Invariant for Patience {
     fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
         let Seen::TimedOut(who) = seen else { return Ok(()) };
-        let member = &cluster.members[*who];
-        let took =
-            member.sidecar.drain + cluster.short_leaps_since(member.sidecar.locked_since.unwrap_or(cluster.now()));
-        if member.sidecar.was_frozen || member.was_greedy || took > LONGEST_DRAIN {
+        let pod = &cluster.pods[*who];
+        let took = pod.sidecar.drain + cluster.short_leaps_since(pod.sidecar.locked_since.unwrap_or(cluster.now()));
+        if pod.sidecar.was_frozen || pod.was_greedy || took > LONGEST_DRAIN {
             return Ok(());
         }
-        Err(format!("{} lost its stream to a limit", member.sidecar.name))
+        Err(format!("{} lost its stream to a limit", pod.sidecar.name))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::world::{Cluster, Member, Seen};
+use super::world::{Cluster, Pod, Seen};
 use super::{CHAOS, Chaos, Fault, Invariant, catches, hold_under};
 
 /// Above the duration of a round of a few sidecars on slow disks.
@@ -19,19 +19,19 @@ impl Invariant for Quiet {
         if cluster.chaos != Chaos::Greed || !matches!(seen, Seen::Look) || !(SETTLED..CHAOS).contains(&now) {
             return Ok(());
         }
-        let waits = |member: &&Member| {
-            let sidecar = &member.sidecar;
+        let waits = |pod: &&Pod| {
+            let sidecar = &pod.sidecar;
             sidecar.table.is_none() || sidecar.locked_since.is_some_and(|since| since + PATIENCE < now)
         };
-        let waiting = cluster.members.iter().filter(|member| !member.is_greedy()).find(waits);
-        waiting.map_or(Ok(()), |member| {
-            let sidecar = &member.sidecar;
+        let waiting = cluster.pods.iter().filter(|pod| !pod.is_greedy()).find(waits);
+        waiting.map_or(Ok(()), |pod| {
+            let sidecar = &pod.sidecar;
             Err(format!("{} is locked since {:?}, with {:?}", sidecar.name, sidecar.locked_since, sidecar.table))
         })
     }
 }
 
-impl Member {
+impl Pod {
     /// Whether the sidecar changes all the time in [`Chaos::Greed`].
     fn is_greedy(&self) -> bool {
         self.namespace == "other"

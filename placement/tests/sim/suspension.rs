@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use actor_placement::core::{GRACE, REPLICA_LEASE, StreamId};
 
-use super::world::{Cluster, Member, Seen};
+use super::world::{Cluster, Pod, Seen};
 use super::{Chaos, Fault, HOLD, Invariant, catches, hold_under, holds};
 use crate::ms;
 
@@ -35,15 +35,15 @@ impl Cluster {
 
     /// Whether this sidecar may run actors that were given to others, because its replica ended its stream too late
     /// for its turns to end within the hold.
-    pub fn may_run_stale_actors(&self, member: &Member) -> bool {
+    pub fn may_run_stale_actors(&self, pod: &Pod) -> bool {
         if self.chaos == Chaos::Silence {
             return false;
         }
-        let stream = member.sidecar.stream;
+        let stream = pod.sidecar.stream;
         let overdue = stream.and_then(|stream| self.overdue.streams.get(&stream)).map(|(_, leased)| *leased);
         let suspended =
             stream.and_then(|stream| usize::try_from(stream.replica).ok()).and_then(|i| self.outlived_lease(i));
-        let leased = overdue.or(suspended).or(member.outlived_lease);
+        let leased = overdue.or(suspended).or(pod.outlived_lease);
         leased.is_some_and(|leased| leased + HOLD < self.now())
     }
 }

@@ -18,7 +18,7 @@ impl Invariant for NeverFalls {
     fn check(&mut self, cluster: &Cluster, seen: &Seen) -> Result<(), String> {
         match seen {
             Seen::Given { who, table } => {
-                let (namespace, version) = (cluster.members[*who].namespace, &table.version);
+                let (namespace, version) = (cluster.pods[*who].namespace, &table.version);
                 let highest = self.given.entry(namespace).or_default();
                 if version < highest {
                     return Err(format!("table {version} of {namespace} was sent after {highest}"));

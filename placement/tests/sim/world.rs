@@ -138,7 +138,7 @@ pub type Noted = (Duration, Box<dyn Debug>);
 
 /// A sidecar and its namespace.
 #[allow(clippy::struct_excessive_bools, reason = "independent facts of a process")]
-pub struct Member {
+pub struct Pod {
     pub sidecar: Sidecar,
     pub namespace: &'static str,
     /// Its stream ended because its replica was suspended. Holds when the replica's lease began.
@@ -183,7 +183,7 @@ pub struct Cluster {
     queued: u64,
     /// For when the current event was scheduled. The runtime's clock shows only whole milliseconds.
     due: Duration,
-    pub members: Vec<Member>,
+    pub pods: Vec<Pod>,
     pub replicas: Vec<Option<Process>>,
     pub fleet: Fleet,
     /// When a replica was last restarted because of its flags.
@@ -233,7 +233,7 @@ impl Cluster {
             queue: BTreeMap::new(),
             queued: 0,
             due: Duration::ZERO,
-            members: Vec::new(),
+            pods: Vec::new(),
             replicas: (0..MOST).map(|_| None).collect(),
             fleet: Fleet::of(REPLICAS),
             rolled: Duration::ZERO,
@@ -264,7 +264,7 @@ impl Cluster {
         for index in 0..usize::try_from(sidecars).expect("a few") {
             cluster.add_sidecar(index);
         }
-        let plan = Plan::draw(seed, chaos, cluster.members.len());
+        let plan = Plan::draw(seed, chaos, cluster.pods.len());
         cluster.fleet = Fleet::of(plan.first);
         for (at, step) in plan.steps {
             cluster.schedule(at, step);
@@ -298,7 +298,7 @@ impl Cluster {
         let namespace = if index % 3 == 2 && !alike { "other" } else { "default" };
         let at =
             if are_new && !knows_both { between(draw(4), ms(8000), CHAOS) } else { between(draw(4), ms(0), ms(6000)) };
-        self.members.push(Member {
+        self.pods.push(Pod {
             sidecar,
             namespace,
             outlived_lease: None,

@@ -28,9 +28,9 @@ const LONGEST_LIST: usize = 4 << 20;
 const REPORT: &str = "app||default||shop||yearly-01";
 
 #[derive(Clone, Default)]
-struct Table(Arc<Mutex<Jobs>>);
+struct MemoryJobTable(Arc<Mutex<Jobs>>);
 
-impl JobTable for Table {
+impl JobTable for MemoryJobTable {
     async fn job(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
         Ok(self.0.lock().get(key))
     }
@@ -77,13 +77,13 @@ fn exported() -> Vec<KeyValue> {
 }
 
 struct Client {
-    table: Table,
-    service: KvService<Table>,
+    table: MemoryJobTable,
+    service: KvService<MemoryJobTable>,
 }
 
 impl Client {
     fn new() -> Self {
-        let table = Table::default();
+        let table = MemoryJobTable::default();
         Self { service: KvService::new(table.clone()), table }
     }
 
@@ -193,7 +193,7 @@ async fn a_repeated_import_changes_nothing() {
 /// `etcdctl` sends no transactions, and reads the header of each answer.
 #[tokio::test]
 async fn jobs_can_be_put_and_deleted_without_a_transaction() {
-    let (client, service) = (Client::new(), KvService::new(Table::default()));
+    let (client, service) = (Client::new(), KvService::new(MemoryJobTable::default()));
     client.import(&exported()).await;
     for KeyValue { key, value, .. } in exported() {
         let put = service.put(Request::new(PutRequest { key, value, lease: 0 })).await.expect("it is stored");
@@ -405,7 +405,7 @@ proptest! {
 
 #[tokio::test]
 async fn a_list_loads_only_the_payloads_that_it_returns() {
-    let table = Table::default();
+    let table = MemoryJobTable::default();
     let service = KvService::new(table.clone());
     let job = exported().into_iter().find(|record| record.key.ends_with(REPORT.as_bytes())).expect("it is there");
     let small = scheduler::kv::stored::UpstreamJob::read(REPORT, &job.value).expect("a job").spec;

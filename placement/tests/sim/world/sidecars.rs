@@ -16,7 +16,7 @@ use crate::stream::{Heard, acknowledgement, report};
 impl Cluster {
     /// Whether this is the sidecar's current stream. A frozen sidecar handles the event later.
     fn concerns(&mut self, who: usize, stream: StreamId, what: &Happening) -> bool {
-        let sidecar = &self.members[who].sidecar;
+        let sidecar = &self.pods[who].sidecar;
         if sidecar.stream != Some(stream) || !sidecar.alive {
             return false;
         }
@@ -33,19 +33,19 @@ impl Cluster {
             return Seen::Nothing;
         }
         let now = self.now();
-        let member = &mut self.members[who];
+        let pod = &mut self.pods[who];
         let reply = match order {
-            Heard::Order(order) if self.leases && member.sidecar.version == SidecarVersion::V118 => {
-                let reply = member.sidecar.obey_leased(now, order);
-                member.is_leased |= member.sidecar.is_renewed;
+            Heard::Order(order) if self.leases && pod.sidecar.version == SidecarVersion::V118 => {
+                let reply = pod.sidecar.obey_leased(now, order);
+                pod.is_leased |= pod.sidecar.is_renewed;
                 reply
             }
-            Heard::Order(order) => member.sidecar.obey(now, order),
-            Heard::Merged(merged) => Some(member.sidecar.assume(now, merged)),
+            Heard::Order(order) => pod.sidecar.obey(now, order),
+            Heard::Merged(merged) => Some(pod.sidecar.assume(now, merged)),
         };
         let Some(reply) = reply else { return Seen::Moved };
-        let message = acknowledgement(&member.sidecar, member.namespace, (reply.operation, reply.version));
-        if member.is_leased && reply.operation == Operation::Lock {
+        let message = acknowledgement(&pod.sidecar, pod.namespace, (reply.operation, reply.version));
+        if pod.is_leased && reply.operation == Operation::Lock {
             self.schedule(now + TIMER, Happening::Timeout(who, stream, now));
         }
         debug_assert_ne!(reply.operation, Operation::Report);
@@ -58,14 +58,14 @@ impl Cluster {
     /// The sidecar gives its stream up, as those from 1.19 on do.
     pub(super) fn time_out(&mut self, who: usize, stream: StreamId, since: Duration) -> Seen {
         if !self.concerns(who, stream, &Happening::Timeout(who, stream, since))
-            || self.members[who].sidecar.timer.runs_since != Some(since)
+            || self.pods[who].sidecar.timer.runs_since != Some(since)
         {
             return Seen::Nothing;
         }
         let replica = usize::try_from(stream.replica).expect("a few");
         let has_paused =
             self.network.is_suspended(replica) || self.resumed_at.get(&replica).is_some_and(|at| since < *at);
-        let is_excused = has_paused || self.members[who].sidecar.was_frozen;
+        let is_excused = has_paused || self.pods[who].sidecar.was_frozen;
         self.hang_up(who);
         self.come_back(who, stream, true);
         Seen::Expired { who, is_excused }
@@ -82,8 +82,8 @@ impl Cluster {
     /// Deactivates its actors, lets turns end, and reconnects.
     pub(super) fn come_back(&mut self, who: usize, stream: StreamId, lost: bool) -> Seen {
         let now = self.now();
-        self.members[who].outlived_lease = self.overdue.streams.get(&stream).map(|(_, leased)| *leased);
-        let sidecar = &mut self.members[who].sidecar;
+        self.pods[who].outlived_lease = self.overdue.streams.get(&stream).map(|(_, leased)| *leased);
+        let sidecar = &mut self.pods[who].sidecar;
         let drain = if sidecar.table.is_some() { sidecar.drain } else { Duration::ZERO };
         if lost {
             sidecar.lose_replica(now);
@@ -98,7 +98,7 @@ impl Cluster {
     /// The sidecar's end of the stream is closed. The replica notices that soon, or by keepalive if the sidecar
     /// vanished.
     pub(super) fn hang_up(&mut self, who: usize) {
-        if let Some(stream) = self.members[who].sidecar.stream
+        if let Some(stream) = self.pods[who].sidecar.stream
             && let silent = self.vanishes(stream)
             && let Some(at) = self.arrival(stream, false, if silent { KEEPALIVE } else { Duration::ZERO })
         {
@@ -113,13 +113,13 @@ impl Cluster {
 
     pub(super) fn crash(&mut self, who: usize) -> Seen {
         self.hang_up(who);
-        let sidecar = &mut self.members[who].sidecar;
+        let sidecar = &mut self.pods[who].sidecar;
         sidecar.die();
         Seen::Moved
     }
 
     pub(super) fn restart(&mut self, who: usize) {
-        let sidecar = &mut self.members[who].sidecar;
+        let sidecar = &mut self.pods[who].sidecar;
         if !sidecar.alive {
             sidecar.alive = true;
             sidecar.frozen_until = Duration::ZERO;
@@ -129,7 +129,7 @@ impl Cluster {
 
     /// The connection breaks. The sidecar notices it first; placement cannot prevent what runs until then.
     pub(super) fn reset(&mut self, who: usize) -> Seen {
-        let sidecar = &self.members[who].sidecar;
+        let sidecar = &self.pods[who].sidecar;
         let Some(stream) = sidecar.stream.filter(|_| self.now() >= sidecar.frozen_until) else {
             return Seen::Nothing;
         };
@@ -139,7 +139,7 @@ impl Cluster {
 
     pub(super) fn freeze(&mut self, who: usize, length: Duration) {
         let now = self.now();
-        let sidecar = &mut self.members[who].sidecar;
+        let sidecar = &mut self.pods[who].sidecar;
         if now >= sidecar.frozen_until {
             sidecar.frozen_until = now + length;
             sidecar.was_frozen = true;
@@ -151,7 +151,7 @@ impl Cluster {
         if now >= until {
             return Seen::Nothing;
         }
-        self.members[who].was_greedy = true;
+        self.pods[who].was_greedy = true;
         let draw = self.roll(&[13, who as u64, u64::try_from(now.as_micros()).expect("a minute")]);
         self.schedule(now + between(draw, ms(2), ms(30)), Happening::Greed(who, until));
         if self.fault == Fault::Flood {
@@ -164,7 +164,7 @@ impl Cluster {
     pub(super) fn retype(&mut self, who: usize, chosen: &[bool]) -> Seen {
         let types = TYPES.iter().zip(chosen).filter(|(_, is)| **is).map(|(name, _)| Arc::from(*name)).collect();
         let now = self.now();
-        let sidecar = &mut self.members[who].sidecar;
+        let sidecar = &mut self.pods[who].sidecar;
         sidecar.retype(types);
         if sidecar.alive && now >= sidecar.frozen_until {
             self.report(who);
@@ -173,9 +173,9 @@ impl Cluster {
     }
 
     pub(super) fn report(&mut self, who: usize) {
-        let member = &self.members[who];
-        let message = report(&member.sidecar, member.namespace);
-        if let Some(stream) = member.sidecar.stream
+        let pod = &self.pods[who];
+        let message = report(&pod.sidecar, pod.namespace);
+        if let Some(stream) = pod.sidecar.stream
             && let Some(at) = self.arrival(stream, false, Duration::ZERO)
         {
             self.schedule(at, Happening::ToServer(stream, message));
@@ -184,7 +184,7 @@ impl Cluster {
 
     /// 1.16 reports every second. The others repeat their report, in case it was lost in a freeze.
     pub(super) fn heartbeat(&mut self, who: usize) {
-        let sidecar = &self.members[who].sidecar;
+        let sidecar = &self.pods[who].sidecar;
         let connected = sidecar.alive && self.now() >= sidecar.frozen_until && sidecar.stream.is_some();
         if connected && (sidecar.version == SidecarVersion::V116 || sidecar.was_frozen) {
             self.report(who);

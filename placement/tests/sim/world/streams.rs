@@ -33,34 +33,34 @@ impl Cluster {
         let replicas = self.fleet.size as u64;
         let has_earlier = self.lines.values().any(|line| line.who == who);
         let may_hold_hosts = self.may_hold_hosts();
-        let member = &mut self.members[who];
-        if !member.sidecar.alive || member.sidecar.stream.is_some() {
+        let pod = &mut self.pods[who];
+        if !pod.sidecar.alive || pod.sidecar.stream.is_some() {
             return;
         }
-        member.streams += 1;
-        let seq = (who as u64) << 32 | member.streams;
-        let index = usize::try_from((who as u64 + member.streams) % replicas).expect("small");
-        let Some(process) = self.replicas[index].as_ref().filter(|_| now >= member.sidecar.frozen_until) else {
+        pod.streams += 1;
+        let seq = (who as u64) << 32 | pod.streams;
+        let index = usize::try_from((who as u64 + pod.streams) % replicas).expect("small");
+        let Some(process) = self.replicas[index].as_ref().filter(|_| now >= pod.sidecar.frozen_until) else {
             let again = now + between(roll(seed, &[6, seq]), ms(250), ms(750));
             return self.schedule(again, Happening::Connect(who));
         };
-        if member.knows_both {
+        if pod.knows_both {
             // The list of replicas tells it where to go. It is as outdated as the ledger of this replica.
-            let has_ring = process.ledgers().get(member.namespace).is_some_and(|l| l.protocol != Protocol::Rendezvous);
-            member.sidecar.speak(if has_ring { SidecarVersion::V118 } else { SidecarVersion::V119 });
+            let has_ring = process.ledgers().get(pod.namespace).is_some_and(|l| l.protocol != Protocol::Rendezvous);
+            pod.sidecar.speak(if has_ring { SidecarVersion::V118 } else { SidecarVersion::V119 });
         }
         let stream = StreamId { replica: index as u64, seq };
         let (up, messages) = mpsc::unbounded_channel();
-        drop(up.send(report(&member.sidecar, member.namespace)));
-        member.sidecar.stream = Some(stream);
-        member.outlived_lease = None;
-        (member.left, member.is_leased) = (None, false);
-        member.has_two_streams = has_earlier;
+        drop(up.send(report(&pod.sidecar, pod.namespace)));
+        pod.sidecar.stream = Some(stream);
+        pod.outlived_lease = None;
+        (pod.left, pod.is_leased) = (None, false);
+        pod.has_two_streams = has_earlier;
         // While hosts are held, the first table of a new host may lack it (docs/adr/0002-streams-on-followers.md).
-        member.sidecar.as_introduced = !may_hold_hosts;
-        let peer = (member.sidecar.version == SidecarVersion::V118).then(crate::peer::of_v118);
+        pod.sidecar.as_introduced = !may_hold_hosts;
+        let peer = (pod.sidecar.version == SidecarVersion::V118).then(crate::peer::of_v118);
         let last_read = LastRead::default();
-        let client = Client { stream, peer, protocol: member.sidecar.version.protocol(), last_read: last_read.clone() };
+        let client = Client { stream, peer, protocol: pod.sidecar.version.protocol(), last_read: last_read.clone() };
         let pump = self.pumps.spawn(carry(process.service.clone(), client, messages, self.reports.0.clone()));
         let line = Line {
             who,
@@ -96,12 +96,10 @@ impl Cluster {
 
     /// Injects the faults of streams. Returns how often the sidecar gets this order.
     fn tamper(&mut self, who: usize, stream: StreamId, order: &Order) -> usize {
-        let member = &self.members[who];
-        let (forged, copies) = match (self.fault, order, member.sidecar.version) {
+        let pod = &self.pods[who];
+        let (forged, copies) = match (self.fault, order, pod.sidecar.version) {
             (Fault::SecondLock, Order::Lock(_), SidecarVersion::V116) => return 2,
-            (Fault::LostRenewals, Order::Lock(version), _)
-                if member.is_leased && *version == member.sidecar.lock_version =>
-            {
+            (Fault::LostRenewals, Order::Lock(version), _) if pod.is_leased && *version == pod.sidecar.lock_version => {
                 (Operation::Lock, 0)
             }
             (Fault::LostUnlock, Order::Unlock(version), _)
@@ -113,8 +111,8 @@ impl Cluster {
             (Fault::SkippedTypes, Order::Types(_), _) => (Operation::Update, 0),
             _ => return 1,
         };
-        if member.sidecar.version != SidecarVersion::V116 {
-            self.hear(stream, acknowledgement(&member.sidecar, member.namespace, (forged, order.version())));
+        if pod.sidecar.version != SidecarVersion::V116 {
+            self.hear(stream, acknowledgement(&pod.sidecar, pod.namespace, (forged, order.version())));
         }
         copies
     }
@@ -125,7 +123,7 @@ impl Cluster {
         line.ended = true;
         let who = line.who;
         self.schedule(at, Happening::EndSeen(who, stream, why.contains(" leader")));
-        let is_current = self.members[who].sidecar.stream == Some(stream);
+        let is_current = self.pods[who].sidecar.stream == Some(stream);
         if is_current && why.starts_with("dissemination timeout") { Seen::TimedOut(who) } else { Seen::Nothing }
     }
 
@@ -141,7 +139,7 @@ impl Cluster {
         let Some(line) = self.lines.remove(&stream).filter(|_| !self.vanishes(stream)) else { return };
         line.last_read.renew();
         if line.has_orders && !line.ended && self.lines.values().all(|other| other.who != line.who) {
-            self.members[line.who].left = Some(self.now());
+            self.pods[line.who].left = Some(self.now());
         }
         if self.fault == Fault::UnnoticedEnd {
             self.lines.insert(stream, line);

@@ -44,7 +44,7 @@ impl Cluster {
         let last = if is_whole { self.network.last_trouble() } else { self.now() };
         if last > self.troubled {
             self.troubled = last;
-            self.members.iter_mut().for_each(|member| member.sidecar.as_introduced = false);
+            self.pods.iter_mut().for_each(|pod| pod.sidecar.as_introduced = false);
         }
     }
 
