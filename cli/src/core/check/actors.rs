@@ -70,7 +70,7 @@ fn has_switch(service: &Service, switch: &str) -> bool {
 fn withdrawal_note(service: &Service) -> Option<String> {
     let replicas = service.metrics().filter(|(_, metrics)| metrics.sum(WITHDRAWN) > Some(0.0));
     let names: Vec<_> = replicas.map(|(pod, _)| &pod.name).collect();
-    let fix = format!("look for \"gets no lease\" in the log of {}, and restart those pods", some(&names));
+    let fix = format!("look for \"gets no lease\" in the log of {}, and restart the sidecars' pods", some(&names));
     (!names.is_empty()).then(|| format!("some sidecars run without it, because theirs expired: {fix}"))
 }
 
