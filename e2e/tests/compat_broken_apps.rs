@@ -1,4 +1,5 @@
-//! `kubectl dapr` names the cause and the fix for broken apps, most of which are rebuilt from public reports.
+//! `kubectl dapr` names the cause and the fix for broken apps, most of which are rebuilt from public reports. After the
+//! fix, they are green.
 //!
 //! Each file of `broken_apps` has a few apps. A line that ends in `# wrong` is only in the broken form, and one that ends
 //! in `# right` only in the mended one. Comments say what to do and what to expect:
@@ -13,7 +14,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::wait_for;
+use cluster::wait_for_slowly;
 use e2e::quickstart::applications;
 use e2e::trial::{Trial, with_namespace};
 use programs::progress::say;
@@ -22,23 +23,20 @@ use serde_json::Value;
 use crate::compat_check::{dapr, item, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [each_broken_app_is_named_with_its_cause_and_is_green_after_the_fix],
+    OWN_NAMESPACE => [
+        pods_that_never_become_ready_or_never_end_are_named,
+        components_that_do_not_start_are_named,
+        apps_that_cannot_be_called_are_named,
+        sidecars_that_exit_or_are_missing_are_named,
+        messages_and_jobs_that_do_not_arrive_are_named,
+        actors_that_cannot_run_are_named,
+        pods_that_the_security_level_refuses_are_named,
+        pods_without_their_service_account_are_named,
+    ],
 }
 
-/// `restricted.yaml` names it too.
-const NAMESPACE: &str = "apps-broken";
 /// A CronJob starts within a minute, and its pod has another one before it counts as broken.
 const LIMIT: Duration = Duration::from_mins(4);
-const FILES: [&str; 8] = [
-    include_str!("broken_apps/components.yaml"),
-    include_str!("broken_apps/sidecars.yaml"),
-    include_str!("broken_apps/pods.yaml"),
-    include_str!("broken_apps/calls.yaml"),
-    include_str!("broken_apps/messages.yaml"),
-    include_str!("broken_apps/actors.yaml"),
-    include_str!("broken_apps/restricted.yaml"),
-    include_str!("broken_apps/account.yaml"),
-];
 
 /// The first two words and the rest of each such comment.
 fn comments<'a>(file: &'a str, kind: &str) -> Vec<[&'a str; 3]> {
@@ -54,11 +52,7 @@ fn apply(trial: &Trial, file: &str, without: &str) -> Result<()> {
     let manifests = tempfile::NamedTempFile::new()?;
     std::fs::write(&manifests, file.lines().filter(|line| !line.ends_with(without)).collect::<Vec<_>>().join("\n"))?;
     let path = manifests.path().display().to_string();
-    trial.cluster.kubectl(&["apply", "--namespace", NAMESPACE, "--filename", &path]).map(drop)
-}
-
-fn delete(trial: &Trial, what: &[&str]) -> Result<()> {
-    trial.cluster.kubectl(&[&["delete", "--namespace", NAMESPACE], what].concat()).map(drop)
+    trial.cluster.kubectl(&["apply", "--namespace", trial.namespace, "--filename", &path]).map(drop)
 }
 
 async fn apps(trial: &Trial, namespace: &str) -> Result<Value> {
@@ -67,7 +61,7 @@ async fn apps(trial: &Trial, namespace: &str) -> Result<Value> {
 
 async fn request(trial: &Trial, file: &str, method: &str) -> Result<()> {
     for [app, path, body] in comments(file, "post") {
-        let pods = trial.access.pods(NAMESPACE, app).await?;
+        let pods = trial.access.pods(trial.namespace, app).await?;
         let sidecar = trial.sidecar_of(pods.first().context("no pod")?);
         sidecar.ask(method, path, Some(&serde_json::from_str(body)?)).await?;
     }
@@ -76,15 +70,17 @@ async fn request(trial: &Trial, file: &str, method: &str) -> Result<()> {
 
 /// `apps`, `describe app` and `check` agree.
 async fn is_named(trial: &Trial, [app, reason, text]: [&str; 3], is_fault: bool) -> Result<()> {
-    let all = apps(trial, NAMESPACE).await?;
-    let described = json(trial, &["describe", "app", app, "--namespace", NAMESPACE]).await?;
-    for verdict in [item(&all, "appId", app)?, &described["health"]] {
+    let names_it = |verdict: &Value| {
         let cause = &verdict["causes"][0];
         ensure!(cause["reason"] == reason && cause["isFault"] == is_fault, "{verdict:#}");
         ensure!(cause.to_string().contains(text) && cause["fix"] != "", "{verdict:#}");
-    }
-    let checks = json(trial, &["check", "--namespace", NAMESPACE, "--timeout=20s"]).await?;
-    let row = item(&checks["checks"], "id", &format!("app/{NAMESPACE}/{app}"));
+        Ok(())
+    };
+    names_it(item(&apps(trial, trial.namespace).await?, "appId", app)?)?;
+    let described = json(trial, &["describe", "app", app, "--namespace", trial.namespace]).await?;
+    names_it(&described["health"])?;
+    let checks = json(trial, &["check", "--namespace", trial.namespace, "--timeout=20s"]).await?;
+    let row = item(&checks["checks"], "id", &format!("app/{}/{app}", trial.namespace));
     ensure!(
         row.is_ok_and(|row| row["status"] == "warning" && row.to_string().contains(text)) == is_fault,
         "{checks:#}"
@@ -109,30 +105,55 @@ async fn break_and_mend(trial: &Trial, file: &str) -> Result<()> {
                 request(trial, file, "POST").await?;
                 is_named(trial, expected, is_fault).await.map(Some)
             };
-            wait_for(&format!("{expected:?} is named"), LIMIT, look).await?;
+            wait_for_slowly(&format!("{expected:?} is named"), LIMIT, look).await?;
         }
     }
     for [app, ..] in comments(file, "idle") {
-        ensure!(item(&apps(trial, NAMESPACE).await?, "appId", app)?["health"] == "idle");
+        ensure!(item(&apps(trial, trial.namespace).await?, "appId", app)?["health"] == "idle");
     }
-    let strict = dapr(trial, &["check", "--strict", "--namespace", NAMESPACE]).await?;
+    let strict = dapr(trial, &["check", "--strict", "--namespace", trial.namespace]).await?;
     ensure!(strict.status.code() == Some(1), "{strict:?}");
     // Jobs outlive their apps.
     request(trial, file, "DELETE").await?;
     // The pods of a Job cannot be changed.
-    delete(trial, &["cronjobs,jobs", "--all"])?;
+    trial.cluster.kubectl(&["delete", "cronjobs,jobs", "--all", "--namespace", trial.namespace])?;
     apply(trial, file, "# wrong")?;
-    wait_for("the mended apps are green", LIMIT, async || are_green(trial, NAMESPACE).await).await?;
-    let kinds = "deployments,statefulsets,daemonsets,cronjobs,jobs,pods,services,components,subscriptions";
-    delete(trial, &[kinds, "--all"])
+    wait_for_slowly("the mended apps are green", LIMIT, async || are_green(trial, trial.namespace).await).await?;
+    wait_for_slowly("the samples are green", LIMIT, async || are_green(trial, applications::NAMESPACE).await).await
 }
 
-async fn each_broken_app_is_named_with_its_cause_and_is_green_after_the_fix() -> Result<()> {
-    with_namespace(NAMESPACE, async |trial| {
-        for file in FILES {
-            break_and_mend(trial, file).await?;
-        }
-        wait_for("the samples are green", LIMIT, async || are_green(trial, applications::NAMESPACE).await).await
-    })
-    .await
+async fn are_named(namespace: &'static str, file: &str) -> Result<()> {
+    with_namespace(namespace, async |trial| break_and_mend(trial, file).await).await
+}
+
+async fn pods_that_never_become_ready_or_never_end_are_named() -> Result<()> {
+    are_named("broken-pods", include_str!("broken_apps/pods.yaml")).await
+}
+
+async fn components_that_do_not_start_are_named() -> Result<()> {
+    are_named("broken-components", include_str!("broken_apps/components.yaml")).await
+}
+
+async fn apps_that_cannot_be_called_are_named() -> Result<()> {
+    are_named("broken-calls", include_str!("broken_apps/calls.yaml")).await
+}
+
+async fn sidecars_that_exit_or_are_missing_are_named() -> Result<()> {
+    are_named("broken-sidecars", include_str!("broken_apps/sidecars.yaml")).await
+}
+
+async fn messages_and_jobs_that_do_not_arrive_are_named() -> Result<()> {
+    are_named("broken-messages", include_str!("broken_apps/messages.yaml")).await
+}
+
+async fn actors_that_cannot_run_are_named() -> Result<()> {
+    are_named("broken-actors", include_str!("broken_apps/actors.yaml")).await
+}
+
+async fn pods_that_the_security_level_refuses_are_named() -> Result<()> {
+    are_named("broken-restricted", include_str!("broken_apps/restricted.yaml")).await
+}
+
+async fn pods_without_their_service_account_are_named() -> Result<()> {
+    are_named("broken-account", include_str!("broken_apps/account.yaml")).await
 }

@@ -59,4 +59,4 @@ mod wait;
 pub mod without_node;
 
 pub use running::Cluster;
-pub use wait::{wait_for, wait_until};
+pub use wait::{all_at_once, wait_for, wait_for_slowly, wait_until};

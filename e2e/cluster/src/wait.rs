@@ -1,16 +1,36 @@
-//! Waits for a condition, in a task or in a thread.
+//! Waits for a condition in a task or in a thread, or for the end of several steps.
 
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use programs::progress::side_by_side;
 use tokio::time::{Instant, sleep};
 
 const TASK_POLL: Duration = Duration::from_millis(500);
+const SLOW_POLL: Duration = Duration::from_secs(3);
 const THREAD_POLL: Duration = Duration::from_millis(50);
 
 /// Calls `probe` until it returns a value. Errors count as no value; the last one is reported after the time limit.
-pub async fn wait_for<T>(what: &str, limit: Duration, mut probe: impl AsyncFnMut() -> Result<Option<T>>) -> Result<T> {
+pub async fn wait_for<T>(what: &str, limit: Duration, probe: impl AsyncFnMut() -> Result<Option<T>>) -> Result<T> {
+    poll(what, limit, TASK_POLL, probe).await
+}
+
+/// The same for a probe that needs so much CPU time that it would delay what it waits for.
+pub async fn wait_for_slowly<T>(
+    what: &str,
+    limit: Duration,
+    probe: impl AsyncFnMut() -> Result<Option<T>>,
+) -> Result<T> {
+    poll(what, limit, SLOW_POLL, probe).await
+}
+
+async fn poll<T>(
+    what: &str,
+    limit: Duration,
+    pause: Duration,
+    mut probe: impl AsyncFnMut() -> Result<Option<T>>,
+) -> Result<T> {
     let deadline = Instant::now() + limit;
     loop {
         let seen = match probe().await {
@@ -21,7 +41,7 @@ pub async fn wait_for<T>(what: &str, limit: Duration, mut probe: impl AsyncFnMut
         if Instant::now() >= deadline {
             bail!("{what}: not within {limit:?}{seen}");
         }
-        sleep(TASK_POLL).await;
+        sleep(pause).await;
     }
 }
 
@@ -37,4 +57,9 @@ pub fn wait_until(limit: Duration, mut condition: impl FnMut() -> bool) -> bool 
         }
         thread::sleep(THREAD_POLL);
     }
+}
+
+/// Takes steps that do not depend on each other side by side, and waits for the end of all.
+pub fn all_at_once(steps: &[&(dyn Fn() -> Result<()> + Sync)]) -> Result<()> {
+    side_by_side(steps, |step| step()).map(drop)
 }

@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: Namespace
 metadata:
-  name: apps-broken
+  name: broken-restricted
   labels: {pod-security.kubernetes.io/enforce: restricted} # wrong
   labels: {pod-security.kubernetes.io/enforce: privileged} # right
 ---
