@@ -10,8 +10,10 @@ use programs::progress::side_by_side;
 use serde_json::{Value, json};
 
 use crate::credentials::Credentials;
+use crate::nodes::{CONTROL_PLANE, Nodes};
 use crate::registry::{Loadable, Registries};
-use crate::{Cluster, nodes};
+use crate::state::State;
+use crate::{Cluster, loaded_images};
 
 /// The namespace of the acceptance manifests.
 pub const APPLICATION_NAMESPACE: &str = "fuse";
@@ -39,9 +41,14 @@ pub fn images(registries: &Registries) -> Result<Vec<Loadable>> {
     side_by_side(ALL, |backend| registries.image(backend.image, |cache| (backend.assemble)(cache, backend.image)))
 }
 
+/// Adds the images to the node of the backends, unless it has them.
+pub fn load(images: &[Loadable], nodes: &Nodes, state: &State) -> Result<()> {
+    side_by_side(images, |image| loaded_images::load(image, &[CONTROL_PLANE], nodes, state)).map(drop)
+}
+
 /// Creates the backends and the Secrets for applications.
 pub fn start(cluster: &Cluster, images: &[Loadable]) -> Result<()> {
-    side_by_side(images, |image| cluster.load(image, &[nodes::CONTROL_PLANE]))?;
+    load(images, &cluster.nodes()?, cluster.state())?;
     let (admin, credentials) = (cluster.admin(), cluster.credentials()?);
     admin.apply(&backend_secrets(&credentials))?;
     admin.apply(&manifests()?)?;

@@ -12,7 +12,7 @@ use programs::progress::step;
 use rustix::mount::{UnmountFlags, unmount};
 use rustix::process::Signal;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, PODMAN_FOLDER};
 use crate::mode::Provider;
 use crate::nodes::Nodes;
 use crate::process::find;
@@ -40,14 +40,38 @@ pub fn down(state: &State) -> Result<()> {
     if !state.root().exists() {
         return Ok(());
     }
+    stop(state)?;
+    remove(state.root())
+}
+
+/// The same for a working cluster of our own Podman that another one will replace. Podman's folder stays, because the
+/// image of the nodes takes most of a minute to load.
+pub fn down_to_podmans_images(state: &State) -> Result<()> {
+    stop(state)?;
+    // The volumes of the nodes outlast them, and have several gigabytes.
+    Engine::of(Provider::Podman, state).run(&["volume", "prune", "--force"])?;
+    for entry in fs::read_dir(state.root())? {
+        let entry = entry?;
+        if entry.file_name() != PODMAN_FOLDER {
+            remove(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+fn remove(path: &Path) -> Result<()> {
+    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    removed.with_context(|| format!("remove {}", path.display()))
+}
+
+fn stop(state: &State) -> Result<()> {
     step("removing the cluster", || {
         stop_programs(&Processes::of(state)?)?;
         if let Some(provider) = state.provider()? {
             remove_nodes(&Engine::of(provider, state))?;
             kernel::restore(state)?;
         }
-        unmount_below(state.root())?;
-        fs::remove_dir_all(state.root()).with_context(|| format!("remove {}", state.root().display()))
+        unmount_below(state.root())
     })
 }
 

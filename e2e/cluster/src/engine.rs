@@ -17,6 +17,8 @@ use crate::state::State;
 
 /// kind's own variable, `docker` or `podman`.
 pub const PROVIDER_VARIABLE: &str = "KIND_EXPERIMENTAL_PROVIDER";
+/// In the state folder. It has the settings, images and containers of our own Podman.
+pub const PODMAN_FOLDER: &str = "podman";
 const PROXY_VARIABLES: [&str; 4] = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"];
 
 /// What this machine has.
@@ -88,7 +90,7 @@ impl Engine {
         }
         packages::ensure(packages::PODMAN)?;
         // JSON strings are valid in TOML.
-        let folder = |name: &str| json!(self.state.path("podman").join(name));
+        let folder = |name: &str| json!(self.state.path(PODMAN_FOLDER).join(name));
         let storage = format!(
             "[storage]\ndriver = \"overlay\"\ngraphroot = {}\nrunroot = {}\n",
             folder("storage"),

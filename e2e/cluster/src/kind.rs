@@ -12,7 +12,7 @@ use programs::node_image::{self, ETCD_TAG};
 use programs::progress::{say, step};
 use serde_json::{Value, json};
 
-use crate::engine::{self, Engine, PROVIDER_VARIABLE};
+use crate::engine::{self, Engine, PODMAN_FOLDER, PROVIDER_VARIABLE};
 use crate::mode::{IpFamily, Provider};
 use crate::nodes::{self, AUDIT_LOG};
 use crate::registry::Registries;
@@ -77,7 +77,7 @@ pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &Stat
             "this machine withholds CAP_SYS_RESOURCE: nodes keep its limit on open files, and no pod is spared by the OOM killer",
         );
     }
-    let image = step("loading the image of the nodes", || load(engine, &sources.image))?;
+    let image = load_once(engine, &sources.image, state)?;
     let patches = write_pod_patches(state)?;
     let config = state.write("kind.json", config(engine.provider, &sources.image, family, &patches).to_string())?;
     let kubeconfig = state.path("admin.kubeconfig");
@@ -88,6 +88,20 @@ pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &Stat
     let log = state.folder("logs")?.join("kind.log");
     step("creating three nodes with kind", || logged(&mut kind, &log))?;
     Ok(kubeconfig)
+}
+
+/// Returns the name of the image. Our own Podman may still have it from the cluster before.
+fn load_once(engine: &Engine, image: &NodeImage, state: &State) -> Result<String> {
+    let load = || step("loading the image of the nodes", || load(engine, image));
+    if engine.provider != Provider::Podman {
+        return load();
+    }
+    let (NodeImage::Pulled(source) | NodeImage::Assembled(source)) = image;
+    let file = format!("{PODMAN_FOLDER}/node-image.json");
+    match state.load::<(PathBuf, String)>(&file)? {
+        Some((loaded, name)) if loaded == *source => Ok(name),
+        _ => load().and_then(|name| state.save(&file, &(source, &name)).map(|()| name)),
+    }
 }
 
 /// Adds the image to the engine, and returns its name.
@@ -177,7 +191,8 @@ fn kubeadm_patches(image: &NodeImage) -> [Value; 2] {
     [cluster, json!({ "kind": "InitConfiguration", "nodeRegistration": node, "patches": { "directory": POD_PATCHES } })]
 }
 
-/// Removes the nodes with their volumes, their network and the assembled image, as far as they exist.
+/// Removes the nodes with their volumes, their network and the assembled image, as far as they exist. Our own Podman
+/// keeps the volumes and the image, which are in the state folder.
 pub fn delete(engine: &Engine) -> Result<()> {
     let exists = |kind: &str, name: &str| succeeds(engine.command().args([kind, "inspect", name]));
     for node in nodes::ALL.into_iter().filter(|node| exists("container", node)) {
@@ -191,7 +206,8 @@ pub fn delete(engine: &Engine) -> Result<()> {
             engine.run(&["volume", "prune", "--force", "--filter", &format!("label={node}")])?;
         }
     }
-    for (kind, name) in [("network", NAME), ("image", ASSEMBLED_IMAGE)] {
+    let image = (engine.provider != Provider::Podman).then_some(("image", ASSEMBLED_IMAGE));
+    for (kind, name) in [("network", NAME)].into_iter().chain(image) {
         if exists(kind, name) {
             engine.run(&[kind, "rm", name])?;
         }

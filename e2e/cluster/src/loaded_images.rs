@@ -62,19 +62,26 @@ fn digest_of(image: &Image, archive: &Path, state: &State) -> Result<String> {
 
 /// Calls `import`, unless the nodes have this version of the image.
 fn record(state: &State, reference: &str, version: &str, import: impl FnOnce() -> Result<()>) -> Result<Before> {
+    let known = || state.load::<BTreeMap<String, String>>(IMAGES_FILE).map(Option::unwrap_or_default);
     // Tests load images concurrently, also the same one.
-    let turn = File::create(state.path("images.lock"))?;
-    turn.lock().context("lock the list of images")?;
-    let mut known: BTreeMap<String, String> = state.load(IMAGES_FILE)?.unwrap_or_default();
-    let before = match known.insert(reference.to_owned(), version.to_owned()) {
+    let _image = lock(state, &reference.replace('/', "_"))?;
+    let before = match known()?.get(reference) {
         Some(loaded) if loaded == version => return Ok(Before::Same),
         Some(_) => Before::Other,
         None => Before::Nothing,
     };
     programs::progress::say(format!("loading image {reference}"));
     import()?;
-    state.save(IMAGES_FILE, &known)?;
-    Ok(before)
+    let _list = lock(state, IMAGES_FILE)?;
+    let mut all = known()?;
+    all.insert(reference.to_owned(), version.to_owned());
+    state.save(IMAGES_FILE, &all).map(|()| before)
+}
+
+/// Holds the lock of this name until the result is dropped.
+fn lock(state: &State, name: &str) -> Result<File> {
+    let file = File::create(state.folder("images")?.join(format!("{name}.lock")))?;
+    file.lock().with_context(|| format!("lock {name}")).map(|()| file)
 }
 
 #[cfg(test)]
@@ -107,5 +114,14 @@ mod tests {
         assert_eq!(load("sha256:a", true), Some(Before::Nothing));
         assert_eq!(load("sha256:a", false), Some(Before::Same));
         assert_eq!(load("sha256:b", true), Some(Before::Other));
+    }
+
+    #[test]
+    fn an_image_that_is_loaded_during_the_import_of_another_is_remembered() {
+        let folder = tempfile::tempdir().unwrap();
+        let state = State::at(folder.path().into());
+        let load = |reference: &str| record(&state, reference, "1", || Ok(()));
+        record(&state, "localhost/slow", "1", || load("localhost/quick").map(drop)).unwrap();
+        assert_eq!(["localhost/slow", "localhost/quick"].map(|image| load(image).unwrap()), [Before::Same; 2]);
     }
 }

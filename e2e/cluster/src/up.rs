@@ -20,13 +20,13 @@ use crate::control_plane_images::{Binaries, Imported, sidecar_values};
 use crate::engine::{Engine, Machine};
 use crate::helm::{Chart, NAMESPACE, RELEASE, SIDECAR_VALUES, chart};
 use crate::lock::ClusterLock;
-use crate::mode::{Mode, Provider};
+use crate::mode::{IpFamily, Mode, Provider};
 use crate::nodes::Nodes;
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::registry::{Loadable, Registries};
 use crate::state::{ClusterRecord, State};
-use crate::{Cluster, addons, backends, cleanup, kind, netns, reset, wait_until, without_node};
+use crate::{Cluster, addons, all_at_once, backends, cleanup, kind, netns, reset, wait_until, without_node};
 
 /// Interval of progress messages while waiting.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
@@ -135,9 +135,14 @@ impl Parts {
 fn up_kind(options: &Up, provider: Provider, state: &State) -> Result<()> {
     let engine = Engine::of(provider, state);
     say(format!("cluster: kind with {}", engine.name()));
-    let is_running = is_running(options, provider, state)?;
+    let running = running_family(provider, state)?;
+    let is_running = running == Some(options.ip_family);
     if !is_running {
-        cleanup::start_afresh(state)?;
+        if running.is_some() && provider == Provider::Podman {
+            cleanup::down_to_podmans_images(state)?;
+        } else {
+            cleanup::start_afresh(state)?;
+        }
         anyhow::ensure!(
             provider != Provider::Podman || !netns::exists(),
             "the network namespace {0} belongs to a cluster with another state folder; stop that one, or run `ip netns delete {0}`",
@@ -164,12 +169,12 @@ fn up_kind(options: &Up, provider: Provider, state: &State) -> Result<()> {
     step("waiting for Valkey, Kafka, OpenBao and MinIO", || backends::wait_until_ready(&cluster))
 }
 
-/// Whether a cluster as requested was completely created, and still runs.
-fn is_running(options: &Up, provider: Provider, state: &State) -> Result<bool> {
-    let Some(record) = state.record()? else { return Ok(false) };
+/// The IP family of the cluster, if this engine has completely created one, and it still runs.
+fn running_family(provider: Provider, state: &State) -> Result<Option<IpFamily>> {
+    let Some(record) = state.record()? else { return Ok(None) };
     let cluster = Cluster::in_state(state.clone())?;
-    let is_requested = state.provider()? == Some(provider) && record.ip_family == options.ip_family;
-    Ok(is_requested && cluster.nodes()?.are_running() && cluster.admin().is_ready())
+    let runs = state.provider()? == Some(provider) && cluster.nodes()?.are_running() && cluster.admin().is_ready();
+    Ok(runs.then_some(record.ip_family))
 }
 
 fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result<()> {
@@ -180,8 +185,11 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
     nodes.share_processors()?;
     addons::configure_proxy(&admin)?;
     addons::spread_dns(&admin)?;
-    addons::replace_storage(&admin, &nodes)?;
-    step("waiting for the nodes and DNS", || addons::configure_dns(&admin))?;
+    all_at_once(&[
+        &|| addons::replace_storage(&admin, &nodes),
+        &|| step("waiting for the nodes and DNS", || addons::configure_dns(&admin)),
+        &|| backends::load(&parts.backends, &nodes, state),
+    ])?;
     let (kubectl, helm) = (parts.kubectl.clone(), parts.helm.clone());
     state.save_record(&ClusterRecord { mode: Mode::Kind, kubeconfig, kubectl, helm, ip_family: options.ip_family })
 }

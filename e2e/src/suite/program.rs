@@ -10,6 +10,7 @@ use cluster::{Cluster, network_policies, nodes};
 use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
 use programs::conda::{COSIGN, CRANE, ETCD, HELM, HELM_4, PROMETHEUS};
+use programs::progress::side_by_side;
 use programs::upstream::{Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_POLICY, V1_18_SQLITE, V1_19};
 use programs::{backend_images, former, modules, ours, packages, samples};
 
@@ -101,7 +102,7 @@ impl Program {
         match self {
             Self::AllSidecars => {
                 let registries = cluster.registries()?;
-                SIDECARS.iter().try_for_each(|of| cluster.load(&sidecar(of, &registries)?, &nodes::ALL).map(drop))
+                side_by_side(SIDECARS, |of| cluster.load(&sidecar(of, &registries)?, &nodes::ALL)).map(drop)
             }
             Self::PolicyController => network_policies::enforce(cluster),
             _ => Ok(()),
