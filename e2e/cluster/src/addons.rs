@@ -85,15 +85,21 @@ pub fn replace_storage(admin: &Admin, nodes: &Nodes) -> Result<()> {
 pub fn recycle_volumes(admin: &Admin, nodes: &Nodes) -> Result<()> {
     let released = "--output=jsonpath={.items[?(@.status.phase=='Released')].metadata.name}";
     let released = output(admin.kubectl().args(["get", "persistentvolumes", released]))?;
-    let recycle = |name: &str| {
-        let Some((node, number)) = name.rsplit_once('-').filter(|(node, _)| nodes::ALL.contains(node)) else {
+    let recycle = |node: &str| {
+        let own =
+            released.split_whitespace().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('-')?)));
+        let (names, numbers): (Vec<_>, Vec<_>) = own.unzip();
+        if names.is_empty() {
             return Ok(());
-        };
-        nodes.run(node, &["sh", "-ec", r#"rm -rf "$0"; mkdir "$0""#, &format!("/var/volumes/{number}")])?;
-        output(admin.kubectl().args(["patch", "persistentvolume", name, r#"--patch={"spec":{"claimRef":null}}"#]))
-            .map(drop)
+        }
+        let empty = r#"cd /var/volumes; rm -rf "$@"; mkdir "$@""#;
+        nodes.run(node, &[&["sh", "-ec", empty, "sh"], &numbers[..]].concat())?;
+        output(
+            admin.kubectl().args(["patch", "persistentvolumes", r#"--patch={"spec":{"claimRef":null}}"#]).args(names),
+        )
+        .map(drop)
     };
-    side_by_side(released.split_whitespace(), recycle).map(drop)
+    side_by_side(nodes::ALL, recycle).map(drop)
 }
 
 /// A PersistentVolume for this folder of a node.

@@ -11,7 +11,7 @@ use crate::backends::APPLICATION_NAMESPACE;
 use crate::helm::NAMESPACE;
 use crate::mode::Mode;
 use crate::state::State;
-use crate::{Cluster, addons, backends, network_policies, nodes};
+use crate::{Cluster, addons, all_at_once, backends, network_policies, nodes};
 
 /// Key of a label on the namespaces and cluster-wide objects that tests create.
 pub const OF_A_TEST: &str = "e2e.dapr.io/test";
@@ -38,7 +38,7 @@ pub fn demand(state: &State, is_demanded: bool) -> Result<()> {
 pub fn tidy(cluster: &Cluster) -> Result<()> {
     let namespaces =
         kubectl(cluster, &format!("get namespaces -l {OF_A_TEST} -o jsonpath={{.items[*].metadata.name}}"))?;
-    side_by_side(namespaces.split_whitespace(), |namespace| discard(cluster, namespace))?;
+    side_by_side(namespaces.split_whitespace(), |namespace| discard(cluster, namespace, &["pods"]))?;
     kubectl(cluster, &format!("delete mutatingwebhookconfigurations -l {OF_A_TEST}"))?;
     if cluster.mode() == Mode::Kind && cluster.state().path(DEMANDED).exists() {
         step("removing Dapr and the samples, for a new installation", || {
@@ -47,9 +47,8 @@ pub fn tidy(cluster: &Cluster) -> Result<()> {
             kubectl(cluster, &format!("uncordon {}", nodes::ALL.join(" ")))?;
             kubectl(cluster, "wait nodes --all --for=condition=Ready --timeout=2m")?;
             network_policies::stop_enforcing(cluster)?;
-            remove_dapr(cluster)?;
-            kubectl(cluster, "rollout status deploy/coredns -n kube-system --timeout=2m")?;
-            backends::wait_until_ready(cluster)
+            all_at_once(&[&|| remove_dapr(cluster), &|| backends::wait_until_ready(cluster)])?;
+            kubectl(cluster, "rollout status deploy/coredns -n kube-system --timeout=2m")
         })?;
     }
     demand(cluster.state(), false)
@@ -57,25 +56,27 @@ pub fn tidy(cluster: &Cluster) -> Result<()> {
 
 /// Removes any control plane with its CRDs and volumes, and the samples, which trust only its certificate authority.
 pub fn remove_dapr(cluster: &Cluster) -> Result<()> {
-    kubectl(cluster, &format!("delete {ELSEWHERE} --all-namespaces --wait=false -l app.kubernetes.io/part-of=dapr"))?;
-    kubectl(
-        cluster,
-        &format!("delete deployments,replicasets,services,pods --all --force -n {APPLICATION_NAMESPACE}"),
-    )?;
+    let delete = |what: String| kubectl(cluster, &format!("delete --wait=false {what}")).map(drop);
     let crds = chart_folder().join("crds").display().to_string();
-    cluster.kubectl(&["delete", "--ignore-not-found", "--timeout=2m", "--filename", &crds])?;
-    discard(cluster, NAMESPACE)?;
-    kubectl(cluster, &format!("delete services,persistentvolumeclaims --all --wait=false -n {NAMESPACE}"))?;
+    all_at_once(&[
+        &|| discard(cluster, NAMESPACE, &["pods", "persistentvolumeclaims", "services"]),
+        &|| delete(format!("{ELSEWHERE} --all-namespaces -l app.kubernetes.io/part-of=dapr")),
+        &|| delete(format!("deployments,replicasets,services,pods --all --force -n {APPLICATION_NAMESPACE}")),
+        &|| cluster.kubectl(&["delete", "--ignore-not-found", "--timeout=2m", "--filename", &crds]).map(drop),
+    ])?;
     // Otherwise the next control plane would get the addresses of this one's Services for 30 s.
     addons::flush_dns(&cluster.nodes()?)?;
     kubectl(cluster, &format!("wait --for=delete namespace/{NAMESPACE} --timeout=2m"))?;
     addons::recycle_volumes(&cluster.admin(), &cluster.nodes()?)
 }
 
-/// Deletes a namespace, and gives its pods no time to stop.
-fn discard(cluster: &Cluster, namespace: &str) -> Result<()> {
+/// Deletes a namespace, and gives its objects of these kinds no time to stop.
+fn discard(cluster: &Cluster, namespace: &str, kinds: &[&str]) -> Result<()> {
     kubectl(cluster, &format!("delete namespace {namespace} --ignore-not-found --wait=false"))?;
-    kubectl(cluster, &format!("delete pods --all --force --wait=false -n {namespace}")).map(drop)
+    // Kubernetes begins 5 s later. If a pod or a claim still exists then, it waits for many more.
+    let delete =
+        |kind| kubectl(cluster, &format!("delete --raw /api/v1/namespaces/{namespace}/{kind}?gracePeriodSeconds=0"));
+    kinds.iter().try_for_each(|kind| delete(kind).map(drop))
 }
 
 fn kubectl(cluster: &Cluster, line: &str) -> Result<String> {
