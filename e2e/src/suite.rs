@@ -113,18 +113,15 @@ struct Runner<'a> {
 
 impl Runner<'_> {
     fn run_all(&self, tests: Vec<Test>, options: &Options, bed: &mut TestBed<'_>) -> Result<()> {
-        let plan::Plan { background, stages } = plan::arrange(tests, options.shuffle);
+        let plan::Plan { background, before, beside, after } = plan::arrange(tests, options.shuffle);
+        let mut run = |stages: &[plan::Stage]| stages.iter().try_for_each(|stage| self.run_stage(stage, bed));
+        run(&before)?;
         thread::scope(|scope| {
-            let work = || background.iter().try_for_each(|test| self.run_one(test, |_| ()).map(drop));
-            let mut background = Some(scope.spawn(work));
-            for stage in &stages {
-                if stage[0].needs.is_timed {
-                    background.take().map_or(Ok(()), finished)?;
-                }
-                self.run_stage(stage, bed)?;
-            }
-            background.map_or(Ok(()), finished)
-        })
+            let background =
+                scope.spawn(|| background.iter().try_for_each(|test| self.run_one(test, |_| ()).map(drop)));
+            run(&beside).and(finished(background))
+        })?;
+        run(&after)
     }
 
     fn run_stage(&self, tests: &[Test], bed: &mut TestBed<'_>) -> Result<()> {

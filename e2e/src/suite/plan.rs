@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::iter::from_fn;
 
 use anyhow::{Result, ensure};
 use rand::SeedableRng;
@@ -11,11 +12,18 @@ use rand::seq::SliceRandom;
 use super::needs::{Bed, Test};
 use super::options::Options;
 
+/// Tests that run side by side.
+pub type Stage = Vec<Test>;
+
 pub struct Plan {
-    /// These run one after the other, beside the stages before the first timed one.
+    /// These need no cluster, and run one after the other.
     pub background: Vec<Test>,
-    /// The tests of a stage run side by side.
-    pub stages: Vec<Vec<Test>>,
+    /// The stages before the background. New clusters and several tests at once leave it no CPU time.
+    pub before: Vec<Stage>,
+    /// The stages beside it, which mostly wait.
+    pub beside: Vec<Stage>,
+    /// The stages after it, from the first timed one on.
+    pub after: Vec<Stage>,
 }
 
 pub fn select(all: &[Test], options: &Options) -> Result<Vec<Test>> {
@@ -47,7 +55,11 @@ pub fn arrange(mut tests: Vec<Test>, shuffle: Option<u64>) -> Plan {
     let shares = |test: &Test| test.needs.bed == Bed::Namespace && !test.needs.is_timed;
     let place = |test: &Test| (test.needs.ip_family, test.needs.release());
     let stages = others.chunk_by(|one, next| shares(one) && shares(next) && place(one) == place(next));
-    Plan { background, stages: stages.map(<[Test]>::to_vec).collect() }
+    let mut stages = stages.map(<[Test]>::to_vec).peekable();
+    let mut take_while = |holds: &dyn Fn(&Test) -> bool| from_fn(|| stages.next_if(|stage| holds(&stage[0]))).collect();
+    let before = take_while(&|test| test.needs.ip_family.is_some() || shares(test));
+    let beside = take_while(&|test| !test.needs.is_timed);
+    Plan { background, before, beside, after: stages.collect() }
 }
 
 #[cfg(test)]
@@ -93,6 +105,7 @@ mod tests {
         ];
         let plan = arrange(tests.map(|(function, needs)| test("file", function, needs)).into(), None);
         assert_eq!(functions(&plan.background), "g");
-        assert_eq!(plan.stages.iter().map(|stage| functions(stage)).collect::<Vec<_>>(), ["cf", "d", "e", "b", "a"]);
+        let names = |stages: Vec<Stage>| stages.iter().map(|stage| functions(stage)).collect::<Vec<_>>().join(" ");
+        assert_eq!([plan.before, plan.beside, plan.after].map(names), ["cf d", "e b", "a"]);
     }
 }
