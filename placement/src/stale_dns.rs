@@ -60,24 +60,15 @@ impl StaleDns {
     /// Waits for kube-proxy, and for DNS up to [`DNS_CACHE`] in all. DNS is not waited for if other replicas stop too,
     /// because they may need this one to end.
     pub async fn outlast(&self) {
-        let (began, before) = (Instant::now(), self.node.status());
-        // A follower may learn the address of the pod before it only after that pod is ready, and this one is stopped.
-        let expiry = || began.min(*self.changed.lock()) + DNS_CACHE;
-        sleep(runtime::PROXY_DELAY).await;
+        let before = self.node.status();
         let has_sidecars = || self.sidecars.load(Ordering::Relaxed) > 0;
         let is_worth_it = || {
             let now = self.node.status();
             let stops_alone =
                 now.quorum && now.missing.is_empty() && (now.term, now.voters) == (before.term, before.voters);
-            has_sidecars() && stops_alone && now.voters > 1 && Instant::now() < expiry()
+            has_sidecars() && stops_alone && now.voters > 1
         };
-        if is_worth_it() {
-            let seconds = expiry().duration_since(Instant::now()).as_secs();
-            tracing::info!(seconds, "stopping later, because DNS may still lead some sidecars to a deleted replica");
-            while is_worth_it() {
-                sleep(LOOK_EVERY).await;
-            }
-        }
+        wait_for_caches(&self.changed, is_worth_it).await;
         self.left_sidecars.store(has_sidecars(), Ordering::Relaxed);
     }
 
@@ -97,6 +88,22 @@ impl StaleDns {
     fn other_members(&self) -> Vec<String> {
         let others = self.node.members().into_values().filter(|member| member.name != self.node.member().name);
         others.map(|member| self.node.address_of(&member)).collect()
+    }
+}
+
+/// Waits for kube-proxy. While it `is_worth_it`, it then waits until DNS has forgotten the members from before `changed`.
+async fn wait_for_caches(changed: &Mutex<Instant>, is_worth_it: impl Fn() -> bool) {
+    let began = Instant::now();
+    // A follower may learn the address of the pod before it only after that pod is ready, and this one is stopped.
+    let expiry = || began.min(*changed.lock()) + DNS_CACHE;
+    let waits = || is_worth_it() && Instant::now() < expiry();
+    sleep(runtime::PROXY_DELAY).await;
+    if waits() {
+        let seconds = expiry().duration_since(Instant::now()).as_secs();
+        tracing::info!(seconds, "stopping later, because DNS may still lead some sidecars to a deleted replica");
+        while waits() {
+            sleep(LOOK_EVERY).await;
+        }
     }
 }
 
@@ -158,6 +165,29 @@ impl Connection for SidecarConnection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The members last changed `ago` seconds before the signal, and with `again` also a second after it.
+    async fn waited(ago: u64, again: bool, is_worth_it: bool) -> Duration {
+        let changed = Mutex::new(Instant::now());
+        sleep(Duration::from_secs(ago)).await;
+        let signal = Instant::now();
+        let learn = async {
+            sleep(Duration::from_secs(1)).await;
+            if again {
+                *changed.lock() = Instant::now();
+            }
+        };
+        tokio::join!(wait_for_caches(&changed, || is_worth_it), learn);
+        signal.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stopping_replica_outlasts_dns_also_if_it_learns_a_new_address_after_its_signal() {
+        assert_eq!(waited(10, false, true).await, Duration::from_secs(20));
+        assert_eq!(waited(100, true, true).await, DNS_CACHE);
+        assert_eq!(waited(100, false, true).await, runtime::PROXY_DELAY);
+        assert_eq!(waited(10, true, false).await, runtime::PROXY_DELAY);
+    }
 
     #[test]
     fn only_the_address_of_the_pod_and_the_name_of_the_headless_service_count() {
