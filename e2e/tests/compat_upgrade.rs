@@ -127,9 +127,11 @@ fn hooks_have_cleaned_up(cluster: &Cluster) -> Result<()> {
     let names = cluster.kubectl(&["get", kinds, "--namespace", SYSTEM, "--output=name"])?;
     let left: Vec<_> = names.lines().filter(|name| name.contains("dapr-") && name.contains("-upgrade")).collect();
     ensure!(left.is_empty(), "the hooks have left {left:?}");
-    let fields = "--output=jsonpath={range .items[*]}{.spec.selector}{.spec.updateStrategy}{end}";
+    let fields =
+        "--output=jsonpath={range .items[*]}{.metadata.annotations}{.spec.selector}{.spec.updateStrategy}{end}";
     let found = cluster.kubectl(&["get", "services,statefulsets", "--namespace", SYSTEM, fields])?;
-    ensure!(!found.contains("OnDelete") && !found.contains("revision"), "the hooks have left one of {found}");
+    let changes = ["OnDelete", "revision", "dapr.io/diverted"];
+    ensure!(!changes.iter().any(|change| found.contains(change)), "the hooks have left one of {found}");
     Ok(())
 }
 

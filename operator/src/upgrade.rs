@@ -234,19 +234,31 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_abandoned_return_of_placement_is_undone_without_placement() {
-        let (server, namespace) = (ApiServer::new(), "dapr-system");
+        let (server, namespace, slice) = (ApiServer::new(), "dapr-system", "dapr-placement-server-upgrade");
         server.serve("/api/v1", "services");
         server.serve("/apis/apps/v1", "deployments");
         server.serve("/apis/discovery.k8s.io/v1", "endpointslices");
         server.put("deployments", namespace, "dapr-sentry", &json!({ "status": { "observedGeneration": 1 } }));
         let selector = json!({ "app": SCHEDULER });
         server.put("services", namespace, PLACEMENT, &json!({ "spec": { "selector": selector } }));
-        let selected = || server.get("services", namespace, PLACEMENT).unwrap()["spec"]["selector"].clone();
+        server.put("services", namespace, "dapr-placement-server-api", &json!({ "spec": { "clusterIP": "10.0.0.1" } }));
+        // This API server applies only to objects that exist.
+        server.put("endpointslices", namespace, slice, &json!({}));
+        let service = || server.get("services", namespace, PLACEMENT).unwrap();
+        let selected = || service()["spec"]["selector"].clone();
+        let mark_and_slice = || {
+            let slice = server.get("endpointslices", namespace, slice);
+            (service()["metadata"]["annotations"]["dapr.io/diverted"].is_string(), slice.is_some())
+        };
 
-        Addresses::new(&server.client(), namespace).take_all_out_of_dns().await.unwrap();
+        let addresses = Addresses::new(&server.client(), namespace);
+        addresses.add_stable().await.unwrap();
+        addresses.take_all_out_of_dns().await.unwrap();
         assert_ne!(selected(), selector);
+        assert_eq!(mark_and_slice(), (true, true));
         let command = Command::parse_from(["upgrade", "finish", "--placement=keep"]);
         Box::pin(command.run_step(&server.client())).await.unwrap();
         assert_eq!(selected(), selector);
+        assert_eq!(mark_and_slice(), (false, false));
     }
 }

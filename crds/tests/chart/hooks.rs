@@ -39,7 +39,7 @@ fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it(
     let diverted = |values: &str| {
         let mut objects = ours(values);
         for service in objects.values_mut().filter(|it| it["kind"] == "Service" && it["spec"]["clusterIP"] == "None") {
-            service["spec"]["selector"]["controller-revision-hash"] = json!("none");
+            service["metadata"]["annotations"] = json!({ "dapr.io/diverted": "true" });
         }
         objects
     };

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{DeleteParams, Patch, PatchParams};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::requests::{MANAGER, PLACEMENT as HEADLESS, deleted};
@@ -16,6 +16,9 @@ use super::stateful_set::REVISION;
 const STABLE: &str = "dapr-placement-server-api";
 /// The EndpointSlice with the address of [`STABLE`].
 const SLICE: &str = "dapr-placement-server-upgrade";
+/// Annotation of the headless Service from before the first change until the last is undone. It tells the chart that an
+/// earlier upgrade has left something: Helm may replace a selector, and its user may have no right to read [`SLICE`].
+const DIVERTED: &str = "dapr.io/diverted";
 
 pub struct Addresses {
     services: Api<Service>,
@@ -49,6 +52,7 @@ impl Addresses {
             "endpoints": [{ "addresses": [address], "conditions": { "ready": true } }],
             "ports": ports,
         });
+        self.patch(HEADLESS, json!({ "metadata": { "annotations": { DIVERTED: "true" } } })).await?;
         let answer = self.slices.patch(SLICE, &PatchParams::apply(MANAGER).force(), &Patch::Apply(slice)).await;
         answer.with_context(|| format!("write EndpointSlice {SLICE}"))?;
         Ok(true)
@@ -76,7 +80,11 @@ impl Addresses {
         self.undo(STABLE, json!({ "selector": { REVISION: null }, "publishNotReadyAddresses": null })).await?;
         self.undo(HEADLESS, json!({ "selector": { REVISION: null } })).await?;
         let answer = self.slices.delete(SLICE, &DeleteParams::default()).await;
-        deleted(answer).with_context(|| format!("delete EndpointSlice {SLICE}"))
+        deleted(answer).with_context(|| format!("delete EndpointSlice {SLICE}"))?;
+        if self.find(HEADLESS).await?.is_some_and(|service| service.annotations().contains_key(DIVERTED)) {
+            self.patch(HEADLESS, json!({ "metadata": { "annotations": { DIVERTED: null } } })).await?;
+        }
+        Ok(())
     }
 
     async fn undo(&self, name: &str, spec: Value) -> Result<()> {

@@ -26,8 +26,8 @@ What the hooks of this upgrade have to do, as JSON. It is empty for an installat
 {{- $_ := set $steps "placement" "replace" -}}
 {{- end -}}
 {{- end -}}
-{{- $selector := dig "spec" "selector" dict (lookup "v1" "Service" .Release.Namespace "dapr-placement-server") -}}
-{{- if and (not $steps.placement) (hasKey $selector "controller-revision-hash") }}{{ $_ := set $steps "placement" "keep" }}{{ end -}}
+{{- $isDiverted := dig "metadata" "annotations" "dapr.io/diverted" "" (lookup "v1" "Service" .Release.Namespace "dapr-placement-server") -}}
+{{- if and (not $steps.placement) $isDiverted }}{{ $_ := set $steps "placement" "keep" }}{{ end -}}
 {{- end -}}
 {{ toJson $steps }}
 {{- end -}}
