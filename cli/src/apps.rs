@@ -134,7 +134,7 @@ pub async fn describe(cluster: &Cluster, name: (&str, &str)) -> Result<(App, Sur
 async fn tables(cluster: &Cluster, placement: &[Pod]) -> Option<Value> {
     let ask = |pod| async move {
         let port = port(pod, |container| container.health_port).ok()?;
-        pod.container.as_ref()?.has_switch("--metadata-enabled").then_some(())?;
+        pod.has_switch("--metadata-enabled").then_some(())?;
         port.json::<Value>(cluster, "/placement/state").await.ok()?.get_mut("tables").map(Value::take)
     };
     join_all(placement.iter().map(ask)).await.into_iter().flatten().next()

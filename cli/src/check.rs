@@ -9,6 +9,7 @@ use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1 as k8s;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{ApiResource, GroupVersionKind};
@@ -156,9 +157,21 @@ async fn settled_facts(
 }
 
 async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output = Arc<Survey>>) -> Facts {
-    let (definitions, services, injector_webhook, injection, conversion, anchors, issuer_chain, backups, survey) = tokio::join!(
+    let (
+        definitions,
+        services,
+        endpoint_slices,
+        injector_webhook,
+        injection,
+        conversion,
+        anchors,
+        issuer_chain,
+        backups,
+        survey,
+    ) = tokio::join!(
         join_all(CRDS.map(|yaml| definition(cluster, yaml))),
         control_plane::services(cluster),
+        cluster.own_objects::<EndpointSlice>().list(Some),
         cluster.objects::<MutatingWebhookConfiguration>(None).get(Role::Injector.workload()),
         injection(cluster),
         conversion(cluster),
@@ -173,6 +186,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         kubernetes,
         definitions,
         services,
+        endpoint_slices,
         injector_webhook,
         injection,
         conversion,

@@ -16,6 +16,9 @@ use crate::core::seen::{Seen, Unseen, optional};
 use crate::core::service::{Service, ServicePod};
 use crate::forward::Port;
 
+/// The annotation in which the hooks of an upgrade keep the update strategy of a StatefulSet.
+const HELD: &str = "dapr.io/update-strategy";
+
 /// The ready ones come first.
 pub async fn pods(cluster: &Cluster, role: Role) -> Seen<Vec<Pod>> {
     let labelled = cluster.own_objects().with_labels(&format!("app={}", role.workload()));
@@ -55,9 +58,10 @@ async fn service(cluster: &Cluster, role: Role) -> Seen<Service> {
     let (workload, pods) = tokio::join!(workload(cluster, role), pods(cluster, role));
     let workload = optional(workload)?;
     let backed_up = workload.as_ref().and_then(|(metadata, _)| annotation(metadata, LAST_BACKUP).parse().ok());
+    let is_held = workload.as_ref().is_some_and(|(metadata, _)| !annotation(metadata, HELD).is_empty());
     let wanted = workload.and_then(|(_, replicas)| replicas.unwrap_or(1).try_into().ok());
     let replicas = join_all(pods?.into_iter().map(|pod| replica(cluster, role, pod))).await;
-    Ok(Service { role, wanted, replicas, backed_up })
+    Ok(Service { role, wanted, replicas, is_held, backed_up })
 }
 
 pub async fn services(cluster: &Cluster) -> Seen<Vec<Service>> {

@@ -16,6 +16,7 @@ use crate::core::pod::Pod;
 use crate::core::resource::Survey;
 use crate::core::role::Role;
 use crate::core::seen::Seen;
+use crate::core::service;
 use crate::forward::Port;
 use crate::{control_plane, jobs};
 
@@ -100,17 +101,10 @@ pub async fn warnings(cluster: &Cluster, scope: Option<&str>) -> Seen<Vec<Event>
 
 /// The services without a ready replica, and the jobs. An installation without a scheduler has none.
 async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Seen<Jobs>) {
-    let pods = join_all(Role::ALL.map(|role| control_plane::pods(cluster, role))).await;
-    let of = |test: fn(&Vec<Pod>) -> bool| -> Vec<Role> {
-        Role::ALL
-            .into_iter()
-            .zip(&pods)
-            .filter(|(_, pods)| pods.as_ref().is_ok_and(test))
-            .map(|(role, _)| role)
-            .collect()
-    };
-    let stopped = of(|pods| !pods.iter().any(|pod| pod.is_ready));
-    if of(Vec::is_empty).contains(&Role::Scheduler) {
+    let pods = Role::ALL.map(async |role| Some((role, control_plane::pods(cluster, role).await.ok()?)));
+    let pods: Vec<_> = join_all(pods).await.into_iter().flatten().collect();
+    let stopped = service::stopped(&pods);
+    if pods.iter().any(|(role, pods)| *role == Role::Scheduler && pods.is_empty()) {
         return (stopped, Ok(Jobs::default()));
     }
     (stopped, jobs::read(cluster, &crate::core::jobs::in_namespace(scope), JOBS).await)

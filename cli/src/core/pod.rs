@@ -151,6 +151,11 @@ impl Pod {
         self.container.as_ref()?.version.as_deref()
     }
 
+    /// Whether its container of Dapr has this flag turned on.
+    pub fn has_switch(&self, name: &str) -> bool {
+        self.container.as_ref().is_some_and(|container| container.has_switch(name))
+    }
+
     /// Its container of Dapr, if that runs.
     pub fn running(&self) -> Option<&Container> {
         self.container.as_ref().filter(|container| container.is_running)

@@ -1,5 +1,8 @@
 //! The five services of the control plane.
 
+/// The flag of a scheduler that does the work of placement.
+pub const PLACES_ACTORS: &str = "--placement-enabled";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Operator,

@@ -97,3 +97,10 @@ pub fn shop() -> Survey {
         json!({"apiVersion": "dapr.io/v2alpha1", "kind": "Subscription", "metadata": {"name": "paid"}, "spec": spec}),
     ])
 }
+
+/// One of ours, whose container of Dapr has this tag and these arguments.
+pub fn pod_with(name: &str, tag: &str, arguments: &[&str]) -> Pod {
+    let mut pod = pod(name, "cart");
+    pod["spec"]["containers"] = json!([{"name": "daprd", "image": format!("daprd:{tag}"), "args": arguments}]);
+    Pod { is_ours: true, ..read_pod(&pod) }
+}

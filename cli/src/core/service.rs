@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::metrics::Metrics;
 use super::pod::Pod;
-use super::role::Role;
+use super::role::{PLACES_ACTORS, Role};
 use super::seen::Seen;
 
 #[derive(Clone, Debug)]
@@ -14,6 +14,8 @@ pub struct Service {
     /// Replicas that its workload asks for; `None` without a workload.
     pub wanted: Option<usize>,
     pub replicas: Vec<ServicePod>,
+    /// Whether the first hook of an upgrade keeps Kubernetes from replacing its pods.
+    pub is_held: bool,
     /// When `kubectl dapr backup` last saved its store.
     pub backed_up: Option<Timestamp>,
 }
@@ -59,6 +61,11 @@ impl Service {
         self.replicas.iter().any(|replica| replica.pod.is_ours)
     }
 
+    /// Whether any replica has this flag turned on.
+    pub fn has_switch(&self, name: &str) -> bool {
+        self.replicas.iter().any(|replica| replica.pod.has_switch(name))
+    }
+
     pub fn ready(&self) -> usize {
         self.replicas.iter().filter(|replica| replica.pod.is_ready).count()
     }
@@ -82,5 +89,30 @@ impl Service {
     pub fn silence(&self) -> String {
         let reason = self.replicas.iter().find_map(|replica| replica.metrics.as_ref().err());
         reason.map_or_else(|| "no replica reports it".into(), ToString::to_string)
+    }
+}
+
+/// The services whose work no ready pod does. The scheduler may do that of placement.
+pub fn stopped(pods: &[(Role, Vec<Pod>)]) -> Vec<Role> {
+    let ready = || pods.iter().flat_map(|(role, pods)| pods.iter().filter(|pod| pod.is_ready).map(|pod| (*role, pod)));
+    let is_served =
+        |role| ready().any(|(of, pod)| of == role || role == Role::Placement && pod.has_switch(PLACES_ACTORS));
+    pods.iter().map(|(role, _)| *role).filter(|role| !is_served(*role)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::sample;
+
+    #[test]
+    fn placement_is_not_stopped_while_a_ready_scheduler_places_actors() {
+        let beside_scheduler = |is_ready, flag: &str| {
+            let pod = Pod { is_ready, ..sample::pod_with("scheduler-0", "1.19.0", &[flag]) };
+            stopped(&[(Role::Placement, Vec::new()), (Role::Scheduler, vec![pod])])
+        };
+        assert_eq!(beside_scheduler(true, "--placement-enabled=true"), []);
+        assert_eq!(beside_scheduler(true, "--placement-enabled=false"), [Role::Placement]);
+        assert_eq!(beside_scheduler(false, "--placement-enabled=true"), [Role::Placement, Role::Scheduler]);
     }
 }

@@ -39,14 +39,10 @@ pub fn stranded(operator: &Service) -> Option<Verdict> {
 
 /// Only notes, because `--strict` must still pass where it did. `None` unless our services place actors.
 pub fn lease(facts: &Facts) -> Option<Verdict> {
-    let of = |role| facts.service(role).filter(|service| service.wanted.is_some() && service.is_ours());
-    let places = |scheduler: &&Service| has_switch(scheduler, "--placement-enabled");
-    let (service, switch) = match of(Role::Placement) {
-        Some(placement) => (placement, "--actor-lease"),
-        None => (of(Role::Scheduler).filter(places)?, "--placement-actor-lease"),
-    };
+    let service = facts.placer()?;
+    let switch = if service.role == Role::Placement { "--actor-lease" } else { "--placement-actor-lease" };
     let is_replicated = service.wanted >= Some(3);
-    if !has_switch(service, switch) {
+    if !service.has_switch(switch) {
         let note = "; note: global.actors.lease=true keeps actors from running twice when a node of placement fails";
         return Some(Verdict::ok(format!("off{}", if is_replicated { note } else { "" })));
     }
@@ -59,18 +55,12 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
     Some(Verdict::ok(notes.iter().fold("on".to_owned(), |text, note| format!("{text}; note: {note}"))))
 }
 
-fn has_switch(service: &Service, switch: &str) -> bool {
-    service
-        .replicas
-        .iter()
-        .filter_map(|replica| replica.pod.container.as_ref())
-        .any(|container| container.has_switch(switch))
-}
-
 fn withdrawal_note(service: &Service) -> Option<String> {
     let replicas = service.metrics().filter(|(_, metrics)| metrics.sum(WITHDRAWN) > Some(0.0));
     let names: Vec<_> = replicas.map(|(pod, _)| &pod.name).collect();
-    let fix = format!("look for \"gets no lease\" in the log of {}, and restart the sidecars' pods", some(&names));
+    let find = format!("look for \"gets no lease\" in the log of {}", some(&names));
+    let fix =
+        format!("{find}, and restart those apps with a dapr.io/actors-disseminate-timeout of 10s to 30s, or none");
     (!names.is_empty()).then(|| format!("some sidecars run without it, because theirs expired: {fix}"))
 }
 

@@ -3,12 +3,13 @@
 use jiff::Timestamp;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde_json::Value;
 
 use crate::core::certificate::Certificate;
 use crate::core::check::verdict::Verdict;
 use crate::core::pod::Pod;
-use crate::core::role::Role;
+use crate::core::role::{PLACES_ACTORS, Role};
 use crate::core::seen::Seen;
 use crate::core::service::Service;
 
@@ -22,6 +23,8 @@ pub struct Facts {
     pub definitions: Vec<Definition>,
     /// One for each role.
     pub services: Seen<Vec<Service>>,
+    /// Those in the namespace of the control plane.
+    pub endpoint_slices: Seen<Vec<EndpointSlice>>,
     /// Its MutatingWebhookConfiguration, which explains a failed probe.
     pub injector_webhook: Seen<MutatingWebhookConfiguration>,
     pub injection: Probe,
@@ -40,6 +43,12 @@ pub struct Facts {
 impl Facts {
     pub(super) fn service(&self, role: Role) -> Option<&Service> {
         self.services.as_ref().ok()?.iter().find(|service| service.role == role)
+    }
+
+    /// The service that places actors, if it is ours.
+    pub(super) fn placer(&self) -> Option<&Service> {
+        let of = |role| self.service(role).filter(|service| service.wanted.is_some() && service.is_ours());
+        of(Role::Placement).or_else(|| of(Role::Scheduler).filter(|scheduler| scheduler.has_switch(PLACES_ACTORS)))
     }
 
     /// Judges a service; `None` if it is not installed.

@@ -7,6 +7,7 @@ mod cluster;
 mod crds;
 mod differences;
 mod facts;
+mod hooks;
 mod services;
 mod sidecars;
 mod stores;
@@ -117,6 +118,7 @@ impl Report {
             self.add(role.name(), services::replicas(facts, role));
         }
         self.add("versions", services::versions(facts));
+        self.add("unfinished-upgrade", hooks::unfinished_upgrade(facts));
         self.add("watches", facts.of_service(Role::Operator, services::watches));
         self.add("injector-webhook", facts.of_service(Role::Injector, |_| Some(webhooks::injection(facts))));
         self.add("conversion-webhook", webhooks::conversion(facts));

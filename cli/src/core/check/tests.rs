@@ -1,6 +1,7 @@
 //! Each fault is caused in the facts of a healthy cluster.
 
 mod actors;
+mod hooks;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -28,7 +29,7 @@ fn service(role: Role) -> Service {
         let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, room, ..Raft::default() };
         ServicePod { pod, metrics: Ok(Metrics(format!("{STORE}10\n"))), raft: Ok(raft) }
     };
-    Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect(), backed_up: None }
+    Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect(), is_held: false, backed_up: None }
 }
 
 fn healthy() -> Facts {
@@ -49,6 +50,7 @@ fn healthy() -> Facts {
         kubernetes: "v1.30.0".into(),
         definitions: vec![Definition { released: crd.clone(), installed: Ok(crd) }],
         services: Ok(Role::ALL.map(service).into()),
+        endpoint_slices: Ok(Vec::new()),
         injector_webhook: Ok(typed(&json!({"webhooks": [{"clientConfig": client, "namespaceSelector": {}}]}))),
         injection: Probe { namespace: "shop".into(), answer: Ok(()), was_counted: Ok(true) },
         conversion: Ok(()),
@@ -138,7 +140,8 @@ fn faults_of_the_cluster_and_its_crds_are_named() {
         each(f, Role::Operator, |replica| replica.pod.is_ours = false);
     };
     assert_named(upstream, &[]);
-    let nothing = Role::ALL.map(|role| Service { role, wanted: None, replicas: Vec::new(), backed_up: None });
+    let nothing =
+        Role::ALL.map(|role| Service { role, wanted: None, replicas: Vec::new(), is_held: false, backed_up: None });
     assert_named(|f| f.services = Ok(nothing.into()), &["control-plane: Failed: namespace dapr-system"]);
 }
 

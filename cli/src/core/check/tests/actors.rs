@@ -1,15 +1,10 @@
 //! The rows about the lease and stranded sidecars.
 
 use super::*;
+use crate::core::sample::pod_with;
 
 fn message_of(facts: &Facts, id: &str) -> Option<String> {
     Report::health(facts).checks.into_iter().find(|row| row.id == id).map(|row| row.verdict.message)
-}
-
-fn pod_with(name: &str, tag: &str, arguments: &[&str]) -> Pod {
-    let mut pod = sample::pod(name, "cart");
-    pod["spec"]["containers"] = json!([{"name": "daprd", "image": format!("daprd:{tag}"), "args": arguments}]);
-    Pod { is_ours: true, ..sample::read_pod(&pod) }
 }
 
 #[test]
