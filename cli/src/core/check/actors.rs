@@ -59,8 +59,9 @@ fn withdrawal_note(service: &Service) -> Option<String> {
     let replicas = service.metrics().filter(|(_, metrics)| metrics.sum(WITHDRAWN) > Some(0.0));
     let names: Vec<_> = replicas.map(|(pod, _)| &pod.name).collect();
     let find = format!("look for \"gets no lease\" in the log of {}", some(&names));
-    let fix =
-        format!("{find}, and restart those apps with a dapr.io/actors-disseminate-timeout of 10s to 30s, or none");
+    let fix = format!(
+        "{find}, and restart those apps; first correct their dapr.io/actors-disseminate-timeout if it is below 10s"
+    );
     (!names.is_empty()).then(|| format!("some sidecars run without it, because theirs expired: {fix}"))
 }
 
