@@ -13,6 +13,7 @@
 #![allow(missing_docs, reason = "no other service uses this library")]
 
 pub mod args;
+mod diversion;
 pub mod log_metrics;
 pub mod raft;
 mod stale_dns;
@@ -38,9 +39,10 @@ use tokio::net::TcpListener;
 use tonic::service::Routes;
 
 use crate::args::Config;
+use crate::diversion::DNS_CACHE;
 use crate::log_metrics::{Log, LogFile};
 use crate::raft::Replica;
-use crate::stale_dns::{DNS_CACHE, Observed, StaleDns};
+use crate::stale_dns::{Observed, StaleDns};
 
 /// Time to hand leadership over, end the streams and stop Raft. With [`DNS_CACHE`] it is below the 60 s of the chart.
 const SHUTDOWN: Duration = Duration::from_secs(20);
@@ -118,7 +120,7 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
     spawn_raft_port(&mut tasks, replica.clone(), routes, peers.clone(), &health);
     let stale_dns = StaleDns::new(replica.node().clone(), config.replica.discovery.own_ip);
     if config.host == Host::Kubernetes {
-        tasks.spawn("placement.stale-dns", |stop| stale_dns.clone().follow_members(stop));
+        tasks.spawn("placement.stale-dns", |stop| stale_dns.clone().run(stop));
     }
     let (service, security) = (Observed(actors.service.clone(), stale_dns.clone()), peers.security.clone());
     tasks.spawn("placement.grpc", |stop| {

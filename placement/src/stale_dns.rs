@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actor_placement::grpc::{PlacementService, RING_PATH};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use grpc_server::{Connection, End, LastRead, RequestBody, Service};
 use http::{Request, Response};
 use identity::Peer;
@@ -21,18 +21,18 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::body::Body;
 
-/// For how long clusters cache a name. A pod has left its Service before its successor tells its address.
-pub const DNS_CACHE: Duration = Duration::from_secs(30);
+use crate::diversion::{self, DNS_CACHE, Diversion, HEADLESS_SERVICE};
+
 /// A sidecar finishes its turns, and then tries the addresses one after the other.
 const RECONNECTING: Duration = Duration::from_secs(5);
 /// Raft announces no change of an address.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-const HEADLESS_SERVICE: &str = "dapr-placement-server";
 
 pub struct StaleDns {
     node: Node,
     own_ip: Option<IpAddr>,
-    /// Open connections of sidecars that have come through the headless Service.
+    diversion: Diversion,
+    /// Open connections of sidecars that have come through the headless Service, or may have.
     sidecars: AtomicUsize,
     /// Whether there were any when the replica ended its streams.
     left_sidecars: AtomicBool,
@@ -42,19 +42,30 @@ pub struct StaleDns {
 
 impl StaleDns {
     pub fn new(node: Node, own_ip: Option<IpAddr>) -> Arc<Self> {
-        let changed = Mutex::new(Instant::now());
-        Arc::new(Self { node, own_ip, sidecars: AtomicUsize::new(0), left_sidecars: AtomicBool::new(false), changed })
+        Arc::new(Self {
+            node,
+            own_ip,
+            diversion: Diversion::default(),
+            sidecars: AtomicUsize::new(0),
+            left_sidecars: AtomicBool::new(false),
+            changed: Mutex::new(Instant::now()),
+        })
     }
 
-    pub async fn follow_members(self: Arc<Self>, stop: CancellationToken) -> Result<(), BoxError> {
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<(), BoxError> {
+        stop.run_until_cancelled(join(self.diversion.follow(diversion::resolve), self.follow_members())).await;
+        Ok(())
+    }
+
+    async fn follow_members(&self) {
         let mut known = Vec::new();
-        while stop.run_until_cancelled(sleep(LOOK_EVERY)).await.is_some() {
+        loop {
+            sleep(LOOK_EVERY).await;
             let addresses = self.other_members();
             if addresses != known {
                 (known, *self.changed.lock()) = (addresses, Instant::now());
             }
         }
-        Ok(())
     }
 
     /// Waits for kube-proxy, and for DNS up to [`DNS_CACHE`] in all. DNS is not waited for if other replicas stop too,
@@ -146,7 +157,8 @@ impl Connection for SidecarConnection {
     async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
         // The operator dials addresses too, but waits for none.
         let is_sidecar = request.uri().path() == RING_PATH;
-        let counts = is_sidecar && request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
+        let dials_headless = request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
+        let counts = is_sidecar && (dials_headless || self.stale_dns.diversion.lasts());
         if counts && !self.is_counted.swap(true, Ordering::Relaxed) {
             self.stale_dns.sidecars.fetch_add(1, Ordering::Relaxed);
         }
