@@ -8,39 +8,55 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::net::lookup_host;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// For how long clusters cache a name. A pod has left its Service before its successor tells its address.
 pub const DNS_CACHE: Duration = Duration::from_secs(30);
 pub const HEADLESS_SERVICE: &str = "dapr-placement-server";
 const STABLE_SERVICE: &str = "dapr-placement-server-api";
 const ASK_EVERY: Duration = Duration::from_secs(5);
+/// For how long a name without an address is asked for again. DNS may fail, but upstream's chart has no stable Service.
+const PATIENCE: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
-pub struct Diversion(AtomicBool);
+pub struct Diversion {
+    was_seen: AtomicBool,
+    is_over: AtomicBool,
+}
 
 impl Diversion {
-    /// Whether DNS may still answer the name of the headless Service with the stable address.
-    pub fn lasts(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+    /// Whether DNS has answered the name of the headless Service with the stable address since the start.
+    pub fn was_seen(&self) -> bool {
+        self.was_seen.load(Ordering::Relaxed)
+    }
+
+    /// Whether DNS may still do that. This also holds until its first answer.
+    pub fn may_last(&self) -> bool {
+        !self.is_over.load(Ordering::Relaxed)
     }
 
     /// Returns when there is no diversion, or no cache has it any more.
     pub async fn follow<Answer: Future<Output = Vec<IpAddr>>>(&self, resolve: impl Fn(&'static str) -> Answer) {
-        loop {
+        let mut until = Instant::now() + PATIENCE;
+        while Instant::now() < until {
             let (headless, stable) = tokio::join!(resolve(HEADLESS_SERVICE), resolve(STABLE_SERVICE));
-            if !stable.iter().any(|address| headless.contains(address)) {
+            if stable.iter().any(|address| headless.contains(address)) {
+                until = Instant::now() + PATIENCE;
+                if !self.was_seen.swap(true, Ordering::Relaxed) {
+                    tracing::info!(
+                        "an upgrade has diverted the headless Service, so any new sidecar may depend on DNS"
+                    );
+                }
+            } else if !headless.is_empty() && !stable.is_empty() {
                 break;
-            }
-            if !self.0.swap(true, Ordering::Relaxed) {
-                tracing::info!("an upgrade has diverted the headless Service, so any new sidecar may depend on DNS");
             }
             sleep(ASK_EVERY).await;
         }
-        if self.lasts() {
+        if self.was_seen() {
             sleep(DNS_CACHE).await;
-            self.0.store(false, Ordering::Relaxed);
+            tracing::info!("the diversion of the headless Service is over");
         }
+        self.is_over.store(true, Ordering::Relaxed);
     }
 }
 
@@ -51,34 +67,49 @@ pub async fn resolve(service: &'static str) -> Vec<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
+    use std::ops::Range;
 
     use super::*;
 
-    /// Whether the diversion lasts after 1, 49 and 51 s, if DNS has these addresses and those of a pod from 20 s on.
-    async fn lasts(headless: &[[u8; 4]], stable: &[[u8; 4]]) -> Vec<bool> {
+    const POD: [u8; 4] = [10, 244, 1, 7];
+    const STABLE: [u8; 4] = [10, 96, 3, 3];
+
+    /// Whether a diversion was seen, and after how many seconds it is over. The headless Service has these addresses,
+    /// and that of a pod from 100 s on. The `failing` names have none `during` these seconds.
+    async fn follow(headless: &[[u8; 4]], failing: &[&str], during: Range<u64>) -> (bool, u64) {
         let (diversion, began) = (Diversion::default(), Instant::now());
-        let dns = |name| async move {
-            let addresses = match name {
-                STABLE_SERVICE => stable,
-                _ if began.elapsed() < Duration::from_secs(20) => headless,
-                _ => &[[10, 244, 1, 7]],
+        let dns = async |name| {
+            assert!(diversion.may_last());
+            let addresses = match began.elapsed().as_secs() {
+                now if failing.contains(&name) && during.contains(&now) => &[][..],
+                _ if name == STABLE_SERVICE => &[STABLE],
+                ..100 => headless,
+                _ => &[POD],
             };
             addresses.iter().copied().map(IpAddr::from).collect()
         };
-        let at = async |seconds| {
-            sleep(Duration::from_secs(seconds)).await;
-            diversion.lasts()
-        };
-        tokio::join!(diversion.follow(dns), futures::future::join_all([1, 49, 51].map(at))).1
+        diversion.follow(&dns).await;
+        assert!(!diversion.may_last());
+        (diversion.was_seen(), began.elapsed().as_secs())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_diversion_lasts_until_caches_have_forgotten_the_stable_address() {
-        let (pod, stable) = ([10, 244, 1, 7], [10, 96, 3, 3]);
-        assert_eq!(lasts(&[stable], &[stable]).await, [true, true, false]);
-        assert_eq!(lasts(&[pod, stable], &[stable]).await, [true, true, false]);
-        assert_eq!(lasts(&[pod], &[stable]).await, [false; 3]);
-        assert_eq!(lasts(&[], &[]).await, [false; 3]);
+        assert_eq!(follow(&[STABLE], &[], 0..0).await, (true, 130));
+        assert_eq!(follow(&[POD, STABLE], &[], 0..0).await, (true, 130));
+        assert_eq!(follow(&[POD], &[], 0..0).await, (false, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_lookups_neither_hide_a_diversion_nor_end_it() {
+        for failing in [&[HEADLESS_SERVICE, STABLE_SERVICE][..], &[HEADLESS_SERVICE], &[STABLE_SERVICE]] {
+            assert_eq!(follow(&[STABLE], failing, 0..2).await, (true, 130), "{failing:?}");
+            assert_eq!(follow(&[STABLE], failing, 58..90).await, (true, 130), "{failing:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_missing_stable_service_is_asked_for_only_for_a_minute() {
+        assert_eq!(follow(&[POD], &[STABLE_SERVICE], 0..u64::MAX).await, (false, 60));
     }
 }

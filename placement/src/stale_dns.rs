@@ -5,8 +5,8 @@
 //! Afterwards it keeps its own address until they have reconnected.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actor_placement::grpc::{PlacementService, RING_PATH};
@@ -31,9 +31,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub struct StaleDns {
     node: Node,
     own_ip: Option<IpAddr>,
-    diversion: Diversion,
-    /// Open connections of sidecars that have come through the headless Service, or may have.
-    sidecars: AtomicUsize,
+    sidecars: Sidecars,
     /// Whether there were any when the replica ended its streams.
     left_sidecars: AtomicBool,
     /// When a member last came, left or moved.
@@ -45,15 +43,15 @@ impl StaleDns {
         Arc::new(Self {
             node,
             own_ip,
-            diversion: Diversion::default(),
-            sidecars: AtomicUsize::new(0),
+            sidecars: Sidecars::default(),
             left_sidecars: AtomicBool::new(false),
             changed: Mutex::new(Instant::now()),
         })
     }
 
     pub async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<(), BoxError> {
-        stop.run_until_cancelled(join(self.diversion.follow(diversion::resolve), self.follow_members())).await;
+        let diversion = self.sidecars.diversion.follow(diversion::resolve);
+        stop.run_until_cancelled(join(diversion, self.follow_members())).await;
         Ok(())
     }
 
@@ -72,15 +70,14 @@ impl StaleDns {
     /// because they may need this one to end.
     pub async fn outlast(&self) {
         let before = self.node.status();
-        let has_sidecars = || self.sidecars.load(Ordering::Relaxed) > 0;
         let is_worth_it = || {
             let now = self.node.status();
             let stops_alone =
                 now.quorum && now.missing.is_empty() && (now.term, now.voters) == (before.term, before.voters);
-            has_sidecars() && stops_alone && now.voters > 1
+            self.sidecars.depend_on_dns() && stops_alone && now.voters > 1
         };
         wait_for_caches(&self.changed, is_worth_it).await;
-        self.left_sidecars.store(has_sidecars(), Ordering::Relaxed);
+        self.left_sidecars.store(self.sidecars.depend_on_dns(), Ordering::Relaxed);
     }
 
     /// For a replica that has closed its ports: while its pod exists, sidecars are refused at once and try the next
@@ -118,6 +115,31 @@ async fn wait_for_caches(changed: &Mutex<Instant>, is_worth_it: impl Fn() -> boo
     }
 }
 
+type Counter = Arc<AtomicUsize>;
+
+/// Counts the open connections of sidecars that have come through the headless Service, or may have.
+#[derive(Default)]
+struct Sidecars {
+    diversion: Diversion,
+    headless: Counter,
+    /// These count only if there was a diversion, which DNS may tell after they have connected.
+    early: Counter,
+}
+
+impl Sidecars {
+    /// Returns the counter that now includes the connection, if any does.
+    fn add(&self, dials_headless: bool) -> Option<Counter> {
+        let counter = if dials_headless { &self.headless } else { self.diversion.may_last().then_some(&self.early)? };
+        counter.fetch_add(1, Ordering::Relaxed);
+        Some(counter.clone())
+    }
+
+    fn depend_on_dns(&self) -> bool {
+        let has_any = |counter: &Counter| counter.load(Ordering::Relaxed) > 0;
+        has_any(&self.headless) || (self.diversion.was_seen() && has_any(&self.early))
+    }
+}
+
 /// Sidecars dial the name, or an address that it resolves to.
 fn is_headless(host: &str, own_ip: Option<IpAddr>) -> bool {
     match host.trim_matches(['[', ']']).parse() {
@@ -133,7 +155,7 @@ pub struct SidecarConnection {
     service: PlacementService,
     peer: Peer,
     stale_dns: Arc<StaleDns>,
-    is_counted: AtomicBool,
+    counted_in: OnceLock<Option<Counter>>,
     last_read: LastRead,
 }
 
@@ -145,7 +167,7 @@ impl Service for Observed {
             service: self.0.clone(),
             peer,
             stale_dns: self.1.clone(),
-            is_counted: false.into(),
+            counted_in: OnceLock::new(),
             last_read: LastRead::default(),
         }
     }
@@ -156,11 +178,9 @@ impl Connection for SidecarConnection {
 
     async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
         // The operator dials addresses too, but waits for none.
-        let is_sidecar = request.uri().path() == RING_PATH;
-        let dials_headless = request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
-        let counts = is_sidecar && (dials_headless || self.stale_dns.diversion.lasts());
-        if counts && !self.is_counted.swap(true, Ordering::Relaxed) {
-            self.stale_dns.sidecars.fetch_add(1, Ordering::Relaxed);
+        if request.uri().path() == RING_PATH {
+            let dials_headless = request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
+            self.counted_in.get_or_init(|| self.stale_dns.sidecars.add(dials_headless));
         }
         self.service.answer(&self.peer, request, self.last_read.clone()).await
     }
@@ -170,7 +190,9 @@ impl Connection for SidecarConnection {
     }
 
     fn ended(&self, _end: End) {
-        self.stale_dns.sidecars.fetch_sub(self.is_counted.load(Ordering::Relaxed).into(), Ordering::Relaxed);
+        if let Some(Some(counter)) = self.counted_in.get() {
+            counter.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -199,6 +221,31 @@ mod tests {
         assert_eq!(waited(100, true, true).await, DNS_CACHE);
         assert_eq!(waited(100, false, true).await, runtime::PROXY_DELAY);
         assert_eq!(waited(10, true, false).await, runtime::PROXY_DELAY);
+    }
+
+    /// One sidecar connects `after` so many seconds. DNS needs 3 s for an answer, and a diversion ends after 10 s.
+    async fn depends_on_dns(is_diverted: bool, after: u64, dials_headless: bool) -> bool {
+        let (sidecars, began) = (Sidecars::default(), Instant::now());
+        let dns = async |name| {
+            sleep(Duration::from_secs(3)).await;
+            let is_stable = name != HEADLESS_SERVICE || (is_diverted && began.elapsed() < Duration::from_secs(10));
+            vec![IpAddr::from(if is_stable { [10, 96, 3, 3] } else { [10, 244, 1, 7] })]
+        };
+        let connect = async {
+            sleep(Duration::from_secs(after)).await;
+            sidecars.add(dials_headless);
+        };
+        tokio::join!(sidecars.diversion.follow(&dns), connect);
+        sidecars.depend_on_dns()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sidecar_at_the_stable_address_counts_if_it_came_during_a_diversion_also_before_dns_told_of_that() {
+        for (after, expected) in [(1, true), (5, true), (40, true), (42, false)] {
+            assert_eq!(depends_on_dns(true, after, false).await, expected, "after {after} s");
+            assert!(!depends_on_dns(false, after, false).await, "after {after} s");
+            assert!(depends_on_dns(false, after, true).await, "after {after} s");
+        }
     }
 
     #[test]
