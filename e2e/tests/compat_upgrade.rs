@@ -135,6 +135,14 @@ fn hooks_have_cleaned_up(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Fails unless placement and the hooks mean the same Services. The rollout after an upgrade shows that only by chance,
+/// because a replica also waits for any older sidecar that has dialled its own address.
+fn placement_has_noticed_the_diversion(cluster: &Cluster) -> Result<()> {
+    let log = cluster.kubectl(&["logs", "--namespace", SYSTEM, "--selector=app=dapr-placement-server", "--tail=-1"])?;
+    ensure!(log.contains("has diverted the headless Service"), "no replica of placement has noticed the diversion");
+    Ok(())
+}
+
 /// Upstream's CRD does not know the short forms.
 fn long_form(mut object: Value) -> Value {
     if object["kind"] == "Subscription"
@@ -241,6 +249,7 @@ impl Installed {
             self.changes_under_load(trial, change, values, &jobs).await.with_context(|| format!("{change:?}"))?;
         }
         if is_former {
+            placement_has_noticed_the_diversion(&trial.cluster)?;
             // These pods know only the headless Service of placement. The first has daprd 1.16, which keeps the
             // addresses of deleted pods: docs/limits.md#actors.
             let mut traffic = Traffic::begin(trial, jobs[1..].to_vec()).await?;
