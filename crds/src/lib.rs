@@ -1,7 +1,7 @@
 //! The seven custom resources of the API group `dapr.io`.
 //!
 //! The chart's definitions are generated from these types: `definition` builds them and the binary `crdgen` writes
-//! the files. `tests/differences.yaml` lists all differences from upstream's definitions
+//! the files. A test of the chart lists all differences from upstream's definitions
 //! (docs/compatibility/crds.md). The same declarations tell the operator which JSON sidecars expect: see [`go`].
 
 pub mod component;

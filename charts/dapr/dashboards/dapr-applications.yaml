@@ -1,4 +1,4 @@
-# `make golden` writes files/dashboards/dapr-applications.json from this. crds/tests/chart/dashboards.rs has the format.
+# `make golden` writes files/dashboards/dapr-applications.json from this. checks/chart/tests/chart/dashboards.rs has the format.
 title: Dapr applications
 variables:
   namespace: label_values(dapr_http_server_request_count, namespace)

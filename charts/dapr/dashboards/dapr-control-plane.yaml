@@ -1,4 +1,4 @@
-# `make golden` writes files/dashboards/dapr-control-plane.json from this. crds/tests/chart/dashboards.rs has the format.
+# `make golden` writes files/dashboards/dapr-control-plane.json from this. checks/chart/tests/chart/dashboards.rs has the format.
 title: Dapr control plane
 rows:
   Overview:

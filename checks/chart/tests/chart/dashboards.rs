@@ -139,7 +139,7 @@ impl Stat {
 #[test]
 fn the_dashboards_are_generated_from_their_sources() {
     for name in DASHBOARDS {
-        let path = format!("../charts/dapr/files/dashboards/{name}.json");
+        let path = format!("../../charts/dapr/files/dashboards/{name}.json");
         testkit::golden(env!("CARGO_MANIFEST_DIR"), &path, &Dashboard::read(name).json(name));
     }
 }

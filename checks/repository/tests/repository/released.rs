@@ -28,7 +28,7 @@ fn read(file: &str) -> String {
 fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
     let mut released = Vec::new();
     for (commit, length) in RELEASES {
-        let list = read(&format!("crates/testkit/tests/repository/released/{commit}.txt"));
+        let list = read(&format!("checks/repository/tests/repository/released/{commit}.txt"));
         assert_eq!(list.lines().count(), length, "the list of {commit} has changed");
         released.extend(list.lines().filter_map(|line| Some(line.strip_prefix(kind)?.trim().to_owned())));
     }

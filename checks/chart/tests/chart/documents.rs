@@ -18,7 +18,7 @@ use crate::render::{
 use crate::upstream_chart::defaults_of;
 
 fn repository() -> PathBuf {
-    crate_folder().join("..")
+    crate_folder().join("../..")
 }
 
 /// Name and text of every document about the chart.

@@ -85,7 +85,7 @@ pub fn assert_metrics_exist<'a>(queries: impl Iterator<Item = &'a str>) {
     };
     let existing: BTreeSet<String> = NAMED
         .iter()
-        .flat_map(|file| words(&fs::read_to_string(crate_folder().join("..").join(file)).unwrap()))
+        .flat_map(|file| words(&fs::read_to_string(crate_folder().join("../..").join(file)).unwrap()))
         .collect();
     let queries: Vec<&str> = queries.collect();
     assert!(queries.len() > 10, "{queries:?}");
@@ -102,7 +102,7 @@ fn alerts_ask_for_metrics_that_the_services_have() {
 
 #[test]
 fn every_alert_links_to_its_runbook_which_has_its_severity() {
-    let page = fs::read_to_string(crate_folder().join("../docs/monitoring.md")).unwrap();
+    let page = fs::read_to_string(crate_folder().join("../../docs/monitoring.md")).unwrap();
     let sections = page.split("\n### ").skip(1).map(|section| section.split_once("\n\n").unwrap());
     let documented: BTreeSet<_> = sections
         .map(|(name, text)| {

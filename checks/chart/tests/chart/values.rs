@@ -23,7 +23,7 @@ fn the_index_is_made_of_the_values_and_the_schema() {
     known.as_object_mut().unwrap().remove("dapr");
     let index = json!({ "defaults": defaults(), "known": known, "without": without(&schema()) });
     let text = serde_json::to_string_pretty(&index).unwrap() + "\n";
-    testkit::golden(env!("CARGO_MANIFEST_DIR"), "../charts/dapr/files/values-index.json", &text);
+    testkit::golden(env!("CARGO_MANIFEST_DIR"), "../../charts/dapr/files/values-index.json", &text);
 }
 
 /// The keys of a schema; `true` where any key may follow.

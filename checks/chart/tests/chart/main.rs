@@ -14,7 +14,6 @@ mod cluster;
 mod dashboards;
 mod definitions;
 mod documents;
-mod generated;
 mod hardening;
 mod hooks;
 mod monitoring;

@@ -23,11 +23,11 @@ pub fn crate_folder() -> &'static Path {
 }
 
 pub fn chart_folder() -> PathBuf {
-    crate_folder().join("../charts/dapr")
+    crate_folder().join("../../charts/dapr")
 }
 
 pub fn acceptance_values() -> PathBuf {
-    crate_folder().join("../e2e/acceptance/values.yaml")
+    crate_folder().join("../../e2e/acceptance/values.yaml")
 }
 
 /// A copy of a chart that a test may change.

@@ -1,4 +1,4 @@
-//! Compares our definitions with upstream's in the Go module of 1.19.0. `tests/differences.yaml` lists
+//! Compares our definitions with upstream's in the Go module of 1.19.0. `crd-differences.yaml` lists
 //! all deliberate differences but the status and its columns, which only ours have. Descriptions are not compared,
 //! because ours are written anew.
 
@@ -48,8 +48,8 @@ fn definitions_differ_from_upstreams_only_as_reviewed() {
     }
     let unreviewed: Vec<_> = found.iter().filter(|(key, pair)| reviewed.get(key) != Some(pair)).collect();
     let stale: Vec<_> = reviewed.keys().filter(|key| !found.contains_key(key)).collect();
-    assert!(unreviewed.is_empty(), "not in differences.yaml: {unreviewed:#?}");
-    assert!(stale.is_empty(), "in differences.yaml but equal: {stale:#?}");
+    assert!(unreviewed.is_empty(), "not in crd-differences.yaml: {unreviewed:#?}");
+    assert!(stale.is_empty(), "in crd-differences.yaml but equal: {stale:#?}");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn of_upstream(file: &str) -> Value {
 }
 
 fn reviewed_differences() -> Vec<Reviewed> {
-    serde_yaml::from_str(include_str!("../differences.yaml")).unwrap()
+    serde_yaml::from_str(include_str!("crd-differences.yaml")).unwrap()
 }
 
 /// Leaves by path. Lists of texts count as sets (`required` has no order), versions go by name.
