@@ -375,3 +375,17 @@ async fn a_single_replica_with_a_log_path_continues_after_a_restart() {
     let update = host.complete("h").await;
     assert_eq!((update.version, hosts_of(&update, "a")), (1, vec!["h".to_owned()]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_is_refused_if_the_lease_ends_between_its_request_and_its_first_message() {
+    let mut cluster = Cluster::of(3).await;
+    drop(cluster.connect(0, says::v117("early", &[])).await);
+    let mut late = Stream::silent(cluster.server(0).placement.address.port()).await.expect("there is a lease");
+    cluster.kill(1).await;
+    cluster.kill(2).await;
+    let has_ended =
+        async || (cluster.server(0).placement.metrics.lease_age.get() > REPLICA_LEASE.as_secs_f64()).then_some(());
+    wait_until("the lease ends", DEADLINE, has_ended).await;
+    late.send(says::v117("late", &["a"])).await;
+    assert!(late.next().await.expect_err("a refusal").message().contains("is not a leader"));
+}

@@ -13,6 +13,8 @@ use super::{DEADLINE, Server, Stream};
 
 /// A replica that starts late joins within a second. The rest is for a busy machine.
 const JOIN_DEADLINE: Duration = Duration::from_secs(15);
+/// A lease of this age has two more seconds.
+const FRESH_LEASE: Duration = Duration::from_secs(1);
 
 /// Several clusters at once would delay each other's heartbeats, and followers campaign after 1.5 s of silence.
 pub static ONE_CLUSTER: Mutex<()> = Mutex::const_new(());
@@ -119,10 +121,16 @@ impl Cluster {
         }
     }
 
-    /// Opens a stream as soon as the replica has a lease.
+    /// Opens a stream as soon as the replica has a fresh lease.
+    ///
+    /// The lease from a lost leader ends at about the time when the next one is elected. A replica that has answered
+    /// the request then still refuses the first message, and a sidecar would connect again.
     pub async fn connect(&self, index: usize, first: Host) -> Stream {
-        let port = self.server(index).placement.address.port();
-        let open = || async { Stream::open(port, first.clone()).await.ok() };
+        let placement = &self.server(index).placement;
+        let open = || async {
+            (placement.metrics.lease_age.get() < FRESH_LEASE.as_secs_f64()).then_some(())?;
+            Stream::open(placement.address.port(), first.clone()).await.ok()
+        };
         wait_until("the replica takes streams", DEADLINE, open).await
     }
 

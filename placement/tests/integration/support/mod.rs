@@ -104,15 +104,29 @@ pub struct Stream {
 
 impl Stream {
     pub async fn open(port: u16, first: Host) -> Result<Self, Status> {
-        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
-        let channel = endpoint.connect().await.map_err(|e| Status::unavailable(e.to_string()))?;
-        Self::over(channel, first).await
+        Self::over(Self::channel(port).await?, first).await
+    }
+
+    /// Opens a stream without a first message.
+    pub async fn silent(port: u16) -> Result<Self, Status> {
+        Self::request(Self::channel(port).await?, None).await
     }
 
     /// Opens a stream on any kind of connection.
     pub async fn over(channel: tonic::transport::Channel, first: Host) -> Result<Self, Status> {
+        Self::request(channel, Some(first)).await
+    }
+
+    async fn channel(port: u16) -> Result<tonic::transport::Channel, Status> {
+        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
+        endpoint.connect().await.map_err(|e| Status::unavailable(e.to_string()))
+    }
+
+    async fn request(channel: tonic::transport::Channel, first: Option<Host>) -> Result<Self, Status> {
         let (to, queue) = mpsc::channel(64);
-        to.send(first).await.expect("the queue is new");
+        if let Some(first) = first {
+            to.send(first).await.expect("the queue is new");
+        }
         let from = PlacementClient::new(channel).report_dapr_status(ReceiverStream::new(queue)).await?.into_inner();
         Ok(Self { to: Some(to), from })
     }
