@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use provision::command::output;
 use serde_json::{Value, json};
 use tar::{Builder, EntryType};
@@ -23,6 +23,7 @@ pub const USER: &str = "65532:65532";
 /// and daprd 1.16 refuses to run.
 const ACCOUNTS: [(&str, &[u8]); 2] =
     [("etc/passwd", b"nonroot:x:65532:65532:nonroot:/:/sbin/nologin\n"), ("etc/group", b"nonroot:x:65532:\n")];
+const LAYER: &str = "layer.v1.tar";
 /// Path of the CA certificates on Debian and most other systems. Programs look for them there.
 const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
@@ -103,28 +104,19 @@ impl Image {
 
     /// Writes an archive that `docker load` reads too, and returns the digest of the image's manifest.
     pub fn write(&self, archive: &Path) -> Result<String> {
-        let (manifest, mut blobs) = self.parts(Ok)?;
-        let paths: Vec<String> = blobs.iter().map(Blob::path).collect();
-        let for_docker = json!([{ "Config": paths[0], "RepoTags": [self.reference], "Layers": paths[1..] }]);
-        let names = json!({ oci::NAME: self.reference, oci::REFERENCE: self.reference });
-        let (entry, digest) = (manifest.described_with("annotations", names), manifest.digest.clone());
-        blobs.push(manifest);
-        oci::write_archive(archive, &[entry], Some(for_docker), &blobs)?;
-        Ok(digest)
+        Ok(write_together(std::slice::from_ref(self), archive)?.concat())
     }
 
-    /// Returns the manifest, and the configuration followed by the layers as `pack` converts them.
-    fn parts(&self, pack: fn(Blob) -> Result<Blob>) -> Result<(Blob, Vec<Blob>)> {
-        let base = self.base.iter().map(|base| fs::read(base).with_context(|| format!("read {}", base.display())));
-        let own = self.layer().with_context(|| format!("make the layer of {}", self.reference));
-        let layers = base.chain([own]).map(|bytes| Ok(Blob::of("layer.v1.tar", bytes?))).collect::<Result<Vec<_>>>()?;
-        let digests: Vec<&str> = layers.iter().map(|layer| layer.digest.as_str()).collect();
+    /// Returns the manifest, the configuration, and the layer above the base as `pack` converts it.
+    fn parts(&self, base: Option<&Blob>, pack: fn(Blob) -> Result<Blob>) -> Result<[Blob; 3]> {
+        let own = Blob::of(LAYER, self.layer().with_context(|| format!("make the layer of {}", self.reference))?);
+        let digests: Vec<&str> = base.into_iter().chain([&own]).map(|layer| layer.digest.as_str()).collect();
         let config = Blob::of("config.v1+json", self.config(&digests).to_string().into_bytes());
-        let layers = layers.into_iter().map(pack).collect::<Result<Vec<_>>>()?;
-        let descriptors: Vec<Value> = layers.iter().map(Blob::descriptor).collect();
+        let own = pack(own)?;
+        let descriptors: Vec<Value> = base.into_iter().chain([&own]).map(Blob::descriptor).collect();
         let manifest =
             Blob::document("manifest.v1+json", json!({ "config": config.descriptor(), "layers": descriptors }));
-        Ok((manifest, [config].into_iter().chain(layers).collect()))
+        Ok([manifest, config, own])
     }
 
     fn empty(reference: &str, entrypoint: &str) -> Self {
@@ -199,14 +191,36 @@ impl Image {
     }
 }
 
+/// Writes images with the same base to one archive, which has that base once. Returns the digests of their manifests.
+pub fn write_together(images: &[Image], archive: &Path) -> Result<Vec<String>> {
+    let base = images.first().and_then(|image| image.base.as_ref());
+    ensure!(images.iter().all(|image| image.base.as_ref() == base), "the images have different bases");
+    let base = base.map(|base| fs::read(base).with_context(|| format!("read {}", base.display()))).transpose()?;
+    let base = base.map(|bytes| Blob::of(LAYER, bytes));
+    let (mut entries, mut for_docker, mut digests, mut blobs) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for image in images {
+        let [manifest, config, own] = image.parts(base.as_ref(), Ok)?;
+        let layers: Vec<String> = base.iter().chain([&own]).map(Blob::path).collect();
+        for_docker.push(json!({ "Config": config.path(), "RepoTags": [image.reference], "Layers": layers }));
+        let names = json!({ oci::NAME: image.reference, oci::REFERENCE: image.reference });
+        entries.push(manifest.described_with("annotations", names));
+        digests.push(manifest.digest.clone());
+        blobs.extend([config, own, manifest]);
+    }
+    blobs.extend(base);
+    oci::write_archive(archive, &entries, Some(for_docker.into()), &blobs).map(|()| digests)
+}
+
 /// Writes an archive with compressed images of several architectures under one index, and returns its digest.
 pub fn write_index(name: &str, tag: &str, images: &[Image], archive: &Path) -> Result<String> {
     let (mut manifests, mut blobs) = (Vec::new(), Vec::new());
     for image in images {
-        let (manifest, parts) = image.parts(|layer| Ok(Blob::of("layer.v1.tar+gzip", oci::gzip(&layer.bytes)?)))?;
+        ensure!(image.base.is_none(), "a published image has no base");
+        let [manifest, config, own] =
+            image.parts(None, |layer| Ok(Blob::of("layer.v1.tar+gzip", oci::gzip(&layer.bytes)?)))?;
         let platform = json!({ "os": "linux", "architecture": image.architecture.name() });
         manifests.push(manifest.described_with("platform", platform));
-        blobs.extend(parts.into_iter().chain([manifest]));
+        blobs.extend([config, own, manifest]);
     }
     let index = Blob::document("index.v1+json", json!({ "manifests": manifests }));
     let digest = index.digest.clone();
