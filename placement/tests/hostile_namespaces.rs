@@ -21,6 +21,8 @@ const SETTLED: Duration = Duration::from_secs(20);
 const GREEDY_STREAMS: usize = 18;
 const GREEDY_TYPES: usize = 40_000;
 const RESTLESS_STREAMS: usize = 100;
+/// A debug build needs two whole cores for all of them, so only the long tests have all, in an optimised build.
+const FEW_RESTLESS_STREAMS: usize = 9;
 /// A replica reads messages of one stream at this rate.
 const RESTLESS_EVERY: Duration = Duration::from_millis(50);
 
@@ -102,7 +104,7 @@ async fn fidget(mut stream: Stream, host: Host) {
 async fn a_restless_namespace_disturbs_no_other_one() {
     let cluster = Cluster::of(3).await;
     let mut restless = JoinSet::new();
-    for index in 0..RESTLESS_STREAMS {
+    for index in 0..testkit::few_or_all(FEW_RESTLESS_STREAMS, RESTLESS_STREAMS) {
         let host = Host { namespace: "x".into(), ..says::v117(&format!("x{index}"), &["a"]) };
         let stream = cluster.connect(index % 3, host.clone()).await;
         restless.spawn(fidget(stream, host));

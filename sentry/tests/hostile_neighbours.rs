@@ -36,6 +36,7 @@ const MEMORY_MIB: u64 = 128;
 static ALONE: Mutex<()> = Mutex::const_new(());
 
 async fn standalone(start: Start) -> (Sentry, Neighbour) {
+    runtime::raise_open_file_limit();
     let sentry = start.ready().await;
     let hostile = Neighbour::new(HOSTILE, sentry.grpc, sentry.creds("ca.crt"));
     (sentry, hostile)

@@ -26,6 +26,7 @@ fn assert_refused(run: &Run, reason: &str) {
 }
 
 #[test]
+#[ignore = "installs Helm and kubectl; `make unit` runs it"]
 fn what_charts_and_overlays_produce_is_checked_instead_of_their_files() {
     let repository = Repository::of(&[
         ("chart/Chart.yaml", CHART),
@@ -51,6 +52,7 @@ fn what_charts_and_overlays_produce_is_checked_instead_of_their_files() {
 }
 
 #[test]
+#[ignore = "installs Helm and kubectl; `make unit` runs it"]
 fn nothing_is_downloaded() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     server.set_nonblocking(true).unwrap();
@@ -76,6 +78,7 @@ fn nothing_is_downloaded() {
 }
 
 #[test]
+#[ignore = "installs Helm and kubectl; `make unit` runs it"]
 fn plugins_and_links_to_other_files_are_refused() {
     assert_refused(&render(&Repository::of(&[("kustomization.yaml", "generators: [a.yaml]")]), "."), "can run plugins");
     let repository = Repository::of(&[
@@ -90,6 +93,7 @@ fn plugins_and_links_to_other_files_are_refused() {
 }
 
 #[test]
+#[ignore = "installs Helm and kubectl; `make unit` runs it"]
 fn a_chart_that_fails_hides_no_other_finding_and_shows_no_value() {
     let repository = Repository::of(&[
         ("chart/Chart.yaml", CHART),

@@ -244,7 +244,7 @@ pub fn block_on_with<E: Into<BoxError>>(workers: usize, service: impl Future<Out
 
 /// Raises the limit of open files to the maximum that the system allows, as Go does. The default of many systems,
 /// 1,024, is lower than the connection limits of the servers.
-fn raise_open_file_limit() {
+pub fn raise_open_file_limit() {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = rustix::process::setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     if let Err(error) = raised {

@@ -53,7 +53,7 @@ fn after_sigterm(name: &str) -> (Option<i32>, Vec<String>) {
 }
 
 fn terminate(process: u32) {
-    let killed = Command::new("kill").args(["-TERM", &process.to_string()]).status();
+    let killed = Command::new("sh").args(["-c", &format!("kill -TERM {process}")]).status();
     assert!(killed.expect("kill exists").success());
 }
 

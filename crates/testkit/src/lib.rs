@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 #[cfg(feature = "api-server")]
 pub mod api_server;
 pub mod ca;
+pub mod clock;
 #[cfg(feature = "disk")]
 pub mod disk;
 pub mod flags;
@@ -66,6 +67,11 @@ fn first_difference(expected: &str, actual: &str) -> String {
         Some((index, (e, a))) => format!("line {}:\n  expected: {e}\n  actual:   {a}", index + 1),
         None => format!("{} lines expected, {} found", expected.lines().count(), actual.lines().count()),
     }
+}
+
+/// The size of a search or a load. It is `all` if `SIM_SEEDS` is set, as in the long tests. `few` suits a debug build.
+pub fn few_or_all<T>(few: T, all: T) -> T {
+    if std::env::var_os("SIM_SEEDS").is_some() { all } else { few }
 }
 
 /// Connects from the address 127.0.0.`last`, as one of several clients with their own addresses.

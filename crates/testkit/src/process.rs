@@ -49,8 +49,9 @@ impl Process {
 
     /// Sends a signal. `name` as for `kill -s`, such as `STOP`.
     pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args(["-s", name, &self.id().to_string()]).status();
-        assert!(sent.expect("there is kill").success(), "the process has ended: {}", self.log());
+        // The program `kill` is not on every machine.
+        let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {}", self.id())]).status();
+        assert!(sent.expect("there is a shell").success(), "the process has ended: {}", self.log());
     }
 
     /// Ends it like a crash.

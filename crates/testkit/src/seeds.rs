@@ -90,10 +90,13 @@ fn say(line: Arguments<'_>) {
     drop(writeln!(std::io::stderr(), "{line}"));
 }
 
-/// The seeds of `SIM_SEEDS`: a number of seeds, or a range. Without it, this number of seeds.
-pub fn wanted(otherwise: u64) -> Range<u64> {
-    let Ok(seeds) = std::env::var("SIM_SEEDS") else { return 0..otherwise };
-    let parse = |seed: &str| seed.parse().expect("SIM_SEEDS is like 5000 or 5000..6000");
+/// The seeds of `SIM_SEEDS`: a number of seeds, a range, or `all`. Without it there are few, as suits a debug build.
+pub fn wanted(few: u64, all: u64) -> Range<u64> {
+    let Ok(seeds) = std::env::var("SIM_SEEDS") else { return 0..few };
+    if seeds == "all" {
+        return 0..all;
+    }
+    let parse = |seed: &str| seed.parse().expect("SIM_SEEDS is like 5000, 5000..6000 or all");
     let (start, end) = seeds.split_once("..").unwrap_or(("0", seeds.as_str()));
     parse(start)..parse(end)
 }

@@ -307,6 +307,7 @@ async fn busy_connections_are_never_displaced() {
 
 #[tokio::test]
 async fn clients_beyond_the_limit_of_their_address_are_all_answered() {
+    let _clock = testkit::clock::stepped();
     let rig = Arc::new(Rig::start(limits()).await);
     let mut clients = JoinSet::new();
     for _ in 0..512 {

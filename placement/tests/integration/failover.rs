@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use world::{ACTORS, Op, World, op};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 600, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: testkit::few_or_all(32, 600), ..ProptestConfig::default() })]
 
     #[test]
     fn any_order_of_failures_is_survived(ops in proptest::collection::vec(op(), 0..160)) {

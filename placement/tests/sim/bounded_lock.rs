@@ -38,6 +38,7 @@ fn a_sidecar_that_waits_for_the_round_of_a_flooding_neighbour_is_unlocked_by_its
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_lost_unlock_is_noticed() {
     catches("bounded lock", (Fault::LostUnlock, Chaos::Sidecars), 50);
 }

@@ -31,6 +31,7 @@ fn a_departed_host_is_in_no_later_table() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn an_end_that_placement_overlooks_is_noticed() {
     catches("departed hosts", (Fault::UnnoticedEnd, Chaos::Sidecars), 100);
 }

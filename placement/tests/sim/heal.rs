@@ -67,16 +67,19 @@ fn the_only_replica_with_a_log_continues_by_force_and_the_others_join_it() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_permanent_cut_is_noticed() {
     catches("heal", (Fault::UnmendedCut, Chaos::Everything), 50);
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn lost_unlocks_are_noticed() {
     catches("heal", (Fault::LostUnlock, Chaos::Sidecars), 50);
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn types_that_are_not_sent_before_the_first_table_are_noticed() {
     catches("heal", (Fault::SkippedTypes, Chaos::Sidecars), 500);
 }

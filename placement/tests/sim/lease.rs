@@ -98,16 +98,19 @@ fn actors_have_one_owner_while_a_replica_is_silent_for_longer_than_any_hold() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_silent_replica_without_the_lease_is_noticed() {
     catches("one owner", (Fault::NoLease, Chaos::Silence), 10);
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_hold_that_does_not_outlast_the_timer_is_noticed() {
     catches("one owner", (Fault::ShortLeasedHold, Chaos::Silence), 30);
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn lost_renewals_are_noticed() {
     catches("lease", (Fault::LostRenewals, Chaos::Silence), 5);
 }

@@ -17,7 +17,7 @@
 //! One seed decides everything, including openraft's election timeouts. Only tokio's choice among tasks that are ready
 //! at the same instant is not controlled, see [`replay`].
 //!
-//! `make sim SEEDS=5000` runs more seeds, `make sim SEEDS=5000..6000` those of a range, and `SIM_SEED=42 make sim`
+//! `make sim SEEDS=5000` runs so many seeds, `make sim SEEDS=5000..6000` those of a range, and `SIM_SEED=42 make sim`
 //! replays one and prints its history.
 //!
 //! All invariants check the same runs. Each has its own file, which also shows that it notices a fault. This is a
@@ -54,11 +54,14 @@ use std::fmt::Debug;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use testkit::few_or_all;
 use testkit::seeds::{PANIC, Violations, explore, replayed, survey, wanted};
 use world::{Cluster, Noted, Seen};
 
 /// Number of seeds in `make test`.
-const SEEDS: u64 = 1000;
+const FEW_SEEDS: u64 = 8;
+/// The same in `make sim`.
+const ALL_SEEDS: u64 = 10_000;
 /// Size of the cluster, unless the operator changes it.
 const REPLICAS: usize = 3;
 /// Shorter than in production, so that holds expire; longer than a sidecar needs to notice a dead replica.
@@ -215,7 +218,7 @@ fn holds(name: &str) {
             }
             return violations;
         }
-        survey("cluster", wanted(SEEDS), |seed| play_healthy(seed).0)
+        survey("cluster", wanted(FEW_SEEDS, ALL_SEEDS), |seed| play_healthy(seed).0)
     });
     assert_eq!([healthy.get(name), healthy.get(PANIC)], [None; 2]);
 }
@@ -230,7 +233,7 @@ fn holds_for(name: &str, seeds: &[u64]) {
 
 fn hold_under(chaos: Chaos, names: &[&str], seeds: u64) {
     if replayed().is_none() {
-        let mut found = explore(0..seeds, |seed| play(seed, Fault::None, chaos).0, |_| false);
+        let mut found = explore(0..few_or_all(2, seeds), |seed| play(seed, Fault::None, chaos).0, |_| false);
         found.retain(|name, _| names.contains(name) || *name == PANIC);
         assert_eq!(found, Violations::new());
     }

@@ -26,6 +26,7 @@ fn no_table_is_sent_before_the_last_lock_acknowledgement() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_skipped_acknowledgement_check_is_noticed() {
     catches("no early table", (Fault::SkippedAckCheck, Chaos::Sidecars), 50);
 }

@@ -67,16 +67,19 @@ fn an_actor_never_runs_on_two_hosts() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_follower_that_keeps_streams_without_a_lease_is_noticed() {
     catches("one owner", (Fault::FollowerWithoutLease, Chaos::Isolation), 30);
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn turns_that_1_16_still_runs_are_noticed() {
     catches("one owner", (Fault::SkippedDrain, Chaos::Sidecars), 50);
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_skipped_hold_after_a_failover_is_noticed() {
     catches("one owner", (Fault::SkippedHold, Chaos::Isolation), 30);
 }

@@ -56,6 +56,7 @@ fn leaders_follow_each_other_in_order() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_leader_that_counts_missing_acknowledgements_is_noticed() {
     catches("one acting leader", (Fault::ForgedAcknowledgement, Chaos::Everything), 100);
 }
@@ -67,6 +68,7 @@ fn contested_elections_have_one_outcome() {
 
 /// The voter of the new leader follows the old one again, so both lead by the same vote.
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_vote_that_a_disk_did_not_write_is_noticed() {
     for invariant in ["one acting leader", "leaders in order"] {
         catches(invariant, (Fault::LyingDisk, Chaos::Elections), 200);

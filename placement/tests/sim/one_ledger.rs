@@ -41,11 +41,13 @@ fn all_replicas_have_the_same_state() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_replica_that_gets_another_snapshot_is_noticed() {
     catches("one ledger", (Fault::HollowSnapshot, Chaos::Everything), 100);
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_replica_that_writes_something_else_is_noticed() {
     catches("one ledger", (Fault::HollowLog, Chaos::Everything), 20);
 }

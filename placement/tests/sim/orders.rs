@@ -19,6 +19,7 @@ fn orders_are_complete_on_every_stream() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_second_lock_to_a_1_16_sidecar_is_noticed() {
     catches("orders", (Fault::SecondLock, Chaos::Everything), 20);
 }

@@ -37,6 +37,7 @@ fn a_short_leap_of_the_clock_ends_only_sidecars_with_the_longest_turns() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_limit_that_is_too_short_is_noticed() {
     catches("patience", (Fault::HastyLimit, Chaos::Sidecars), 200);
 }

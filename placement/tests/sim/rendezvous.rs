@@ -99,6 +99,7 @@ fn an_actor_has_one_owner_while_its_namespace_changes_the_protocol() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_change_of_the_protocol_that_does_not_wait_for_the_hosts_is_noticed() {
     catches("one owner", (Fault::SkippedHold, Chaos::Switch), 30);
 }

@@ -13,6 +13,7 @@ const SEEDS: u64 = 10;
 const ATTEMPTS: usize = 3;
 
 #[test]
+#[ignore = "plays many seeds: run `make sim`"]
 fn most_seeds_give_the_same_history_every_time() {
     let history = |seed| {
         let (_, history) = play(seed, Fault::None, Chaos::Everything);

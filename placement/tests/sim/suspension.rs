@@ -74,6 +74,7 @@ fn every_replica_may_be_suspended_beyond_its_lease() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_clock_that_stands_still_during_a_suspension_is_noticed() {
     catches("suspension", (Fault::StandingClock, Chaos::Suspensions), 30);
 }

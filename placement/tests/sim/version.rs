@@ -65,6 +65,7 @@ fn a_version_never_decreases() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim`"]
 fn a_cluster_that_loses_every_disk_at_once_is_noticed() {
     catches("version", (Fault::EveryDiskLost, Chaos::Everything), 100);
 }

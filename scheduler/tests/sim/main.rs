@@ -36,8 +36,12 @@ use testkit::seeds::{Violations, explore, replayed, survey, wanted};
 use crate::operator::{Operator, STEPS, Step};
 use crate::world::{World, ms};
 
-/// Each kind of step is the first one in two seeds.
-const SEEDS: u64 = 2 * STEPS.len() as u64;
+/// Number of seeds in `make test`.
+const FEW_SEEDS: u64 = 2;
+/// The same in `make sim-scheduler`.
+const ALL_SEEDS: u64 = 1000;
+/// Among so many seeds, each kind of step is the first one twice.
+const VARIED_SEEDS: u64 = 2 * STEPS.len() as u64;
 /// A mistake must be noticed within so many seeds.
 const ATTEMPTS: u64 = 60;
 const EPOCH: Timestamp = Timestamp::constant(1_800_000_000, 0);
@@ -108,14 +112,14 @@ fn clusters_keep_their_jobs_and_deliver_them() {
         println!("{}", world.history.lock().join("\n"));
         return assert_eq!(world.violations(), Violations::new());
     }
-    let (seeds, seen) = (wanted(SEEDS), Mutex::new(BTreeSet::<&str>::new()));
+    let (seeds, seen) = (wanted(FEW_SEEDS, ALL_SEEDS), Mutex::new(BTreeSet::<&str>::new()));
     let found = survey("scheduler clusters", seeds.clone(), |seed| {
         let world = play(seed, None, &STEPS);
         seen.lock().extend(world.seen.lock().iter());
         world.violations()
     });
     assert_eq!(found, Violations::new());
-    if seeds.end - seeds.start >= SEEDS {
+    if seeds.end - seeds.start >= VARIED_SEEDS {
         let all = [
             "checkpoint sent",
             "job in format 1",
@@ -130,6 +134,7 @@ fn clusters_keep_their_jobs_and_deliver_them() {
 }
 
 #[test]
+#[ignore = "searches many seeds: run `make sim-scheduler`"]
 fn mistakes_are_noticed() {
     for (mistake, steps, invariant) in [
         (Mistake::EndsStreams, &[Step::PauseMajority][..], ONCE),
@@ -155,6 +160,7 @@ fn a_single_replica_gets_its_recurring_jobs_back_when_its_clock_returns() {
 /// tokio has no seed for the order in which it wakes the waiters of a channel. So events of one instant may come in
 /// another order, and now and then a replay needs another attempt.
 #[test]
+#[ignore = "plays a seed up to five times: run `make sim-scheduler`"]
 fn a_seed_gives_the_same_history_again() {
     testkit::log::switch_off();
     let history = || BTreeSet::from_iter(play(0, None, &STEPS).history.lock().clone());

@@ -324,6 +324,8 @@ fn play(moves: &[u8]) -> Result<(), TestCaseError> {
 }
 
 proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(testkit::few_or_all(16, 256)))]
+
     #[test]
     fn replicas_never_create_a_second_root_and_end_up_with_one_bundle(
         moves in proptest::collection::vec(0u8..13, 10..60),

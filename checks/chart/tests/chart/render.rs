@@ -81,6 +81,8 @@ fn template(chart: &Path, arguments: &[&str]) -> Output {
 pub fn helm_template(arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Output {
     let helm = helm();
     Command::new(&helm)
+        // Helm ends within a second, so it need hardly collect garbage.
+        .env("GOGC", "800")
         .args(["template", "--kube-version", "1.30.0"])
         .args(arguments)
         .output()

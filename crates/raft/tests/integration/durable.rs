@@ -216,6 +216,7 @@ async fn a_member_whose_disk_was_restored_from_an_older_copy_stops() {
 
 #[tokio::test]
 async fn a_follower_that_applies_slowly_takes_only_a_limited_number_of_entries() {
+    let _clock = testkit::clock::stepped();
     let (net, volumes, mut members) = (Net::default(), <[Arc<Volume>; 3]>::default(), Vec::new());
     for (name, volume) in THREE.into_iter().zip(&volumes) {
         let started = Running::<Journal>::start_durable(&net, options(name, &THREE), blank(), volume, SHORT).await;

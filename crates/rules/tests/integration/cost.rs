@@ -75,7 +75,11 @@ fn no_object_is_costly_whichever_of_its_parts_grows() {
         let object = json!({"apiVersion": kind.api_version(), "kind": kind.name(), "scopes": ["a"], "spec": {"a": 1}});
         examples.push((vec![object], ["", "/0/scopes", "/0/spec"].map(str::to_owned).into()));
     }
-    let config = ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() };
+    let config = ProptestConfig {
+        cases: testkit::few_or_all(32, 256),
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    };
     let sizes = select(&[800, 1_600, 3_200, 4_800, 9_600, 30_000]);
     proptest!(config, |(at: [Index; 2], times in sizes, separator in select(&[",", ";", "=;", "("]))| {
         let (objects, pointers) = at[0].get(&examples);

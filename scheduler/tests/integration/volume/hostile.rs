@@ -31,8 +31,7 @@ static WRITTEN: LazyLock<(TempDir, parking_lot::Mutex<ReplicatedState>)> = LazyL
 
 /// For cases that write files. `PROPTEST_CASES` still sets their number.
 fn few_cases() -> ProptestConfig {
-    let usual = ProptestConfig::default();
-    ProptestConfig { cases: usual.cases / 8, ..usual }
+    ProptestConfig { cases: testkit::few_or_all(8, 32), ..ProptestConfig::default() }
 }
 
 proptest! {

@@ -222,7 +222,7 @@ fn a_rotation_succeeds_although_clocks_differ_by_twice_the_allowed_skew() {
 
 proptest! {
     // Each case creates a hundred certificates, so there are fewer cases than usual.
-    #![proptest_config(ProptestConfig::with_cases((ProptestConfig::default().cases / 5).max(1)))]
+    #![proptest_config(ProptestConfig::with_cases(testkit::few_or_all(8, 51)))]
 
     /// The clocks of replicas differ by twice the allowed skew. Replicas check the store late, crash between reading
     /// and writing, and overtake each other. Sidecars start with outdated anchors, and users give commands. No call
