@@ -18,7 +18,7 @@ ARCHIVES := $(RELEASE) images
 DIST ?= target/dist
 ARCHITECTURES ?= amd64,arm64
 DOWNLOADS ?=
-# With CHECK=no, it does not test its programs on the local cluster.
+# With CHECK=no, neither it nor `make publish` tests the programs.
 CHECK ?= yes
 DIST_FLAGS = --registry '$(REGISTRY)' --folder '$(DIST)' --architectures '$(ARCHITECTURES)' \
 	$(if $(DOWNLOADS),--downloads '$(DOWNLOADS)') $(if $(REVISION),--revision '$(REVISION)')
@@ -40,14 +40,16 @@ RISING_VERSION = $(shell echo $(RUNTIME).$(REVISION) | awk -F. '$$4 ~ /^[0-9]?[0
 # test's name may follow: ONLY=compat_nodes::all_nodes. With SHUFFLE=7 the tests run in a random order.
 ONLY ?=
 SHUFFLE ?=
-SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE))
+# RESUME=1 leaves out the tests that have passed on the same code. SHARD=2/4 runs the second of four parts.
+RESUME ?=
+SHARD ?=
+SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE)) $(addprefix --shard ,$(SHARD)) \
+	$(if $(filter-out 0 no false,$(RESUME)),--resume)
 
-# Seeds that a simulation plays: a number, or a range like 5000..6000.
-SEEDS ?= 10000
+# Seeds that a simulation plays: a number, or a range like 5000..6000. All are 10,000 of placement, 1,000 of the scheduler.
+SEEDS ?= all
 SIM := cargo test --package placement --test sim
-SIM_CLUSTERS := cargo test --package scheduler --test sim clusters_keep
-# A seed of a whole cluster takes longer, so there are fewer unless SEEDS is given.
-CLUSTER_SEEDS := $(if $(filter file,$(origin SEEDS)),1000,$(SEEDS))
+SIM_CLUSTERS := cargo test --package scheduler --test sim
 
 .PHONY: help
 help: ## List the targets
@@ -56,9 +58,6 @@ help: ## List the targets
 .PHONY: prerequisites
 prerequisites:
 	@if [ "$$(uname -s)" != Linux ]; then echo "the local cluster and the tests need Linux, for example in a virtual machine" >&2; exit 1; fi
-	@missing=""; for tool in cargo go cc; do command -v $$tool >/dev/null || missing="$$missing $$tool"; done; \
-	command -v micromamba mamba conda >/dev/null || missing="$$missing micromamba"; \
-	if [ -n "$$missing" ]; then echo "missing:$$missing (see README, \"What the machine needs\")" >&2; exit 1; fi
 
 .PHONY: run
 run: prerequisites ## Bring a kind cluster up, install the chart, call every building block, print the table
@@ -90,7 +89,7 @@ test-compat: prerequisites ## The long tests: older sidecars, IPv6, failures of 
 	$(E2E) test --compat $(SELECTION)
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from the former release
+test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from this project's former releases
 	$(E2E) test --compat --only compat_upgrade
 
 .PHONY: bench-actors
@@ -104,16 +103,16 @@ ifdef SIM_SEED
 	$(SIM) -- --nocapture --test-threads 1
 else
 	$(SIM) --profile sim --no-run
-	time SIM_SEEDS=$(SEEDS) $(SIM) --profile sim
+	time SIM_SEEDS=$(SEEDS) $(SIM) --profile sim -- --include-ignored
 endif
 
 .PHONY: sim-scheduler
 sim-scheduler: ## The scheduler's simulation of whole clusters, with the same variables
 ifdef SIM_SEED
-	$(SIM_CLUSTERS) -- --nocapture
+	$(SIM_CLUSTERS) clusters_keep -- --nocapture
 else
 	$(SIM_CLUSTERS) --profile sim --no-run
-	time SIM_SEEDS=$(CLUSTER_SEEDS) $(SIM_CLUSTERS) --profile sim
+	time SIM_SEEDS=$(SEEDS) $(SIM_CLUSTERS) --profile sim -- --include-ignored
 endif
 
 .PHONY: bench
@@ -161,12 +160,14 @@ golden: ## Rewrite golden files; review the diff
 
 .PHONY: release
 release: prerequisites ## Write images, chart, manifests and `kubectl dapr` for amd64 and arm64 to target/dist
+	@e2e/machine check tools
 	$(RELEASE) write $(DIST_FLAGS)
 	$(if $(filter no,$(CHECK)),,$(E2E) test --release)
 
 .PHONY: publish
 publish: prerequisites ## The same, then push and sign images and chart: make publish REGISTRY=registry.example.com/dapr
-	$(RELEASE) publish $(DIST_FLAGS)
+	@e2e/machine check tools
+	$(RELEASE) publish $(DIST_FLAGS) $(if $(filter no,$(CHECK)),,--check)
 
 .PHONY: images
 images: ## Build the images with Docker, and push them: make images REGISTRY=registry.example.com/dapr PUSH=1

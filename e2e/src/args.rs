@@ -1,10 +1,7 @@
 //! The command line of the program `e2e`.
 
-use std::process::ExitCode;
-
 use bench::Bench;
 use clap::{Parser, Subcommand};
-use cluster::options::Up;
 
 use crate::suite;
 
@@ -28,52 +25,22 @@ The variable DAPRCP_SCHEDULER chooses the scheduler, `rust` or `upstream`, inste
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start the cluster with backends, images and chart, or update the running one.
-    Up(Up),
-    /// Like `up`, then apply the acceptance manifests, test every building block and print the results.
-    Run(Up),
+    #[command(flatten)]
+    Cluster(quickstart::commands::Command),
     /// Like `up`, then run the end-to-end tests.
     Test(suite::Options),
     /// Run the unit tests of all crates. Needs no cluster.
     Unit,
     /// Measure actors in the running cluster while their hosts are scaled and placement is disturbed.
     Actors(bench::actors::Options),
-    /// Stop the cluster and remove everything that belongs to it.
-    Down,
-    /// Show the running parts, their logs and addresses.
-    Status,
-    /// Fill the cache: build and download what `up` needs by default and this repository lacks.
-    Build,
     /// Measure the services beside those of upstream. Needs no cluster, but a release build: `make bench`.
     Bench(Bench),
-    /// Run kubectl in the cluster: `e2e kubectl -- get pods -A`.
-    Kubectl {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
-    /// Run the Docker or Podman that has the nodes: `e2e engine -- exec -it dapr-e2e-worker bash`.
-    Engine {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
-    /// Run Helm in the cluster: `e2e helm -- list -A`.
-    Helm {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
-}
-
-/// `outcome`: whether a command succeeded, or the error to print.
-pub fn exit_code(outcome: anyhow::Result<bool>) -> ExitCode {
-    match outcome.inspect_err(|error| eprintln!("e2e: {error:#}")) {
-        Ok(true) => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
+    use quickstart::commands::Command::Kubectl;
 
     use super::*;
 
@@ -95,6 +62,8 @@ mod tests {
     #[test]
     fn kubectl_takes_its_own_flags() {
         let parsed = Arguments::try_parse_from(["e2e", "kubectl", "--", "get", "pods", "-A"]).unwrap();
-        assert!(matches!(parsed.command, Command::Kubectl { arguments } if arguments == ["get", "pods", "-A"]));
+        assert!(
+            matches!(parsed.command, Command::Cluster(Kubectl { arguments }) if arguments == ["get", "pods", "-A"])
+        );
     }
 }

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::helm::{RELEASE, acceptance_values};
 use cluster::options::Up;
-use cluster::{Cluster, control_plane, up, wait_for};
+use cluster::{Cluster, control_plane, installation, wait_for};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use programs::command::output;
@@ -24,7 +24,7 @@ use programs::ours::chart_folder;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::quickstart::applications::{APPLICATIONS, NAMESPACE, wait_until_ready};
+use quickstart::applications::{APPLICATIONS, NAMESPACE, wait_until_ready};
 
 const OPERATOR: &str = "deploy/dapr-operator";
 pub const INJECTOR: &str = "deploy/dapr-sidecar-injector";
@@ -41,7 +41,7 @@ pub fn values_file(values: &Value) -> Result<NamedTempFile> {
 
 /// Replaces the control plane of the cluster, and waits until the new one is ready.
 pub async fn change_control_plane(to: Up) -> Result<()> {
-    tokio::task::spawn_blocking(move || up::install_control_plane(&to, &Cluster::current()?)).await?
+    tokio::task::spawn_blocking(move || installation::install_control_plane(&to, &Cluster::current()?)).await?
 }
 
 /// Upgrades this control plane to the acceptance values and these. The cluster must have the images, as it does since
@@ -50,7 +50,7 @@ pub async fn change_values(values: &Value) -> Result<()> {
     let file = values_file(values)?;
     let values = acceptance_values().into_iter().chain([file.path().to_owned()]).collect();
     let options = Up { chart: Some(chart_folder()), values, ..Up::default() };
-    tokio::task::spawn_blocking(move || up::upgrade(&options)).await?
+    tokio::task::spawn_blocking(move || installation::upgrade(&options)).await?
 }
 
 /// Replaces all pods of the operator with a rolling update, and waits until the new ones are ready.

@@ -8,9 +8,10 @@
 //! | `test_bed` | brings the cluster into the state that a test needs |
 //! | `child` | each test is a process, with a log and a time limit |
 //! | `unit` | the test programs of all crates |
-//! | `record` | the table at the end |
+//! | `record`, `code` | the table at the end; whether an earlier one is of the same code |
 
 mod child;
+mod code;
 pub mod needs;
 mod options;
 mod plan;
@@ -25,14 +26,16 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use cluster::engine::Machine;
+use cluster::engine::Choice;
 use cluster::lock::{ClusterLock, LOCK_IS_HELD};
+use cluster::pause;
 use programs::cache::Cache;
-use programs::command::find;
 use programs::ours::{self, PROGRAMS_VARIABLE};
-use programs::progress::{self, finished, in_turns, say};
+use programs::progress::{self, ELAPSED_VARIABLE, finished, in_turns, say};
+use programs::retry::retried;
+use quickstart::commands::{exit_code, is_ci};
 
 use self::needs::{Bed, Suite, Test};
 pub use self::options::Options;
@@ -45,16 +48,15 @@ use crate::args::{self, Arguments};
 pub const TEST_VARIABLE: &str = "DAPRCP_TEST";
 /// Tests in namespaces of their own mostly wait, but two cores start only a few pods at a time.
 const AT_ONCE: usize = 4;
+const SPARED: &str = "they would change the local cluster, which `make stop` removes";
 
 /// Builds the program with the tests, and continues as that one with the same arguments.
-pub fn start(options: &Options) -> Result<bool> {
-    if options.release && (find("docker").or_else(|| find("podman")).is_none() || Machine::look().choose().is_none()) {
-        say("the programs of the release were NOT tested, because neither Docker nor Podman runs on this machine");
-        return Ok(true);
-    }
-    let built = unit::build(if options.unit { &[] } else { &["--test", PROGRAM] })?;
+pub fn start() -> Result<bool> {
+    let built = unit::build(&["--test", PROGRAM])?;
     let program = built.iter().find(|program| program.target == PROGRAM).context("cargo has built no tests")?;
-    Err(Command::new(&program.path).args(std::env::args_os().skip(1)).exec()).context("start the tests")
+    let mut tests = Command::new(&program.path);
+    tests.args(std::env::args_os().skip(1)).env(ELAPSED_VARIABLE, progress::elapsed().as_secs().to_string());
+    Err(tests.exec()).context("start the tests")
 }
 
 /// The `main` of that program.
@@ -71,7 +73,7 @@ pub fn main(tests: &[Test]) -> ExitCode {
             Ok(true)
         }
     };
-    args::exit_code(outcome)
+    exit_code(outcome)
 }
 
 /// Returns whether all selected tests passed.
@@ -79,21 +81,36 @@ fn run(all: &[Test], options: &Options) -> Result<bool> {
     let (selected, cache) = (plan::select(all, options)?, Cache::of_user()?);
     // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
     let lock = ClusterLock::acquire()?;
-    let record = RunRecord::begin(&format!("{:?}", options.suite()).to_lowercase(), &cache)?;
+    let (kind, profile) = (format!("{:?}", options.suite()).to_lowercase(), profile_for(&selected));
+    let code = code::fingerprint(ours::workspace(), &options.up);
+    let record = RunRecord::begin(&kind, code, options.earlier_results(), &cache)?;
     record.expect(all.iter().filter(|test| test.suite() == options.suite()).map(Test::name))?;
+    let had_cluster = lock.state().record()?.is_some();
+    let obstacle = match options.up.engine()? {
+        Choice::NoEngine(reason) => Some(reason),
+        Choice::Engine(_) => (options.spare_cluster && had_cluster).then(|| SPARED.to_owned()),
+    };
+    let (due, left_out): (Vec<_>, Vec<_>) = record
+        .select(selected, Test::name)?
+        .into_iter()
+        .partition(|test| obstacle.is_none() || test.needs.bed == Bed::Processes);
+    left_out.iter().try_for_each(|test| record.lacks_cluster(&test.name()))?;
     // A build beside a test would break its bounds.
-    let programs = ours::programs_in(&profile_for(&selected))?;
-    program::prepare(selected.iter().flat_map(|test| test.needs.programs), &cache)?;
-    if options.unit {
-        unit::run_all(&record)?;
+    let programs = ours::programs_in(&profile)?;
+    program::prepare(due.iter().flat_map(|test| test.needs.programs), &cache)?;
+    if options.has_unit_tests() {
+        pause::during(lock.state(), || unit::run_all(&record))?;
     }
     let runner = Runner { record: &record, programs };
-    let had_cluster = lock.state().record()?.is_some();
-    let ran = runner.run_all(selected, options, &mut TestBed::new(&options.up, &lock));
+    let ran = runner.run_all(due, options, &mut TestBed::new(&options.up, &lock));
     if options.release && !had_cluster {
         cluster::cleanup::down(lock.state())?;
     }
-    let has_passed = record.end();
+    let mut has_passed = record.end();
+    if let Some(obstacle) = obstacle.filter(|_| !left_out.is_empty()) {
+        println!("{} tests were NOT RUN, because {obstacle}. The table names them.", left_out.len());
+        has_passed &= options.release || !options.compat && !is_ci();
+    }
     ran.map(|()| has_passed)
 }
 
@@ -129,15 +146,14 @@ impl Runner<'_> {
         if first.needs.bed == Bed::Processes {
             return self.run_one(first, |_| ()).map(drop);
         }
-        let provided = bed.provide(tests);
+        let provided = retried(|| bed.provide(tests));
         self.record.add_set_up(began.elapsed());
         if let Err(error) = provided {
             say(format!("the set-up for {} failed: {error:#}", first.name()));
             test_bed::save_evidence(&self.record.folder_of(&first.name())?);
-            if !bed.has_worked() {
-                bail!("no further test is run, because the cluster does not start");
-            }
-            return tests.iter().try_for_each(|test| self.record.lacks_set_up(&test.name()));
+            tests.iter().try_for_each(|test| self.record.lacks_set_up(&test.name()))?;
+            ensure!(bed.has_worked(), "no further test is run, because the cluster does not start");
+            return Ok(());
         }
         let passed = in_turns(tests, AT_ONCE, |test| self.run_one(test, test_bed::save_evidence))?;
         bed.was_used(&first.needs, !passed.contains(&false))
@@ -147,6 +163,7 @@ impl Runner<'_> {
         // Cargo may replace the file of this program meanwhile.
         let mut process = Command::new(format!("/proc/{}/exe", std::process::id()));
         process.env(TEST_VARIABLE, test.name()).env(PROGRAMS_VARIABLE, &self.programs).env(LOCK_IS_HELD, "yes");
+        process.env_remove(ELAPSED_VARIABLE);
         // Of the key that a test makes for itself.
         let has_passed = child::run(&test.name(), process.env("COSIGN_PASSWORD", ""), self.record)?;
         if !has_passed {

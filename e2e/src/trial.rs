@@ -132,7 +132,7 @@ impl Trial {
 
     /// For a test that has installed the control plane. kube-proxy learns of a ready injector about a second later.
     pub async fn wait_for_injection(&self) -> Result<()> {
-        crate::quickstart::applications::wait_for_injection(&self.access, self.namespace).await
+        quickstart::applications::wait_for_injection(&self.access, self.namespace).await
     }
 
     /// Applies an application, and waits until all its pods are ready with their sidecars.

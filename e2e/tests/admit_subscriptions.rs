@@ -3,8 +3,8 @@
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Answer};
-use e2e::quickstart::applications::NAMESPACE;
 use e2e::trial::Sidecar;
+use quickstart::applications::NAMESPACE;
 use serde_json::{Value, json};
 
 e2e::tests! {

@@ -2,7 +2,6 @@
 
 use anyhow::{Result, ensure};
 use cluster::Cluster;
-use e2e::quickstart;
 
 e2e::tests! {
     WHOLE_CONTROL_PLANE => [every_building_block_works],

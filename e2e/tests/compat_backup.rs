@@ -9,12 +9,12 @@ use cluster::access::{Access, Port};
 use cluster::helm::NAMESPACE;
 use cluster::{Cluster, wait_for};
 use e2e::compat;
-use e2e::quickstart::jobs::{Arrivals, arrivals_at};
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::jobs::JobApp;
 use e2e::trial::{Sidecar, Trial, namespace_is_gone, with_namespace};
 use programs::command::{output, output_with_input};
+use quickstart::jobs::{Arrivals, arrivals_at};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 

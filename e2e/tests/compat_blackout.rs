@@ -9,10 +9,10 @@ use cluster::control_plane::{METRICS_PORT, NAMESPACE};
 use cluster::pods::{has_sidecar, is_ready};
 use cluster::{Cluster, wait_for};
 use e2e::compat::control_plane_is_rolled_out;
-use e2e::quickstart::applications::wait_until_ready;
 use e2e::trial::{App, Trial, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
+use quickstart::applications::wait_until_ready;
 
 e2e::tests! {
     WHOLE_CONTROL_PLANE => [no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away],

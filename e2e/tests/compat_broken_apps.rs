@@ -15,16 +15,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::wait_for_slowly;
-use e2e::quickstart::applications;
 use e2e::trial::{Trial, with_namespace};
 use programs::progress::say;
+use quickstart::applications;
 use serde_json::Value;
 
 use crate::compat_check::{dapr, item, json};
 
 e2e::tests! {
+    OWN_NAMESPACE.with(&[Daprd]) => [pods_that_never_become_ready_or_never_end_are_named],
     OWN_NAMESPACE => [
-        pods_that_never_become_ready_or_never_end_are_named,
         components_that_do_not_start_are_named,
         apps_that_cannot_be_called_are_named,
         sidecars_that_exit_or_are_missing_are_named,

@@ -1,7 +1,10 @@
-//! The tests of other crates that `make unit` ignores, because they need large programs.
+//! The tests of other crates that `make unit` ignores, because they need large programs or many seeds.
+
+use std::process::Stdio;
 
 use anyhow::{Result, ensure};
-use e2e::suite::program::test_program;
+use e2e::suite::program::Program;
+use e2e::suite::unit::TestProgram;
 use programs::command::output;
 
 e2e::tests! {
@@ -10,10 +13,21 @@ e2e::tests! {
         upstreams_evaluators_agree_with_the_policies_that_the_operator_sends,
     ],
     PROCESSES.with(&[IgnoredTests, ExternalAuthorities, AllSidecars]) => [sentry_gets_issuers_from_real_authorities],
+    // These leave no processor to other tests.
+    PROCESSES.with(&[IgnoredTests]).timed() => [the_costly_properties_hold_in_all_cases],
+    PROCESSES.with(&[Simulations]).timed() => [
+        the_simulation_of_placement_plays_all_seeds,
+        the_simulation_of_the_scheduler_plays_all_seeds,
+        placement_bears_the_whole_floods_of_a_namespace,
+    ],
 }
 
 fn pass(package: &str, target: &str, module: &str) -> Result<()> {
-    let printed = output(test_program(package, target)?.command().args(["--ignored", "--nocapture", module]))?;
+    let printed = output(Program::IgnoredTests.test_program(package, target)?.command().args([
+        "--ignored",
+        "--nocapture",
+        module,
+    ]))?;
     println!("{printed}");
     ensure!(!printed.contains("running 0 tests"), "{package} has no such tests");
     Ok(())
@@ -29,4 +43,46 @@ fn upstreams_evaluators_agree_with_the_policies_that_the_operator_sends() -> Res
 
 fn sentry_gets_issuers_from_real_authorities() -> Result<()> {
     pass("sentry", "integration", "real_authorities::")
+}
+
+/// Runs tests with all their seeds, cases or streams.
+fn pass_whole(program: &TestProgram, filter: &str) -> Result<()> {
+    let mut tests = program.command();
+    let ended = tests
+        .args(["--include-ignored", filter])
+        .env("SIM_SEEDS", "all")
+        .env_remove("SIM_SEED")
+        .stderr(Stdio::inherit())
+        .output()?;
+    let printed = String::from_utf8_lossy(&ended.stdout);
+    println!("{printed}");
+    ensure!(ended.status.success() && !printed.contains("running 0 tests"), "{} {filter} did not pass", program.target);
+    Ok(())
+}
+
+/// What `make sim` runs.
+fn the_simulation_of_placement_plays_all_seeds() -> Result<()> {
+    pass_whole(&Program::Simulations.test_program("placement", "sim")?, "")
+}
+
+/// What `make sim-scheduler` runs.
+fn the_simulation_of_the_scheduler_plays_all_seeds() -> Result<()> {
+    pass_whole(&Program::Simulations.test_program("scheduler", "sim")?, "")
+}
+
+fn placement_bears_the_whole_floods_of_a_namespace() -> Result<()> {
+    pass_whole(&Program::Simulations.test_program("placement", "hostile_namespaces")?, "")
+}
+
+fn the_costly_properties_hold_in_all_cases() -> Result<()> {
+    for (package, module) in [
+        ("crates/rules", "cost::"),
+        ("placement", "failover::"),
+        ("scheduler", "volume::hostile::"),
+        ("sentry", "bundle_decision::"),
+        ("sentry", "root_rotation::simulation::"),
+    ] {
+        pass_whole(&Program::IgnoredTests.test_program(package, "integration")?, module)?;
+    }
+    Ok(())
 }

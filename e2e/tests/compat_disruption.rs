@@ -5,12 +5,12 @@ use cluster::access::Access;
 use e2e::compat::app_group::RELEASES;
 use e2e::compat::bundle::Bundle;
 use e2e::compat::replicas::replace_in_each_service;
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
 use e2e::traffic::Traffic;
 use e2e::traffic::jobs::JobApp;
 use e2e::trial::with_namespace;
 use e2e::trial::{Sidecar, Watched};
 use futures::future::try_join_all;
+use quickstart::applications::{APPLICATIONS, NAMESPACE};
 use serde_json::Value;
 
 e2e::tests! {

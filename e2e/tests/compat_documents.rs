@@ -9,10 +9,10 @@ use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::Bundle;
 use e2e::compat::pages::{INSTALL, INSTALLED, README, RELEASE, SECURITY, steps};
 use e2e::compat::terminal::{Terminal, remove_control_plane};
-use e2e::quickstart::applications::create_probe_pod;
 use e2e::trial::objects::component;
 use e2e::trial::{Trial, with_namespace};
 use programs::ours::{programs, workspace};
+use quickstart::applications::create_probe_pod;
 use serde_json::json;
 
 e2e::tests! {

@@ -12,8 +12,6 @@ use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::{self, Bundle};
 use e2e::compat::pages::{EXTERNAL_ISSUER, steps};
 use e2e::compat::{self, SENTRY, values_file};
-use e2e::quickstart::applications::NAMESPACE as SAMPLES;
-use e2e::quickstart::workflows;
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::calls::Caller;
@@ -23,6 +21,8 @@ use programs::cache::Cache;
 use programs::command::output;
 use programs::ours::chart_folder;
 use programs::progress::say;
+use quickstart::applications::NAMESPACE as SAMPLES;
+use quickstart::workflows;
 use serde_json::{Value, json};
 use testkit::process::Process;
 

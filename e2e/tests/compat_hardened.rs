@@ -11,13 +11,13 @@ use cluster::{Cluster, control_plane, nodes};
 use e2e::compat::pages::SECURITY;
 use e2e::compat::replicas::{PLACEMENT, SCHEDULER};
 use e2e::compat::{SENTRY, control_plane_is_rolled_out, restart, restart_applications, values_file};
-use e2e::quickstart::applications::{NAMESPACE, deploy_applications};
-use e2e::quickstart::test_blocks;
 use e2e::trial::objects::{shared_secret, store_with_prefix_from_secret};
 use e2e::trial::script::script;
 use e2e::trial::{App, Trial, with_namespace};
 use programs::command::output;
 use programs::ours::{chart_folder, workspace};
+use quickstart::applications::{NAMESPACE, deploy_applications};
+use quickstart::test_blocks;
 use serde_json::{Value, json};
 
 e2e::tests! {

@@ -367,7 +367,7 @@ async fn recovers_from(trial: &Trial, processes: Vec<Identity>, name: &str) -> R
     let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
     let all = Watched::with_applications(&trial.access, vec![watcher.clone()]).await?;
     let until = Instant::now() + ABSENCE;
-    let suspended = Suspended::suspend(processes);
+    let suspended = Suspended::suspend(processes)?;
     sleep_until(until).await;
     drop(suspended);
     say(format!("{name} continues after {ABSENCE:?}"));
@@ -410,7 +410,7 @@ async fn changes_behind_an_expired_version_arrive_and_reload_nobody() -> Result<
         let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
         let all = Watched::with_applications(&trial.access, vec![watcher.clone()]).await?;
         let (operators, lists) = (processes_of_the_operator(trial).await?, lists_of_components(trial).await?);
-        let suspended = Suspended::suspend(operators.clone());
+        let suspended = Suspended::suspend(operators.clone())?;
         // The kubelet starts it again.
         trial.cluster.api_server_processes()?.iter().try_for_each(Identity::kill)?;
         ensure!(wait_until(API_SERVER_READY, || trial.cluster.admin().is_ready()), "the API server does not return");

@@ -7,11 +7,11 @@ use cluster::access::{Access, Answer};
 use cluster::control_plane::NAMESPACE;
 use cluster::pods::has_sidecar;
 use cluster::wait_for;
-use e2e::quickstart::applications::probe_pod;
 use e2e::trial::script::{CALL_SIDECAR, script};
 use e2e::trial::{App, Trial, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
+use quickstart::applications::probe_pod;
 use serde_json::{Value, json};
 
 e2e::tests! {

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use cluster::access::Access;
 use cluster::control_plane;
 use cluster::mode::IpFamily;
-use e2e::quickstart::test_blocks;
+use quickstart::test_blocks;
 
 e2e::tests! {
     WHOLE_CONTROL_PLANE.on(IpFamily::Ipv6) => [every_building_block_works_with_ipv6],

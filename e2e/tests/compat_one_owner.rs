@@ -144,7 +144,7 @@ async fn suspend(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<()> {
     say(format!("{} is suspended", victim.pod));
     let (process, stranded) =
         (stage.process(NAMESPACE, &victim.pod, PLACEMENT)?, victim.hosts.first().context("a host")?);
-    process.signal(Signal::STOP);
+    process.signal(Signal::STOP)?;
     let (began, until) = (now(), Instant::now() + SUSPENDED);
     let checked = async {
         wait_for("an Event names the stranded sidecar", NAMED, async || is_named(trial, stage, stranded)).await?;
@@ -156,7 +156,7 @@ async fn suspend(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<()> {
         Ok(())
     };
     let checked = checked.await;
-    process.signal(Signal::CONT);
+    process.signal(Signal::CONT)?;
     checked
 }
 

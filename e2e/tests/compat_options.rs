@@ -10,12 +10,12 @@ use cluster::helm::acceptance_values_with;
 use cluster::options::Up;
 use cluster::{Cluster, wait_for};
 use e2e::compat::{change_control_plane, restart_applications, values_file};
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications};
-use e2e::quickstart::test_blocks;
 use e2e::trial::{Trial, with_namespace};
 use programs::cache::Cache;
 use programs::conda::ETCD;
 use programs::images::Image;
+use quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications};
+use quickstart::test_blocks;
 use serde_json::{Value, json};
 
 e2e::tests! {

@@ -136,7 +136,7 @@ impl<'a> Outage<'a> {
         let api_server = self.trial.cluster.api_server_processes()?;
         let before = Counts::read(&self.nodes, sentry)?;
         let began = Instant::now();
-        let suspended = Suspended::suspend(api_server);
+        let suspended = Suspended::suspend(api_server)?;
         self.nodes.run_on_all(&["install", "-D", "/dev/null", &format!("{}/open", self.gate)])?;
         sleep_until(began + OUTAGE).await;
         let after = Counts::read(&self.nodes, sentry)?;

@@ -17,7 +17,6 @@ use e2e::compat::bundle::Bundle;
 use e2e::compat::pages::README;
 use e2e::compat::terminal::Terminal;
 use e2e::compat::{change_control_plane, control_plane_is_rolled_out, values_file};
-use e2e::quickstart::test_sidecar;
 use e2e::traffic::jobs::JobApp;
 use e2e::trial::with_namespace;
 use programs::cache::Cache;
@@ -26,6 +25,7 @@ use programs::conda::{COSIGN, CRANE, HELM_4};
 use programs::former;
 use programs::ours::{CONTROL_PLANE, OTHER_ARCHITECTURE, cargo_installed, cross_compiled, workspace};
 use programs::progress::say;
+use quickstart::test_sidecar;
 use release::VERSION;
 use release::architecture::Architecture;
 use release::dist::Dist;
@@ -36,7 +36,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[FirstRelease, Helm4]) => [
+    EMPTY_CLUSTER.with(&[Former(former::FIRST), Helm4]) => [
         the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
     ],
     EMPTY_CLUSTER => [the_static_manifest_installs_the_control_plane],
@@ -44,6 +44,7 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
     WHOLE_CONTROL_PLANE.with(&[OtherArchitecture]) => [the_commands_of_the_other_architecture_work_under_qemu],
     PROCESSES.with(&[OtherArchitecture]) => [the_services_of_the_other_architecture_work_under_qemu],
+    PROCESSES.released() => [the_released_programs_work_without_a_cluster],
 }
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -223,9 +224,6 @@ fn for_the_other_architecture() -> Result<(PathBuf, String)> {
 fn the_commands_of_the_other_architecture_work_under_qemu() -> Result<()> {
     let (programs, qemu) = for_the_other_architecture()?;
     let run = |name: &str, arguments: &[&str]| output(Command::new(&qemu).arg(programs.join(name)).args(arguments));
-    ensure!(run("operator", &["--version"])?.contains(VERSION));
-    let workload = workspace().join("e2e/acceptance/deployment-order-service.yaml").display().to_string();
-    ensure!(run("injector", &["explain", "-f", &workload])?.contains("daprd"));
     let kubeconfig = Cluster::current()?.kubeconfig().display().to_string();
     let checks: Value = serde_json::from_str(&run(
         "kubectl-dapr",
@@ -235,9 +233,25 @@ fn the_commands_of_the_other_architecture_work_under_qemu() -> Result<()> {
     Ok(())
 }
 
-/// Sentry makes a certificate authority, and the other two elect a leader and write their store.
 fn the_services_of_the_other_architecture_work_under_qemu() -> Result<()> {
-    let ((programs, qemu), scratch) = (for_the_other_architecture()?, tempfile::tempdir()?);
+    let (programs, qemu) = for_the_other_architecture()?;
+    work_without_a_cluster(&programs, &qemu)
+}
+
+fn the_released_programs_work_without_a_cluster() -> Result<()> {
+    work_without_a_cluster(&programs::ours::programs()?, "env")
+}
+
+/// Each program starts, and the injector adds a sidecar. Sentry makes a certificate authority, and placement and the
+/// scheduler elect a leader and write their store.
+fn work_without_a_cluster(programs: &Path, launcher: &str) -> Result<()> {
+    let run = |name: &str, arguments: &[&str]| output(Command::new(launcher).arg(programs.join(name)).args(arguments));
+    for name in ["operator", "kubectl-dapr"] {
+        ensure!(run(name, &["--version"])?.contains(VERSION));
+    }
+    let workload = workspace().join("e2e/acceptance/deployment-order-service.yaml").display().to_string();
+    ensure!(run("injector", &["explain", "-f", &workload])?.contains("daprd"));
+    let scratch = tempfile::tempdir()?;
     fs::create_dir(scratch.path().join("ca"))?;
     let processes = StopOnDrop(Processes::of_command(&State::at(scratch.path().into()))?);
     let folder = |name: &str| scratch.path().join(name).display().to_string();
@@ -254,7 +268,7 @@ fn the_services_of_the_other_architecture_work_under_qemu() -> Result<()> {
         ),
     ] {
         let health = free_port();
-        let program = Program::new(name, &qemu).args([programs.join(name).display().to_string()]).args(flags);
+        let program = Program::new(name, launcher).args([programs.join(name).display().to_string()]).args(flags);
         let program = program.args([format!("--port={}", free_port()), format!("--healthz-port={health}")]);
         processes.0.start(&program.args(["--listen-address=127.0.0.1", "--enable-metrics=false"]))?;
         let is_healthy = || http::get("127.0.0.1", health, "/healthz?member").is_ok_and(|answer| answer.status == 200);

@@ -11,10 +11,10 @@ use cluster::nodes::{AUDIT_LOG, CONTROL_PLANE};
 use cluster::wait_for;
 use e2e::compat::bundle;
 use e2e::compat::replicas::{self, SCHEDULER};
-use e2e::quickstart::applications::probe_pod;
 use e2e::traffic::jobs::JobApp;
 use e2e::trial::objects::{component, configuration, shared_secret, store_with_prefix_from_secret, subscription};
 use e2e::trial::{App, Trial, with_namespace};
+use quickstart::applications::probe_pod;
 use serde_json::Value;
 use serde_json::json;
 

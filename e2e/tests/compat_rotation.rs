@@ -18,7 +18,6 @@ use e2e::compat::app_group::{self, GroupMember, call_each_other, deploy, generat
 use e2e::compat::bundle::{self, Bundle};
 use e2e::compat::{SENTRY, applying_again_changes_nothing, restart, restart_applications, wait_for_rollout};
 use e2e::compat::{change_values, replicas};
-use e2e::quickstart::applications::{NAMESPACE, create_in_dry_run, created, probe_pod};
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::calls::Caller;
 use e2e::traffic::timeline::{Event, Tally, Timeline, now};
@@ -26,6 +25,7 @@ use programs::cache::Cache;
 use programs::images::Image;
 use programs::progress::say;
 use programs::upstream::{Part, V1_18};
+use quickstart::applications::{NAMESPACE, create_in_dry_run, created, probe_pod};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep, sleep_until};

@@ -15,7 +15,6 @@ use cluster::process::Suspended;
 use cluster::wait_for;
 use e2e::compat::replicas::{SCHEDULER, voters};
 use e2e::compat::{change_control_plane, values_file};
-use e2e::quickstart::applications::deploy_applications_as;
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::jobs::JobApp;
@@ -24,6 +23,7 @@ use e2e::trial::{Trial, holds_for, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, LogParams};
 use programs::progress::say;
+use quickstart::applications::deploy_applications_as;
 use serde_json::{Value, json};
 
 use self::volumes::{Part, SmallVolumes, Volume};
@@ -87,11 +87,9 @@ async fn crash<T>(replicas: &[&Replica<'_>], change: impl Fn(&Volume) -> Result<
     let (mut processes, mut before) = (Vec::new(), Vec::new());
     for replica in replicas {
         before.push(replica.restarts().await?);
-        let own = replica.trial.cluster.container_processes(NAMESPACE, &replica.name, SCHEDULER)?;
-        ensure!(!own.is_empty(), "{} has no process on this machine", replica.name);
-        processes.extend(own);
+        processes.extend(replica.trial.cluster.container_processes(NAMESPACE, &replica.name, SCHEDULER)?);
     }
-    let suspended = Suspended::suspend(processes.clone());
+    let suspended = Suspended::suspend(processes.clone())?;
     let changed = replicas.iter().map(|replica| change(&replica.volume)).collect::<Result<Vec<_>>>()?;
     for process in &processes {
         process.kill()?;

@@ -44,11 +44,13 @@ e2e::tests! {
     PROCESSES.with(&[Daprd]).timed() => [
         a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_running_job,
     ],
-    PROCESSES.with(&[Daprd, FirstRelease]) => [
+    PROCESSES.with(&[Daprd, FormerService(former::FIRST, "scheduler")]) => [
         a_rollback_works_until_the_format_is_raised_and_then_harms_nothing,
     ],
-    PROCESSES.with(&[Daprd, SecondRelease]).timed() => [
+    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "scheduler")]).timed() => [
         schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
+    ],
+    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "placement")]).timed() => [
         placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
     ],
 }
@@ -399,7 +401,7 @@ async fn no_job_is_acknowledged_before_its_fsync_has_returned() -> Result<()> {
 async fn delay_beyond_pause(stage: &Stage, spared: usize) -> Result<Duration> {
     let majority = (0..REPLICAS).filter(|id| *id != spared).map(|id| stage.processes().identity(&replica(id)));
     let (began, majority) = (Instant::now(), majority.collect::<Option<_>>().context("a replica has ended")?);
-    let suspended = Suspended::suspend(majority);
+    let suspended = Suspended::suspend(majority)?;
     sleep(PAUSE).await;
     drop(suspended);
     let pause = began.elapsed();
@@ -464,7 +466,8 @@ async fn keeps_format_1(stage: &Stage) -> Result<()> {
 }
 
 async fn a_rollback_works_until_the_format_is_raised_and_then_harms_nothing() -> Result<()> {
-    let (old, new) = (former::build(&Cache::of_user()?, former::FIRST)?, programs::ours::programs()?);
+    let (old, new) =
+        (former::build_only(&Cache::of_user()?, former::FIRST, &["scheduler"])?, programs::ours::programs()?);
     with_scheduler(&old, async |stage| {
         let mut jobs = Vec::new();
         // After the third step, a new replica leads.

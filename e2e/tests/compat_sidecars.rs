@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::pods::sidecar_image;
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
-use e2e::quickstart::test_sidecar;
 use e2e::trial::{App, with_namespace};
 use programs::upstream::{V1_16, V1_16_PATCHED, V1_17, V1_18};
+use quickstart::applications::{APPLICATIONS, NAMESPACE};
+use quickstart::test_sidecar;
 use serde_json::json;
 
 e2e::tests! {

@@ -8,15 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, SCHEDULER_VARIABLE, WAIT, sidecar_values};
 use cluster::options::{ControlPlane, Up};
-use cluster::{Cluster, up};
+use cluster::{Cluster, stuck};
 use e2e::compat;
 use e2e::compat::app_group::RELEASES;
 use e2e::compat::bundle::Bundle;
 use e2e::compat::interruptions::{Interruptions, observe_during};
 use e2e::compat::placement_hosts::PlacementHosts;
 use e2e::compat::values_file;
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications_as};
-use e2e::quickstart::test_blocks;
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::{CONVERSION, Fault};
 use e2e::traffic::calls::Caller;
@@ -32,6 +30,9 @@ use programs::former;
 use programs::ours::chart_folder;
 use programs::progress::say;
 use programs::upstream::Part;
+use quickstart::applications::{APPLICATIONS, NAMESPACE, deploy_applications_as};
+use quickstart::test_blocks;
+use release::VERSION;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
@@ -48,7 +49,12 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[PlacementHost, Upstream119]).timed() => [
         upstreams_1_19_with_placement_in_its_scheduler_is_replaced_and_comes_back,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, FirstRelease]).timed() => [the_former_release_with_ha_is_replaced_under_load],
+    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::FIRST)]).timed() => [
+        the_former_release_with_ha_is_replaced_under_load,
+    ],
+    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::THIRD)]).timed() => [
+        the_latest_release_with_ha_is_replaced_under_load_and_comes_back,
+    ],
 }
 
 /// Sidecars compare their resources with those of the operator once a minute.
@@ -67,8 +73,9 @@ const REFUSALS: [&str; 2] = [
 /// The control plane that the user has installed.
 #[derive(Clone, Copy)]
 struct Installed {
-    /// [`ControlPlane::Ours`] stands for the former release.
     control_plane: ControlPlane,
+    /// That of the former release, with [`ControlPlane::Ours`].
+    commit: &'static str,
     ha: bool,
     scheduler_places: bool,
 }
@@ -104,10 +111,13 @@ impl Change {
         helm.args(["--namespace", SYSTEM]).args(WAIT);
         if self == Self::Rollback {
             installed.run_hook(cluster, "prepare")?;
-            let changed = up::with_progress(&cluster.admin(), || output(&mut helm));
+            let changed = stuck::run_unless_stuck(&mut helm, cluster, SYSTEM);
             return changed.and(installed.run_hook(cluster, "finish"));
         }
         helm.args(["--set", "dapr_sidecar_injector.guard=deny"]);
+        if installed.commit == former::THIRD {
+            helm.arg(format!("--set=global.controlPlane.tag={VERSION}"));
+        }
         if let Some(file) = sidecar_values() {
             helm.arg("--values").arg(file);
         }
@@ -117,8 +127,16 @@ impl Change {
         if let Ok(scheduler) = std::env::var(SCHEDULER_VARIABLE) {
             helm.arg(format!("--set=dapr_scheduler.implementation={scheduler}"));
         }
-        up::with_progress(&cluster.admin(), || output(&mut helm)).map(drop)
+        stuck::run_unless_stuck(&mut helm, cluster, SYSTEM)
     }
+}
+
+async fn all_services_have_the_tag(trial: &Trial, tag: &str) -> Result<()> {
+    compat::control_plane_is_rolled_out(&trial.cluster)?;
+    for pod in cluster::control_plane::pods(&trial.access).await? {
+        ensure!(pod.version == tag, "{} runs {} instead of {tag}", pod.name, pod.version);
+    }
+    Ok(())
 }
 
 /// Fails if the hooks have left an object or a change of one.
@@ -160,11 +178,11 @@ fn long_form(mut object: Value) -> Value {
 
 impl Installed {
     const fn upstreams(control_plane: ControlPlane, ha: bool) -> Self {
-        Self { control_plane, ha, scheduler_places: false }
+        Self { control_plane, commit: "", ha, scheduler_places: false }
     }
 
-    const fn former(ha: bool) -> Self {
-        Self::upstreams(ControlPlane::Ours, ha)
+    const fn former(commit: &'static str) -> Self {
+        Self { commit, ..Self::upstreams(ControlPlane::Ours, true) }
     }
 
     fn values(self) -> Result<NamedTempFile> {
@@ -173,6 +191,10 @@ impl Installed {
         if let Some(release) = self.control_plane.release() {
             global["registry"] = "ghcr.io/dapr".into();
             global["tag"] = release.version.into();
+        }
+        if self.commit == former::THIRD {
+            // Its images would otherwise have the names of the current ones, and no pod would be replaced.
+            global["controlPlane"] = json!({ "tag": self.commit });
         }
         if self.scheduler_places {
             global["scheduler"] = json!({ "placement": { "enabled": true } });
@@ -185,8 +207,8 @@ impl Installed {
         let cache = Cache::of_user()?;
         let release = self.control_plane.release();
         let built =
-            release.map_or_else(|| former::build(&cache, former::FIRST), |it| it.build(&cache, Part::ControlPlane))?;
-        say(format!("installing {}, HA: {}", release.map_or(former::FIRST, |it| it.version), self.ha));
+            release.map_or_else(|| former::build(&cache, self.commit), |it| it.build(&cache, Part::ControlPlane))?;
+        say(format!("installing {}, HA: {}", release.map_or(self.commit, |it| it.version), self.ha));
         let options = Up {
             control_plane: self.control_plane,
             chart: Some(built.join("chart")),
@@ -203,8 +225,11 @@ impl Installed {
         compat::change_control_plane(options).await
     }
 
-    /// Helm runs only the hooks of the chart to which it goes back, so the user runs these.
+    /// Helm runs only the hooks of the chart to which it goes back, so the user runs these for upstream's.
     fn run_hook(self, cluster: &Cluster, step: &str) -> Result<()> {
+        if self.control_plane == ControlPlane::Ours {
+            return Ok(());
+        }
         let mut operator = Command::new(programs::ours::programs()?.join("operator"));
         operator.args(["upgrade", step, "--kubeconfig"]).arg(cluster.admin().kubeconfig);
         if self.scheduler_places {
@@ -216,9 +241,9 @@ impl Installed {
     fn fault(self, change: Change) -> Fault {
         let with_1_17 = self.control_plane == ControlPlane::Upstream117;
         match change {
+            _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
             Change::Rollback => Fault::RolledBack { scheduler_places: self.scheduler_places },
             Change::SchedulerPlaces(false) => Fault::UpgradedFromOurs,
-            _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
             _ => Fault::Upgraded { with_1_17 },
         }
     }
@@ -231,6 +256,9 @@ impl Installed {
         let after = resources(trial)?;
         ensure!(after == before, "the resources were\n{before}\nand are\n{after}");
         hooks_have_cleaned_up(&trial.cluster)?;
+        if self.commit == former::THIRD {
+            all_services_have_the_tag(trial, if change == Change::Rollback { self.commit } else { VERSION }).await?;
+        }
         // From older releases, this needs the CRDs that the upgrade has applied.
         store_fields_of_1_19(trial).await
     }
@@ -248,7 +276,7 @@ impl Installed {
         for &change in changes {
             self.changes_under_load(trial, change, values, &jobs).await.with_context(|| format!("{change:?}"))?;
         }
-        if is_former {
+        if self.commit == former::FIRST {
             placement_has_noticed_the_diversion(&trial.cluster)?;
             // These pods know only the headless Service of placement. The first has daprd 1.16, which keeps the
             // addresses of deleted pods: docs/limits.md#actors.
@@ -429,7 +457,11 @@ async fn the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_
 
 /// `compat_scheduler_processes` tests the way back.
 async fn the_former_release_with_ha_is_replaced_under_load() -> Result<()> {
-    replace(Installed::former(true), &[Change::ReuseValues]).await
+    replace(Installed::former(former::FIRST), &[Change::ReuseValues]).await
+}
+
+async fn the_latest_release_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
+    replace(Installed::former(former::THIRD), Change::AND_BACK).await
 }
 
 async fn upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {

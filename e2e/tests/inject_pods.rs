@@ -7,9 +7,9 @@ use cluster::access::{Access, Answer};
 use cluster::manifests::apply;
 use cluster::pods::{container_names, has_sidecar, sidecar};
 use cluster::wait_for;
-use e2e::quickstart::applications::{NAMESPACE, create_in_dry_run, created, probe_pod};
 use e2e::trial::{App, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
+use quickstart::applications::{NAMESPACE, create_in_dry_run, created, probe_pod};
 use serde_json::{Value, json};
 
 e2e::tests! {

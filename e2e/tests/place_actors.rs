@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::wait_for;
-use e2e::quickstart::applications::{NAMESPACE, port_of, wait_until_ready};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams};
+use quickstart::applications::{NAMESPACE, port_of, wait_until_ready};
 
 e2e::tests! {
     WHOLE_CONTROL_PLANE => [actors_of_a_deleted_host_move_with_their_state],

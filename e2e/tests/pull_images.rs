@@ -5,21 +5,23 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use cluster::processes::{Processes, Program, StopOnDrop};
-use cluster::registry::{Loadable, Registries};
 use cluster::state::State;
-use cluster::{Cluster, http, nodes, wait_for};
+use cluster::{http, nodes, wait_for};
 use e2e::trial::with_namespace;
 use programs::cache::Cache;
 use programs::command::output;
 use programs::conda::CRANE;
 use programs::images::Image;
+use programs::registry::{Loadable, Registries};
+use programs::upstream::{Part, V1_18};
 use serde_json::json;
 
 e2e::tests! {
-    OWN_NAMESPACE.with(&[Crane]) => [
-        a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled,
+    OWN_NAMESPACE.with(&[Crane]) => [a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled],
+    PROCESSES.with(&[Crane]) => [
+        a_program_of_upstream_comes_from_its_image,
         a_silent_registry_is_waited_for_once_and_for_seconds,
     ],
 }
@@ -31,31 +33,32 @@ fn image(reference: &str) -> Result<Image> {
     Image::of_program(reference, "true", Path::new("/bin/true"))
 }
 
-fn registries(cluster: &Cluster, cache: &Path, port: u16) -> Result<Registries> {
-    Ok(Registries::new(&cluster.nodes()?.engine, Cache::at(cache.into()), Some(format!("127.0.0.1:{port}"))))
+fn registries(cache: &Path, port: u16) -> Registries {
+    Registries::new(Cache::at(cache.into()), Some(format!("127.0.0.1:{port}")))
 }
 
-/// Starts a registry that has [`PUBLISHED`].
-fn start_registry(folder: &Path, port: u16) -> Result<StopOnDrop> {
+/// Starts a registry that has this image.
+fn start_registry(folder: &Path, port: u16, image: &Image) -> Result<StopOnDrop> {
     let crane = CRANE.install(&Cache::of_user()?)?.join("crane");
     let processes = StopOnDrop(Processes::of_command(&State::at(folder.into()))?);
     let address = format!("127.0.0.1:{port}");
     processes.0.start(&Program::new("registry", &crane).args(["registry", "serve", "--address", &address]))?;
     processes.0.wait_ready("registry", LIMIT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
     let archive = folder.join("published.tar");
-    image(PUBLISHED)?.write(&archive)?;
-    output(Command::new(crane).arg("push").arg(archive).arg(format!("{address}/tools/true:1")))?;
+    image.write(&archive)?;
+    let (_, path) = image.reference.split_once('/').context("the image has no registry")?;
+    output(Command::new(crane).arg("push").arg(archive).arg(format!("{address}/{path}")))?;
     Ok(processes)
 }
 
 async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled() -> Result<()> {
     with_namespace("pulled", async |trial| {
         let (cluster, folder, port) = (&trial.cluster, tempfile::tempdir()?, testkit::free_port());
-        let registry = start_registry(folder.path(), port)?;
-        let pull = || registries(cluster, folder.path(), port)?.image(PUBLISHED, |_| bail!("it was not pulled"));
+        let registry = start_registry(folder.path(), port, &image(PUBLISHED)?)?;
+        let pull = || registries(folder.path(), port).image(PUBLISHED, |_| bail!("it was not pulled"));
         pull()?;
         let missing = "registry.example.com/tools/true:2";
-        let missing = registries(cluster, folder.path(), port)?.image(missing, |_| image(missing))?;
+        let missing = registries(folder.path(), port).image(missing, |_| image(missing))?;
         ensure!(matches!(missing, Loadable::Assembled(_)), "{missing:?}");
         drop(registry);
         cluster.load(&pull()?, &nodes::ALL)?;
@@ -72,9 +75,18 @@ async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assemble
     .await
 }
 
+fn a_program_of_upstream_comes_from_its_image() -> Result<()> {
+    let (folder, port) = (tempfile::tempdir()?, testkit::free_port());
+    let stand_in = Image::of_program(&V1_18.sidecar_image_name(), "daprd", Path::new("/bin/sh"))?;
+    let _registry = start_registry(folder.path(), port, &stand_in)?;
+    let daprd = V1_18.get(&registries(folder.path(), port), Part::Daprd)?.join("daprd");
+    assert_eq!(output(Command::new(daprd).args(["-c", "echo pulled"]))?, "pulled\n");
+    Ok(())
+}
+
 fn a_silent_registry_is_waited_for_once_and_for_seconds() -> Result<()> {
     let (silent, folder) = (TcpListener::bind("127.0.0.1:0")?, tempfile::tempdir()?);
-    let registries = registries(&Cluster::current()?, folder.path(), silent.local_addr()?.port())?;
+    let registries = registries(folder.path(), silent.local_addr()?.port());
     let began = Instant::now();
     for reference in [PUBLISHED, "registry.example.com/tools/other:1"] {
         ensure!(matches!(registries.image(reference, |_| image(reference))?, Loadable::Assembled(_)));

@@ -6,10 +6,10 @@ use cluster::access::Access;
 use cluster::helm::RELEASE;
 use cluster::{Cluster, control_plane};
 use e2e::compat::bundle::{Bundle, anchors_of, published};
-use e2e::quickstart::applications::{APPLICATIONS, NAMESPACE};
 use e2e::trial::{App, with_namespace};
 use programs::command::output;
 use programs::ours::chart_folder;
+use quickstart::applications::{APPLICATIONS, NAMESPACE};
 
 e2e::tests! {
     OWN_NAMESPACE => [

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use cluster::access::Access;
 use cluster::control_plane;
-use e2e::quickstart::applications::create_probe_pod;
-use e2e::quickstart::metrics::INJECTIONS;
+use quickstart::applications::create_probe_pod;
+use quickstart::metrics::INJECTIONS;
 
 e2e::tests! {
     OWN_NAMESPACE => [the_replicas_of_placement_and_of_the_scheduler_are_on_different_nodes, every_service_is_ready],

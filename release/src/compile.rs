@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use provision::cache::Cache;
-use provision::command::output;
+use provision::command::{output, status_while};
 use provision::progress::{say, step};
 use provision::{conda, packages};
 use serde::Deserialize;
@@ -89,14 +89,16 @@ pub fn run(build: &mut Command, doing: &str) -> Result<String> {
     let log = folder.join("build.log");
     let file = fs::create_dir_all(&folder).and_then(|()| File::create(&log));
     build.stderr(file.with_context(|| format!("create {}", log.display()))?);
-    let ended = step(doing, || build.output()).context("start cargo")?;
-    if !ended.status.success() {
+    let printed = tempfile::NamedTempFile::new()?;
+    build.stdout(printed.reopen()?);
+    let status = step(doing, || status_while(build, || Ok(())))?;
+    if !status.success() {
         let text = fs::read_to_string(&log)?;
         let is_progress = |line: &str| ["Compiling ", "Download"].iter().any(|it| line.trim_start().starts_with(it));
         let messages: Vec<_> = text.lines().filter(|line| !is_progress(line)).collect();
-        bail!("cargo failed while {doing} ({}); {} says:\n{}", ended.status, log.display(), messages.join("\n"));
+        bail!("cargo failed while {doing} ({status}); {} says:\n{}", log.display(), messages.join("\n"));
     }
-    Ok(String::from_utf8(ended.stdout)?)
+    Ok(fs::read_to_string(printed)?)
 }
 
 /// The folder in which cargo builds this repository.

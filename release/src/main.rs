@@ -4,12 +4,18 @@ use anyhow::Result;
 use clap::Parser;
 use release::dist::Dist;
 use release::image_archives::{Images, write_images};
-use release::publish::Publish;
+use release::publish::{Publish, test_programs};
 
 #[derive(Debug, Parser)]
 enum Task {
     Write(Dist),
-    Publish(Publish),
+    Publish {
+        #[command(flatten)]
+        publish: Publish,
+        /// Test the programs first, and push nothing if a test fails.
+        #[arg(long)]
+        check: bool,
+    },
     Images(Images),
 }
 
@@ -18,7 +24,13 @@ fn main() -> Result<()> {
     provision::progress::start();
     match task {
         Task::Write(dist) => dist.write(&dist.compile()?).map(drop),
-        Task::Publish(publish) => publish.run(|| publish.dist.compile()),
+        Task::Publish { publish, check } => publish.run(|| {
+            let programs = publish.dist.compile()?;
+            if check {
+                test_programs()?;
+            }
+            Ok(programs)
+        }),
         Task::Images(images) => write_images(&images).map(drop),
     }
 }

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::compile::Programs;
 use crate::dist::{CHECKSUMS, Dist, archive_of};
 use crate::oci::table_of_contents;
-use crate::{VERSION, chart};
+use crate::{VERSION, chart, workspace};
 
 /// Write a release, push its images and its chart, and sign them.
 #[derive(Debug, Args)]
@@ -32,6 +32,16 @@ pub struct Publish {
 struct Tools {
     crane: PathBuf,
     cosign: PathBuf,
+}
+
+/// Runs the tests of `make release`, as far as they do not disturb a local cluster. They name those that they leave out.
+pub fn test_programs() -> Result<()> {
+    let mut tests = Command::new(workspace().join("e2e/run"));
+    // They write releases of their own, and must neither sign them nor give them this one's settings.
+    tests.args(["test", "--release", "--spare-cluster"]).env_remove("COSIGN_KEY").env_remove("MAKEFLAGS");
+    let status = tests.status().context("start e2e/run")?;
+    ensure!(status.success(), "nothing was pushed, because the tests did not pass; CHECK=no publishes without them");
+    Ok(())
 }
 
 impl Publish {

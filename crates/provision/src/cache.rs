@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::progress::{say, step};
+use crate::retry::retried;
 
 /// Folder of the cache, instead of `${XDG_CACHE_HOME:-$HOME/.cache}/dapr-control-plane`.
 pub const CACHE_VARIABLE: &str = "DAPRCP_CACHE";
@@ -65,8 +66,8 @@ impl Cache {
 
     /// Returns the folder of an entry, which `build` creates if it does not exist.
     ///
-    /// `build` gets an empty folder, and a log file for the output of its programs.
-    pub fn get(&self, entry: &Entry<'_>, build: impl FnOnce(&Path, &Path) -> Result<()>) -> Result<PathBuf> {
+    /// `build` gets an empty folder, and a log file for the output of its programs. It is called again after a timeout.
+    pub fn get(&self, entry: &Entry<'_>, build: impl Fn(&Path, &Path) -> Result<()>) -> Result<PathBuf> {
         let key = entry.key();
         let place = self.root.join(&key);
         if place.is_dir() {
@@ -81,12 +82,15 @@ impl Cache {
         let what = format!("{} {}", entry.name, entry.version);
         let started = std::time::Instant::now();
         let partial = self.root.join(format!("{key}.partial"));
-        if partial.exists() {
-            fs::remove_dir_all(&partial).with_context(|| format!("remove broken build {}", partial.display()))?;
-        }
-        fs::create_dir_all(&partial)?;
         let log = self.root.join(format!("{key}.log"));
-        step(&format!("preparing {what}"), || build(&partial, &log)).with_context(|| format!("prepare {what}"))?;
+        let attempt = || {
+            if partial.exists() {
+                fs::remove_dir_all(&partial).with_context(|| format!("remove broken build {}", partial.display()))?;
+            }
+            fs::create_dir_all(&partial)?;
+            build(&partial, &log)
+        };
+        step(&format!("preparing {what}"), || retried(attempt)).with_context(|| format!("prepare {what}"))?;
         fs::rename(&partial, &place).with_context(|| format!("move {} into place", place.display()))?;
         let took = started.elapsed().as_secs();
         say(format!("{what} is ready after {took} s"));

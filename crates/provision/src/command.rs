@@ -3,12 +3,21 @@
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, ExitStatus, Output, Stdio};
+use std::sync::OnceLock;
+use std::thread;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Error, Result, bail};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::retry::Permanent;
 
 /// Bytes of the output in an error.
 const ERROR_TAIL: usize = 4_000;
+const POLL: Duration = Duration::from_millis(50);
+
+static ABANDONED: OnceLock<String> = OnceLock::new();
 
 /// Returns the standard output.
 pub fn output(command: &mut Command) -> Result<String> {
@@ -20,18 +29,46 @@ pub fn output_with_input(command: &mut Command, input: &str) -> Result<String> {
     finish(command, Some(input))
 }
 
-/// Appends the output to the file `log`.
+/// Appends the output to the file `log`. For programs that take long: they end if the work is [abandoned](abandon).
 pub fn logged(command: &mut Command, log: &Path) -> Result<()> {
+    logged_while(command, log, || Ok(()))
+}
+
+/// The same, but also ends the program as soon as `check` fails, which is called twenty times a second.
+pub fn logged_while(command: &mut Command, log: &Path, check: impl FnMut() -> Result<()>) -> Result<()> {
     let file =
         File::options().create(true).append(true).open(log).with_context(|| format!("open log {}", log.display()))?;
-    command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
-    let shown = shown(command);
-    let status = command.status().with_context(|| format!("start `{shown}`"))?;
+    let earlier = usize::try_from(file.metadata()?.len())?;
+    let status = status_while(command.stdout(file.try_clone()?).stderr(file), check)?;
     if !status.success() {
         let text = std::fs::read(log).unwrap_or_default();
-        bail!("`{shown}` exited with {status}; end of {}:\n{}", log.display(), tail(&text));
+        let own = tail(text.get(earlier..).unwrap_or_default());
+        bail!("`{}` exited with {status}; end of {}:\n{own}", shown(command), log.display());
     }
     Ok(())
+}
+
+/// The same for a command whose output the caller has redirected.
+pub fn status_while(command: &mut Command, mut check: impl FnMut() -> Result<()>) -> Result<ExitStatus> {
+    let shown = shown(command);
+    let mut child = command.stdin(Stdio::null()).spawn().with_context(|| format!("start `{shown}`"))?;
+    loop {
+        if let Some(status) = child.try_wait()? {
+            return Ok(status);
+        }
+        let abandoned = ABANDONED.get().map(|cause| Error::msg(Permanent(cause.clone())));
+        if let Some(error) = abandoned.or_else(|| check().err()) {
+            kill_process(Pid::from_child(&child), Signal::TERM)?;
+            child.wait()?;
+            return Err(error);
+        }
+        thread::sleep(POLL);
+    }
+}
+
+/// Ends the long programs of all threads, because this process will fail anyway. Returns the first such cause.
+pub fn abandon(cause: &Error) -> Error {
+    Error::msg(Permanent(ABANDONED.get_or_init(|| format!("{cause:#}")).clone()))
 }
 
 /// Whether the command succeeds. Discards its output.
@@ -93,6 +130,20 @@ mod tests {
         let error = output(Command::new("sh").args(["-c", "echo because >&2; exit 3"])).unwrap_err();
         let text = format!("{error:#}");
         assert!(text.contains("because") && text.contains('3'), "{text}");
+    }
+
+    #[test]
+    fn the_error_has_nothing_of_an_earlier_attempt_in_the_same_log() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&log, "connection refused\n").unwrap();
+        let error = logged(Command::new("sh").args(["-c", "echo because; exit 3"]), log.path()).unwrap_err();
+        assert!(error.to_string().ends_with(":\nbecause"), "{error}");
+    }
+
+    #[test]
+    fn a_failed_check_ends_the_program() {
+        let error = status_while(Command::new("sleep").arg("1h"), || bail!("hopeless")).unwrap_err();
+        assert_eq!(error.to_string(), "hopeless");
     }
 
     #[test]

@@ -15,3 +15,4 @@ pub mod command;
 pub mod conda;
 pub mod packages;
 pub mod progress;
+pub mod retry;

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 
 use crate::command::{self, find};
 use crate::progress::say;
+use crate::retry::retried;
 
 /// A Debian package, and a check whether its contents are installed.
 #[derive(Debug)]
@@ -73,15 +74,15 @@ pub const PIP: &[Need] = &[Need {
 }];
 
 /// Whether [`ensure`] can install packages.
-pub fn can_install() -> bool {
+fn can_install() -> bool {
     rustix::process::geteuid().is_root() && find("apt-get").is_some()
 }
 
 /// Installs missing packages if the user is root and there is `apt-get`. Otherwise the error lists them.
 pub fn ensure(needs: &[Need]) -> Result<()> {
     // A second `apt-get` would fail at the lock of the first.
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    static HAS_LISTS: Mutex<bool> = Mutex::new(false);
+    let mut has_lists = HAS_LISTS.lock().unwrap_or_else(PoisonError::into_inner);
     let missing: Vec<&str> = needs.iter().filter(|need| !(need.is_there)()).map(|need| need.package).collect();
     if missing.is_empty() {
         return Ok(());
@@ -92,9 +93,12 @@ pub fn ensure(needs: &[Need]) -> Result<()> {
     }
     say(format!("installing Debian packages: {list}"));
     let apt = |arguments: &[&str]| {
-        command::output(Command::new("apt-get").env("DEBIAN_FRONTEND", "noninteractive").args(arguments))
+        retried(|| command::output(Command::new("apt-get").env("DEBIAN_FRONTEND", "noninteractive").args(arguments)))
     };
-    apt(&["update", "-qq"])?;
+    if !*has_lists {
+        apt(&["update", "-qq"])?;
+        *has_lists = true;
+    }
     let mut install = vec!["install", "-y", "-qq", "--no-install-recommends"];
     install.extend(&missing);
     apt(&install)?;

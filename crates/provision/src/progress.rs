@@ -1,17 +1,25 @@
 //! Prints progress with the elapsed time.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 /// Interval of the lines that list the running steps.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
 
-static STARTED: OnceLock<Instant> = OnceLock::new();
+/// The seconds that `e2e/run` has taken before it started this program.
+pub const ELAPSED_VARIABLE: &str = "DAPRCP_ELAPSED";
+/// The number of steps of a command that numbers them.
+const STEPS_VARIABLE: &str = "DAPRCP_STEPS";
+
+static STARTED: LazyLock<Instant> = LazyLock::new(|| {
+    let before = std::env::var(ELAPSED_VARIABLE).ok().and_then(|seconds| seconds.parse().ok());
+    before.and_then(|seconds| Instant::now().checked_sub(Duration::from_secs(seconds))).unwrap_or_else(Instant::now)
+});
 
 /// Starts the clock for [`say`], and regularly prints which [`step`]s still run.
 pub fn start() {
-    let _ = STARTED.get_or_init(Instant::now);
+    LazyLock::force(&STARTED);
     thread::spawn(|| {
         loop {
             thread::sleep(REMIND_EVERY);
@@ -25,8 +33,18 @@ pub fn start() {
 
 /// Prints a line after the seconds since [`start`].
 pub fn say(line: impl AsRef<str>) {
-    let elapsed = STARTED.get_or_init(Instant::now).elapsed().as_secs_f32();
-    println!("[{elapsed:>6.1}s] {}", line.as_ref());
+    println!("[{:>6.1}s] {}", elapsed().as_secs_f32(), line.as_ref());
+}
+
+pub fn elapsed() -> Duration {
+    STARTED.elapsed()
+}
+
+/// Announces one of the numbered steps of `make run`. `e2e/run` takes the first two.
+pub fn heading(number: u8, doing: &str) {
+    if let Ok(steps) = std::env::var(STEPS_VARIABLE) {
+        say(format!("== Step {number} of {steps}: {doing}"));
+    }
 }
 
 /// Announces work that may take long, and does it. `doing` is like "building daprd".

@@ -20,10 +20,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use cluster::access::Access;
-use cluster::control_plane_images::sidecar;
 use cluster::{Cluster, control_plane};
 use futures::future::try_join_all;
 use programs::progress::say;
+use programs::registry::Registries;
+use programs::sidecar::sidecar;
 use programs::upstream::{Release, V1_16, V1_17, V1_18};
 
 pub use self::measurement::Measurement;
@@ -65,7 +66,7 @@ pub fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         options.sidecars.is_empty() || options.sidecars.iter().any(|version| version == release.version)
     };
     let releases: Vec<&Release> = RELEASES.iter().filter(wanted).copied().collect();
-    let registries = cluster.registries()?;
+    let registries = Registries::of_user()?;
     for release in &releases {
         cluster.load(&sidecar(release, &registries)?, &cluster::nodes::ALL)?;
     }

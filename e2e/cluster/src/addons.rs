@@ -3,9 +3,11 @@
 use anyhow::{Context, Result};
 use programs::command::output;
 use programs::modules::e2e_folder;
-use programs::progress::side_by_side;
+use programs::progress::{side_by_side, step};
+use programs::retry::retried;
 use serde_json::{Value, json};
 
+use crate::all_at_once;
 use crate::api_server::Admin;
 use crate::nodes::{self, Nodes};
 
@@ -15,8 +17,18 @@ const VOLUMES: usize = 20;
 const VOLUME_SIZE: &str = "20Gi";
 const STORAGE_CLASS: &str = "standard";
 
+/// Can be repeated after an interruption.
+pub fn configure(admin: &Admin, nodes: &Nodes) -> Result<()> {
+    retried(|| nodes.share_processors())?;
+    retried(|| configure_proxy(admin))?;
+    retried(|| spread_dns(admin))?;
+    all_at_once(&[&|| retried(|| replace_storage(admin, nodes)), &|| {
+        step("waiting for the nodes and DNS", || retried(|| configure_dns(admin)))
+    }])
+}
+
 /// Replaces the configuration of CoreDNS, and waits until the nodes and DNS are ready.
-pub fn configure_dns(admin: &Admin) -> Result<()> {
+fn configure_dns(admin: &Admin) -> Result<()> {
     let file = e2e_folder().join("kind/coredns.yaml");
     admin.apply(&std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?)?;
     let kubectl = |line: &str| output(admin.kubectl().arg("--namespace=kube-system").args(line.split(' ')));
@@ -32,7 +44,7 @@ pub fn flush_dns(nodes: &Nodes) -> Result<()> {
 
 /// Puts one DNS server on the control-plane node and one on the second worker. A drain could otherwise leave both on
 /// the node that fails next.
-pub fn spread_dns(admin: &Admin) -> Result<()> {
+fn spread_dns(admin: &Admin) -> Result<()> {
     let (required, name) = ("requiredDuringSchedulingIgnoredDuringExecution", "kubernetes.io/hostname");
     let elsewhere =
         json!({ "matchExpressions": [{ "key": name, "operator": "NotIn", "values": [nodes::WORKERS[0]] }] });
@@ -51,7 +63,7 @@ pub fn spread_dns(admin: &Admin) -> Result<()> {
 ///
 /// When a Service gets its first pod, kube-proxy removes the rule that refuses connections before it adds the one that
 /// forwards them. A connection that begins in between hangs. Without a request, that takes seconds on a busy node.
-pub fn configure_proxy(admin: &Admin) -> Result<()> {
+fn configure_proxy(admin: &Admin) -> Result<()> {
     let line = "set resources --namespace=kube-system daemonset/kube-proxy --requests=cpu=100m";
     output(admin.kubectl().args(line.split(' '))).map(drop)
 }
@@ -60,7 +72,7 @@ pub fn configure_proxy(admin: &Admin) -> Result<()> {
 ///
 /// The volumes are `local`, because the kubelet applies a pod's `fsGroup` only to those. kind's own are `hostPath`
 /// volumes, in which every user may write.
-pub fn replace_storage(admin: &Admin, nodes: &Nodes) -> Result<()> {
+fn replace_storage(admin: &Admin, nodes: &Nodes) -> Result<()> {
     output(admin.kubectl().args(["delete", "storageclass", STORAGE_CLASS, "--ignore-not-found"]))?;
     let folders: Vec<String> = (0..VOLUMES).map(|number| format!("/var/volumes/{number}")).collect();
     let mkdir: Vec<&str> = ["mkdir", "--parents"].into_iter().chain(folders.iter().map(String::as_str)).collect();

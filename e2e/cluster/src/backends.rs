@@ -1,54 +1,24 @@
 //! Valkey, Kafka, OpenBao and MinIO under the names in the acceptance manifests.
 
 use anyhow::{Context, Result};
-use programs::backend_images;
-use programs::cache::Cache;
-use programs::command::output;
-use programs::images::Image;
+use programs::backend_images::{ALL, Backend};
 use programs::modules::e2e_folder;
 use programs::progress::side_by_side;
+use programs::registry::Loadable;
 use serde_json::{Value, json};
 
 use crate::credentials::Credentials;
-use crate::nodes::{CONTROL_PLANE, Nodes};
-use crate::registry::{Loadable, Registries};
-use crate::state::State;
-use crate::{Cluster, loaded_images};
+use crate::nodes::CONTROL_PLANE;
+use crate::{Cluster, stuck};
 
 /// The namespace of the acceptance manifests.
 pub const APPLICATION_NAMESPACE: &str = "fuse";
 /// The bucket in `component-s3-output.yaml`.
 pub const BUCKET: &str = "fuse-exports";
 
-/// A backend in `e2e/kind/backends.yaml`.
-#[derive(Debug, Clone, Copy)]
-struct Backend {
-    namespace: &'static str,
-    image: &'static str,
-    /// Makes the image if no registry provides it.
-    assemble: fn(&Cache, &str) -> Result<Image>,
-}
-
-const ALL: [Backend; 4] = [
-    Backend { namespace: "cache", image: "docker.io/valkey/valkey:9.1.0", assemble: backend_images::valkey },
-    Backend { namespace: "messaging", image: "docker.io/apache/kafka:4.1.0", assemble: backend_images::kafka },
-    Backend { namespace: "security", image: "ghcr.io/openbao/openbao:2.7.2", assemble: backend_images::openbao },
-    Backend { namespace: "storage", image: "localhost/backends/minio:2025.01.20", assemble: backend_images::minio },
-];
-
-/// Pulls or assembles the images.
-pub fn images(registries: &Registries) -> Result<Vec<Loadable>> {
-    side_by_side(ALL, |backend| registries.image(backend.image, |cache| (backend.assemble)(cache, backend.image)))
-}
-
-/// Adds the images to the node of the backends, unless it has them.
-pub fn load(images: &[Loadable], nodes: &Nodes, state: &State) -> Result<()> {
-    side_by_side(images, |image| loaded_images::load(image, &[CONTROL_PLANE], nodes, state)).map(drop)
-}
-
 /// Creates the backends and the Secrets for applications.
 pub fn start(cluster: &Cluster, images: &[Loadable]) -> Result<()> {
-    load(images, &cluster.nodes()?, cluster.state())?;
+    side_by_side(images, |image| cluster.load(image, &[CONTROL_PLANE]))?;
     let (admin, credentials) = (cluster.admin(), cluster.credentials()?);
     admin.apply(&backend_secrets(&credentials))?;
     admin.apply(&manifests()?)?;
@@ -57,7 +27,8 @@ pub fn start(cluster: &Cluster, images: &[Loadable]) -> Result<()> {
 
 pub fn wait_until_ready(cluster: &Cluster) -> Result<()> {
     for Backend { namespace, .. } in ALL {
-        output(&mut cluster.kubectl_command(["rollout", "status", "deploy", "--timeout=5m", "--namespace", namespace]))
+        let status = ["rollout", "status", "deploy", "--timeout=5m", "--namespace", namespace];
+        stuck::run_unless_stuck(&mut cluster.kubectl_command(status), cluster, namespace)
             .with_context(|| format!("a backend is not ready; look: kubectl -n {namespace} describe pods"))?;
     }
     Ok(())

@@ -5,25 +5,21 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use programs::progress::step;
+use anyhow::{Context, Result};
+use programs::progress::{side_by_side, step};
 use rustix::mount::{UnmountFlags, unmount};
-use rustix::process::Signal;
 
 use crate::engine::{Engine, PODMAN_FOLDER};
 use crate::mode::Provider;
 use crate::nodes::Nodes;
-use crate::process::find;
+use crate::process::{Identity, find};
 use crate::processes::Processes;
 use crate::state::State;
-use crate::{kernel, kind, netns, wait_until};
+use crate::{kernel, kind, netns};
 
 /// These plain processes are stopped after all others, in this order.
 const LAST: [&str; 3] = ["kube-controller-manager", "kube-apiserver", "etcd"];
-/// Time limit for killed processes to end.
-const LEFTOVERS_END: Duration = Duration::from_secs(20);
 /// The control group in which Podman creates those of its containers.
 const PODMANS_CGROUP: &str = "libpod_parent";
 
@@ -100,13 +96,7 @@ fn remove_nodes(engine: &Engine) -> Result<()> {
 }
 
 fn end_processes_in_netns() -> Result<()> {
-    let left = find(netns::contains);
-    for identity in &left {
-        identity.signal(Signal::KILL);
-    }
-    let have_ended = wait_until(LEFTOVERS_END, || left.iter().all(|identity| !identity.is_alive()));
-    ensure!(have_ended, "processes of the cluster do not exit, for example {:?}", left.iter().find(|p| p.is_alive()));
-    Ok(())
+    side_by_side(&find(netns::contains), Identity::kill).map(drop)
 }
 
 /// Removes the group with those of its children that Podman made for its helpers. The kernel refuses to remove one

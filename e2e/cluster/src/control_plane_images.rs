@@ -1,20 +1,23 @@
 //! Finds the images in the rendered chart, and adds them to the nodes.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use programs::cache::Cache;
+use programs::command::output;
 use programs::images::Image;
 use programs::ours::{self, CONTROL_PLANE};
-use programs::progress::{say, side_by_side};
+use programs::progress::side_by_side;
+use programs::registry::{Loadable, Registries};
 use programs::upstream::{Part, Release, V1_16, V1_17, V1_18, V1_19};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::loaded_images::Before;
 use crate::options::Up;
-use crate::registry::{Loadable, Registries};
 use crate::{Cluster, nodes};
 
 /// The image of upstream's scheduler, which the chart can install in place of ours.
@@ -41,30 +44,6 @@ pub struct Imported {
     pub replaced: BTreeSet<String>,
 }
 
-/// Returns the published sidecar of a release, or else one that is built from its Go module.
-pub fn sidecar(release: &Release, registries: &Registries) -> Result<Loadable> {
-    registries.image(&release.sidecar_image_name(), |cache| release.sidecar_image(cache))
-}
-
-/// Gets the sidecar of a release. Returns values that name another one if it has to be 1.18's: daprd 1.19 cannot be built
-/// from its Go module, and the services choose what they send by the tag of a sidecar.
-pub fn sidecar_values(release: &Release, registries: &Registries) -> Result<Option<Value>> {
-    static TOLD: std::sync::Once = std::sync::Once::new();
-    if release.version != V1_19.version {
-        return sidecar(release, registries).map(|_| None);
-    }
-    let published = release.sidecar_image_name().replace(release.version, DEFAULT_TAG);
-    if registries.pull(&published).is_some() {
-        return Ok(None);
-    }
-    let version = V1_18.version;
-    TOLD.call_once(|| {
-        say(format!("{published} is not available and cannot be built, so the sidecars are daprd {version}"));
-    });
-    sidecar(&V1_18, registries)?;
-    Ok(Some(json!({ "dapr_sidecar_injector": { "image": { "name": V1_18.sidecar_image_name() } } })))
-}
-
 /// Returns the release that the tag of a reference names. The Go module has no later patch of 1.19 than the first.
 fn release_of(reference: &str) -> Result<&'static Release> {
     let mut releases = [&V1_19, &V1_18, &V1_17, &V1_16].into_iter();
@@ -89,6 +68,20 @@ impl Binaries {
         self.folder.join(name)
     }
 
+    /// A third of a debug build are symbols, which every node would have to hash and to unpack.
+    fn for_image(&self, name: &str) -> Result<PathBuf> {
+        let (program, stripped) = (self.path(name), self.path(name).with_extension("stripped"));
+        if !self.folder.ends_with("debug") {
+            return Ok(program);
+        }
+        let changed = |file: &PathBuf| file.metadata().and_then(|it| it.modified()).ok();
+        if changed(&stripped) != changed(&program) {
+            output(Command::new("strip").arg(&program).arg("-o").arg(&stripped))?;
+            File::open(&stripped)?.set_modified(program.metadata()?.modified()?)?;
+        }
+        Ok(stripped)
+    }
+
     /// Upstream's scheduler is only built when a chart installs it. That of 1.18 stands in for older ones.
     fn image(&self, reference: &str, registries: &Registries) -> Result<Loadable> {
         let name = program_of(reference);
@@ -103,7 +96,7 @@ impl Binaries {
                 let is_current = release_of(reference)?.version == V1_19.version;
                 of_upstream(if is_current { &V1_19 } else { &V1_18 }, Part::Scheduler, &self.cache)
             }
-            _ => Image::of_service(reference, name, &self.path(name)),
+            _ => Image::of_service(reference, name, &self.for_image(name)?),
         };
         image.map(Loadable::Assembled)
     }

@@ -4,6 +4,7 @@
 //! kubeconfig with the token of its service account, a token for sentry that is bound to its (pending) pod, and the
 //! trust anchors. The API server cannot reach the webhooks, because there is no proxy for Services.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::api_server::{API_PORT, Admin, LOOPBACK};
 use crate::control_plane_images::Binaries;
 use crate::helm::{Chart, NAMESPACE};
 use crate::processes::{Processes, Program};
+use crate::scrape::Scrape;
 use crate::state::State;
 use crate::{http, wait_until};
 
@@ -69,6 +71,13 @@ pub fn start(chart: &Chart, admin: &Admin, binaries: &Binaries, state: &State) -
     }
     say("the control plane is ready, but the API server does not call its webhooks");
     Ok(())
+}
+
+/// Returns the metrics of each service by its name.
+pub fn scrape() -> Result<BTreeMap<&'static str, Scrape>> {
+    let scrape =
+        |Service { name, metrics, .. }| Ok((name, Scrape::of(&http::get(LOOPBACK, metrics, "/metrics")?.body)));
+    SERVICES.into_iter().map(scrape).collect()
 }
 
 /// A container in the rendered chart.

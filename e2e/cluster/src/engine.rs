@@ -5,7 +5,8 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use programs::command::{find, output, succeeds};
+use programs::command::output;
+use programs::modules::e2e_folder;
 use programs::packages;
 use rustix::process::{Resource, getrlimit};
 use rustix::thread::{CapabilitySet, capability_is_in_bounding_set};
@@ -21,41 +22,22 @@ pub const PROVIDER_VARIABLE: &str = "KIND_EXPERIMENTAL_PROVIDER";
 pub const PODMAN_FOLDER: &str = "podman";
 const PROXY_VARIABLES: [&str; 4] = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"];
 
-/// What this machine has.
-#[derive(Debug, Clone, Copy, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
-pub struct Machine {
-    /// The Docker daemon answers, and was not excluded by [`PROVIDER_VARIABLE`].
-    pub docker: bool,
-    /// Podman is installed or can be, and was not excluded.
-    pub podman: bool,
-    pub root: bool,
-    /// No process may have `CAP_SYS_RESOURCE`. Docker then cannot start a privileged container.
-    pub restricted: bool,
+/// Whether nodes can start on this machine.
+#[derive(Debug, Clone)]
+pub enum Choice {
+    Engine(Provider),
+    /// With the reason.
+    NoEngine(String),
 }
 
-impl Machine {
-    pub fn look() -> Self {
-        let asked = std::env::var(PROVIDER_VARIABLE).unwrap_or_default();
-        Self {
-            docker: asked != "podman" && succeeds(Command::new("docker").arg("info")),
-            podman: asked != "docker" && (find("podman").is_some() || packages::can_install()),
-            root: rustix::process::geteuid().is_root(),
-            restricted: is_restricted(),
-        }
-    }
-
-    /// Returns the engine to use, if there is one.
-    pub fn choose(self) -> Option<Provider> {
-        match self {
-            Self { docker: true, restricted: false, .. } | Self { docker: true, podman: false, .. } => {
-                Some(Provider::Docker)
-            }
-            Self { podman: true, root: true, .. } => Some(Provider::Podman),
-            Self { podman: true, .. } => Some(Provider::RootlessPodman),
-            Self { .. } => None,
-        }
-    }
+/// Asks the script `e2e/machine`, unless `e2e/run` has already done that.
+pub fn choose() -> Result<Choice> {
+    let ask = |_| output(Command::new(e2e_folder().join("machine")).arg("engine"));
+    let answer = std::env::var("DAPRCP_ENGINE").or_else(ask)?;
+    Ok(match answer.trim_end().strip_prefix("none: ") {
+        Some(reason) => Choice::NoEngine(format!("no container can start here ({reason})")),
+        None => Choice::Engine(serde_json::from_value(answer.trim_end().into())?),
+    })
 }
 
 /// Whether the machine withholds `CAP_SYS_RESOURCE`, which raises limits and lowers scores for the OOM killer.
@@ -121,11 +103,6 @@ impl Engine {
         self.client(self.name())
     }
 
-    /// Returns a command of the engine that can reach registries.
-    pub fn online(&self) -> Command {
-        self.configured(Command::new(self.name()))
-    }
-
     /// Returns the command for a program that calls the engine, such as kind.
     pub fn client(&self, program: impl AsRef<OsStr>) -> Command {
         let is_isolated = self.provider == Provider::Podman && netns::exists();
@@ -145,19 +122,5 @@ impl Engine {
             command.env("CONTAINERS_STORAGE_CONF", self.state.path("podman/storage.conf"));
         }
         command
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn docker_is_preferred_unless_it_cannot_start_a_node() {
-        let both = Machine { docker: true, podman: true, root: true, restricted: false };
-        assert_eq!(both.choose(), Some(Provider::Docker));
-        assert_eq!(Machine { restricted: true, ..both }.choose(), Some(Provider::Podman));
-        assert_eq!(Machine { docker: false, root: false, ..both }.choose(), Some(Provider::RootlessPodman));
-        assert_eq!(Machine { root: true, ..Machine::default() }.choose(), None);
     }
 }

@@ -50,22 +50,22 @@ impl Chart {
         output(&mut helm)
     }
 
-    /// Installs or upgrades the chart, and waits until it is ready.
-    pub fn install(&self) -> Result<String> {
+    /// Returns the command that installs or upgrades the chart, and waits until it is ready.
+    pub fn install(&self) -> Command {
         self.upgrade(&WAIT)
     }
 
     /// Installs or upgrades the chart without waiting for pods.
     pub fn install_objects(&self) -> Result<String> {
-        self.upgrade(&[])
+        output(&mut self.upgrade(&[]))
     }
 
-    fn upgrade(&self, waiting: &[&str]) -> Result<String> {
+    fn upgrade(&self, waiting: &[&str]) -> Command {
         let mut helm = self.helm();
         helm.args(["upgrade", RELEASE]).arg(&self.path);
         helm.args(["--install", "--create-namespace", "--namespace", NAMESPACE]).args(waiting);
         self.add_values(&mut helm);
-        output(&mut helm)
+        helm
     }
 
     fn helm(&self) -> Command {

@@ -4,18 +4,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use programs::cache::Cache;
 use programs::command::{logged, output, succeeds};
-use programs::conda::KUBERNETES;
-use programs::modules::{self, e2e_folder};
-use programs::node_image::{self, ETCD_TAG};
+use programs::modules::e2e_folder;
+use programs::node_image::{ETCD_TAG, NodeImage, published_image};
+use programs::parts::Parts;
 use programs::progress::{say, step};
 use serde_json::{Value, json};
 
 use crate::engine::{self, Engine, PODMAN_FOLDER, PROVIDER_VARIABLE};
 use crate::mode::{IpFamily, Provider};
 use crate::nodes::{self, AUDIT_LOG};
-use crate::registry::Registries;
 use crate::state::State;
 use crate::{kernel, netns};
 
@@ -28,36 +26,6 @@ const AUDIT_FOLDER: &str = "/var/log/kubernetes";
 const POD_PATCHES: &str = "/kind/pod-patches";
 const AUDIT_POLICY: &str = "/etc/kubernetes/audit-policy.yaml";
 
-/// What a cluster is created from.
-#[derive(Debug)]
-pub struct Sources {
-    kind: PathBuf,
-    image: NodeImage,
-}
-
-#[derive(Debug)]
-enum NodeImage {
-    /// An archive of the published image.
-    Pulled(PathBuf),
-    /// A root file system.
-    Assembled(PathBuf),
-}
-
-impl Sources {
-    /// Pulls or builds whatever is not in the cache.
-    pub fn get(cache: &Cache, registries: &Registries) -> Result<Self> {
-        let image = match registries.pull(&published_image()) {
-            Some(archive) => NodeImage::Pulled(archive),
-            None => NodeImage::Assembled(node_image::root_file_system(cache)?),
-        };
-        Ok(Self { kind: modules::kind(cache)?, image })
-    }
-}
-
-fn published_image() -> String {
-    format!("docker.io/kindest/node:v{}", KUBERNETES.version)
-}
-
 /// Returns a command of kind for this cluster.
 pub fn command(engine: &Engine, program: &Path) -> Command {
     let mut kind = engine.client(program);
@@ -66,7 +34,7 @@ pub fn command(engine: &Engine, program: &Path) -> Command {
 }
 
 /// Creates the cluster, and returns the kubeconfig of kubeadm's administrator.
-pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &State) -> Result<PathBuf> {
+pub fn create(engine: &Engine, parts: &Parts, family: IpFamily, state: &State) -> Result<PathBuf> {
     kernel::save(state)?;
     kernel::warn_of_few_watchers();
     if engine.provider == Provider::Podman {
@@ -77,11 +45,11 @@ pub fn create(engine: &Engine, sources: &Sources, family: IpFamily, state: &Stat
             "this machine withholds CAP_SYS_RESOURCE: nodes keep its limit on open files, and no pod is spared by the OOM killer",
         );
     }
-    let image = load_once(engine, &sources.image, state)?;
+    let image = load_once(engine, &parts.node, state)?;
     let patches = write_pod_patches(state)?;
-    let config = state.write("kind.json", config(engine.provider, &sources.image, family, &patches).to_string())?;
+    let config = state.write("kind.json", config(engine.provider, &parts.node, family, &patches).to_string())?;
     let kubeconfig = state.path("admin.kubeconfig");
-    let mut kind = command(engine, &sources.kind);
+    let mut kind = command(engine, &parts.kind);
     kind.args(["create", "cluster", "--retain", "--image", &image, "--config"]).arg(config);
     kind.arg("--kubeconfig").arg(&kubeconfig);
     kind.envs(["KIND_EXPERIMENTAL_DOCKER_NETWORK", "KIND_EXPERIMENTAL_PODMAN_NETWORK"].map(|name| (name, NAME)));
@@ -182,6 +150,8 @@ fn kubeadm_patches(image: &NodeImage) -> [Value; 2] {
         "controllerManager": alone,
         "scheduler": alone,
         "apiServer": {
+            // kubeadm's four minutes are too few for a busy machine.
+            "timeoutForControlPlane": "15m",
             "extraArgs": { "audit-policy-file": AUDIT_POLICY, "audit-log-path": AUDIT_LOG, "audit-log-maxsize": "10000" },
             "extraVolumes": [volume("audit-policy", AUDIT_POLICY, "File"), volume("audit-log", AUDIT_FOLDER, "DirectoryOrCreate")],
         },

@@ -4,18 +4,19 @@
 //! |---|---|---|
 //! | start | `up`, `options`, `mode` | starts, updates and removes the cluster |
 //! | | `lock`, `state` | one command at a time; the files of the cluster |
+//! | | `stuck` | ends a wait for pods that will never be ready |
 //! | kind | `kind`, `nodes`, `engine` | creates the nodes; commands and failures in them; Docker or Podman |
-//! | | `registry`, `loaded_images` | pulls published images; adds images to the nodes |
+//! | | `loaded_images` | adds images to the nodes |
 //! | | `addons`, `backends`, `credentials` | DNS and storage; Valkey, Kafka, OpenBao and MinIO; their passwords |
 //! | | `netns`, `kernel` | the network of Podman; the settings that nodes change |
 //! | without pods | `without_node`, `api_server`, `pki` | an API server as a plain process, and its certificates |
 //! | | `processes`, `process` | long-running programs; identity and signals of a process |
-//! | control plane | `helm`, `control_plane_images` | the chart and its images |
+//! | control plane | `installation`, `helm`, `control_plane_images` | installs it; the chart; its images |
 //! | | `control_plane_processes` | its services as plain processes, if there are no pods |
 //! | access | [`Cluster`], `access` | `kubectl`, Helm, containers; Kubernetes objects and ports of pods |
 //! | | `manifests`, `pods`, `control_plane` | applies objects; status of pods and of the services |
 //! | | `http`, `scrape`, [`wait_for`], [`wait_until`] | requests, metrics, conditions |
-//! | for tests | `network_policies`, `evidence` | enforces policies; saves logs and Events |
+//! | for tests | `network_policies`, `evidence`, `pause` | enforces policies; saves logs and Events; pauses the nodes |
 //! | removal | `reset`, `cleanup` | removes what tests have left; stops everything |
 //!
 //! Tests start with [`Cluster::current`].
@@ -35,6 +36,7 @@ pub mod engine;
 pub mod evidence;
 pub mod helm;
 pub mod http;
+pub mod installation;
 pub mod kernel;
 pub mod kind;
 pub mod loaded_images;
@@ -45,15 +47,16 @@ pub mod netns;
 pub mod network_policies;
 pub mod nodes;
 pub mod options;
+pub mod pause;
 pub mod pki;
 pub mod pods;
 pub mod process;
 pub mod processes;
-pub mod registry;
 pub mod reset;
 mod running;
 pub mod scrape;
 pub mod state;
+pub mod stuck;
 pub mod up;
 mod wait;
 pub mod without_node;

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use programs::images::Image;
+use programs::registry::Loadable;
 
 use crate::nodes::Nodes;
-use crate::registry::Loadable;
 use crate::state::State;
 
 /// File in the state folder with the digest of each image by its reference, or the path of its archive in the cache.

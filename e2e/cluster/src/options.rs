@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use programs::upstream::{Release, V1_17, V1_18, V1_19};
 
+use crate::engine::{self, Choice};
 use crate::mode::{IpFamily, Mode};
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct Up {
-    /// How to run Kubernetes. Default: with kind, if this machine has Docker or Podman.
+    /// How to run Kubernetes. Default: with kind, if Docker or Podman can start a container.
     #[arg(long, value_enum)]
     pub mode: Option<Mode>,
     /// The addresses of pods and Services. A running cluster with other ones is replaced.
@@ -33,6 +34,24 @@ pub struct Up {
     /// Start only Kubernetes and the backends.
     #[arg(long)]
     pub no_chart: bool,
+}
+
+impl Up {
+    /// The release whose sidecars the control plane injects.
+    pub fn runtime(&self) -> &'static Release {
+        self.control_plane.release().unwrap_or(&V1_19)
+    }
+
+    /// The engine for the nodes, unless they are not wanted or cannot start.
+    pub fn engine(&self) -> anyhow::Result<Choice> {
+        if self.mode == Some(Mode::Processes) {
+            return Ok(Choice::NoEngine("--mode=processes starts no containers".into()));
+        }
+        match engine::choose()? {
+            Choice::NoEngine(reason) if self.mode == Some(Mode::Kind) => anyhow::bail!(reason),
+            choice => Ok(choice),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]

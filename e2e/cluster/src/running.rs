@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use programs::command::output;
 use programs::images::Image;
+use programs::registry::Loadable;
 
 use crate::api_server::Admin;
 use crate::credentials::Credentials;
@@ -15,7 +16,6 @@ use crate::loaded_images::{self, Before};
 use crate::mode::Mode;
 use crate::nodes::{self, Nodes};
 use crate::process::{Identity, in_cgroup};
-use crate::registry::{Loadable, Registries};
 use crate::state::{ClusterRecord, State};
 
 /// The cluster that `e2e up` started.
@@ -79,10 +79,6 @@ impl Cluster {
         Ok(Nodes { engine: Engine::of(provider, &self.state) })
     }
 
-    pub fn registries(&self) -> Result<Registries> {
-        Registries::of_user(&self.nodes()?.engine)
-    }
-
     /// Adds an image to all nodes, so that pods with `imagePullPolicy: IfNotPresent` can use it.
     pub fn load_image(&self, image: &Image) -> Result<()> {
         self.load(&Loadable::Assembled(image.clone()), &nodes::ALL).map(drop)
@@ -97,21 +93,22 @@ impl Cluster {
         Credentials::of(&self.state)
     }
 
-    /// Returns the processes of a container, which share this machine's kernel.
+    /// Returns the processes of a container, which share this machine's kernel. There is at least one.
     pub fn container_processes(&self, namespace: &str, pod: &str, container: &str) -> Result<Vec<Identity>> {
         let path = format!(
-            "jsonpath={{.status.containerStatuses[?(@.name=='{container}')].containerID}}{{.status.initContainerStatuses[?(@.name=='{container}')].containerID}}"
+            "jsonpath={{.spec.nodeName}} {{.status.containerStatuses[?(@.name=='{container}')].containerID}}{{.status.initContainerStatuses[?(@.name=='{container}')].containerID}}"
         );
-        let id = self.kubectl(&["get", "pod", "--namespace", namespace, pod, "-o", &path])?;
-        let id = id.trim().trim_start_matches("containerd://").to_owned();
-        anyhow::ensure!(!id.is_empty(), "pod {namespace}/{pod} has no running container {container}");
-        Ok(in_cgroup(&id))
+        let found = self.kubectl(&["get", "pod", "--namespace", namespace, pod, "-o", &path])?;
+        let (node, id) = found
+            .trim()
+            .split_once(" containerd://")
+            .with_context(|| format!("pod {namespace}/{pod} has no running container {container}"))?;
+        let (processes, nodes) = (in_cgroup(id), self.nodes()?);
+        anyhow::ensure!(!processes.is_empty(), "{container} of pod {namespace}/{pod} has no process on this machine");
+        Ok(processes.into_iter().map(|process| process.on_node(&nodes, node)).collect())
     }
 
     pub fn api_server_processes(&self) -> Result<Vec<Identity>> {
-        let pod = format!("kube-apiserver-{}", nodes::CONTROL_PLANE);
-        let processes = self.container_processes("kube-system", &pod, "kube-apiserver")?;
-        anyhow::ensure!(!processes.is_empty(), "the API server has no process on this machine");
-        Ok(processes)
+        self.container_processes("kube-system", &format!("kube-apiserver-{}", nodes::CONTROL_PLANE), "kube-apiserver")
     }
 }

@@ -9,7 +9,8 @@ use anyhow::Result;
 use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
 use programs::conda::HELM;
-use programs::progress::say;
+use programs::progress::{heading, say};
+use programs::retry::retried;
 
 use crate::api_server::{ApiServer, Ports};
 use crate::control_plane_images::Binaries;
@@ -26,16 +27,19 @@ pub fn up(options: &Up, state: &State) -> Result<()> {
     let cache = Cache::of_user()?;
     let (artifacts, helm) = (ApiArtifacts::install(&cache)?, HELM.install(&cache)?.join("helm"));
     let binaries = (!options.no_chart).then(|| Binaries::build(options, &cache)).transpose()?;
+    heading(3, "starting an API server as a plain process");
     if is_running(state)? {
         say("the API server is already running");
     } else {
-        start_api_server(&artifacts, &helm, state)?;
+        retried(|| start_api_server(&artifacts, &helm, state))?;
     }
     let Some(binaries) = binaries else { return Ok(()) };
+    heading(4, "left out, because the backends need containers");
+    heading(5, "starting the services as plain processes");
     let admin = Cluster::in_state(state.clone())?.admin();
     let mut chart = chart(options, Mode::Processes, helm, &admin)?;
     chart.values.push(control_plane_processes::values(state)?);
-    control_plane_processes::start(&chart, &admin, &binaries, state)
+    retried(|| control_plane_processes::start(&chart, &admin, &binaries, state))
 }
 
 /// Starts a new API server. Before that, removes what an earlier run left.

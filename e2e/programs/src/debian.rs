@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::cache::{Cache, Entry};
 use crate::command;
+use crate::registry::{Registries, extract};
 
 /// Nothing in a container reads these.
 const NOT_INSTALLED: [&str; 4] = ["doc", "info", "locale", "man"];
@@ -29,6 +30,10 @@ pub fn bootstrap(variant: Variant, packages: &[&str], to: &Path, log: &Path) -> 
         Variant::Installed => "--variant=essential",
         Variant::Extracted => "--variant=extract",
     });
+    if matches!(variant, Variant::Extracted) && !rustix::process::geteuid().is_root() {
+        // In a user namespace, the files would belong to other users.
+        mmdebstrap.arg("--mode=chrootless");
+    }
     mmdebstrap.args(NOT_INSTALLED.map(|folder| format!("--dpkgopt=path-exclude=/usr/share/{folder}/*")));
     mmdebstrap.arg("--dpkgopt=force-unsafe-io").arg(format!("--include={}", packages.join(","))).arg("trixie").arg(to);
     command::logged(&mut mmdebstrap, log)
@@ -42,12 +47,15 @@ pub fn pack(root: &Path, without: &[&str], to: &Path) -> Result<()> {
     command::output(tar.arg("--directory").arg(root).arg(".")).map(drop)
 }
 
-/// Returns the `promtool` on the path, or else Debian's from the cache. conda-forge has none.
+/// Returns the `promtool` on the path, or else that of Prometheus's image, or else Debian's. conda-forge has none.
 pub fn promtool(cache: &Cache) -> Result<PathBuf> {
     if let Some(found) = command::find("promtool") {
         return Ok(found);
     }
     let folder = cache.get(&Entry { name: "promtool", version: "2.53", recipe: b"trixie" }, |to, log| {
+        if let Some(image) = Registries::with(cache)?.pull("quay.io/prometheus/prometheus:v2.53.3") {
+            return extract(&image, "bin/promtool", to);
+        }
         let root = to.join("root");
         bootstrap(Variant::Extracted, &["promtool"], &root, log)?;
         fs::copy(root.join("usr/bin/promtool"), to.join("promtool"))?;

@@ -1,10 +1,12 @@
 //! Builds the services of a former release of this repository from its history, for tests of upgrades.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use release::compile::run;
 
 use crate::cache::{Cache, Entry};
 use crate::command::logged;
@@ -14,28 +16,48 @@ use crate::ours::{CONTROL_PLANE, cargo, target_folder, workspace};
 pub const FIRST: &str = "f76a02a5";
 /// A release whose store has format 2, and whose replicas use openraft 0.9.
 pub const SECOND: &str = "15f06633";
+/// The latest release.
+pub const THIRD: &str = "e7fe1923";
 
 /// Returns a folder with the five programs and the folder `chart`.
 pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
-    cache.get(&Entry { name: "former-control-plane", version: commit, recipe: b"dev" }, |to, log| {
+    build_only(cache, commit, &CONTROL_PLANE)
+}
+
+/// The same with at least these programs. Each is compiled once, when it is first asked for.
+pub fn build_only(cache: &Cache, commit: &str, names: &[&str]) -> Result<PathBuf> {
+    let profile = debug_profile(&fs::read_to_string(workspace().join("Cargo.toml"))?)?.to_owned();
+    let entry = Entry { name: "former-control-plane", version: commit, recipe: profile.as_bytes() };
+    let folder = cache.get(&entry, |to, log| {
         let sources = to.join("sources");
         check_out(commit, &sources, log)
             .with_context(|| format!("read commit {commit}, which a shallow clone lacks"))?;
-        mark_version(&sources.join("Cargo.toml"), commit)?;
-        let mut build = Command::new(cargo());
-        build.arg("build").args(CONTROL_PLANE.map(|name| format!("--bin={name}")));
-        // With these packages, libraries have the features with which they are already compiled.
-        for package in CONTROL_PLANE.iter().chain(&["e2e"]) {
-            build.args(["--package", package]);
-        }
-        build.env("CARGO_BUILD_BUILD_DIR", target_folder()?).env("CARGO_TARGET_DIR", sources.join("target"));
-        logged(build.env("CARGO_INCREMENTAL", "0").current_dir(&sources), log)?;
-        for name in CONTROL_PLANE {
-            fs::copy(sources.join("target/debug").join(name), to.join(name))?;
-        }
-        fs::rename(sources.join("charts/dapr"), to.join("chart"))?;
-        Ok(fs::remove_dir_all(sources)?)
-    })
+        adapt_manifest(&sources.join("Cargo.toml"), commit, &profile)?;
+        Ok(symlink("sources/charts/dapr", to.join("chart"))?)
+    })?;
+    let missing: Vec<&str> = names.iter().copied().filter(|name| !folder.join(name).exists()).collect();
+    if !missing.is_empty() {
+        compile(&folder, &missing, &format!("building {} of {commit}", missing.join(", ")))?;
+    }
+    Ok(folder)
+}
+
+fn compile(folder: &Path, names: &[&str], doing: &str) -> Result<()> {
+    let (mut build, target) = (Command::new(cargo()), folder.join("target"));
+    // With the whole workspace, most libraries have the features with which they are already compiled.
+    build.args(["build", "--workspace"]).args(names.iter().map(|name| format!("--bin={name}")));
+    build.env("CARGO_BUILD_BUILD_DIR", target_folder()?).env("CARGO_TARGET_DIR", &target);
+    run(build.env("CARGO_INCREMENTAL", "0").current_dir(folder.join("sources")), doing)?;
+    for name in names {
+        fs::rename(target.join("debug").join(name), folder.join(name))?;
+    }
+    Ok(fs::remove_dir_all(target)?)
+}
+
+/// The sections of a manifest about debug builds.
+fn debug_profile(manifest: &str) -> Result<&str> {
+    let range = manifest.find("[profile.dev]").zip(manifest.find("[profile.release]"));
+    range.and_then(|(start, end)| manifest.get(start..end)).context("the profile dev does not precede release")
 }
 
 fn check_out(commit: &str, folder: &Path, log: &Path) -> Result<()> {
@@ -46,10 +68,10 @@ fn check_out(commit: &str, folder: &Path, log: &Path) -> Result<()> {
 }
 
 /// Adds the commit to the version. Otherwise cargo would take the crates for the current ones, which have the same
-/// names, versions and relative paths.
-fn mark_version(manifest: &Path, commit: &str) -> Result<()> {
+/// names, versions and relative paths. The current profile lets both share the compiled libraries.
+fn adapt_manifest(manifest: &Path, commit: &str, profile: &str) -> Result<()> {
     let text = fs::read_to_string(manifest)?;
     let version = text.lines().find(|line| line.starts_with("version = ")).context("the workspace has no version")?;
     let marked = format!("{}+{commit}\"", version.trim_end_matches('"'));
-    Ok(fs::write(manifest, text.replacen(version, &marked, 1))?)
+    Ok(fs::write(manifest, text.replacen(version, &marked, 1).replace(debug_profile(&text)?, profile))?)
 }

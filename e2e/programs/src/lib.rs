@@ -8,7 +8,9 @@
 //! | | `samples`, `modules` | the sample applications; kind |
 //! | prebuilt | `debian` | root file systems |
 //! | | `artifacts` | what an API server needs as a plain process |
-//! | images | `node_image`, `backend_images` | a node of kind and the backends, if no registry provides them |
+//! | images | `registry`, `sidecar` | pulls published images; chooses the cluster's sidecar |
+//! | | `node_image`, `backend_images` | a node of kind and the backends, if no registry provides them |
+//! | | `parts` | everything that a cluster is made of |
 //!
 //! Errors are `anyhow::Error`, because people read them, and no caller distinguishes them.
 
@@ -21,8 +23,11 @@ pub mod former;
 pub mod modules;
 pub mod node_image;
 pub mod ours;
+pub mod parts;
+pub mod registry;
 pub mod samples;
+pub mod sidecar;
 pub mod upstream;
 
-pub use provision::{cache, command, conda, packages, progress};
+pub use provision::{cache, command, conda, packages, progress, retry};
 pub use release::image as images;

@@ -36,6 +36,14 @@ pub fn go_compiling(verb: &str) -> Command {
     go
 }
 
+/// Flags that turn off the optimisation of large libraries in which a sidecar spends hardly any time. Not for upstream's
+/// services, which the benchmarks measure.
+pub fn quick_flags() -> impl Iterator<Item = String> {
+    include_str!("../../modules/unoptimised.txt")
+        .lines()
+        .map(|packages| format!("-gcflags={packages}=-dwarf=false -N -l"))
+}
+
 /// Returns the program `kind`, and builds it if it is not in the cache.
 pub fn kind(cache: &Cache) -> Result<PathBuf> {
     tool(cache, "kind", "0.33.0", KIND)

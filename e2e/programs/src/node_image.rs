@@ -13,9 +13,9 @@ use crate::cache::{Cache, Entry};
 use crate::command::{self, output};
 use crate::conda::{COREDNS, KUBECTL, KUBERNETES};
 use crate::debian::{self, Variant};
-use crate::images::Image;
+use crate::images::{Image, write_together};
 use crate::modules::{e2e_folder, kind_sources};
-use crate::progress::side_by_side;
+use crate::registry::Registries;
 
 /// Tag of the image with Debian's etcd. kubeadm chooses etcd's flags by it.
 pub const ETCD_TAG: &str = "3.5.16-0";
@@ -44,8 +44,29 @@ const ONLY_FOR_THE_NODE: &[&str] = &["./usr/bin/containerd*", "./usr/bin/ctr", "
 /// The files in `e2e/kind/node`.
 const OWN_FILES: [&str; 3] = ["finish.sh", "pod-network.sh", "pod-network.yaml"];
 
+#[derive(Debug)]
+pub enum NodeImage {
+    /// An archive of the published image.
+    Pulled(PathBuf),
+    /// A root file system.
+    Assembled(PathBuf),
+}
+
+impl NodeImage {
+    pub fn get(registries: &Registries) -> Result<Self> {
+        match registries.pull(&published_image()) {
+            Some(archive) => Ok(Self::Pulled(archive)),
+            None => root_file_system(&registries.cache).map(Self::Assembled),
+        }
+    }
+}
+
+pub fn published_image() -> String {
+    format!("docker.io/kindest/node:v{}", KUBERNETES.version)
+}
+
 /// Returns a `.tar` file with the root file system, and assembles it if it is not in the cache.
-pub fn root_file_system(cache: &Cache) -> Result<PathBuf> {
+fn root_file_system(cache: &Cache) -> Result<PathBuf> {
     let (own, kind) = (e2e_folder().join("kind/node"), kind_sources()?);
     let mut recipe = format!("{PACKAGES:?}{COREDNS:?}{ETCD_TAG}{:?}", kind.file_name()).into_bytes();
     for name in OWN_FILES {
@@ -66,9 +87,7 @@ pub fn root_file_system(cache: &Cache) -> Result<PathBuf> {
         debian::pack(&root, ONLY_FOR_THE_NODE, &base)?;
         add_files(&root, &kind, &own, cache)?;
         let images = system_images(&base, &own, &KUBERNETES.install(cache)?, &COREDNS.install(cache)?);
-        side_by_side(images.iter().enumerate(), |(number, image)| {
-            image.write(&root.join(format!("kind/images/{number}.tar")))
-        })?;
+        write_together(&images, &root.join("kind/images/system.tar"))?;
         command::logged(inside(&root).args(["bash", "/tmp/finish.sh"]), log)?;
         debian::pack(&root, &[], &to.join("root.tar"))?;
         fs::remove_file(&base).and_then(|()| fs::remove_dir_all(&root)).context("remove the packed files")

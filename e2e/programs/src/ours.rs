@@ -55,6 +55,8 @@ pub fn programs_in(profile: &str) -> Result<PathBuf> {
             // With the whole workspace, libraries have the same features as in the harness and in the tests.
             let mut build = cargo_build(&[]);
             build.args(["--workspace", "--profile", profile, "--bin=kubectl-dapr"]);
+            // It runs next, and one call of cargo keeps all processors busy.
+            build.args((profile == DEBUG).then_some("--bin=quickstart"));
             run(build.args(CONTROL_PLANE.map(|name| format!("--bin={name}"))), "building the services and the plugin")?;
             target_folder()?.join(if profile == DEBUG { "debug" } else { profile })
         }
@@ -75,19 +77,11 @@ pub const OTHER_ARCHITECTURE: Architecture = match Architecture::HOST {
 /// Writes debug builds for the [`OTHER_ARCHITECTURE`] to [`cross_compiled`].
 pub fn cross_compile() -> Result<()> {
     let mut build = static_build(&[&CONTROL_PLANE[..], &[PLUGIN]].concat(), OTHER_ARCHITECTURE)?;
-    run(unoptimised(&mut build)?, &format!("building the programs for {}", OTHER_ARCHITECTURE.name())).map(drop)
+    run(&mut build, &format!("building the programs for {}", OTHER_ARCHITECTURE.name())).map(drop)
 }
 
 pub fn cross_compiled() -> Result<PathBuf> {
     Ok(target_folder()?.join(OTHER_ARCHITECTURE.target()).join("debug"))
-}
-
-/// Turns off the optimisation that some packages have in debug builds, which takes most of their time.
-fn unoptimised(cargo: &mut Command) -> Result<&mut Command> {
-    let manifest = std::fs::read_to_string(workspace().join("Cargo.toml"))?;
-    let lines = manifest.lines().skip_while(|line| *line != "[profile.dev.package]").skip(1);
-    let packages = lines.map_while(|line| line.split_once(" = ")).map(|(package, _)| package);
-    Ok(cargo.args(packages.map(|package| format!("--config=profile.dev.package.{package}.opt-level=0"))))
 }
 
 /// Runs `cargo install --git` with the last commit that changed the programs. Returns their folder and the commit.
@@ -104,7 +98,7 @@ pub fn cargo_installed(cache: &Cache) -> Result<(PathBuf, String)> {
         install.args(["install", "--locked", "--debug", "--git", &format!("file://{}", workspace().display())]);
         install.args(["--rev", &commit, PLUGIN]).args(CONTROL_PLANE).arg("--root").arg(to);
         install.arg("--target-dir").arg(target);
-        logged(unoptimised(&mut install)?.env("CARGO_INCREMENTAL", "0").env_remove("DAPRCP_COMMIT"), log)
+        logged(install.env("CARGO_INCREMENTAL", "0").env_remove("DAPRCP_COMMIT"), log)
     })?;
     Ok((folder.join("bin"), commit))
 }

@@ -39,12 +39,8 @@ pub fn build(cache: &Cache) -> Result<PathBuf> {
     let recipe = recipe()?;
     let entry = Entry { name: "samples", version: "1", recipe: &recipe };
     cache.get(&entry, |to, log| {
-        for name in NAMES.into_iter().chain([sample::NAME]) {
-            let mut go = go_build("-s -w", &to.join(name));
-            go.arg(format!("./{name}")).current_dir(&sources);
-            command::logged(&mut go, log)?;
-        }
-        Ok(())
+        let packages = NAMES.into_iter().chain([sample::NAME]).map(|name| format!("./{name}"));
+        command::logged(go_build("-s -w", to).args(packages).current_dir(&sources), log)
     })
 }
 

@@ -1,4 +1,5 @@
-//! Builds upstream's Dapr from its Go module: the sidecar, and the control plane for comparisons and upgrade tests.
+//! Upstream's Dapr: the sidecar, and the control plane for comparisons and upgrade tests. The programs come from its
+//! published images, or else from its Go module.
 //!
 //! `e2e/modules/upstream` has the module files of each release, which `pin.sh` there writes. The services of the
 //! control plane are upstream's `main` packages. `daprd` is upstream's runtime with the `main` package in that folder,
@@ -17,7 +18,8 @@ use anyhow::{Context, Result, ensure};
 use crate::cache::{Cache, Entry};
 use crate::command;
 use crate::images::Image;
-use crate::modules::{e2e_folder, go_build, go_compiling, sources_of};
+use crate::modules::{e2e_folder, go_build, go_compiling, quick_flags, sources_of};
+use crate::registry::{Registries, extract};
 
 /// A release of upstream's Dapr.
 #[derive(Debug)]
@@ -119,6 +121,16 @@ impl Part {
         }
     }
 
+    /// The programs, if upstream publishes an image of each.
+    const fn published(self) -> Option<&'static [&'static str]> {
+        match self {
+            Self::Daprd => Some(&["daprd"]),
+            Self::Scheduler => Some(&["scheduler"]),
+            Self::ControlPlane => Some(&["operator", "sentry", "placement", "injector"]),
+            Self::Policy | Self::PlacementHost | Self::Suites => None,
+        }
+    }
+
     /// The folders with code of this repository. The first has the `main` package.
     const fn sources(self) -> &'static [&'static str] {
         match self {
@@ -149,23 +161,40 @@ impl Part {
 const BUILD_INFO: &str = "github.com/dapr/dapr/pkg/buildinfo";
 
 impl Release {
-    /// Returns the folder with the programs of `part`, and builds them if they are not in the cache.
+    /// Returns the folder with the programs of `part`, and pulls or builds them if they are not in the cache.
     pub fn build(&self, cache: &Cache, part: Part) -> Result<PathBuf> {
+        self.get(&Registries::with(cache)?, part)
+    }
+
+    /// The same from these registries.
+    pub fn get(&self, registries: &Registries, part: Part) -> Result<PathBuf> {
         ensure!(self.parts.contains(&part), "upstream {} has no {part:?} here, only {:?}", self.version, self.parts);
         // The entry only links to the chart. This call restores it if Go's module cache was emptied.
         let chart = (part == Part::ControlPlane).then(|| self.chart()).transpose()?;
         let mut recipe = self.recipe(&self.module_folder(), part)?;
         recipe.extend(format!("{chart:?}").into_bytes());
-        let entry = Entry { name: part.name(), version: self.version, recipe: &recipe };
-        cache.get(&entry, |to, log| {
-            command::logged(self.build_command(part, to).current_dir(self.module_folder()), log)?;
-            chart.map_or(Ok(()), |chart| symlink(chart, to.join("chart"))).context("link to upstream's chart")
+        let (name, version) = (part.name(), self.version);
+        // Each test would otherwise wait again for a registry that does not answer.
+        let is_built = registries.cache.has(&Entry { name, version, recipe: &recipe });
+        let pull = |program: &&'static str| Some((*program, registries.pull(&self.image_name(program))?));
+        let images: Option<Vec<_>> =
+            part.published().filter(|_| !is_built).and_then(|all| all.iter().map(pull).collect());
+        if let Some(images) = &images {
+            recipe = format!("{images:?}{chart:?}").into_bytes();
+        }
+        registries.cache.get(&Entry { name, version, recipe: &recipe }, |to, log| {
+            match &images {
+                Some(images) => images.iter().try_for_each(|(program, archive)| extract(archive, program, to))?,
+                None => command::logged(self.build_command(part, to).current_dir(self.module_folder()), log)?,
+            }
+            chart.iter().try_for_each(|chart| symlink(chart, to.join("chart"))).context("link to upstream's chart")
         })
     }
 
     /// Runs `go vet` on the code of this repository in the parts of this release.
     pub fn vet(&self) -> Result<()> {
         let mut go = go_compiling("vet");
+        go.args(quick_flags().filter(|_| self.parts.contains(&Part::Daprd)));
         self.select_module(&mut go).args(["-tags", self.tags]).args(self.parts.iter().flat_map(|part| part.sources()));
         command::output(go.current_dir(self.module_folder())).map(drop)
     }
@@ -177,7 +206,11 @@ impl Release {
 
     /// The published name of the sidecar's image.
     pub fn sidecar_image_name(&self) -> String {
-        format!("ghcr.io/dapr/daprd:{}", self.version)
+        self.image_name("daprd")
+    }
+
+    fn image_name(&self, program: &str) -> String {
+        format!("ghcr.io/dapr/{program}:{}", self.version)
     }
 
     /// The sidecar's image with its published name.
@@ -192,6 +225,7 @@ impl Release {
         let flags =
             format!("-s -w -X {BUILD_INFO}.version={version} -X github.com/dapr/kit/logger.DaprVersion={version}");
         let mut go = go_build(&flags, to);
+        go.args(quick_flags().filter(|_| part == Part::Daprd));
         self.select_module(&mut go).args(["-tags", self.tags]).args(part.packages());
         go
     }

@@ -16,9 +16,9 @@ use programs::progress::say;
 use programs::upstream::{Release, V1_16, V1_17, V1_18};
 use serde_json::{Value, json};
 
-use crate::quickstart::applications::{NAMESPACE, port_of};
 use crate::traffic::calls::Caller;
 use crate::trial::Sidecar;
+use quickstart::applications::{NAMESPACE, port_of};
 
 /// Releases whose sidecars the control plane supports.
 pub const RELEASES: [&Release; 3] = [&V1_16, &V1_17, &V1_18];

@@ -9,7 +9,7 @@ use cluster::access::Access;
 use programs::progress::say;
 use tokio::time::{Instant, interval};
 
-use crate::quickstart::applications::{NAMESPACE, create_probe_pod};
+use quickstart::applications::{NAMESPACE, create_probe_pod};
 
 const POD_EVERY: Duration = Duration::from_secs(2);
 const READ_EVERY: Duration = Duration::from_millis(250);

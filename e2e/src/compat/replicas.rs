@@ -86,7 +86,7 @@ pub async fn end_scheduler(trial: &Trial, pod: &str, signal: Signal) -> Result<(
     let pods = Api::<Pod>::namespaced(trial.access.client(), NAMESPACE);
     let before = restarts(&pods.get(pod).await?);
     let processes = trial.cluster.container_processes(NAMESPACE, pod, SCHEDULER)?;
-    processes.first().with_context(|| format!("{pod} has no process on this machine"))?.signal(signal);
+    processes.first().with_context(|| format!("{pod} has no process on this machine"))?.signal(signal)?;
     wait_for(&format!("{pod} is back"), LIMIT, async || {
         let pod = pods.get(pod).await?;
         Ok((restarts(&pod) > before && is_ready(&pod)).then_some(()))

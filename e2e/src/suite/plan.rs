@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
 use super::needs::{Bed, Test};
-use super::options::Options;
+use super::options::{Options, Shard};
 
 /// Tests that run side by side.
 pub type Stage = Vec<Test>;
@@ -39,7 +39,18 @@ pub fn select(all: &[Test], options: &Options) -> Result<Vec<Test>> {
     let is_kept = |test: &&Test| !options.skip.iter().any(|text| test.name().contains(text));
     let selected: Vec<_> = all.iter().filter(is_wanted).filter(is_kept).copied().collect();
     ensure!(!selected.is_empty(), "--skip {:?} leaves no test", options.skip);
-    Ok(selected)
+    match options.shard {
+        Some(shard) => part_of(selected, shard),
+        None => Ok(selected),
+    }
+}
+
+/// Deals the stages out in turn. Neighbours in the plan take similar times, so the shards do too.
+fn part_of(tests: Vec<Test>, Shard { number, count }: Shard) -> Result<Vec<Test>> {
+    let Plan { background, before, beside, after } = arrange(tests, None);
+    let stages = [before, beside, after, background.into_iter().map(|test| vec![test]).collect()].concat();
+    ensure!(count <= stages.len(), "SHARD is {number}/{count}, but the tests have only {} stages", stages.len());
+    Ok(stages.into_iter().skip(number - 1).step_by(count).flatten().collect())
 }
 
 pub fn arrange(mut tests: Vec<Test>, shuffle: Option<u64>) -> Plan {
@@ -90,6 +101,26 @@ mod tests {
         assert_eq!(selected(&["compat_x"]).unwrap(), "bc");
         assert_eq!(selected(&["compat_x::c", "quick"]).unwrap(), "ac");
         assert!(selected(&["quick", "compat"]).unwrap_err().to_string().ends_with("compat_x, compat_xy, quick"));
+    }
+
+    #[test]
+    fn each_test_is_in_one_shard_and_a_stage_stays_together() {
+        let all = [
+            ("a", OWN_NAMESPACE),
+            ("b", PROCESSES),
+            ("c", OWN_NAMESPACE),
+            ("d", WHOLE_CONTROL_PLANE),
+            ("e", PROCESSES.timed()),
+        ];
+        let all = all.map(|(function, needs)| test("file", function, needs));
+        let shard = |text: &str| {
+            let options = Options { shard: Some(text.parse().ok()?), shuffle: Some(7), ..Options::default() };
+            select(&all, &options).ok().map(|tests| functions(&tests))
+        };
+        assert_eq!(["1/3", "2/3", "3/3"].map(|text| shard(text).unwrap()), ["acb", "d", "e"]);
+        for wrong in ["0/3", "4/3", "1/0", "1/5", "2", "a/b"] {
+            assert_eq!(shard(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

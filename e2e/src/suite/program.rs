@@ -5,12 +5,13 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use cluster::control_plane_images::sidecar;
 use cluster::{Cluster, network_policies, nodes};
 use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
 use programs::conda::{COSIGN, CRANE, ETCD, HELM, HELM_4, PROMETHEUS};
 use programs::progress::side_by_side;
+use programs::registry::Registries;
+use programs::sidecar::sidecar;
 use programs::upstream::{Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_POLICY, V1_18_SQLITE, V1_19};
 use programs::{backend_images, former, modules, ours, packages, samples};
 
@@ -20,7 +21,7 @@ const SIDECARS: [&Release; 4] = [&V1_18, &V1_17, &V1_16, &V1_16_PATCHED];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Program {
-    /// daprd 1.18 and the samples, as plain programs.
+    /// daprd 1.18 and the samples, as plain programs and as images.
     Daprd,
     /// daprd 1.16 to 1.18, also as images.
     AllSidecars,
@@ -29,12 +30,16 @@ pub enum Program {
     Upstream119,
     UpstreamsCases,
     PlacementHost,
-    FirstRelease,
-    SecondRelease,
+    /// The chart and all services of a former release, by its commit.
+    Former(&'static str),
+    /// Only one of its services.
+    FormerService(&'static str, &'static str),
     CargoInstalled,
     OtherArchitecture,
     /// The test programs of other crates, and what their ignored tests need.
     IgnoredTests,
+    /// The optimised simulations of placement and of the scheduler.
+    Simulations,
     /// Runs on the nodes, and enforces NetworkPolicies.
     PolicyController,
     /// Delays the calls of fsync in another program.
@@ -70,15 +75,16 @@ impl Program {
                 go(&[(&V1_19, Part::Suites), (&V1_18_SQLITE, Part::Daprd)])
             }
             Self::PlacementHost => go(&[(&V1_19, Part::PlacementHost)]),
-            Self::FirstRelease => former::build(cache, former::FIRST).map(drop),
-            Self::SecondRelease => former::build(cache, former::SECOND).map(drop),
+            Self::Former(commit) => former::build(cache, commit).map(drop),
+            Self::FormerService(commit, name) => former::build_only(cache, commit, &[name]).map(drop),
             Self::CargoInstalled => ours::cargo_installed(cache).map(drop),
             Self::OtherArchitecture => packages::ensure(packages::QEMU).and_then(|()| ours::cross_compile()),
             Self::IgnoredTests => {
                 packages::ensure(packages::BROWSER)?;
                 go(&[(&V1_19, Part::Policy), (&V1_18_POLICY, Part::Policy)])?;
-                Ok(fs::write(list_of_test_programs()?, serde_json::to_vec(&unit::build(&[])?)?)?)
+                Ok(fs::write(self.list()?, serde_json::to_vec(&unit::build(&[])?)?)?)
             }
+            Self::Simulations => Ok(fs::write(self.list()?, serde_json::to_vec(&unit::build_simulations()?)?)?),
             Self::PolicyController => modules::kube_router(cache).map(drop),
             Self::SlowSync => bench::go_programs::build("slow-sync").map(drop),
             Self::ExternalAuthorities => {
@@ -101,22 +107,24 @@ impl Program {
     pub(super) fn add_to(self, cluster: &Cluster) -> Result<()> {
         match self {
             Self::AllSidecars => {
-                let registries = cluster.registries()?;
+                let registries = Registries::of_user()?;
                 side_by_side(SIDECARS, |of| cluster.load(&sidecar(of, &registries)?, &nodes::ALL)).map(drop)
             }
+            Self::Daprd => cluster.load(&sidecar(&V1_18, &Registries::of_user()?)?, &nodes::ALL).map(drop),
             Self::PolicyController => network_policies::enforce(cluster),
             _ => Ok(()),
         }
     }
-}
 
-fn list_of_test_programs() -> Result<PathBuf> {
-    Ok(ours::programs()?.join("test-programs.json"))
-}
+    /// The file that tells the process of a test where cargo has put the test programs.
+    fn list(self) -> Result<PathBuf> {
+        Ok(ours::programs()?.join(format!("{self:?}.json")))
+    }
 
-/// Returns one of [`Program::IgnoredTests`].
-pub fn test_program(package: &str, target: &str) -> Result<TestProgram> {
-    let all: Vec<TestProgram> = serde_json::from_slice(&fs::read(list_of_test_programs()?)?)?;
-    let found = all.into_iter().find(|program| program.package.as_os_str() == package && program.target == target);
-    found.with_context(|| format!("{package} has no test program {target}"))
+    /// Returns one of [`Self::IgnoredTests`] or [`Self::Simulations`].
+    pub fn test_program(self, package: &str, target: &str) -> Result<TestProgram> {
+        let all: Vec<TestProgram> = serde_json::from_slice(&fs::read(self.list()?)?)?;
+        let found = all.into_iter().find(|program| program.package.as_os_str() == package && program.target == target);
+        found.with_context(|| format!("{package} has no test program {target}"))
+    }
 }

@@ -7,14 +7,13 @@ use anyhow::Result;
 use cluster::access::Access;
 use cluster::helm::{NAMESPACE, acceptance_values};
 use cluster::lock::ClusterLock;
-use cluster::mode::Mode;
 use cluster::options::Up;
-use cluster::{Cluster, cleanup, evidence, reset, up};
+use cluster::{Cluster, cleanup, evidence, installation, reset, up};
 use programs::progress::{say, step};
 
 use super::needs::{Bed, Needs, Outcome, Test};
 use crate::compat::{control_plane_is_rolled_out, values_file};
-use crate::quickstart::applications::deploy_applications;
+use quickstart::applications::deploy_applications;
 
 pub struct TestBed<'a> {
     options: &'a Up,
@@ -38,9 +37,6 @@ impl<'a> TestBed<'a> {
     pub fn provide(&mut self, tests: &[Test]) -> Result<()> {
         let needs = &tests[0].needs;
         let cluster = self.clean_cluster(needs)?;
-        if cluster.mode() == Mode::Processes {
-            return up::up_with_lock(self.options, self.lock).map(drop);
-        }
         // Until the tests have passed, because the run may be interrupted.
         reset::demand(cluster.state(), true)?;
         evidence::keep_logs_from_now(&cluster)?;
@@ -49,7 +45,7 @@ impl<'a> TestBed<'a> {
             program.add_to(&cluster)?;
         }
         if needs.bed == Bed::EmptyCluster {
-            return up::load_control_plane(self.options, &cluster);
+            return installation::load_control_plane(self.options, &cluster);
         }
         if self.installed != Some((needs.release(), revisions(&cluster)?)) {
             self.install(needs, &cluster)?;
@@ -60,7 +56,7 @@ impl<'a> TestBed<'a> {
     }
 
     pub fn was_used(&self, needs: &Needs, has_passed: bool) -> Result<()> {
-        if let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.mode() == Mode::Kind) {
+        if let Some(cluster) = &self.cluster {
             cluster.nodes()?.favour_over_machine(false)?;
         }
         reset::demand(self.lock.state(), needs.spoils || !has_passed && needs.bed != Bed::Namespace)
@@ -88,7 +84,7 @@ impl<'a> TestBed<'a> {
             values = acceptance_values();
         }
         values.push(own.path().to_owned());
-        up::install_control_plane(&Up { values, ..self.options.clone() }, cluster)
+        installation::install_control_plane(&Up { values, ..self.options.clone() }, cluster)
     }
 }
 

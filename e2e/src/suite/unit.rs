@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::child;
-use super::record::RunRecord;
+use super::record::{Earlier, RunRecord};
 
 const AT_ONCE: usize = 3;
 const EXAMPLES: &str = "unit::examples_in_comments";
@@ -59,14 +59,25 @@ fn cargo_test() -> Command {
 
 /// Builds the test programs that these flags of cargo select.
 pub fn build(targets: &[&str]) -> Result<Vec<TestProgram>> {
-    let mut build = cargo_test();
-    build.args(["--no-run", "--message-format=json-render-diagnostics"]).args(targets);
-    Ok(run(&mut build, "building the tests")?.lines().filter_map(TestProgram::in_message).collect())
+    build_with(cargo_test().args(targets), "building the tests")
+}
+
+/// Builds the optimised simulations, and placement's floods.
+pub fn build_simulations() -> Result<Vec<TestProgram>> {
+    let mut test = Command::new(cargo());
+    test.args(["test", "--locked", "--profile=sim", "--package=placement", "--package=scheduler", "--test=sim"]);
+    test.arg("--test=hostile_namespaces");
+    build_with(test.current_dir(workspace()), "building the simulations")
+}
+
+fn build_with(test: &mut Command, doing: &str) -> Result<Vec<TestProgram>> {
+    test.args(["--no-run", "--message-format=json-render-diagnostics"]);
+    Ok(run(test, doing)?.lines().filter_map(TestProgram::in_message).collect())
 }
 
 /// `e2e unit`. Returns whether all passed.
 pub fn run_alone() -> Result<bool> {
-    let record = RunRecord::begin("unit", &Cache::of_user()?)?;
+    let record = RunRecord::begin("unit", None, Earlier::Forget, &Cache::of_user()?)?;
     run_all(&record).map(|()| record.end())
 }
 
@@ -77,8 +88,15 @@ pub(super) fn run_all(record: &RunRecord) -> Result<()> {
     // Those of the services take minutes. The short ones fill the gaps at the end.
     programs.sort_by_key(|it| (it.target == "lib" || it.package.starts_with("crates"), Reverse(it.name())));
     record.expect(programs.iter().map(TestProgram::name).chain([EXAMPLES.into()]))?;
-    child::run(EXAMPLES, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
-    let run = |program: &TestProgram| child::run(&program.name(), &mut program.command(), record);
+    for name in record.select(vec![EXAMPLES], ToString::to_string)? {
+        child::run(name, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
+    }
+    let programs = record.select(programs, TestProgram::name)?;
+    let run = |program: &TestProgram| {
+        // A plain `cargo test` ignores those of its tests that install programs.
+        let ignored = (program.target == "analyze").then_some("--include-ignored");
+        child::run(&program.name(), program.command().args(ignored), record)
+    };
     // These flood a server and bound its answers in seconds, so they need the processors for themselves.
     let (floods, others): (Vec<_>, Vec<_>) = programs.into_iter().partition(|it| it.target.starts_with("hostile"));
     in_turns(&floods, 1, run)?;

@@ -10,7 +10,7 @@ use cluster::wait_for;
 use serde_json::Value;
 
 use super::timeline::{Tally, now};
-use crate::quickstart::applications::{NAMESPACE, port_of};
+use quickstart::applications::{NAMESPACE, port_of};
 
 /// Calls of a kind work if so many have succeeded in a row.
 const IN_A_ROW: u64 = 25;

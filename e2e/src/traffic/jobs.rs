@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use super::calls::{RATE, RECOVERY_LIMIT};
 use super::timeline::{Call, DUE_JOB, NEW_JOB, Recurring, Series, Tally, now};
-use crate::quickstart::jobs::{Arrivals, arrivals_at};
 use crate::trial::objects::component;
 use crate::trial::{App, Sidecar, Trial};
+use quickstart::jobs::{Arrivals, arrivals_at};
 
 /// Number of jobs that are not due during a test, and of those that are due once in its first seconds.
 const STORED: usize = 10;

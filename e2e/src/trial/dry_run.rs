@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
 use super::Trial;
-use crate::quickstart::applications::{create_in_dry_run, created, probe_pod};
+use quickstart::applications::{create_in_dry_run, created, probe_pod};
 
 /// Time limit for the injector to notice a Component, and for a new namespace to get its service account.
 const KNOWN: Duration = Duration::from_secs(20);

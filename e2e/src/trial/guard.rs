@@ -11,7 +11,7 @@ use programs::command::output;
 use programs::ours::chart_folder;
 
 use super::{App, Trial};
-use crate::quickstart::applications::probe_pod;
+use quickstart::applications::probe_pod;
 
 /// The API server needs seconds to enforce a new policy, and an injector that stops answers for up to 15 s.
 const TAKES_EFFECT: Duration = Duration::from_mins(1);

@@ -7,7 +7,7 @@ use cluster::access::Access;
 use cluster::wait_for;
 
 use super::Sidecar;
-use crate::quickstart::applications::{APPLICATIONS, NAMESPACE};
+use quickstart::applications::{APPLICATIONS, NAMESPACE};
 
 /// daprd waits up to a minute between attempts to reconnect to the operator.
 const RECONNECTS: Duration = Duration::from_mins(2);

@@ -259,7 +259,8 @@ async fn outgrow_the_log(stage: &Stage) -> Result<()> {
 }
 
 pub async fn schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load() -> Result<()> {
-    let (former, ours) = (former::build(&Cache::of_user()?, former::SECOND)?, programs::ours::programs()?);
+    let (former, ours) =
+        (former::build_only(&Cache::of_user()?, former::SECOND, &["scheduler"])?, programs::ours::programs()?);
     with_setup(Setup { scheduler: &former, flags: FLAGS, placement: &ours, placements: 1 }, async |stage| {
         timeout(LIMIT, outgrow_the_log(stage)).await.context("the log is not purged")??;
         stage.schedule("often", &json!({ "schedule": "@every 1s", "data": "often" })).await?;
@@ -275,7 +276,8 @@ pub async fn schedulers_of_the_second_release_are_upgraded_and_rolled_back_under
 
 /// Its log stays too short for a snapshot.
 pub async fn placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters() -> Result<()> {
-    let (former, ours) = (former::build(&Cache::of_user()?, former::SECOND)?, programs::ours::programs()?);
+    let (former, ours) =
+        (former::build_only(&Cache::of_user()?, former::SECOND, &["placement"])?, programs::ours::programs()?);
     with_setup(Setup { scheduler: &ours, flags: &[], placement: &former, placements: REPLICAS }, async |stage| {
         let mixed = Mixed::new(stage, Service::Placement, &former);
         mixed.serves().await?;

@@ -2,6 +2,7 @@
 
 mod flags;
 mod imports;
+mod machine;
 mod modules;
 mod references;
 mod released;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use cluster::access::{Access, Port};
 use cluster::control_plane::{METRICS_PORT, NAMESPACE};
 use cluster::pods::{is_ready, restarts};
-use cluster::process::{Identity, Suspended, stat_fields};
+use cluster::process::{Identity, Suspended};
 use cluster::scrape::Scrape;
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
@@ -211,7 +211,7 @@ async fn kill_leader(stage: &Stage, events: &mut Events) -> Result<()> {
     let before = restarts(&pods.get(&name).await?);
     let process = stage.process(NAMESPACE, &name, PLACEMENT)?;
     events.add(format!("killing the leader {name}"));
-    process.signal(Signal::KILL);
+    process.signal(Signal::KILL)?;
     let (window, deadline) = (Instant::now() + AFTER_LEADER, Instant::now() + LIMIT);
     while process.is_alive() {
         ensure!(Instant::now() < deadline, "the leader's process still runs after SIGKILL");
@@ -260,11 +260,11 @@ async fn stop_sidecars(stages: &[Stage], events: &mut Events) -> Result<()> {
     let (pods, processes): (Vec<_>, Vec<_>) = sidecars.into_iter().unzip();
     let pods = pods.join(", ");
     events.add(format!("suspending the sidecar of {pods}"));
-    let suspended = Suspended::suspend(processes.clone());
+    let suspended = Suspended::suspend(processes.clone())?;
     sleep(STOPPED).await;
-    let states: Vec<_> = processes.iter().map(|process| state_of(process.pid)).collect();
+    let were_suspended = processes.iter().all(Identity::is_suspended);
     drop(suspended);
-    ensure!(states.iter().all(|state| *state == Some('T')), "the sidecar of {pods} was not suspended: {states:?}");
+    ensure!(were_suspended, "the sidecar of {pods} was not suspended");
     events.add(format!("the sidecar of {pods} continues"));
     sleep(AFTER_STOP).await;
     ensure!(processes.iter().all(Identity::is_alive), "the sidecar of {pods} was restarted meanwhile");
@@ -286,12 +286,6 @@ async fn leader(access: &Access) -> Result<String> {
         ensure!(Instant::now() < deadline, "no replica of placement reports that it is the leader");
         sleep(POLL).await;
     }
-}
-
-/// Third field of `/proc/<pid>/stat`. `T` means suspended.
-fn state_of(pid: i32) -> Option<char> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    stat_fields(&stat).next()?.chars().next()
 }
 
 fn now() -> i64 {

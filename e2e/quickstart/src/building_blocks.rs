@@ -11,9 +11,9 @@ use kube::api::{Api, DeleteParams};
 use programs::progress::say;
 use serde_json::{Value, json};
 
-use super::applications::{NAMESPACE, port_of, wait_until_ready};
-use super::jobs;
-use super::table::Row;
+use crate::applications::{NAMESPACE, port_of, wait_until_ready};
+use crate::jobs;
+use crate::table::Row;
 
 const DELIVERY_LIMIT: Duration = Duration::from_mins(1);
 const TICK_LIMIT: Duration = Duration::from_secs(30);

@@ -1,43 +1,59 @@
-//! The quick start (`make run`): applies the acceptance manifests, starts the samples with their sidecars, tests every
-//! building block, and prints the results.
-
-pub mod applications;
-mod building_blocks;
-pub mod jobs;
-pub mod metrics;
-pub mod services;
-mod table;
-pub mod workflows;
+//! Starts the samples, tests every building block, and prints the results.
 
 use std::fmt::Write;
 use std::ops::Add;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use cluster::Cluster;
 use cluster::access::Access;
 use cluster::control_plane::{self, ServicePod};
-use cluster::mode::Mode;
 use cluster::scrape::Scrape;
 use cluster::state::ClusterRecord;
+use cluster::{Cluster, stuck};
 use programs::ours::{self, DEBUG, cluster_profile};
+use programs::progress::heading;
+use programs::retry::{retried, temporary_cause};
+use tokio::runtime::Runtime;
 
-use self::building_blocks::Samples;
-use self::table::Row;
+use crate::building_blocks::Samples;
+use crate::table::{self, Row};
+use crate::{applications, metrics, services};
 
 /// Runs the quick start in a running cluster, and prints the results. Returns whether all tests succeeded.
 pub fn run(cluster: &Cluster) -> Result<bool> {
-    let record = cluster.record();
-    if record.mode == Mode::Processes {
-        bail!(
-            "this cluster runs no pods, so no application can be tested; install Docker or Podman. \
-             The control plane runs: KUBECONFIG={} {} get components -A",
-            record.kubeconfig.display(),
-            record.kubectl.display()
-        );
+    Runtime::new()?.block_on(async {
+        let access = Access::to(cluster).await?;
+        applications::deploy_applications(&access, None).await?;
+        print_results(cluster, &access, &call_blocks(&access).await?).await
+    })
+}
+
+/// The same for `make run`, which repeats each step after a timeout.
+pub fn run_patiently(cluster: &Cluster) -> Result<bool> {
+    let runtime = Runtime::new()?;
+    heading(6, "starting the sample applications");
+    let access = retried(|| runtime.block_on(Access::to(cluster)))?;
+    retried(|| {
+        stuck::delete(cluster, applications::NAMESPACE)?;
+        let deployed = runtime.block_on(applications::deploy_applications(&access, None));
+        deployed.or_else(|error| stuck::ensure_none(cluster, applications::NAMESPACE).and(Err(error)))
+    })?;
+    heading(7, "calling every building block");
+    let mut rows = Vec::new();
+    let called = retried(|| {
+        rows = runtime.block_on(call_blocks(&access))?;
+        let causes: Option<Vec<_>> = rows.iter().filter_map(Row::failure).map(temporary_cause).collect();
+        causes.unwrap_or_default().first().map_or(Ok(()), |cause| bail!("{cause}"))
+    });
+    // Otherwise the table shows what has failed.
+    if rows.is_empty() {
+        called?;
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
-    runtime.block_on(deploy_and_test(cluster))
+    retried(|| runtime.block_on(print_results(cluster, &access, &rows)))
+}
+
+async fn call_blocks(access: &Access) -> Result<Vec<Row>> {
+    Box::pin(Samples::find(access).await?.test_all()).await
 }
 
 /// Runs `kubectl dapr check`, and tells how to open the web pages. Returns whether no check failed.
@@ -51,15 +67,11 @@ pub fn check(cluster: &Cluster) -> Result<bool> {
     Ok(status.success())
 }
 
-async fn deploy_and_test(cluster: &Cluster) -> Result<bool> {
-    let access = Access::to(cluster).await?;
-    applications::deploy_applications(&access, None).await?;
-    let samples = Samples::find(&access).await?;
-    let rows = Box::pin(samples.test_all()).await?;
-    let pods = control_plane::pods(&access).await?;
-    let counters = counters(&access).await?;
-    let metrics = metrics::table(&access).await?;
-    println!("\n{}", report(cluster.record(), &pods, &rows, &counters, &metrics)?);
+async fn print_results(cluster: &Cluster, access: &Access, rows: &[Row]) -> Result<bool> {
+    let pods = control_plane::pods(access).await?;
+    let counters = counters(access).await?;
+    let metrics = metrics::table(access).await?;
+    println!("\n{}", report(cluster.record(), &pods, rows, &counters, &metrics)?);
     Ok(rows.iter().all(|row| !row.failed()) && pods.iter().all(|pod| pod.ready))
 }
 
@@ -73,7 +85,7 @@ pub async fn test_sidecar(access: &Access, image: Option<&str>) -> Result<bool> 
 /// Tests every building block with the running applications, and prints the results. Returns whether all tests
 /// succeeded.
 pub async fn test_blocks(access: &Access) -> Result<bool> {
-    let rows = Box::pin(Samples::find(access).await?.test_all()).await?;
+    let rows = call_blocks(access).await?;
     println!("{}", table::print_rows(&rows));
     Ok(rows.iter().all(|row| !row.failed()))
 }

@@ -71,7 +71,7 @@ pub async fn deploy_applications_as(
     wait_until_ready(access).await
 }
 
-fn yaml_files(folder: &str, wanted: impl Fn(&str) -> bool) -> Result<Vec<PathBuf>> {
+pub(crate) fn yaml_files(folder: &str, wanted: impl Fn(&str) -> bool) -> Result<Vec<PathBuf>> {
     let folder = e2e_folder().join(folder);
     let mut files = Vec::new();
     for entry in std::fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
@@ -177,7 +177,9 @@ pub async fn wait_until_ready(access: &Access) -> Result<()> {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            bail!("applications are not ready: {summary}; look: kubectl -n {NAMESPACE} describe pods");
+            bail!(
+                "the applications become ready: not within {READY_LIMIT:?}: {summary}; look: kubectl -n {NAMESPACE} describe pods"
+            );
         }
         tokio::time::sleep(POLL).await;
     }

@@ -2,7 +2,7 @@
 
 use cluster::control_plane::{Memory, ServicePod};
 
-use super::table::print_columns;
+use crate::table::print_columns;
 
 pub fn print(pods: &[ServicePod]) -> String {
     let lines: Vec<Vec<String>> = pods

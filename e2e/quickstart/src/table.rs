@@ -32,7 +32,14 @@ impl Row {
     }
 
     pub fn failed(&self) -> bool {
-        matches!(self.outcome, Outcome::Failed { .. })
+        self.failure().is_some()
+    }
+
+    pub fn failure(&self) -> Option<&str> {
+        match &self.outcome {
+            Outcome::Ok(_) => None,
+            Outcome::Failed { what, .. } => Some(what),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use cluster::access::{Access, Port};
 use cluster::wait_for;
 use serde_json::Value;
 
-use super::applications::port_of;
+use crate::applications::port_of;
 
 const LIMIT: Duration = Duration::from_mins(3);
 

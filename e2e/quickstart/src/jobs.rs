@@ -7,7 +7,7 @@ use cluster::access::{Access, Port};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::applications::{NAMESPACE, port_of};
+use crate::applications::{NAMESPACE, port_of};
 
 const APP: &str = "order-processor";
 

@@ -6,8 +6,8 @@ use cluster::control_plane;
 use cluster::scrape::Scrape;
 use serde_json::Value;
 
-use super::applications::{APPLICATIONS, NAMESPACE};
-use super::table::print_columns;
+use crate::applications::{APPLICATIONS, NAMESPACE};
+use crate::table::print_columns;
 
 /// Ports of the sidecar for its metrics, and for its metadata outside of the pod.
 const METRICS_PORT: u16 = 9090;
