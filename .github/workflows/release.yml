@@ -14,7 +14,7 @@ jobs:
   publish:
     needs: test
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     permissions:
       contents: write
       packages: write
@@ -27,11 +27,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - name: Install the compiler for arm64
-        run: |
-          sudo apt-get install --yes gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-          rustup target add aarch64-unknown-linux-gnu
-      - name: Publish the images and the chart
+      - name: Test the programs, and publish the images and the chart
         run: |
           version=$(sed -n 's/^version: //p' charts/dapr/Chart.yaml)
           if [[ ! $GITHUB_REF_NAME =~ ^v"$version"(\+([1-9][0-9]*))?$ ]]; then
@@ -44,6 +40,10 @@ jobs:
             DOWNLOADS="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
       - name: Publish the files
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file CHANGELOG.md target/dist/*
+      - if: failure() || cancelled()
+        uses: ./.github/actions/failure-logs
+        with:
+          name: logs-of-the-release
 
   plugin:
     needs: publish

@@ -16,13 +16,25 @@ jobs:
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
-          # Tests read files that earlier releases wrote.
+          # Tests build earlier releases, and read files that these wrote.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
+      # `.ci/run` builds in a copy of the checkout inside this cache, where unchanged files keep their times.
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        with:
+          path: |
+            ~/.cache/dapr-control-plane
+            ~/.cache/go-build
+            ~/.cargo/registry
+          key: test-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', 'e2e/**/*.sum', 'crates/provision/src/conda.rs') }}
       # Runs the checks and the short tests, those of the cluster on kind with the runner's Docker.
       - run: .ci/run
         env:
           DAPRCP_PULL: auto
-          # Files for incremental builds take gigabytes, and the runner keeps none.
-          CARGO_INCREMENTAL: "0"
+          # `long-tests.yml` tries the chart's default sidecar.
+          DAPRCP_SIDECAR: 1.18.3
+      - if: failure() || cancelled()
+        uses: ./.github/actions/failure-logs
+        with:
+          name: logs
