@@ -46,6 +46,7 @@ jobs:
             ~/.cargo/registry
             target/cluster
           key: long-tests-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', 'e2e/**/*.sum') }}
+          restore-keys: long-tests-
       - name: Demand the chart's default sidecar
         if: github.event.schedule == '17 9 * * 0' || inputs.default-sidecar
         run: |

@@ -27,6 +27,11 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
+      - name: Demand an engine, without which the programs would hardly be tested
+        run: |
+          engine=$(e2e/machine engine)
+          echo "DAPRCP_ENGINE=$engine" | tee --append "$GITHUB_ENV"
+          [[ $engine != none* ]]
       - name: Test the programs, and publish the images and the chart
         run: |
           version=$(sed -n 's/^version: //p' charts/dapr/Chart.yaml)

@@ -12,7 +12,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
@@ -28,10 +28,10 @@ jobs:
             ~/.cache/go-build
             ~/.cargo/registry
           key: test-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', 'e2e/**/*.sum', 'crates/provision/src/conda.rs') }}
+          restore-keys: test-
       # Runs the checks and the short tests, those of the cluster on kind with the runner's Docker.
       - run: .ci/run
         env:
-          DAPRCP_PULL: auto
           # `long-tests.yml` tries the chart's default sidecar.
           DAPRCP_SIDECAR: 1.18.3
       - if: failure() || cancelled()

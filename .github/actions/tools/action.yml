@@ -1,5 +1,5 @@
 name: tools
-description: Installs what the README asks for. The runner has rustup, conda, a C compiler and Docker.
+description: Installs what the README asks for. The runner has rustup, conda, a C compiler, Chromium and Docker.
 
 runs:
   using: composite
@@ -13,6 +13,7 @@ runs:
       run: |
         # The builds need the room of these.
         sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet /usr/share/swift /opt/ghc /opt/hostedtoolcache/CodeQL
+        df --human-readable .
         # The tests do not run as root, so they cannot install these themselves.
         sudo apt-get update
         sudo apt-get install --yes --no-install-recommends mmdebstrap debian-archive-keyring rsync shellcheck \

@@ -20,7 +20,7 @@ use crate::engine::{Choice, Engine};
 use crate::installation::{install_control_plane, write_sidecar_values};
 use crate::lock::ClusterLock;
 use crate::mode::{IpFamily, Mode, Provider};
-use crate::nodes::Nodes;
+use crate::nodes::{self, Nodes};
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::state::{ClusterRecord, State};
@@ -130,6 +130,13 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
         !is_own_podman || !netns::exists(),
         "the network namespace {0} belongs to a cluster with another state folder; stop that one, or run `ip netns delete {0}`",
         netns::NAME
+    );
+    // Once the provider is saved, `down` would remove them.
+    ensure!(
+        is_own_podman || engine.run(&["container", "inspect", nodes::CONTROL_PLANE]).is_err(),
+        "{0} has the nodes of a cluster with another state folder; stop that one, or run `{0} rm --force --volumes {1}`",
+        engine.name(),
+        nodes::ALL.join(" ")
     );
     engine.prepare()?;
     state.save_provider(engine.provider)?;

@@ -10,7 +10,7 @@ const SOUND: [(&str, &str); 10] = [
     ("id", "echo 1000"),
     ("docker", r#"[ "$1" != import ] || cat"#),
     ("podman", "echo broken >&2; false"),
-    ("timeout", r#"shift 2; "$@""#),
+    ("timeout", r#"shift 3; "$@""#),
     ("curl", "echo 401"),
     ("cargo", r#"[ "$1" = --version ] && echo cargo 9.0.0 || { echo compiling >&2; false; }"#),
     ("go", r#"[ "$2" = GOVERSION ] && echo go9.0 || echo /absent"#),
@@ -37,6 +37,7 @@ fn printed(line: &str, differences: &[(&str, &str)]) -> String {
 fn docker_is_preferred_unless_it_cannot_start_a_node() {
     let root = [("id", "echo 0"), ("unshare", "true"), ("grep", "true")];
     assert_eq!(printed("./machine engine", &root), "docker");
+    assert_eq!(printed("./machine engine", &[&root[..], &[("docker", "echo podman version 5")]].concat()), "podman");
     assert_eq!(printed("KIND_EXPERIMENTAL_PROVIDER=podman ./machine engine", &root), "podman");
     assert_eq!(printed("./machine engine", &[&root[..], &[REFUSES]].concat()), "podman");
     assert_eq!(
@@ -48,7 +49,7 @@ fn docker_is_preferred_unless_it_cannot_start_a_node() {
 
 #[test]
 fn without_root_the_nodes_need_a_registry() {
-    assert_eq!(printed("./machine engine", &[]), "docker");
+    assert_eq!(printed("cd .. && CDPATH=. e2e/machine engine", &[]), "docker");
     assert!(printed("./machine engine", &[("curl", "echo 000")]).ends_with("assembling it needs root"));
 }
 
