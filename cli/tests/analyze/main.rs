@@ -5,7 +5,6 @@ mod forms;
 mod limits;
 mod render;
 mod repository;
-mod scale;
 
 use std::io::Write;
 use std::process::{Command, Stdio};

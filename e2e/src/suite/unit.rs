@@ -17,8 +17,6 @@ use super::record::{Earlier, RunRecord};
 
 const AT_ONCE: usize = 3;
 const EXAMPLES: &str = "unit::examples_in_comments";
-/// Among the ignored tests of `kubectl dapr analyze`. It takes minutes in a debug build.
-const BENCHMARK: &str = "scale::ten_times_the_objects_take_about_ten_times_as_long";
 /// The program with the files of `e2e/tests`.
 pub(super) const PROGRAM: &str = "suite";
 
@@ -96,8 +94,8 @@ pub(super) fn run_all(record: &RunRecord) -> Result<()> {
     let programs = record.select(programs, TestProgram::name)?;
     let run = |program: &TestProgram| {
         // A plain `cargo test` ignores those of its tests that install programs.
-        let ignored = (program.target == "analyze").then_some(["--include-ignored", "--skip", BENCHMARK]);
-        child::run(&program.name(), program.command().args(ignored.iter().flatten()), record)
+        let ignored = (program.target == "analyze").then_some("--include-ignored");
+        child::run(&program.name(), program.command().args(ignored), record)
     };
     // These flood a server and bound its answers in seconds, so they need the processors for themselves.
     let (floods, others): (Vec<_>, Vec<_>) = programs.into_iter().partition(|it| it.target.starts_with("hostile"));

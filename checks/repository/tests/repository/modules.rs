@@ -10,7 +10,10 @@ fn is_compiled(file: &Path) -> bool {
     let folder = file.parent().expect("a file lies in a folder");
     let manifest = fs::read_to_string(folder.with_file_name("Cargo.toml"));
     let is_program = folder.ends_with("tests") && manifest.is_ok_and(|text| !text.contains("autotests = false"));
-    if is_program || ["build.rs", "lib.rs", "main.rs"].iter().any(|root| file.ends_with(root)) {
+    if is_program
+        || folder.ends_with("benches")
+        || ["build.rs", "lib.rs", "main.rs"].iter().any(|root| file.ends_with(root))
+    {
         return true;
     }
     let module = if file.ends_with("mod.rs") { folder.to_owned() } else { file.with_extension("") };

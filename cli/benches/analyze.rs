@@ -1,9 +1,8 @@
-//! A benchmark: `cargo test --release -p cli --test analyze -- --ignored --nocapture`.
+//! Ten times the objects take `kubectl dapr analyze` about ten times as long: `cargo bench -p cli --bench analyze`.
 
 use std::fmt::Write;
+use std::process::Command;
 use std::time::{Duration, Instant};
-
-use crate::analyze;
 
 /// Four objects for each app, all in one namespace. With `is_wrong`, they have three misspelt references.
 fn manifests(objects: usize, is_wrong: bool) -> String {
@@ -70,20 +69,21 @@ scopes:
 
 /// The best of three runs.
 fn time(objects: usize, is_wrong: bool) -> Duration {
-    let text = manifests(objects, is_wrong);
+    let file = tempfile::NamedTempFile::with_suffix(".yaml").expect("a file can be made");
+    std::fs::write(&file, manifests(objects, is_wrong)).expect("the file can be written");
     let once = |_| {
         let start = Instant::now();
-        let run = analyze(&["-", "--complete"], text.as_bytes());
+        let mut plugin = Command::new(env!("CARGO_BIN_EXE_kubectl-dapr"));
+        let run = plugin.env_clear().args(["analyze", "--complete"]).arg(file.path()).output().expect("it starts");
+        let [out, err] = [&run.stdout, &run.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         let errors = if is_wrong { objects / 2 } else { 0 };
-        assert!(run.out.contains(&format!("{objects} objects: {errors} errors")), "{}", run.err);
+        assert!(out.contains(&format!("{objects} objects: {errors} errors")), "{err}");
         start.elapsed()
     };
     (0..3).map(once).min().expect("three runs")
 }
 
-#[test]
-#[ignore = "a benchmark"]
-fn ten_times_the_objects_take_about_ten_times_as_long() {
+fn main() {
     for is_wrong in [false, true] {
         let [few, many] = [10_000, 100_000].map(|objects| time(objects, is_wrong));
         println!("with mistakes: {is_wrong}; 10,000 objects: {few:.2?}; 100,000 objects: {many:.2?}");
