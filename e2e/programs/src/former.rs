@@ -16,8 +16,12 @@ use crate::ours::{CONTROL_PLANE, cargo, target_folder, workspace};
 pub const FIRST: &str = "f76a02a5";
 /// A release whose store has format 2, and whose replicas use openraft 0.9.
 pub const SECOND: &str = "15f06633";
-/// The latest release.
+/// The first release with external issuers. Its store has format 2.
 pub const THIRD: &str = "e7fe1923";
+
+/// Without optimisation, three schedulers under load miss their heartbeats while two cores also start pods. No shared
+/// library depends on these crates.
+const OPTIMISED: &str = "[profile.dev.package.raft]\nopt-level = 1\n[profile.dev.package.scheduler]\nopt-level = 1\n";
 
 /// Returns a folder with the five programs and the folder `chart`.
 pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
@@ -26,7 +30,7 @@ pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
 
 /// The same with at least these programs. Each is compiled once, when it is first asked for.
 pub fn build_only(cache: &Cache, commit: &str, names: &[&str]) -> Result<PathBuf> {
-    let profile = debug_profile(&fs::read_to_string(workspace().join("Cargo.toml"))?)?.to_owned();
+    let profile = debug_profile(&fs::read_to_string(workspace().join("Cargo.toml"))?)?.to_owned() + OPTIMISED;
     let entry = Entry { name: "former-control-plane", version: commit, recipe: profile.as_bytes() };
     let folder = cache.get(&entry, |to, log| {
         let sources = to.join("sources");
