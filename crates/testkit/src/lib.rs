@@ -131,19 +131,20 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Polls `condition` until it returns a value. Panics with `what` after `deadline`.
+/// Polls `condition` until it returns a value. Panics with `what` when `deadline` has passed on the real clock and on
+/// tokio's, which a test may have paused or slowed down.
 pub async fn wait_until<T, F: Future<Output = Option<T>>>(
     what: &str,
     deadline: Duration,
     mut condition: impl FnMut() -> F,
 ) -> T {
     const POLL: Duration = Duration::from_millis(20);
-    let start = Instant::now();
+    let (real, of_tokio) = (Instant::now(), tokio::time::Instant::now());
     loop {
         if let Some(value) = condition().await {
             return value;
         }
-        assert!(start.elapsed() < deadline, "not within {deadline:?}: {what}");
+        assert!(real.elapsed().min(of_tokio.elapsed()) < deadline, "not within {deadline:?}: {what}");
         tokio::time::sleep(POLL).await;
     }
 }

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use webhook_server::{BodyError, Counters, GracefulShutdown, Limits, Server, read_body};
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -44,6 +44,7 @@ struct Rig {
     release: Arc<Notify>,
     stop: Option<oneshot::Sender<()>>,
     task: JoinSet<()>,
+    _clock: JoinSet<()>,
 }
 
 impl Rig {
@@ -60,7 +61,7 @@ impl Rig {
         let (stop, stopped) = oneshot::channel();
         let mut task = JoinSet::new();
         task.spawn(server.serve(listener, Some(tls), async { drop(stopped.await) }));
-        Self { client, counters, shutdown, release, stop: Some(stop), task }
+        Self { client, counters, shutdown, release, stop: Some(stop), task, _clock: testkit::clock::stepped() }
     }
 
     async fn tcp(&self, from: u8) -> TcpStream {
@@ -307,7 +308,6 @@ async fn busy_connections_are_never_displaced() {
 
 #[tokio::test]
 async fn clients_beyond_the_limit_of_their_address_are_all_answered() {
-    let _clock = testkit::clock::stepped();
     let rig = Arc::new(Rig::start(limits()).await);
     let mut clients = JoinSet::new();
     for _ in 0..512 {
@@ -334,10 +334,8 @@ async fn an_idle_connection_is_kept_until_the_api_server_closes_it() {
     let rig = Rig::start(limits()).await;
     let mut idle = rig.connect(HONEST).await;
     ask(&mut idle, "/", b"1").await;
-    tokio::time::pause();
     // The API server keeps it for 90 s.
     tokio::time::advance(Duration::from_secs(95)).await;
-    tokio::time::resume();
     assert!(ask(&mut idle, "/", b"123").await.ends_with("3\n"));
 }
 

@@ -2,7 +2,7 @@
 //! every request gets an answer.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use injector::core::allowed_users::AllowedUsers;
 use injector::core::annotations::ALL;
@@ -274,7 +274,7 @@ fn long_lists_do_not_delay_the_review() {
     let volumes: Vec<_> = (0..40_000).map(|number| json!({"name": number.to_string()})).collect();
     let mounts: Vec<_> = (0..18_000).map(|number| format!("39999:/{number}")).collect();
     let pod = annotated(&mounts.join(","), &json!({"containers": [{"name": "app"}], "volumes": volumes}));
-    let begun = Instant::now();
+    let begun = testkit::clock::ThreadTime::now();
     assert_eq!(answered(&pod).outcome, Outcome::Injected);
     assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
 }

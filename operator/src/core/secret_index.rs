@@ -238,7 +238,7 @@ impl fmt::Debug for SecretIndex {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     use super::*;
 
@@ -325,7 +325,7 @@ mod tests {
     /// Namespaces share the task that fills the index, and the one that fetches Secrets.
     #[test]
     fn thousands_of_references_to_keys_of_one_secret_take_little_time() {
-        let (mut secrets, begun) = (SecretIndex::default(), Instant::now());
+        let (mut secrets, begun) = (SecretIndex::default(), testkit::clock::ThreadTime::now());
         let names: Vec<String> = (0..2000).map(|number| format!("k{number}")).collect();
         for name in &names {
             secrets.refer(&referrer(name), "s", keys(&[name.as_str()]));

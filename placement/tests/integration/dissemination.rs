@@ -1,6 +1,6 @@
 //! Which tables streams get that join, leave and wait, over real gRPC.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proto::placement::v1::Host;
 use testkit::wait_until;
@@ -122,12 +122,13 @@ async fn a_stream_aborted_within_the_window_is_in_no_table() {
 /// The stream gets its LOCK at the end of the window. A second one that joins within the window gets the same version.
 #[tokio::test]
 async fn the_window_delays_a_stream_that_was_queued_during_a_round() {
+    let _clock = testkit::clock::stepped();
     let server = Server::alone(&["--disseminate-coalesce-window=500ms"]).await;
     let mut first = server.connect(says::v117("first", &["a"])).await;
     let lock = first.expect("lock").await;
     let mut queued = server.connect(says::v117("queued", &["a"])).await;
     server.until_queued(1).await;
-    let before = Instant::now();
+    let before = tokio::time::Instant::now();
     first.send(says::ack("first", &lock)).await;
     for operation in ["update", "unlock"] {
         let order = first.expect(operation).await;

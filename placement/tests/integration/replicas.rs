@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use actor_placement::core::REPLICA_LEASE;
+use testkit::clock::stepped;
 use testkit::wait_until;
 use tonic::Code;
 
@@ -12,8 +13,9 @@ use crate::support::{DEADLINE, Stream, hosts_of, says};
 /// A member that no list names loses its vote after 10 s without an answer.
 const GONE_DEADLINE: Duration = Duration::from_secs(30);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn three_replicas_elect_one_leader_and_only_it_shows_the_state() {
+    let _clock = stepped();
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     assert_eq!(cluster.server(leader).state().await, serde_json::json!({}));
@@ -35,8 +37,9 @@ async fn one_stream_each(cluster: &Cluster, leader: usize) -> [Stream; 3] {
     [first, second, third]
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn streams_on_all_replicas_have_one_table_and_an_end_on_one_is_seen_by_all() {
+    let _clock = stepped();
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let [mut first, second, mut third] = one_stream_each(&cluster, leader).await;
@@ -49,8 +52,9 @@ async fn streams_on_all_replicas_have_one_table_and_an_end_on_one_is_seen_by_all
     assert_eq!(hosts_of(&one, "b"), ["h2"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn the_loss_of_the_leader_ends_no_stream_elsewhere_and_moves_no_actor() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let [_, mut second, mut third] = one_stream_each(&cluster, leader).await;
@@ -66,8 +70,9 @@ async fn the_loss_of_the_leader_ends_no_stream_elsewhere_and_moves_no_actor() {
     assert_eq!(tables.1, tables.2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_sidecar_that_is_locked_when_the_leader_is_lost_gets_its_table_from_the_next_leader() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let mut new = cluster.connect((leader + 1) % 3, says::v117("new", &["a"])).await;
@@ -96,8 +101,9 @@ async fn a_sidecar_that_is_locked_when_the_leader_is_lost_gets_its_table_from_th
     assert_eq!(seen, update);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_replica_that_is_cut_off_ends_its_streams_within_three_seconds_of_its_lease() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let cut_off = (leader + 1) % 3;
@@ -119,8 +125,9 @@ async fn a_replica_that_is_cut_off_ends_its_streams_within_three_seconds_of_its_
     assert_eq!((refused.code(), refused.message()), (Code::FailedPrecondition, text.as_str()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_new_leader_keeps_the_version_and_the_hosts_of_the_lost_one() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let mut stays = cluster.server(leader).connect(says::v117("stays", &["a"])).await;
@@ -141,8 +148,9 @@ async fn a_new_leader_keeps_the_version_and_the_hosts_of_the_lost_one() {
     assert_eq!((update.version, hosts_of(&update, "a")), (3, vec!["stays".to_owned()]));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn no_host_gains_actors_while_another_one_is_held() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let mut held = cluster.server(leader).connect(says::v117("held", &["a"])).await;
@@ -157,8 +165,9 @@ async fn no_host_gains_actors_while_another_one_is_held() {
     assert_eq!(hosts_of(&update, "a"), ["new"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn version_and_hosts_survive_a_full_stop_with_a_log_path() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let mut host = cluster.server(leader).connect(says::v117("h", &["a"])).await;
@@ -181,8 +190,9 @@ async fn version_and_hosts_survive_a_full_stop_with_a_log_path() {
     assert!(update.version > 1, "the version continues: {}", update.version);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_replica_that_lost_its_disk_rejoins_and_becomes_a_voter_again() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let lost = (leader + 1) % 3;
@@ -197,8 +207,9 @@ async fn a_replica_that_lost_its_disk_rejoins_and_becomes_a_voter_again() {
     host.complete("h").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_leader_that_stops_hands_leadership_over_and_no_stream_ends() {
+    let _clock = stepped();
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let [mut first, mut second, mut third] = one_stream_each(&cluster, leader).await;
@@ -212,8 +223,9 @@ async fn a_leader_that_stops_hands_leadership_over_and_no_stream_ends() {
     assert_eq!((tables.0.version, hosts_of(&tables.0, "a").len()), (4, 4));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn invalid_bytes_on_the_raft_port_have_no_effect() {
+    let _clock = stepped();
     let cluster = Cluster::of(1).await;
     let mut host = cluster.connect(0, says::v117("h", &["a"])).await;
     host.complete("h").await;
@@ -223,8 +235,9 @@ async fn invalid_bytes_on_the_raft_port_have_no_effect() {
     assert_eq!((update.version, hosts_of(&update, "a").len()), (2, 2));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn the_last_replica_leaves_no_hosts_behind_when_upstreams_placement_takes_over() {
+    let _clock = stepped();
     let cluster = Cluster::of(1).await;
     let mut host = cluster.connect(0, says::v117("h", &["a"])).await;
     host.complete("h").await;
@@ -238,8 +251,9 @@ async fn the_last_replica_leaves_no_hosts_behind_when_upstreams_placement_takes_
 }
 
 /// During a rollback, a majority of upstream's replicas runs before the last replica of this kind is replaced.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_replica_has_no_streams_while_upstreams_placement_leads() {
+    let _clock = stepped();
     let cluster = Cluster::of(1).await;
     let mut host = cluster.connect(0, says::v117("h", &["a"])).await;
     host.complete("h").await;
@@ -253,8 +267,9 @@ async fn a_replica_has_no_streams_while_upstreams_placement_leads() {
     host.complete("h").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_cluster_grows_from_one_to_three_and_then_survives_the_loss_of_its_first_member() {
+    let _clock = stepped();
     let mut cluster = Cluster::new(3).await;
     cluster.servers.push(Some(cluster.start_among(0, 1).await));
     let mut first = cluster.connect(0, says::v117("h0", &["a"])).await;
@@ -277,8 +292,9 @@ async fn a_cluster_grows_from_one_to_three_and_then_survives_the_loss_of_its_fir
     assert_eq!((next.version, hosts_of(&next, "a").len()), (3, 3));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_cluster_grows_from_three_to_five_and_shrinks_to_one() {
+    let _clock = stepped();
     let mut cluster = Cluster::new(5).await;
     for index in 0..3 {
         cluster.servers.push(Some(cluster.start_among(index, 3).await));
@@ -313,8 +329,9 @@ async fn a_cluster_grows_from_three_to_five_and_shrinks_to_one() {
 }
 
 /// When HA is switched off, the new replica has the name and the address of the old leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_replica_that_stops_gives_its_streams_to_no_other_cluster() {
+    let _clock = stepped();
     let mut cluster = Cluster::new(2).await;
     cluster.servers.push(Some(cluster.start_among(0, 1).await));
     cluster.servers.push(Some(cluster.start(1).await));
@@ -330,8 +347,9 @@ async fn a_replica_that_stops_gives_its_streams_to_no_other_cluster() {
     assert_eq!(host.next().await.expect_err("the stream ends").message(), "lost leadership");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn replicas_that_all_get_other_ports_find_each_other() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let mut host = cluster.connect(leader, says::v117("h", &["a"])).await;
@@ -348,8 +366,9 @@ async fn replicas_that_all_get_other_ports_find_each_other() {
     cluster.settled(1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_silent_member_that_no_list_names_has_no_vote_until_it_returns() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(4).await;
     cluster.kill(3).await;
     for index in 0..3 {
@@ -362,8 +381,9 @@ async fn a_silent_member_that_no_list_names_has_no_vote_until_it_returns() {
     cluster.voters(4).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_single_replica_with_a_log_path_continues_after_a_restart() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(1).await;
     let mut host = cluster.connect(0, says::v117("h", &["a"])).await;
     host.complete("h").await;
@@ -376,8 +396,9 @@ async fn a_single_replica_with_a_log_path_continues_after_a_restart() {
     assert_eq!((update.version, hosts_of(&update, "a")), (1, vec!["h".to_owned()]));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_stream_is_refused_if_the_lease_ends_between_its_request_and_its_first_message() {
+    let _clock = stepped();
     let mut cluster = Cluster::of(3).await;
     drop(cluster.connect(0, says::v117("early", &[])).await);
     let mut late = Stream::silent(cluster.server(0).placement.address.port()).await.expect("there is a lease");

@@ -1,6 +1,6 @@
 //! Streams of each sidecar version over real gRPC.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use actor_placement::metrics::OfReason;
 use proto::placement::v1::Host;
@@ -169,10 +169,11 @@ async fn fifteen_replicas_converge_and_leave_nothing_behind() {
 
 #[tokio::test]
 async fn a_configured_window_collects_streams_that_queue_after_a_round() {
+    let _clock = testkit::clock::stepped();
     let server = Server::alone(&["--disseminate-coalesce-window=500ms"]).await;
     let a = || says::op_less("a", &["actorA"]);
     let mut first = server.connect(a()).await;
-    let before = Instant::now();
+    let before = tokio::time::Instant::now();
     first.round(|_| Some(a())).await;
     // The last acknowledgement ends the round and opens the window.
     let mut b = server.connect(says::op_less("b", &["actorB"])).await;

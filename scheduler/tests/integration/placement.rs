@@ -204,8 +204,11 @@ async fn the_loss_of_the_leader_disturbs_no_host_of_another_replica() {
     }
     let updates = hosts[0].updates();
 
-    servers.pop().expect("the leader").stop().await;
+    // `stop` does not wait until the last messages are sent, as the process does.
+    let stopping = servers.pop().expect("the leader");
+    stopping.scheduler.tasks.stop_token().cancel();
     assert_eq!(hosts[2].end().await.message(), "placement is shutting down");
+    stopping.stop().await;
     let elected = || async { servers.iter().any(Server::leads).then_some(()) };
     testkit::wait_until("another replica leads", DEADLINE, elected).await;
     let mut back = ActorHost::open(&sidecars[1], "h3", &["a"]).await;

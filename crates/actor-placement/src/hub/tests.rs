@@ -42,6 +42,8 @@ struct Leader {
     links: Links,
     metrics: Metrics,
     _tasks: JoinSet<()>,
+    /// On the real clock, the hub would take a busy machine for a suspension, and its follower for lost.
+    _stepped: JoinSet<()>,
 }
 
 fn options() -> Options {
@@ -59,7 +61,7 @@ fn options() -> Options {
 
 impl Leader {
     async fn start(settings: Settings) -> Self {
-        let (disk, clock) = (Disk::default(), Clock::start());
+        let (stepped, disk, clock) = (testkit::clock::stepped(), Disk::default(), Clock::start());
         let plug = disk.plug_in();
         let store = Store::open_on(plug.clone(), plug.settling()).unwrap();
         let (domain, namespace) = (TrustDomain::parse("td").unwrap(), Namespace::parse("ns").unwrap());
@@ -97,7 +99,7 @@ impl Leader {
                 task.unwrap().unwrap();
             }
         });
-        Self { consensus, gate, disk, clock, hub, links, metrics, _tasks: ended }
+        Self { consensus, gate, disk, clock, hub, links, metrics, _tasks: ended, _stepped: stepped }
     }
 
     /// Connects a follower that carries these streams.
@@ -296,7 +298,7 @@ async fn an_acknowledgement_in_time_counts_even_if_it_is_read_late() {
     let message = acknowledgement(Operation::Lock, 1);
     hub.send(Input::Received { stream, message }).await;
     // The hub runs on this thread, so it cannot read anything until the limit has expired.
-    std::thread::sleep(lock + Duration::from_millis(2));
+    tokio::time::advance(lock + Duration::from_millis(2)).await;
     assert!(next_frame(&mut orders).await.is_data(), "the stream was ended");
 }
 

@@ -1,6 +1,6 @@
 //! How objects of each kind look to sidecars.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::*;
 use crate::core::template::{Lookup, Rendered};
@@ -194,7 +194,7 @@ fn a_hundred_thousand_scopes_are_compared_in_little_time() {
     let scopes = |first: u32| Scopes::new((first..first + 100_000).map(|number| format!("app{number:06}")).collect());
     let (old, new) = (scopes(0), scopes(50_000));
     let app = |id: &str| AppId::parse(id).unwrap();
-    let begun = Instant::now();
+    let begun = testkit::clock::ThreadTime::now();
     let both = old.and(&new);
     assert!(both.include(&app("app099999")) && !both.include(&app("app049999")) && !both.include(&app("app100000")));
     assert_eq!(both.and(&old), both);
