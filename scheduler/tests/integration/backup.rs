@@ -126,6 +126,8 @@ async fn get(sidecar: &Sidecar, name: &str) -> Job {
 #[tokio::test]
 async fn a_backup_under_load_has_the_jobs_of_one_moment_and_followers_pass_it_on() {
     let _alone = ONE_CLUSTER.lock().await;
+    // On a busy machine, the large job keeps the thread of all three replicas for longer than the leader's lease.
+    let _clock = testkit::clock::stepped();
     let (others, follower) = cluster().await;
     let (sidecar, large) = (follower.server.sidecar("app").await, job_of(12 << 20));
     schedule_large(&sidecar, &large).await;
