@@ -61,7 +61,8 @@ pub fn check(cluster: &Cluster) -> Result<bool> {
     let plugin = ours::programs()?.join("kubectl-dapr");
     let kubeconfig = cluster.kubeconfig();
     println!("\nkubectl dapr check");
-    let status = Command::new(&plugin).args(["check", "--kubeconfig"]).arg(kubeconfig).status();
+    // On a busy machine, the default of a few seconds leaves much unchecked.
+    let status = Command::new(&plugin).args(["check", "--timeout=1m", "--kubeconfig"]).arg(kubeconfig).status();
     let status = status.with_context(|| format!("start {}", plugin.display()))?;
     println!("\nTo see this cluster in a browser:\n  {} ui --kubeconfig {}", plugin.display(), kubeconfig.display());
     Ok(status.success())
