@@ -26,7 +26,7 @@ const PROXY_VARIABLES: [&str; 4] = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "
 #[derive(Debug, Clone)]
 pub enum Choice {
     Engine(Provider),
-    /// With the reason.
+    /// Says why no container can start.
     NoEngine(String),
 }
 

@@ -81,10 +81,10 @@ impl Nodes {
         ])
     }
 
-    /// Whether all nodes run.
+    /// Whether all nodes run, and none is paused.
     pub fn are_running(&self) -> bool {
-        let states = output(self.engine.command().args(["inspect", "--format={{.State.Running}}"]).args(ALL));
-        states.is_ok_and(|states| states.split_whitespace().eq(ALL.map(|_| "true")))
+        let states = output(self.engine.command().args(["inspect", "--format={{.State.Status}}"]).args(ALL));
+        states.is_ok_and(|states| states.split_whitespace().eq(ALL.map(|_| "running")))
     }
 
     /// Ends all processes of these nodes at once, as a power failure does.

@@ -35,6 +35,23 @@ pub fn during<T>(state: &State, work: impl FnOnce() -> Result<T>) -> Result<T> {
     done.inspect(|_| step("waking the cluster", || wait_until_steady(&cluster)))
 }
 
+/// Wakes the nodes that a user or a killed run has left paused. Returns whether all nodes run.
+pub(crate) fn wake(cluster: &Cluster) -> Result<bool> {
+    let nodes = cluster.nodes()?;
+    if nodes.are_running() {
+        return Ok(true);
+    }
+    for node in nodes::ALL {
+        // This fails for a node that is not paused.
+        drop(nodes.engine.run(&["unpause", node]));
+    }
+    let are_running = nodes.are_running();
+    if are_running {
+        step("waking the cluster", || wait_until_steady(cluster));
+    }
+    Ok(are_running)
+}
+
 /// If the pods do not become ready, the set-up of the first test mends or reports that.
 fn wait_until_steady(cluster: &Cluster) {
     let are_ready =

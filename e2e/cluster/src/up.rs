@@ -24,7 +24,7 @@ use crate::nodes::{self, Nodes};
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::state::{ClusterRecord, State};
-use crate::{Cluster, addons, backends, cleanup, kind, netns, reset, wait_until, without_node};
+use crate::{Cluster, addons, backends, cleanup, kind, netns, pause, reset, wait_until, without_node};
 
 /// Exists in the state folder until the add-ons of a new cluster are configured.
 const LACKS_ADDONS: &str = "lacks-addons";
@@ -113,7 +113,7 @@ fn running_family(provider: Provider, state: &State) -> Result<Option<IpFamily>>
     let cluster = Cluster::in_state(state.clone())?;
     let is_ready = || cluster.admin().is_ready();
     let returns = || step("waiting for the API server", || wait_until(API_SERVER_RETURNS, is_ready));
-    let runs = state.provider()? == Some(provider) && cluster.nodes()?.are_running() && (is_ready() || returns());
+    let runs = state.provider()? == Some(provider) && pause::wake(&cluster)? && (is_ready() || returns());
     Ok(runs.then_some(record.ip_family))
 }
 
