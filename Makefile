@@ -48,8 +48,9 @@ SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE)) $(ad
 
 # Seeds that a simulation plays: a number, or a range like 5000..6000. All are 10,000 of placement, 1,000 of the scheduler.
 SEEDS ?= all
-SIM := cargo test --package placement --test sim
-SIM_CLUSTERS := cargo test --package scheduler --test sim
+# Both name both packages, as the long tests do, so that the libraries have the same features and are compiled once.
+SIM := cargo test --package placement --package scheduler --test sim
+SIM_CLUSTERS := cargo test --package placement --package scheduler --test sim_clusters
 
 .PHONY: help
 help: ## List the targets

@@ -67,7 +67,7 @@ fn the_simulation_of_placement_plays_all_seeds() -> Result<()> {
 
 /// What `make sim-scheduler` runs.
 fn the_simulation_of_the_scheduler_plays_all_seeds() -> Result<()> {
-    pass_whole(&Program::Simulations.test_program("scheduler", "sim")?, "")
+    pass_whole(&Program::Simulations.test_program("scheduler", "sim_clusters")?, "")
 }
 
 fn placement_bears_the_whole_floods_of_a_namespace() -> Result<()> {

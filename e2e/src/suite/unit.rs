@@ -66,7 +66,7 @@ pub fn build(targets: &[&str]) -> Result<Vec<TestProgram>> {
 pub fn build_simulations() -> Result<Vec<TestProgram>> {
     let mut test = Command::new(cargo());
     test.args(["test", "--locked", "--profile=sim", "--package=placement", "--package=scheduler", "--test=sim"]);
-    test.arg("--test=hostile_namespaces");
+    test.args(["--test=sim_clusters", "--test=hostile_namespaces"]);
     build_with(test.current_dir(workspace()), "building the simulations")
 }
 
