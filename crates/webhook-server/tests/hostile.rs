@@ -9,6 +9,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
+use testkit::clock::ThreadTime;
 use testkit::tls::{Stream, WebhookClient};
 use testkit::wait_until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -90,13 +91,14 @@ impl Rig {
         crowd
     }
 
-    /// A normal client connects and gets an answer within [`PROMPT`].
+    /// A normal client connects and gets an answer within [`PROMPT`], of waiting and of work on the server's thread.
     async fn assert_prompt(&self) {
-        let start = Instant::now();
+        let (start, work) = (Instant::now(), ThreadTime::now());
         let answer = async { ask(&mut self.connect(HONEST).await, "/", b"12345").await };
         let answer = timeout(DEADLINE, answer).await.expect("an answer");
         assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("\r\n\r\n5\n"), "{answer}");
-        assert!(start.elapsed() < PROMPT, "{:?}", start.elapsed());
+        let (waited, worked) = (start.elapsed(), work.elapsed());
+        assert!(waited + worked < PROMPT, "{waited:?} of waiting, {worked:?} of work");
     }
 
     fn open_connections(&self) -> i64 {
