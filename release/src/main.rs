@@ -9,6 +9,8 @@ use release::publish::{Publish, test_programs};
 #[derive(Debug, Parser)]
 enum Task {
     Write(Dist),
+    // Its group of arguments would have the same name as that of `publish`.
+    #[group(skip)]
     Publish {
         #[command(flatten)]
         publish: Publish,
