@@ -44,7 +44,7 @@ SHUFFLE ?=
 RESUME ?=
 SHARD ?=
 SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE)) $(addprefix --shard ,$(SHARD)) \
-	$(if $(filter-out 0 no false off,$(RESUME)),--resume)
+	$(if $(filter-out 0 no No NO false False FALSE off,$(RESUME)),--resume)
 
 # Seeds that a simulation plays: a number, or a range like 5000..6000. All are 10,000 of placement, 1,000 of the scheduler.
 SEEDS ?= all

@@ -81,19 +81,23 @@ fn run(all: &[Test], options: &Options) -> Result<bool> {
     let (selected, cache) = (plan::select(all, options)?, Cache::of_user()?);
     // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
     let lock = ClusterLock::acquire()?;
-    let (kind, profile) = (format!("{:?}", options.suite()).to_lowercase(), profile_for(&selected));
-    let code = code::fingerprint(ours::workspace(), &options.up);
-    let record = RunRecord::begin(&kind, code, options.earlier_results(), &cache)?;
-    record.expect(all.iter().filter(|test| test.suite() == options.suite()).map(Test::name))?;
     let had_cluster = lock.state().record()?.is_some();
     let obstacle = match options.up.engine()? {
         Choice::NoEngine(reason) => Some(reason),
         Choice::Engine(_) => (options.spare_cluster && had_cluster).then(|| SPARED.to_owned()),
     };
-    let (due, left_out): (Vec<_>, Vec<_>) = record
-        .select(selected, Test::name)?
-        .into_iter()
-        .partition(|test| obstacle.is_none() || test.needs.bed == Bed::Processes);
+    let can_run = |test: &Test| obstacle.is_none() || test.needs.bed == Bed::Processes;
+    if let Some(obstacle) = &obstacle {
+        ensure!(
+            options.has_unit_tests() || selected.iter().any(can_run),
+            "no selected test can run, because {obstacle}"
+        );
+    }
+    let (kind, profile) = (format!("{:?}", options.suite()).to_lowercase(), profile_for(&selected));
+    let code = code::fingerprint(ours::workspace(), &options.up);
+    let record = RunRecord::begin(&kind, code, options.earlier_results(), &cache)?;
+    record.expect(all.iter().filter(|test| test.suite() == options.suite()).map(Test::name))?;
+    let (due, left_out): (Vec<_>, Vec<_>) = record.select(selected, Test::name)?.into_iter().partition(can_run);
     left_out.iter().try_for_each(|test| record.lacks_cluster(&test.name()))?;
     // A build beside a test would break its bounds.
     let programs = ours::programs_in(&profile)?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -67,13 +67,12 @@ impl RunRecord {
     /// Continues or replaces the record of the last run of this kind. `code` identifies what is tested.
     pub fn begin(kind: &str, code: Option<u64>, earlier: Earlier, cache: &Cache) -> Result<Self> {
         let folder = cache.root().join(format!("last-{kind}"));
-        let stored = fs::read(folder.join(STORED)).ok().and_then(|text| serde_json::from_slice(&text).ok());
-        let kept = stored.filter(|it: &ResultTable| earlier != Earlier::Forget && code.is_some() && it.code == code);
+        let kept = stored_for(code, &folder)?.filter(|_| earlier != Earlier::Forget);
         if kept.is_none() && earlier == Earlier::Resume {
             say("there is no record of a run with these files and settings, so no test is left out");
         }
-        if kept.is_none() && folder.exists() {
-            fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
+        if kept.is_none() {
+            remove(&folder)?;
         }
         fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
         let (kept, commit) = (kept.unwrap_or_default(), release::compile::commit().unwrap_or_else(|| "unknown".into()));
@@ -173,6 +172,31 @@ impl RunRecord {
     }
 }
 
+/// Returns the record of this code, which then is in `folder`. That of the code before is kept beside it, so one call
+/// with a wrong variable does not lose the results of hours.
+fn stored_for(code: Option<u64>, folder: &Path) -> Result<Option<ResultTable>> {
+    let read = |folder: &Path| {
+        let table: ResultTable = serde_json::from_slice(&fs::read(folder.join(STORED)).ok()?).ok()?;
+        (code.is_some() && table.code == code).then_some(table)
+    };
+    if read(folder).is_none() {
+        let previous = &*folder.with_extension("previous");
+        let (from, to) = if read(previous).is_some() { (previous, folder) } else { (folder, previous) };
+        if from.exists() {
+            remove(to)?;
+            fs::rename(from, to).with_context(|| format!("move {}", from.display()))?;
+        }
+    }
+    Ok(read(folder))
+}
+
+fn remove(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        fs::remove_dir_all(folder).with_context(|| format!("remove {}", folder.display()))?;
+    }
+    Ok(())
+}
+
 impl Display for ResultTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let with = |verdict| self.rows.values().filter(move |row| row.verdict == verdict);
@@ -253,6 +277,14 @@ mod tests {
             assert!(text.contains(part), "{text}");
         }
         assert_eq!(read(&folder, "last-compat/a/two.failure-1/test.log"), "because");
+    }
+
+    #[test]
+    fn a_call_with_other_settings_loses_no_result() {
+        let folder = tempfile::tempdir().unwrap();
+        call(&folder, 1, Earlier::Forget, &ALL).0.add("a::one", true, Duration::ZERO).unwrap();
+        assert_eq!(call(&folder, 2, Earlier::Resume, &ALL).1, ALL);
+        assert_eq!(call(&folder, 1, Earlier::Resume, &ALL).1, ["a::three", "a::two"]);
     }
 
     #[test]
