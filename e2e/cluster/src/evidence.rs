@@ -18,6 +18,8 @@ systemctl --quiet is-active keep-logs ||
   systemd-run --collect --unit keep-logs sh -c 'while sleep 3; do cp -alf /var/log/pods/. /var/log/kept; done'";
 /// `tar` ends with 1 if a file has grown meanwhile.
 const PACK: &str = "cp -alf /var/log/pods/. /var/log/kept; tar --create --directory /var/log/kept . || [ $? = 1 ]";
+/// OpenBao prints these in development mode, and CI publishes the saved logs.
+const DROP_SECRETS: &str = r"/Root Token:\|Unseal Key:/d";
 
 /// Forgets the logs of pods that are already gone.
 pub fn keep_logs_from_now(cluster: &Cluster) -> Result<()> {
@@ -41,5 +43,8 @@ pub fn save(cluster: &Cluster, folder: &Path) -> Result<()> {
         output(Command::new("tar").args(["--extract", "--file", node]).current_dir(&logs))?;
         Ok(fs::remove_file(archive)?)
     };
-    side_by_side(nodes::ALL, copy).map(drop)
+    let copied = side_by_side(nodes::ALL, copy);
+    let mut find = Command::new("find");
+    find.args([".", "-type", "f", "-path", "*/openbao/*", "-exec", "sed", "-i", DROP_SECRETS, "{}", "+"]);
+    output(find.current_dir(&logs)).and(copied).map(drop)
 }
