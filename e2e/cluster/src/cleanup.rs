@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use programs::progress::{side_by_side, step};
+use programs::progress::{say, side_by_side, step};
 use rustix::mount::{UnmountFlags, unmount};
 
-use crate::engine::{Engine, PODMAN_FOLDER};
+use crate::engine::{self, Choice, Engine, PODMAN_FOLDER};
 use crate::mode::Provider;
 use crate::nodes::Nodes;
 use crate::process::{Identity, find};
@@ -37,7 +37,10 @@ pub fn down(state: &State) -> Result<()> {
         return Ok(());
     }
     stop(state)?;
-    remove(state.root())
+    state.entries()?.iter().try_for_each(|path| remove(path))?;
+    // This fails if the user has mounted a disk there.
+    drop(fs::remove_dir(state.root()));
+    Ok(())
 }
 
 /// The same for a working cluster of our own Podman that another one will replace. Podman's folder stays, because the
@@ -46,13 +49,7 @@ pub fn down_to_podmans_images(state: &State) -> Result<()> {
     stop(state)?;
     // The volumes of the nodes outlast them, and have several gigabytes.
     Engine::of(Provider::Podman, state).run(&["volume", "prune", "--force"])?;
-    for entry in fs::read_dir(state.root())? {
-        let entry = entry?;
-        if entry.file_name() != PODMAN_FOLDER {
-            remove(&entry.path())?;
-        }
-    }
-    Ok(())
+    state.entries()?.iter().filter(|path| !path.ends_with(PODMAN_FOLDER)).try_for_each(|path| remove(path))
 }
 
 fn remove(path: &Path) -> Result<()> {
@@ -63,11 +60,21 @@ fn remove(path: &Path) -> Result<()> {
 fn stop(state: &State) -> Result<()> {
     step("removing the cluster", || {
         stop_programs(&Processes::of(state)?)?;
-        if let Some(provider) = state.provider()? {
+        if let Some(provider) = provider(state)? {
             remove_nodes(&Engine::of(provider, state))?;
-            kernel::restore(state)?;
+            if let Err(error) = kernel::restore(state) {
+                say(format!("the settings of the kernel were not restored: {error:#}"));
+            }
         }
         unmount_below(state.root())
+    })
+}
+
+/// If the file that names the engine is damaged, the nodes are in the one that a start would choose.
+fn provider(state: &State) -> Result<Option<Provider>> {
+    state.provider().or_else(|_| match engine::choose()? {
+        Choice::Engine(provider) => Ok(Some(provider)),
+        Choice::NoEngine(_) => Ok(None),
     })
 }
 
@@ -109,7 +116,8 @@ fn remove_empty_cgroups(group: &Path) {
 /// Unmounts everything below a folder, in reverse order.
 fn unmount_below(folder: &Path) -> Result<()> {
     let table = fs::read_to_string("/proc/self/mountinfo").context("read the mount table")?;
-    let mut points: Vec<PathBuf> = table.lines().filter_map(mount_point).filter(|p| p.starts_with(folder)).collect();
+    let mut points: Vec<PathBuf> =
+        table.lines().filter_map(mount_point).filter(|p| p.starts_with(folder) && p != folder).collect();
     points.reverse();
     for point in points {
         unmount(&point, UnmountFlags::DETACH).with_context(|| format!("unmount {}", point.display()))?;

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,8 @@ pub const STATE_VARIABLE: &str = "DAPRCP_STATE";
 /// File with the [`ClusterRecord`].
 const RECORD_FILE: &str = "cluster.json";
 const PROVIDER_FILE: &str = "provider.json";
+/// Each command that writes to the folder begins with one of these.
+const FIRST_FILES: [&str; 3] = [PROVIDER_FILE, "processes", "podman/storage.conf"];
 
 #[derive(Debug, Clone)]
 pub struct State {
@@ -39,8 +41,8 @@ pub struct ClusterRecord {
 impl State {
     /// The state folder of this user, or the one in [`STATE_VARIABLE`].
     pub fn of_user() -> Result<Self> {
-        if let Some(named) = std::env::var_os(STATE_VARIABLE) {
-            return Ok(Self::at(PathBuf::from(named)));
+        if let Some(named) = std::env::var_os(STATE_VARIABLE).filter(|v| !v.is_empty()) {
+            return Self::named(Path::new(&named));
         }
         if rustix::process::geteuid().is_root() {
             return Ok(Self::at(PathBuf::from("/var/lib/dapr-control-plane")));
@@ -50,6 +52,26 @@ impl State {
         }
         let home = std::env::var_os("HOME").context("neither XDG_STATE_HOME nor HOME is set")?;
         Ok(Self::at(PathBuf::from(home).join(".local/state/dapr-control-plane")))
+    }
+
+    /// Refuses a folder with other files, which would be removed with the cluster.
+    fn named(root: &Path) -> Result<Self> {
+        let state = Self::at(std::path::absolute(root)?);
+        let is_ours = FIRST_FILES.iter().any(|name| state.path(name).exists());
+        if let Some(found) = state.entries().unwrap_or_default().first().filter(|_| !is_ours) {
+            bail!(
+                "{STATE_VARIABLE} names a folder that has {} and no cluster; name a new or empty one, because \
+                 `make stop` removes all its files",
+                found.display()
+            );
+        }
+        Ok(state)
+    }
+
+    /// All in the folder, except what an empty file system has.
+    pub fn entries(&self) -> Result<Vec<PathBuf>> {
+        let all = fs::read_dir(&self.root).with_context(|| format!("list {}", self.root.display()))?;
+        Ok(all.flatten().map(|entry| entry.path()).filter(|path| !path.ends_with("lost+found")).collect())
     }
 
     pub fn at(root: PathBuf) -> Self {
@@ -109,7 +131,8 @@ impl State {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
         };
-        let value = serde_json::from_slice(&text).with_context(|| format!("understand {}", path.display()))?;
+        let value = serde_json::from_slice(&text)
+            .with_context(|| format!("{} is damaged; `make stop` removes it with the cluster", path.display()))?;
         Ok(Some(value))
     }
 
@@ -136,5 +159,22 @@ impl State {
     /// Records that the cluster is running.
     pub fn save_record(&self, record: &ClusterRecord) -> Result<()> {
         self.save(RECORD_FILE, record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_named_folder_is_empty_or_has_a_cluster() {
+        let folder = tempfile::tempdir().unwrap();
+        State::named(&folder.path().join("new")).unwrap();
+        fs::create_dir(folder.path().join("lost+found")).unwrap();
+        let state = State::named(folder.path()).unwrap();
+        state.write("notes.txt", "mine").unwrap();
+        assert!(State::named(folder.path()).unwrap_err().to_string().contains("notes.txt"));
+        state.save_provider(Provider::Docker).unwrap();
+        State::named(folder.path()).unwrap();
     }
 }
