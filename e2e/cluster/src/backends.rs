@@ -29,7 +29,7 @@ pub fn wait_until_ready(cluster: &Cluster) -> Result<()> {
     for Backend { namespace, .. } in ALL {
         let status = ["rollout", "status", "deploy", "--timeout=5m", "--namespace", namespace];
         stuck::run_unless_stuck(&mut cluster.kubectl_command(status), cluster, namespace)
-            .with_context(|| format!("a backend is not ready; look: kubectl -n {namespace} describe pods"))?;
+            .with_context(|| format!("the backend in the namespace {namespace} is not ready"))?;
     }
     Ok(())
 }

@@ -73,7 +73,8 @@ fn install(chart: &mut Chart, options: &Up, imported: &Imported, cluster: &Clust
     stuck::delete(cluster, NAMESPACE)?;
     if let Err(error) = stuck::run_unless_stuck(&mut chart.install(), cluster, NAMESPACE) {
         let pods = output(admin.kubectl().args(["get", "pods", "-n", NAMESPACE])).unwrap_or_default();
-        return Err(error.context(format!("the control plane did not become ready:\n{pods}")));
+        say(format!("the pods of the control plane:\n{pods}"));
+        return Err(error.context("the control plane did not become ready"));
     }
     let outdated: Vec<&str> =
         workloads.lines().filter(|workload| replaced.iter().any(|name| workload.contains(name))).collect();

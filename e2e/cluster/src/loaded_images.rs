@@ -78,6 +78,14 @@ fn record(state: &State, reference: &str, version: &str, import: impl FnOnce() -
     state.save(IMAGES_FILE, &all).map(|()| before)
 }
 
+/// A node has lost this image, so the next [`load`] imports it again.
+pub fn mark_lost(state: &State, reference: &str) -> Result<()> {
+    let _list = lock(state, IMAGES_FILE)?;
+    let mut all: BTreeMap<String, String> = state.load(IMAGES_FILE)?.unwrap_or_default();
+    all.entry(reference.to_owned()).and_modify(String::clear);
+    state.save(IMAGES_FILE, &all)
+}
+
 /// Holds the lock of this name until the result is dropped.
 fn lock(state: &State, name: &str) -> Result<File> {
     let file = File::create(state.folder("images")?.join(format!("{name}.lock")))?;
@@ -104,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_or_changed_image_is_imported() {
+    fn only_a_new_changed_or_lost_image_is_imported() {
         let folder = tempfile::tempdir().unwrap();
         let state = State::at(folder.path().into());
         let load = |digest: &str, works: bool| {
@@ -113,6 +121,8 @@ mod tests {
         assert_eq!(load("sha256:a", false), None);
         assert_eq!(load("sha256:a", true), Some(Before::Nothing));
         assert_eq!(load("sha256:a", false), Some(Before::Same));
+        assert_eq!(load("sha256:b", true), Some(Before::Other));
+        mark_lost(&state, "localhost/dapr/sentry:1").unwrap();
         assert_eq!(load("sha256:b", true), Some(Before::Other));
     }
 

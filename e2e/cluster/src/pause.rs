@@ -1,5 +1,6 @@
 //! Pauses the nodes while nothing needs them. An idle cluster takes a third of two cores.
 
+use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -27,7 +28,8 @@ pub fn during<T>(state: &State, work: impl FnOnce() -> Result<T>) -> Result<T> {
     say("pausing the cluster until its tests begin");
     let engine = cluster.nodes()?.engine;
     let mut script = engine.client("sh");
-    script.args(["-c", KEEP_PAUSED, engine.name()]).args(nodes::ALL);
+    // Ctrl-C must not reach the engine: Podman would take a node for running that it has already paused.
+    script.args(["-c", KEEP_PAUSED, engine.name()]).args(nodes::ALL).process_group(0);
     let mut script = script.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
     let done = work();
     // This closes its input.
@@ -35,21 +37,23 @@ pub fn during<T>(state: &State, work: impl FnOnce() -> Result<T>) -> Result<T> {
     done.inspect(|_| step("waking the cluster", || wait_until_steady(&cluster)))
 }
 
-/// Wakes the nodes that a user or a killed run has left paused. Returns whether all nodes run.
+/// Wakes the nodes that a user or a killed run has left paused. Returns whether each node runs a command, because
+/// the engine may also report a frozen or dead one as running.
 pub(crate) fn wake(cluster: &Cluster) -> Result<bool> {
     let nodes = cluster.nodes()?;
-    if nodes.are_running() {
+    let all_work = || nodes.run_on_all(&["true"]).is_ok();
+    if all_work() {
         return Ok(true);
     }
     for node in nodes::ALL {
         // This fails for a node that is not paused.
         drop(nodes.engine.run(&["unpause", node]));
     }
-    let are_running = nodes.are_running();
-    if are_running {
+    let are_awake = all_work();
+    if are_awake {
         step("waking the cluster", || wait_until_steady(cluster));
     }
-    Ok(are_running)
+    Ok(are_awake)
 }
 
 /// If the pods do not become ready, the set-up of the first test mends or reports that.

@@ -4,15 +4,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 use kube::core::ObjectList;
 use programs::command::logged_while;
 use programs::progress::say;
 use programs::retry::Permanent;
 
-use crate::Cluster;
 use crate::pods::{container_statuses, is_ready};
+use crate::{Cluster, loaded_images};
 
 const LOOK_EVERY: Duration = Duration::from_secs(20);
 const LACKS_IMAGE: [&str; 4] = ["ErrImageNeverPull", "ErrImagePull", "ImagePullBackOff", "InvalidImageName"];
@@ -25,14 +25,20 @@ const STOPPED: [i32; 3] = [0, 137, 143];
 fn cause(pod: &Pod) -> Option<String> {
     container_statuses(pod).filter(|_| pod.metadata.deletion_timestamp.is_none()).find_map(|container| {
         let (name, state) = (format!("{} in pod {}", container.name, pod.name_any()), container.state.as_ref()?);
-        let reason = state.waiting.as_ref().and_then(|waiting| waiting.reason.as_deref());
-        if let Some(reason) = reason.filter(|reason| LACKS_IMAGE.contains(reason)) {
+        if let Some(reason) = why_no_image(container) {
             return Some(format!("{name} lacks its image {} ({reason})", container.image));
         }
-        let code = container.last_state.as_ref()?.terminated.as_ref()?.exit_code;
-        let keeps_failing = state.running.is_none() && container.restart_count >= RESTARTS && !STOPPED.contains(&code);
-        keeps_failing.then(|| format!("{name} keeps exiting with code {code}"))
+        let end = container.last_state.as_ref()?.terminated.as_ref();
+        let end = end.filter(|_| state.running.is_none() && container.restart_count >= RESTARTS)?;
+        match (end.reason.as_deref(), end.exit_code) {
+            (Some("OOMKilled"), _) => Some(format!("{name} keeps running out of memory")),
+            (_, code) => (!STOPPED.contains(&code)).then(|| format!("{name} keeps exiting with code {code}")),
+        }
     })
+}
+
+fn why_no_image(container: &ContainerStatus) -> Option<&str> {
+    container.state.as_ref()?.waiting.as_ref()?.reason.as_deref().filter(|reason| LACKS_IMAGE.contains(reason))
 }
 
 fn pods(cluster: &Cluster, namespace: &str) -> Result<Vec<Pod>> {
@@ -47,6 +53,9 @@ pub fn ensure_none(cluster: &Cluster, namespace: &str) -> Result<()> {
 
 fn ensure_not_stuck(cluster: &Cluster, namespace: &str, pod: &Pod) -> Result<()> {
     let Some(cause) = cause(pod) else { return Ok(()) };
+    for container in container_statuses(pod).filter(|container| why_no_image(container).is_some()) {
+        loaded_images::mark_lost(cluster.state(), &container.image)?;
+    }
     let log = cluster.kubectl(&["logs", "--namespace", namespace, &pod.name_any(), "--all-containers", "--tail=10"]);
     Err(Error::msg(Permanent(cause + &log.map(|log| format!("; its log ends with:\n{log}")).unwrap_or_default())))
 }
@@ -92,13 +101,15 @@ mod tests {
         let of = |reason: &str, restarts: i32, code: i32| {
             let status = json!({
                 "name": "c", "ready": false, "image": "i", "imageID": "", "restartCount": restarts,
-                "state": { "waiting": { "reason": reason } }, "lastState": { "terminated": { "exitCode": code } },
+                "state": { "waiting": { "reason": reason } },
+                "lastState": { "terminated": { "exitCode": code, "reason": reason } },
             });
             let pod = json!({ "metadata": { "name": "p" }, "status": { "containerStatuses": [status] } });
             cause(&serde_json::from_value(pod).unwrap())
         };
         assert_eq!(of("ErrImagePull", 0, 0).unwrap(), "c in pod p lacks its image i (ErrImagePull)");
         assert_eq!(of("CrashLoopBackOff", 3, 2).unwrap(), "c in pod p keeps exiting with code 2");
+        assert_eq!(of("OOMKilled", 3, 137).unwrap(), "c in pod p keeps running out of memory");
         assert_eq!(
             [of("ContainerCreating", 0, 0), of("CrashLoopBackOff", 2, 2), of("CrashLoopBackOff", 9, 137)],
             [None, None, None]
