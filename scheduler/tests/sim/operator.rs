@@ -339,11 +339,15 @@ impl Operator {
         }
         self.until(HEALS, "format 2", || replicas.iter().all(|replica| replica.format() == FORMAT_2)).await;
         self.until(NONE_LOST, "the delivery of all due jobs", || stored().iter().all(stays)).await;
-        let kept = stored();
-        for (number, job) in world.ledger.lock().jobs.iter().enumerate() {
-            if job.acknowledged.is_some() && !job.is_done() && !kept.contains(&number) {
-                world.violate(NONE_LOST, &format!("job {number} is gone: {job:?}"));
-            }
+        let jobs = world.ledger.lock().jobs.len();
+        for number in 0..jobs {
+            let is_owed = || {
+                let job = &world.ledger.lock().jobs[number];
+                job.acknowledged.is_some() && !job.is_done()
+            };
+            // A late request may just have been acknowledged, and a follower applies it after the leader.
+            let what = format!("job {number}: {:?}", world.ledger.lock().jobs[number]);
+            self.until(NONE_LOST, &what, || !is_owed() || stored().contains(&number)).await;
         }
         self.until(EQUAL, "equal rows", || all_rows().windows(2).all(|pair| pair[0] == pair[1])).await;
         let (expected, mut set) = (all_rows(), world.set.lock());
