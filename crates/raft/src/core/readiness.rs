@@ -19,13 +19,15 @@ pub struct Leaderless {
     /// This process has heard of a leader. If most members are silent afterwards, it is cut off or they have failed.
     had_leader: bool,
     since: Option<Moment>,
+    /// Since when a majority with logs has answered. No election could succeed before.
+    can_elect_since: Option<Moment>,
     is_certain: bool,
 }
 
 impl Leaderless {
     /// This member or another one has a leader.
     pub fn has_leader(&mut self) {
-        *self = Self { had_leader: true, since: None, is_certain: false };
+        *self = Self { had_leader: true, ..Self::default() };
     }
 
     /// `answers`: of all members, this one included. `patience`: for how long a running member may seem silent.
@@ -36,9 +38,12 @@ impl Leaderless {
         let lasts = now.saturating_sub(*self.since.get_or_insert(now));
         let count = |kind| answers.iter().filter(|answer| **answer == kind).count();
         let (silent, with_log, majority) = (count(Answer::Silent), count(Answer::Belongs), majority(answers.len()));
-        self.is_certain = if answers.len() - silent < majority {
+        self.can_elect_since = self.can_elect_since.or(Some(now)).filter(|_| with_log >= majority);
+        self.is_certain = if let Some(since) = self.can_elect_since {
+            now.saturating_sub(since) >= ELECTIONS
+        } else if answers.len() - silent < majority {
             !self.had_leader && lasts >= patience
-        } else if with_log < majority && with_log + silent >= majority {
+        } else if with_log + silent >= majority {
             // The silent members may complete the majority, which the next step of a rollout would destroy.
             lasts >= RETURN || with_log == 0
         } else {
@@ -76,6 +81,19 @@ mod tests {
             ([Blank, Belongs, Silent], Some(300), "the majority needs the silent one"),
         ] {
             assert_eq!(ready_after(Leaderless::default(), &answers), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_majority_that_returns_gets_the_time_for_an_election_before_the_rollout_goes_on() {
+        for outage in [[Blank, Belongs, Silent], [Blank, Silent, Silent]] {
+            let mut state = Leaderless::default();
+            let ready = (0..100).find(|second| {
+                let answers = if (5..20).contains(second) { outage } else { [Blank, Belongs, Belongs] };
+                state.answered(&answers, Moment::from_secs(*second), Duration::from_secs(35));
+                state.is_certain()
+            });
+            assert_eq!(ready, Some(30), "{outage:?}");
         }
     }
 
