@@ -16,10 +16,13 @@ mkdir -p /var/log/kept
 find /var/log/kept -mindepth 1 '(' -type f -links 1 -o -type d -empty ')' -delete 2>/dev/null
 systemctl --quiet is-active keep-logs ||
   systemd-run --collect --unit keep-logs sh -c 'while sleep 3; do cp -alf /var/log/pods/. /var/log/kept; done'";
+/// OpenBao prints its secrets in development mode, and CI publishes the saved logs. `sed` leaves the original as it is.
 /// `tar` ends with 1 if a file has grown meanwhile.
-const PACK: &str = "cp -alf /var/log/pods/. /var/log/kept; tar --create --directory /var/log/kept . || [ $? = 1 ]";
-/// OpenBao prints these in development mode, and CI publishes the saved logs.
-const DROP_SECRETS: &str = r"/Root Token:\|Unseal Key:/d";
+const PACK: &str = r#"
+packed=$(mktemp -d -p /var/log) && trap 'rm -r "$packed"' EXIT && cd "$packed" && chmod 755 . || exit
+cp -alf /var/log/kept/. .; cp -alf /var/log/pods/. .
+find . -type f -path '*/openbao/*' -exec sed -i '/Root Token:\|Unseal Key:/d' {} + || exit
+tar --create . || [ $? = 1 ]"#;
 
 /// Forgets the logs of pods that are already gone.
 pub fn keep_logs_from_now(cluster: &Cluster) -> Result<()> {
@@ -43,8 +46,5 @@ pub fn save(cluster: &Cluster, folder: &Path) -> Result<()> {
         output(Command::new("tar").args(["--extract", "--file", node]).current_dir(&logs))?;
         Ok(fs::remove_file(archive)?)
     };
-    let copied = side_by_side(nodes::ALL, copy);
-    let mut find = Command::new("find");
-    find.args([".", "-type", "f", "-path", "*/openbao/*", "-exec", "sed", "-i", DROP_SECRETS, "{}", "+"]);
-    output(find.current_dir(&logs)).and(copied).map(drop)
+    side_by_side(nodes::ALL, copy).map(drop)
 }

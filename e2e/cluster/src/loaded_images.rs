@@ -62,27 +62,31 @@ fn digest_of(image: &Image, archive: &Path, state: &State) -> Result<String> {
 
 /// Calls `import`, unless the nodes have this version of the image.
 fn record(state: &State, reference: &str, version: &str, import: impl FnOnce() -> Result<()>) -> Result<Before> {
-    let known = || state.load::<BTreeMap<String, String>>(IMAGES_FILE).map(Option::unwrap_or_default);
     // Tests load images concurrently, also the same one.
     let _image = lock(state, &reference.replace('/', "_"))?;
-    let before = match known()?.get(reference) {
+    let before = match known(state)?.get(reference) {
         Some(loaded) if loaded == version => return Ok(Before::Same),
         Some(_) => Before::Other,
         None => Before::Nothing,
     };
     programs::progress::say(format!("loading image {reference}"));
     import()?;
-    let _list = lock(state, IMAGES_FILE)?;
-    let mut all = known()?;
-    all.insert(reference.to_owned(), version.to_owned());
-    state.save(IMAGES_FILE, &all).map(|()| before)
+    update(state, |all| drop(all.insert(reference.to_owned(), version.to_owned()))).map(|()| before)
 }
 
 /// A node has lost this image, so the next [`load`] imports it again.
 pub fn mark_lost(state: &State, reference: &str) -> Result<()> {
+    update(state, |all| all.get_mut(reference).into_iter().for_each(String::clear))
+}
+
+fn known(state: &State) -> Result<BTreeMap<String, String>> {
+    state.load(IMAGES_FILE).map(Option::unwrap_or_default)
+}
+
+fn update(state: &State, change: impl FnOnce(&mut BTreeMap<String, String>)) -> Result<()> {
     let _list = lock(state, IMAGES_FILE)?;
-    let mut all: BTreeMap<String, String> = state.load(IMAGES_FILE)?.unwrap_or_default();
-    all.entry(reference.to_owned()).and_modify(String::clear);
+    let mut all = known(state)?;
+    change(&mut all);
     state.save(IMAGES_FILE, &all)
 }
 

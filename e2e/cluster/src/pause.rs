@@ -49,7 +49,7 @@ pub(crate) fn wake(cluster: &Cluster) -> Result<bool> {
         // This fails for a node that is not paused.
         drop(nodes.engine.run(&["unpause", node]));
     }
-    let are_awake = all_work();
+    let are_awake = wait_until(STEADY, all_work);
     if are_awake {
         step("waking the cluster", || wait_until_steady(cluster));
     }

@@ -68,10 +68,14 @@ impl State {
         Ok(state)
     }
 
-    /// All in the folder, except what an empty file system has.
+    /// All in the folder, except what an empty file system has. What marks it as ours comes last, so that an interrupted
+    /// removal can be repeated.
     pub fn entries(&self) -> Result<Vec<PathBuf>> {
         let all = fs::read_dir(&self.root).with_context(|| format!("list {}", self.root.display()))?;
-        Ok(all.flatten().map(|entry| entry.path()).filter(|path| !path.ends_with("lost+found")).collect())
+        let mut all: Vec<_> =
+            all.flatten().map(|entry| entry.path()).filter(|path| !path.ends_with("lost+found")).collect();
+        all.sort_by_key(|path| FIRST_FILES.iter().any(|name| path.ends_with(name)));
+        Ok(all)
     }
 
     pub fn at(root: PathBuf) -> Self {
