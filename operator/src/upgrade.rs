@@ -9,6 +9,8 @@ mod addresses;
 mod definitions;
 mod requests;
 mod stateful_set;
+#[cfg(test)]
+mod tests;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -24,8 +26,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::addresses::Addresses;
-use self::requests::{PLACEMENT, wait_until};
+use self::requests::{PLACEMENT, POLL_EVERY, wait_until};
 use self::stateful_set::Set;
+use crate::core::rollout::{Next, Rollout};
 
 /// For the help of the service.
 pub const HELP: &str =
@@ -137,7 +140,7 @@ impl Command {
                 release.scheduler.wait_for_rollout().await?;
                 // Helm has changed the Services before this command started.
                 sleep_until(started + DNS_EXPIRY).await;
-                release.placement.delete().await
+                release.remove_placement().await
             }
         }
     }
@@ -183,34 +186,68 @@ impl Release {
         Ok(())
     }
 
+    async fn remove_placement(&self) -> Result<()> {
+        if !self.placement.exists().await? || self.scheduler.has_argument("--placement-enabled=true").await? {
+            return self.placement.delete().await;
+        }
+        println!("{PLACEMENT} stays, because the scheduler does not place actors, as after a rollback");
+        self.placement.leave_to_helm().await
+    }
+
     async fn replace_placement(&self) -> Result<()> {
-        let rollout = self.placement.rollout().await?;
-        if self.placement.is_held().await? && !rollout.outdated.is_empty() {
-            if self.addresses.add_stable().await? {
-                self.addresses.take_out_of_dns(&rollout.revision).await?;
-                println!("waiting {DNS_EXPIRY:?} until DNS no longer names the pods of placement");
-                sleep(DNS_EXPIRY.saturating_sub(PROXY_DELAY)).await;
-                self.addresses.take_out_of_proxy(&rollout.revision).await?;
-                sleep(PROXY_DELAY).await;
+        let mut diverted_to = None;
+        while self.placement.is_held().await? {
+            let rollout = self.placement.rollout().await?;
+            if diverted_to.take_if(|revision| *revision != rollout.revision).is_some() {
+                println!("the template of {PLACEMENT} has changed meanwhile");
+                self.addresses.restore().await?;
             }
-            // Together, because old and new replicas may be unable to form one cluster.
-            self.placement.replace_together(&rollout.outdated).await?;
+            match rollout.all_together() {
+                Next::Done => break,
+                Next::Wait => {}
+                Next::One(_) | Next::Rest => {
+                    self.divert(&rollout).await?;
+                    self.placement.replace_together(&rollout).await?;
+                    diverted_to = Some(rollout.revision);
+                }
+            }
+            sleep(POLL_EVERY).await;
         }
         self.placement.release().await
     }
 
-    /// One pod goes first: it does not start if it cannot take the jobs over, and the other two continue then.
-    async fn replace_scheduler(&self) -> Result<()> {
-        if !self.scheduler.is_held().await? {
+    /// Takes the outdated pods out of the Services. Ends early if the template changes.
+    async fn divert(&self, rollout: &Rollout) -> Result<()> {
+        if !self.addresses.add_stable().await? {
             return Ok(());
         }
-        let mut rollout = self.scheduler.rollout().await?;
-        if rollout.current == 0 {
-            self.scheduler.replace_one(rollout.outdated.pop()).await?;
+        self.addresses.take_out_of_dns(&rollout.revision).await?;
+        println!("waiting {DNS_EXPIRY:?} until DNS no longer names the pods of placement");
+        let until = Instant::now() + DNS_EXPIRY.saturating_sub(PROXY_DELAY);
+        while Instant::now() < until {
+            sleep(POLL_EVERY).await;
+            if !self.placement.still_wants(rollout).await? {
+                return Ok(());
+            }
         }
-        wait_until("a new scheduler is ready", async || Ok(self.scheduler.rollout().await?.ready > 0)).await?;
-        self.scheduler.replace_together(&rollout.outdated).await?;
-        self.scheduler.release().await
+        self.addresses.take_out_of_proxy(&rollout.revision).await?;
+        sleep(PROXY_DELAY).await;
+        Ok(())
+    }
+
+    /// One pod goes first: it does not start if it cannot take the jobs over, and the other two continue then.
+    async fn replace_scheduler(&self) -> Result<()> {
+        while self.scheduler.is_held().await? {
+            let rollout = self.scheduler.rollout().await?;
+            match rollout.one_first() {
+                Next::Done => return self.scheduler.release().await,
+                Next::Wait => {}
+                Next::One(pod) => self.scheduler.replace_one(pod).await?,
+                Next::Rest => self.scheduler.replace_together(&rollout).await?,
+            }
+            sleep(POLL_EVERY).await;
+        }
+        Ok(())
     }
 }
 
@@ -222,43 +259,5 @@ async fn until_stopped(work: impl Future<Output = Result<()>>) -> Result<()> {
         _ = terminate.recv() => Err(anyhow!("terminated; run the command again")),
         () = sleep(LIMIT) => Err(anyhow!("not done after {LIMIT:?}; look at the pods, and run the command again")),
         outcome = work => outcome,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-    use testkit::api_server::ApiServer;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn an_abandoned_return_of_placement_is_undone_without_placement() {
-        let (server, namespace, slice) = (ApiServer::new(), "dapr-system", "dapr-placement-server-upgrade");
-        server.serve("/api/v1", "services");
-        server.serve("/apis/apps/v1", "deployments");
-        server.serve("/apis/discovery.k8s.io/v1", "endpointslices");
-        server.put("deployments", namespace, "dapr-sentry", &json!({ "status": { "observedGeneration": 1 } }));
-        let selector = json!({ "app": SCHEDULER });
-        server.put("services", namespace, PLACEMENT, &json!({ "spec": { "selector": selector } }));
-        server.put("services", namespace, "dapr-placement-server-api", &json!({ "spec": { "clusterIP": "10.0.0.1" } }));
-        // This API server applies only to objects that exist.
-        server.put("endpointslices", namespace, slice, &json!({}));
-        let service = || server.get("services", namespace, PLACEMENT).unwrap();
-        let selected = || service()["spec"]["selector"].clone();
-        let mark_and_slice = || {
-            let slice = server.get("endpointslices", namespace, slice);
-            (service()["metadata"]["annotations"]["dapr.io/diverted"].is_string(), slice.is_some())
-        };
-
-        let addresses = Addresses::new(&server.client(), namespace);
-        addresses.add_stable().await.unwrap();
-        addresses.take_all_out_of_dns().await.unwrap();
-        assert_ne!(selected(), selector);
-        assert_eq!(mark_and_slice(), (true, true));
-        let command = Command::parse_from(["upgrade", "finish", "--placement=keep"]);
-        Box::pin(command.run_step(&server.client())).await.unwrap();
-        assert_eq!(selected(), selector);
-        assert_eq!(mark_and_slice(), (false, false));
     }
 }

@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::requests::{MANAGER, PLACEMENT as HEADLESS, deleted};
-use super::stateful_set::REVISION;
+use crate::core::rollout::REVISION;
 
 const STABLE: &str = "dapr-placement-server-api";
 /// The EndpointSlice with the address of [`STABLE`].

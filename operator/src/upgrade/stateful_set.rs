@@ -3,33 +3,21 @@
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::requests::{deleted, wait_until};
+use crate::core::rollout::{REVISION, Rollout};
 
 /// Annotation with the update strategy that the set had before it was held. The chart reads it, too.
 const STRATEGY: &str = "dapr.io/update-strategy";
-/// Label of a pod with the revision of its template.
-pub const REVISION: &str = "controller-revision-hash";
+const KEEP: &str = "helm.sh/resource-policy";
 
 pub struct Set {
     name: &'static str,
     sets: Api<StatefulSet>,
     pods: Api<Pod>,
-}
-
-pub struct Rollout {
-    /// Revision of the template.
-    pub revision: String,
-    /// Names of the pods of other revisions, in order.
-    pub outdated: Vec<String>,
-    /// Number of the pods of this revision.
-    pub current: usize,
-    /// Number of those that are ready.
-    pub ready: usize,
-    wanted: usize,
 }
 
 impl Set {
@@ -67,7 +55,7 @@ impl Set {
         .await
     }
 
-    /// Undoes [`Set::hold`] when the new pods are ready.
+    /// Undoes [`Set::hold`]. If the set was not held, waits until Kubernetes has replaced its pods.
     pub async fn release(&self) -> Result<()> {
         let set = self.get().await?;
         let kind = set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref());
@@ -76,7 +64,6 @@ impl Set {
         };
         let strategy: Value =
             serde_json::from_str(strategy).with_context(|| format!("read annotation {STRATEGY} of {}", self.name))?;
-        self.wait_for_rollout().await?;
         self.patch(json!({ "metadata": { "annotations": { STRATEGY: null } }, "spec": { "updateStrategy": strategy } }))
             .await
     }
@@ -84,14 +71,25 @@ impl Set {
     /// Keeps Helm from deleting the set.
     pub async fn keep(&self) -> Result<()> {
         println!("keeping {} until the second step", self.name);
-        self.patch(json!({ "metadata": { "annotations": { "helm.sh/resource-policy": "keep" } } })).await
+        self.patch(json!({ "metadata": { "annotations": { KEEP: "keep" } } })).await
+    }
+
+    /// Undoes [`Set::keep`].
+    pub async fn leave_to_helm(&self) -> Result<()> {
+        self.patch(json!({ "metadata": { "annotations": { KEEP: null } } })).await
+    }
+
+    /// Whether the template has this argument.
+    pub async fn has_argument(&self, argument: &str) -> Result<bool> {
+        let pod = self.get().await?.spec.and_then(|spec| spec.template.spec).unwrap_or_default();
+        Ok(pod.containers.iter().flat_map(|container| &container.args).flatten().any(|found| found == argument))
     }
 
     pub async fn delete(&self) -> Result<()> {
         println!("deleting {}", self.name);
         // The garbage collector would give them their whole grace period, which the kubelet does not shorten later.
         for pod in self.list_pods().await? {
-            self.delete_pod(&pod.name_any(), &together()).await?;
+            self.delete_pod(&pod, together()).await?;
         }
         let answer = self.sets.delete(self.name, &DeleteParams::background()).await;
         deleted(answer).with_context(|| format!("delete StatefulSet {}", self.name))?;
@@ -99,52 +97,49 @@ impl Set {
     }
 
     /// Replaces a pod while the others serve.
-    pub async fn replace_one(&self, name: Option<String>) -> Result<()> {
-        self.replace(name.as_slice(), &DeleteParams::default()).await
+    pub async fn replace_one(&self, pod: &Pod) -> Result<()> {
+        println!("replacing {}, and waiting until it is ready", pod.name_any());
+        self.delete_pod(pod, DeleteParams::default()).await
     }
 
-    /// Replaces all pods that still serve.
-    pub async fn replace_together(&self, names: &[String]) -> Result<()> {
-        self.replace(names, &together()).await
-    }
-
-    async fn replace(&self, names: &[String], how: &DeleteParams) -> Result<()> {
-        for name in names {
-            println!("replacing {name}");
-            self.delete_pod(name, how).await?;
+    /// Replaces the outdated pods, as long as the template stays that of `rollout`.
+    pub async fn replace_together(&self, rollout: &Rollout) -> Result<()> {
+        for pod in &rollout.outdated {
+            if !self.still_wants(rollout).await? {
+                break;
+            }
+            println!("replacing {}", pod.name_any());
+            self.delete_pod(pod, together()).await?;
         }
         Ok(())
     }
 
-    async fn delete_pod(&self, name: &str, how: &DeleteParams) -> Result<()> {
-        deleted(self.pods.delete(name, how).await).with_context(|| format!("delete pod {name}"))
+    /// Never deletes its successor, which has the same name.
+    async fn delete_pod(&self, pod: &Pod, how: DeleteParams) -> Result<()> {
+        let (name, how) = (pod.name_any(), how.preconditions(Preconditions { uid: pod.uid(), resource_version: None }));
+        deleted(self.pods.delete(&name, &how).await).with_context(|| format!("delete pod {name}"))
     }
 
     pub async fn wait_for_rollout(&self) -> Result<()> {
-        wait_until(&format!("all pods of {} are new and ready", self.name), async || {
-            let rollout = self.rollout().await?;
-            Ok(rollout.outdated.is_empty() && rollout.ready >= rollout.wanted)
-        })
-        .await
+        let what = format!("all pods of {} are new and ready", self.name);
+        wait_until(&what, async || Ok(self.rollout().await?.is_done())).await
     }
 
+    pub async fn still_wants(&self, rollout: &Rollout) -> Result<bool> {
+        Ok(revision(&self.get().await?) == Some(rollout.revision.as_str()))
+    }
+
+    /// The set is read last, so that no pod is of a later template.
     pub async fn rollout(&self) -> Result<Rollout> {
-        wait_until(&format!("Kubernetes has seen the template of {}", self.name), async || {
-            let set = self.get().await?;
-            Ok(set.status.and_then(|status| status.observed_generation) >= set.metadata.generation)
-        })
-        .await?;
-        let set = self.get().await?;
-        let revision = set.status.and_then(|status| status.update_revision).unwrap_or_default();
-        let (current, outdated): (Vec<_>, Vec<_>) =
-            self.list_pods().await?.into_iter().partition(|pod| pod.labels().get(REVISION) == Some(&revision));
-        Ok(Rollout {
-            revision,
-            outdated: outdated.iter().map(Pod::name_any).collect(),
-            current: current.len(),
-            ready: current.iter().filter(|pod| is_ready(pod)).count(),
-            wanted: usize::try_from(set.spec.and_then(|spec| spec.replicas).unwrap_or(1))?,
-        })
+        loop {
+            let (pods, set) = (self.list_pods().await?, self.get().await?);
+            if let Some(revision) = revision(&set) {
+                let wanted = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
+                return Ok(Rollout::new(revision.into(), pods, wanted.try_into()?));
+            }
+            let what = format!("Kubernetes has seen the template of {}", self.name);
+            wait_until(&what, async || Ok(revision(&self.get().await?).is_some())).await?;
+        }
     }
 
     async fn list_pods(&self) -> Result<Vec<Pod>> {
@@ -166,13 +161,13 @@ impl Set {
     }
 }
 
+/// The revision of the template; `None` until Kubernetes has seen that.
+fn revision(set: &StatefulSet) -> Option<&str> {
+    let status = set.status.as_ref().filter(|status| status.observed_generation >= set.metadata.generation)?;
+    status.update_revision.as_deref()
+}
+
 /// Replicas that stop together would wait in vain to hand their leadership over. They lose nothing if they are killed.
 fn together() -> DeleteParams {
     DeleteParams::default().grace_period(2)
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    pod.metadata.deletion_timestamp.is_none()
-        && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

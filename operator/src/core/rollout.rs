@@ -1,0 +1,71 @@
+//! Decides which pods of a StatefulSet the hook of an upgrade replaces next. It has no memory, because a rollback or
+//! another upgrade may change the template at any time, and old pods may then be the wanted ones.
+
+use k8s_openapi::api::core::v1::Pod;
+
+/// Label of a pod with the revision of its template.
+pub const REVISION: &str = "controller-revision-hash";
+
+#[derive(Debug)]
+pub struct Rollout {
+    /// Revision of the template.
+    pub revision: String,
+    /// The pods of other revisions, in the order of their names.
+    pub outdated: Vec<Pod>,
+    current: Vec<Pod>,
+    wanted: usize,
+}
+
+#[derive(Debug)]
+pub enum Next<'a> {
+    Wait,
+    /// Replace this pod while the others serve.
+    One(&'a Pod),
+    /// Replace all outdated pods together.
+    Rest,
+    Done,
+}
+
+impl Rollout {
+    pub fn new(revision: String, pods: Vec<Pod>, wanted: usize) -> Self {
+        let is_current = |pod: &Pod| pod.metadata.labels.as_ref().and_then(|all| all.get(REVISION)) == Some(&revision);
+        let (current, outdated) = pods.into_iter().partition(is_current);
+        Self { revision, outdated, current, wanted }
+    }
+
+    fn ready(&self) -> usize {
+        self.current.iter().filter(|pod| is_ready(pod)).count()
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.outdated.is_empty() && self.ready() >= self.wanted
+    }
+
+    /// For replicas that cannot form one cluster with the new ones.
+    pub fn all_together(&self) -> Next<'_> {
+        match self.outdated.iter().find(|pod| stays(pod)) {
+            Some(_) => Next::Rest,
+            None if self.is_done() => Next::Done,
+            None => Next::Wait,
+        }
+    }
+
+    /// The others go only when one new pod is ready. A pod that is missing or ending will be that one.
+    pub fn one_first(&self) -> Next<'_> {
+        if self.ready() > 0 || self.outdated.is_empty() {
+            return self.all_together();
+        }
+        let is_untouched =
+            self.current.is_empty() && self.outdated.len() >= self.wanted && self.outdated.iter().all(stays);
+        self.outdated.last().filter(|_| is_untouched).map_or(Next::Wait, Next::One)
+    }
+}
+
+fn stays(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_none()
+}
+
+fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    stays(pod) && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
