@@ -492,6 +492,9 @@ dapr_scheduler:
   # which rules out a rollback to a release that cannot. false: only when the scheduler
   # needs that format, or after a day.
   raiseFormat: false
+  # added: whether the port for metrics tells anybody how many jobs an app has, as an
+  # autoscaler needs. No effect on upstream's scheduler.
+  serveBacklog: true
   # added: backups of all jobs on a schedule.
   backup:
     # As in a CronJob. Empty: no backups.

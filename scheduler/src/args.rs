@@ -45,6 +45,9 @@ pub struct Args {
     /// Accepted for compatibility: jobs need no workers.
     #[arg(long, value_name = "NUMBER", default_value_t = 2048)]
     pub workers: u32,
+    /// Answer `GET /backlog` on the port for metrics, which tells anybody how many jobs an app has.
+    #[arg(long, default_value_t = true)]
+    pub serve_backlog: bool,
     #[command(flatten)]
     pub listen: ListenArgs,
     #[command(flatten)]
@@ -218,6 +221,7 @@ pub enum ConfigError {
 #[derive(Clone, Debug)]
 pub struct Config {
     pub listen: ListenArgs,
+    pub serve_backlog: bool,
     pub port: u16,
     /// Address of this replica for sidecars.
     pub broadcast: Broadcast,
@@ -310,6 +314,7 @@ impl Args {
             cli_port: self.store.etcd_client_port,
             restart: environment.restart.clone(),
             listen: self.listen,
+            serve_backlog: self.serve_backlog,
             port: self.port,
         })
     }

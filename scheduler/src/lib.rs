@@ -269,7 +269,8 @@ async fn serve_sidecars(
 async fn spawn_metrics(tasks: &mut TaskSet, config: &Config, registry: Registry) -> Result<Arc<Backlog>, BoxError> {
     let backlog = Arc::<Backlog>::default();
     if let Some(port) = config.listen.metrics_port() {
-        let (listener, routes) = (admin::listen(&config.listen.listen_address, port).await?, backlog.routes());
+        let listener = admin::listen(&config.listen.listen_address, port).await?;
+        let routes = if config.serve_backlog { backlog.routes() } else { axum::Router::new() };
         tasks
             .spawn("scheduler.metrics", |stop| admin::serve_metrics_beside(listener, Arc::new(registry), routes, stop));
     }

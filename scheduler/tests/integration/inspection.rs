@@ -124,3 +124,11 @@ async fn every_replica_tells_an_autoscaler_the_due_and_running_jobs_of_an_app() 
     let refuses = || async { (get(alone.metrics, path, &[]).await.ok()?.0 == 503).then_some(()) };
     wait_until("a replica without a leader refuses", DEADLINE, refuses).await;
 }
+
+#[tokio::test]
+async fn the_backlog_can_be_turned_off() {
+    let scheduler = Replica::start(0, &[testkit::free_port()], &["--serve-backlog=false"]);
+    scheduler.until_metrics(&["dapr_scheduler_leader 1"]).await;
+    let (_, _, text) = get(scheduler.metrics, "/backlog?namespace=a&app=b", &[]).await.expect("an answer");
+    assert!(text.contains("dapr_scheduler_leader"), "like any other path, it has the metrics: {text}");
+}

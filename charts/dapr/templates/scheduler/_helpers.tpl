@@ -105,6 +105,9 @@ set only if its value is not the default.
 {{- if not $values.autoRepair }}
 - "--auto-repair=false"
 {{- end }}
+{{- if not $values.serveBacklog }}
+- "--serve-backlog=false"
+{{- end }}
 {{- if $values.raiseFormat }}
 - "--raise-format=true"
 {{- end }}
