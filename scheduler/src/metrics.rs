@@ -7,6 +7,7 @@ mod without_sidecar;
 
 use std::time::Duration;
 
+use grpc_server::UnknownMessages;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -65,6 +66,7 @@ pub struct Metrics {
     pub without_sidecar: WithoutSidecar,
     latency: Family<Kind, Histogram>,
     errors: Family<OfReason, Counter>,
+    pub unknown: UnknownMessages,
     /// Only the leader reports them.
     pub limits: Limits,
     pub etcd: Etcd,
@@ -96,6 +98,7 @@ impl Metrics {
             without_sidecar: WithoutSidecar::default(),
             latency: Family::new_with_constructor(latencies),
             errors: Family::default(),
+            unknown: UnknownMessages::default(),
             limits: Limits::default(),
             etcd: Etcd::register(registry),
             health: Health::register(registry),
@@ -122,6 +125,7 @@ impl Metrics {
         r.register_collector(Box::new(metrics.without_sidecar.clone()));
         r.register("trigger_latency", "Milliseconds from a delivery to its result", metrics.latency.clone());
         r.register("sidecar_errors", "Refused identities and broken streams", metrics.errors.clone());
+        metrics.unknown.register(r);
         r.register_collector(Box::new(metrics.limits.clone()));
         r.register("leader", "1 if this replica leads", metrics.leader.clone());
         r.register("raft_voters", "Raft members with a vote", metrics.voters.clone());

@@ -27,6 +27,8 @@ pub enum Refusal {
     Malformed,
     #[error("job data cannot be read")]
     MalformedData,
+    #[error("job failure policy cannot be read")]
+    MalformedPolicy,
     #[error(transparent)]
     Name(#[from] InvalidName),
     #[error("job failed validation: {0}")]
@@ -79,6 +81,7 @@ impl From<Refusal> for Status {
             | Refusal::NoJob
             | Refusal::Malformed
             | Refusal::MalformedData
+            | Refusal::MalformedPolicy
             | Refusal::Name(_)
             | Refusal::Job(_)
             | Refusal::NoInitial

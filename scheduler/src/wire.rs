@@ -64,7 +64,8 @@ pub fn spec(request: ScheduleJobRequest, now: Timestamp) -> Result<Spec, Refusal
     let target = target(Some(&known))?;
     let key = target.key(&name)?;
     let WireJob { schedule, repeats, due_time, ttl, data, failure_policy } = job.ok_or(Refusal::NoJob)?;
-    let failure_policy = failure_policy.and_then(|policy| policy.policy).map(read_policy);
+    let failure_policy = JobFailurePolicy::decode(failure_policy.unwrap_or_default());
+    let failure_policy = failure_policy.map_err(|_| Refusal::MalformedPolicy)?.policy.map(read_policy);
     let plan =
         Request { schedule, due_time, ttl, repeats, failure_policy }.plan(now).map_err(|error| match &error {
             InvalidJob::Schedule(wrong) if wrong.is_of_time_zone() && actor_type(&known).is_none() => {
@@ -80,6 +81,12 @@ pub fn spec(request: ScheduleJobRequest, now: Timestamp) -> Result<Spec, Refusal
         content: write_content(data, kept)?,
         upload: None,
     })
+}
+
+/// Whether the failure policy is of a kind that only a newer sidecar knows. The job then gets the default.
+pub fn has_unknown_policy(job: &WireJob) -> bool {
+    let encoded = job.failure_policy.as_deref().unwrap_or_default();
+    !encoded.is_empty() && JobFailurePolicy::decode(encoded).is_ok_and(|known| known.policy.is_none())
 }
 
 /// Whether a job has no schedule, and is due within an hour or invalid.
@@ -127,7 +134,7 @@ pub fn job(spec: &Spec) -> WireJob {
 pub fn named_job(spec: &Spec) -> NamedJob {
     let Request { schedule, due_time, ttl, repeats, failure_policy } = spec.plan.request.clone();
     let WatchJobsResponse { data, metadata, .. } = content(spec);
-    let failure_policy = failure_policy.map(|policy| JobFailurePolicy { policy: Some(write_policy(policy)) });
+    let failure_policy = failure_policy.map(|policy| write_policy(policy).encode_to_vec().into());
     let job = WireJob { schedule, repeats, due_time, ttl, data, failure_policy };
     NamedJob { name: spec.name().to_owned(), metadata, job: Some(job) }
 }
@@ -141,14 +148,15 @@ pub fn read_policy(policy: job_failure_policy::Policy) -> FailurePolicy {
     }
 }
 
-fn write_policy(policy: FailurePolicy) -> job_failure_policy::Policy {
-    match policy {
+pub fn write_policy(policy: FailurePolicy) -> JobFailurePolicy {
+    let policy = match policy {
         FailurePolicy::Drop => job_failure_policy::Policy::Drop(JobFailurePolicyDrop {}),
         FailurePolicy::Constant { interval, max_retries } => {
             let interval = prost_types::Duration { seconds: interval.as_secs(), nanos: interval.subsec_nanos() };
             job_failure_policy::Policy::Constant(JobFailurePolicyConstant { interval: Some(interval), max_retries })
         }
-    }
+    };
+    JobFailurePolicy { policy: Some(policy) }
 }
 
 pub fn watch(initial: &WatchJobsRequestInitial) -> Result<Watch, Refusal> {
@@ -229,7 +237,9 @@ mod tests {
         let mut asked = request.job.expect("it is there");
         let interval = Some(prost_types::Duration { seconds: 1, nanos: 0 });
         let constant = JobFailurePolicyConstant { interval, max_retries: Some(3) };
-        asked.failure_policy = Some(JobFailurePolicy { policy: Some(job_failure_policy::Policy::Constant(constant)) });
+        asked.failure_policy = Some(
+            JobFailurePolicy { policy: Some(job_failure_policy::Policy::Constant(constant)) }.encode_to_vec().into(),
+        );
         assert_eq!(job, Some(asked));
     }
 
@@ -240,8 +250,8 @@ mod tests {
             [job_failure_policy::Policy::Drop(JobFailurePolicyDrop {}), job_failure_policy::Policy::Constant(constant)]
         {
             let mut request = request();
-            let policy = Some(JobFailurePolicy { policy: Some(policy) });
-            request.job = Some(WireJob { failure_policy: policy, ..request.job.unwrap_or_default() });
+            let policy = Some(Bytes::from(JobFailurePolicy { policy: Some(policy) }.encode_to_vec()));
+            request.job = Some(WireJob { failure_policy: policy.clone(), ..request.job.unwrap_or_default() });
             assert_eq!(job(&spec(request, NOW).expect("a job")).failure_policy, policy);
         }
     }

@@ -73,7 +73,8 @@ impl Placement {
         parts: HubParts,
         workload: Option<&WorkloadOptions>,
     ) -> Self {
-        let (consensus, refused) = (parts.consensus.clone(), parts.metrics.refused.clone());
+        let consensus = parts.consensus.clone();
+        let (refused, unknown) = (parts.metrics.refused.clone(), parts.metrics.unknown.clone());
         let (task, hub) = Hub::new(options, parts);
         tasks.spawn("placement.hub", |stop| task.run(stop));
         let (task, links) = LinksTask::new(hub.clone(), consensus.leadership());
@@ -87,7 +88,7 @@ impl Placement {
         });
         let options =
             ServiceOptions { node: consensus.name().to_owned(), replica: node_id(consensus.name()), operator };
-        let (service, readers) = PlacementService::new(options, hub.clone(), refused);
+        let (service, readers) = PlacementService::new(options, hub.clone(), refused, unknown);
         tasks.spawn("placement.readers", |stop| readers.run(stop));
         Self { hub, service, links, consensus }
     }

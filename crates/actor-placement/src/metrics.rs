@@ -7,6 +7,7 @@ mod values;
 
 use std::sync::atomic::AtomicU64;
 
+use grpc_server::UnknownMessages;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -89,6 +90,7 @@ pub struct Metrics {
     pub ended: Family<OfReason, Counter>,
     pub timeouts: Family<OfSidecarVersion, Counter>,
     pub refused: Refused,
+    pub unknown: UnknownMessages,
     pub table_bytes: Family<HostNamespace, Gauge>,
     pub waiting_namespaces: Gauge,
     pub commit_seconds: Gauge<f64, AtomicU64>,
@@ -146,6 +148,7 @@ impl Metrics {
             ended: Family::default(),
             timeouts: Family::default(),
             refused: Family::default(),
+            unknown: UnknownMessages::default(),
             table_bytes: Family::default(),
             waiting_namespaces: Gauge::default(),
             commit_seconds: Gauge::default(),
@@ -186,6 +189,7 @@ impl Metrics {
         let timeouts = "Streams ended because they did not acknowledge an order in time";
         r.register("timeouts", timeouts, self.timeouts.clone());
         r.register("refused_streams", "Streams refused because of their first message", self.refused.clone());
+        self.unknown.register(r);
         r.register("table_bytes", "Size of the last table", self.table_bytes.clone());
         let waiting = "Namespaces in which new hosts wait for hosts whose stream was lost";
         r.register("waiting_namespaces", waiting, self.waiting_namespaces.clone());

@@ -1,18 +1,18 @@
 //! Decides which connections are served, and holds the limits for each.
 
-use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client_limits::{Bounds, is_local_proxy};
 use identity::Peer;
 use parking_lot::Mutex;
+use runtime::CancellationToken;
 
 use crate::anonymous::{AnonymousClients, AnonymousConnection, RunningCall};
 use crate::arriving::ArrivingRequests;
 use crate::counters::Counters;
-use crate::pool::{Pool, Tenant, release};
+use crate::open::{Full, Id, Key, Open};
+use crate::pool::{Pool, Tenant};
 use crate::unfinished::UnfinishedRequests;
 
 /// Default limit for all connections. A namespace can have two thirds of it: two for each of ten thousand sidecars.
@@ -34,6 +34,8 @@ pub(crate) struct Limits {
     pub(crate) free: usize,
     /// A peer that sends no request after its handshake is disconnected after this time.
     pub(crate) first_request: Duration,
+    /// Whether a connection is closed once its requests have ended, instead of only at a limit.
+    pub(crate) closes_idle: bool,
     /// Time without traffic after which a PING is sent.
     pub(crate) keepalive_interval: Duration,
     /// Time limit for the answer to a PING.
@@ -45,27 +47,12 @@ const LIMITS: Limits = Limits {
     streams: 64,
     free: 12,
     first_request: Duration::from_mins(1),
+    closes_idle: false,
     keepalive_interval: Duration::from_secs(30),
     keepalive_timeout: Duration::from_secs(20),
 };
 /// Clients without certificates send a single request. Some create an RSA key between the handshake and the request.
 const ANONYMOUS_LIMITS: Limits = Limits { streams: 8, first_request: Duration::from_secs(15), ..LIMITS };
-
-/// Connections with the same SPIFFE ID, if there is one, and the same address have a common limit.
-type Key = (Option<Arc<str>>, IpAddr);
-
-/// Numbers of open connections.
-#[derive(Debug)]
-struct Open {
-    all: Pool,
-    by_peer: HashMap<Key, usize>,
-}
-
-impl Open {
-    fn new(total: usize) -> Self {
-        Self { all: Pool::new(total), by_peer: HashMap::new() }
-    }
-}
 
 /// Decides which connections are served. Clones share the counts.
 #[derive(Debug, Clone)]
@@ -107,8 +94,8 @@ pub enum Admitted {
 #[derive(Debug)]
 pub struct Counted {
     open: Arc<Mutex<Open>>,
-    key: Key,
-    tenant: Tenant,
+    id: Id,
+    displaced: CancellationToken,
 }
 
 impl Admission {
@@ -157,6 +144,12 @@ impl Admission {
         Self { limits: Limits { first_request: limit, ..self.limits }, ..self }
     }
 
+    /// For a service whose clients need a connection only while they have a stream.
+    #[must_use]
+    pub fn closing_idle(self) -> Self {
+        Self { limits: Limits { closes_idle: true, ..self.limits }, ..self }
+    }
+
     /// Sends a PING after `every` without traffic, and closes the connection if there is no answer within `timeout`.
     /// Default: 30 s and 20 s.
     #[must_use]
@@ -183,27 +176,23 @@ impl Admission {
 
     /// Number of open connections.
     pub fn connections(&self) -> usize {
-        self.anonymous.as_ref().map_or_else(|| self.open.lock().all.taken(), AnonymousClients::connections)
+        self.anonymous.as_ref().map_or_else(|| self.open.lock().count(), AnonymousClients::connections)
     }
 
-    /// Accepts a connection. `None` if its peer or namespace has too many.
+    /// Accepts a connection. `None` if its peer or namespace has too many, and no idle one gives way.
     pub fn admit(&self, peer: &Peer) -> Option<Admitted> {
         if let Some(anonymous) = &self.anonymous {
             return anonymous.admit(peer, &self.counters).map(Arc::new).map(Admitted::Anonymous);
         }
         let key: Key = (peer.uri().map(|uri| uri.to_string().into()), peer.remote_addr().ip().to_canonical());
-        let tenant = Tenant::of(peer);
-        let mut open = self.open.lock();
-        if !is_local_proxy(key.1) && open.by_peer.get(&key).is_some_and(|of_peer| *of_peer >= self.per_peer) {
-            self.counters.refuse_for_peer(key.0.as_deref(), key.1);
-            return None;
-        }
-        if let Err(held) = open.all.take(&tenant, 1) {
-            self.counters.refuse_in_total(&tenant, held);
-            return None;
-        }
-        *open.by_peer.entry(key.clone()).or_default() += 1;
-        Some(Admitted::Peer(Counted { open: Arc::clone(&self.open), key, tenant }))
+        let (tenant, displaced) = (Tenant::of(peer), CancellationToken::new());
+        let most = if is_local_proxy(key.1) { usize::MAX } else { self.per_peer };
+        let added = self.open.lock().add(key.clone(), tenant.clone(), most, displaced.clone());
+        let id = added.map_err(|full| match full {
+            Full::Peer => self.counters.refuse_for_peer(key.0.as_deref(), key.1),
+            Full::Tenant(held) => self.counters.refuse_in_total(&tenant, held),
+        });
+        Some(Admitted::Peer(Counted { open: Arc::clone(&self.open), id: id.ok()?, displaced }))
     }
 }
 
@@ -213,6 +202,20 @@ impl Admitted {
         match self {
             Self::Peer(_) => std::future::pending().await,
             Self::Anonymous(connection) => connection.displaced().await,
+        }
+    }
+
+    /// Returns when a newer connection of a peer has taken the place of this idle one.
+    pub(crate) async fn has_given_way(&self) {
+        match self {
+            Self::Peer(counted) => counted.displaced.cancelled().await,
+            Self::Anonymous(_) => std::future::pending().await,
+        }
+    }
+
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        if let Self::Peer(counted) = self {
+            counted.open.lock().set_idle(counted.id, is_idle);
         }
     }
 
@@ -227,9 +230,7 @@ impl Admitted {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut open = self.open.lock();
-        open.all.release(&self.tenant, 1);
-        release(&mut open.by_peer, &self.key, 1);
+        self.open.lock().remove(self.id);
     }
 }
 
@@ -305,6 +306,5 @@ mod tests {
         let admission = Admission::default();
         drop(admission.admit(&peer("10.0.0.1:1")));
         assert_eq!(admission.connections(), 0);
-        assert!(admission.open.lock().by_peer.is_empty());
     }
 }

@@ -45,9 +45,11 @@ mod counters;
 mod erased;
 mod last_read;
 mod metrics;
+mod open;
 mod pool;
 mod service;
 mod unfinished;
+mod unknown;
 mod write_timeout;
 
 use std::pin::pin;
@@ -75,6 +77,7 @@ pub use counters::Counters;
 pub use last_read::LastRead;
 pub use pool::{PerTenant, Tenant};
 pub use service::{Connection, End, RequestBody, Service};
+pub use unknown::UnknownMessages;
 
 /// Bytes that hyper has received and the service has not read, for a connection and for each of its streams. This is
 /// the least that HTTP/2 allows for a connection. A longer message arrives in parts, which [`arriving`] counts.
@@ -92,8 +95,10 @@ const ERROR_RESETS: usize = 1024;
 const SPREAD_LIMIT: Duration = Duration::from_secs(2);
 /// Longest pause between two connections.
 const SPREAD_STEP: Duration = Duration::from_millis(1);
-/// Time limit for running calls during shutdown.
+/// Time limit for running calls during shutdown, and on a connection that has given way.
 const GRACE: Duration = Duration::from_secs(5);
+/// A connection is idle after so long without a request. A client that needs it has sent the next one by then.
+const IDLE: Duration = Duration::from_secs(2);
 
 /// Serves until `stop`. Running calls then have 5 s to finish.
 pub async fn serve<S: Service>(
@@ -177,7 +182,7 @@ fn start(
 }
 
 async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accepted: Accepted) {
-    let Accepted { admitted, limits, arriving, unfinished, stop } = &accepted;
+    let Accepted { admitted, limits, arriving, unfinished, .. } = &accepted;
     let has_called = AtomicBool::new(false);
     let service = service_fn(|request| {
         has_called.store(true, Ordering::Relaxed);
@@ -193,6 +198,11 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
     let end = {
         let mut serving = pin!(builder(limits).serve_connection(io, service));
         let mut given_up = pin!(connection.given_up());
+        let mut unneeded = pin!(until_unneeded(&accepted, &has_called));
+        let mut overdue = pin!(async {
+            admitted.has_given_way().await;
+            tokio::time::sleep(GRACE).await;
+        });
         // A time limit, not a pause: without it, silent peers would keep their places.
         let mut first_request = pin!(tokio::time::sleep(limits.first_request));
         let mut is_waiting = true;
@@ -209,7 +219,8 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
                 },
                 () = admitted.displaced() => break End::Broken,
                 () = &mut given_up => break End::Broken,
-                () = stop.cancelled(), if !is_stopping => {
+                () = &mut overdue => break End::Broken,
+                () = &mut unneeded, if !is_stopping => {
                     is_stopping = true;
                     serving.as_mut().graceful_shutdown();
                 }
@@ -224,6 +235,28 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
         }
     };
     connection.ended(end);
+}
+
+/// Returns when the connection should close in order, so that a request that is on its way is still answered.
+async fn until_unneeded(accepted: &Accepted, has_called: &AtomicBool) {
+    let Accepted { admitted, limits, unfinished, stop, .. } = accepted;
+    let is_done = async {
+        loop {
+            unfinished.until_none_for(IDLE).await;
+            admitted.set_idle(true);
+            if limits.closes_idle && has_called.load(Ordering::Relaxed) {
+                return;
+            }
+            unfinished.until_next().await;
+            admitted.set_idle(false);
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => {}
+        () = admitted.has_given_way() => {}
+        () = is_done => {}
+    }
 }
 
 fn builder(limits: &Limits) -> http2::Builder<TokioExecutor> {

@@ -1,7 +1,6 @@
 //! Divides a limited amount among namespaces.
 
 use std::collections::HashMap;
-use std::hash::Hash;
 use std::net::IpAddr;
 
 use identity::{Namespace, Peer};
@@ -62,16 +61,11 @@ impl Pool {
 
     pub fn release(&mut self, tenant: &Tenant, amount: usize) {
         self.taken -= amount;
-        release(&mut self.by_tenant, tenant, amount);
-    }
-}
-
-/// Reduces a count, and removes it at zero.
-pub fn release<K: Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K, amount: usize) {
-    if let Some(count) = counts.get_mut(key) {
-        *count -= amount;
-        if *count == 0 {
-            counts.remove(key);
+        if let Some(held) = self.by_tenant.get_mut(tenant) {
+            *held -= amount;
+            if *held == 0 {
+                self.by_tenant.remove(tenant);
+            }
         }
     }
 }

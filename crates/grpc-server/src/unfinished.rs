@@ -5,9 +5,11 @@
 //! of other sidecars' streams. Some sidecars would repeat such a stream without a pause, and others would exit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use identity::Peer;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tonic::Status;
 
 use crate::counters::Counters;
@@ -17,6 +19,8 @@ use crate::pool::{Pool, Tenant};
 #[derive(Debug)]
 pub struct UnfinishedRequests {
     of_connection: Mutex<usize>,
+    /// Signals that the first one has begun, or the last one has ended.
+    turned: Notify,
     free: usize,
     pool: Arc<Mutex<Pool>>,
     tenant: Tenant,
@@ -29,7 +33,7 @@ pub struct Unfinished(Arc<UnfinishedRequests>);
 
 impl UnfinishedRequests {
     pub fn new(free: usize, pool: Arc<Mutex<Pool>>, peer: &Peer, counters: Arc<Counters>) -> Self {
-        Self { of_connection: Mutex::new(0), free, pool, tenant: Tenant::of(peer), counters }
+        Self { of_connection: Mutex::new(0), turned: Notify::new(), free, pool, tenant: Tenant::of(peer), counters }
     }
 
     /// Counts a request until the result is dropped. The error is the answer if the namespace has too many.
@@ -40,15 +44,37 @@ impl UnfinishedRequests {
             return Err(refusal());
         }
         *of_connection += 1;
+        if *of_connection == 1 {
+            self.turned.notify_one();
+        }
         Ok(Unfinished(Arc::clone(self)))
+    }
+
+    /// Returns when the connection has had no request for this long.
+    pub async fn until_none_for(&self, time: Duration) {
+        loop {
+            if *self.of_connection.lock() > 0 {
+                self.turned.notified().await;
+            } else if tokio::time::timeout(time, self.turned.notified()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// After [`Self::until_none_for`], returns when a request has begun.
+    pub async fn until_next(&self) {
+        self.turned.notified().await;
     }
 }
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        let UnfinishedRequests { of_connection, free, pool, tenant, .. } = &*self.0;
+        let UnfinishedRequests { of_connection, turned, free, pool, tenant, .. } = &*self.0;
         let mut of_connection = of_connection.lock();
         *of_connection -= 1;
+        if *of_connection == 0 {
+            turned.notify_one();
+        }
         if *of_connection >= *free {
             pool.lock().release(tenant, 1);
         }

@@ -121,14 +121,14 @@ impl Process {
             suspension.include(Replica::start_on(options, store, network.wire(index))).await?;
         let metrics = Metrics::register(&mut Registry::default());
         let clock = Clock::start();
-        let refused = metrics.refused.clone();
+        let (refused, unknown) = (metrics.refused.clone(), metrics.unknown.clone());
         let (settings, consensus) = (settings(network.seed(), fault, leases), replica.consensus().clone());
         let (hub, handle) = Hub::new(
             HubOptions { settings, replication_factor: 100, replicas: fleet.size },
             HubParts { gate: Gate::always_open(), consensus, clock: clock.clone(), metrics },
         );
         let service = ServiceOptions { node: id(index), replica: node_id(&id(index)), operator: None };
-        let (service, readers) = PlacementService::new(service, handle.clone(), refused);
+        let (service, readers) = PlacementService::new(service, handle.clone(), refused, unknown);
         let (links_task, links) = LinksTask::new(handle.clone(), replica.consensus().leadership());
         let address = replica.node().member().address.clone();
         network.up(index, Listener { address, service: replica.node().service(), links });

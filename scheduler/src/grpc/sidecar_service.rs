@@ -1,6 +1,6 @@
 //! The service for sidecars. Authorizes the caller, then passes requests to the leader and streams to the hub.
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use identity::{Caller, peer};
 use prost::Message as _;
 use proto::scheduler::v1::scheduler_server::Scheduler;
@@ -111,6 +111,10 @@ impl Scheduler for SidecarService {
         let metadata = wire::metadata(&request.get_ref().metadata)?;
         let if_exists = self.authorize_new_job(&request, &metadata)?.filter(|_| request.get_ref().overwrite);
         let mut request = request.into_inner();
+        if request.job.as_ref().is_some_and(wire::has_unknown_policy) {
+            let what = "a failure policy, so the job has the default one";
+            self.metrics.unknown.ignore(what, &metadata.namespace, &metadata.app_id);
+        }
         request.overwrite &= if_exists.is_none();
         let local = |jobs, request| async move { LeaderService(jobs).schedule_job(request).await };
         let answer = self.leader.schedule(path!("ScheduleJob"), &metadata.namespace, request, local).await;
@@ -193,7 +197,14 @@ impl Scheduler for SidecarService {
         let (outbox, deliveries) = outbox();
         let budget = Reservation::of(&request).map(Reservation::budget);
         let registration = self.sidecars.as_ref().map(|sidecars| sidecars.register(peer::of(&request), &initial));
-        let results = request.into_inner().boxed();
+        let (unknown, namespace, app_id) = (self.metrics.unknown.clone(), initial.namespace, initial.app_id);
+        let is_known = move |message: &WatchJobsRequest| {
+            if message.watch_job_request_type.is_none() {
+                unknown.ignore("a message about jobs", &namespace, &app_id);
+            }
+            std::future::ready(message.watch_job_request_type.is_some())
+        };
+        let results = request.into_inner().try_filter(is_known).boxed();
         self.hub.send(Input::StreamOpened { watch: watch.into(), outbox, results }).await;
         let messages = Messages::stream(deliveries, self.leader.jobs().clone(), self.hub.clone(), budget);
         let Some(registration) = registration else {

@@ -109,7 +109,7 @@ pub fn write_job(job: &Job) -> StoredJob {
             repeats: asked.repeats,
             metadata: Some(prost_types::Any { type_url: METADATA.into(), value: metadata.into() }),
             payload: asked.data,
-            failure_policy: asked.failure_policy,
+            failure_policy: job.spec.plan.request.failure_policy.map(wire::write_policy),
         }),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::scheduler::v1::Job;
 use testkit::free_port;
 use testkit::process::Process;
 use tokio::sync::mpsc;
@@ -32,6 +33,27 @@ async fn open_connections_of_sidecars_are_counted() {
     let scheduler = Replica::alone();
     let _sidecar = scheduler.sidecar().await;
     scheduler.until_metrics(&["dapr_scheduler_connections 1"]).await;
+}
+
+#[tokio::test]
+async fn what_only_a_newer_sidecar_knows_is_counted_and_ends_no_stream() {
+    let scheduler = Replica::alone();
+    let mut sidecar = scheduler.sidecar().await;
+    let (jobs, mut stream) = (sidecar.jobs(), sidecar.watch(&[]).await);
+    stream.send_unknown().await;
+    scheduler.until_metrics(&["dapr_scheduler_unknown_messages_total 1"]).await;
+    for (name, policy) in [("empty", b"".as_slice()), ("with the field 3", b"\x1a\x00")] {
+        let job = Job { failure_policy: Some(policy.into()), ..once("0s") };
+        sidecar.schedule(&jobs, name, job).await.expect("it is stored");
+        // The default policy repeats a job that has failed.
+        for status in [1, 0] {
+            let delivered = stream.next().await;
+            assert_eq!(delivered.name, name);
+            stream.answer(delivered.id, status).await;
+        }
+    }
+    scheduler.until_metrics(&["dapr_scheduler_unknown_messages_total 2"]).await;
+    assert_eq!(scheduler.process.log().matches("ignored what a newer sidecar sent").count(), 2);
 }
 
 #[tokio::test]

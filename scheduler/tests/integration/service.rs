@@ -39,7 +39,7 @@ async fn a_job_is_read_back_delivered_once_and_gone_after_its_result() {
     let policy = job_failure_policy::Policy::Constant(JobFailurePolicyConstant { interval, max_retries: None });
     let job = Job {
         data: Some(b"\x0a\x01x\x12\x01y".as_slice().into()),
-        failure_policy: Some(JobFailurePolicy { policy: Some(policy) }),
+        failure_policy: Some(JobFailurePolicy { policy: Some(policy) }.encode_to_vec().into()),
         ..once("0s")
     };
     sidecar.schedule(&jobs, "a||b", job.clone()).await.expect("it is stored");
@@ -70,7 +70,7 @@ async fn a_failed_reminder_comes_again_and_unknown_results_harm_nobody() {
     let reminders = sidecar.reminders("type", "1");
     let constant = JobFailurePolicyConstant { interval: None, max_retries: Some(1) };
     let policy = Some(job_failure_policy::Policy::Constant(constant));
-    let job = Job { failure_policy: Some(JobFailurePolicy { policy }), ..once("0s") };
+    let job = Job { failure_policy: Some(JobFailurePolicy { policy }.encode_to_vec().into()), ..once("0s") };
     sidecar.schedule(&reminders, "reminder", job).await.expect("it is stored");
     assert_eq!(stream.next().await.id, 1);
     stream.answer(99, 0).await;

@@ -159,6 +159,11 @@ impl Stream {
         results.send(WatchJobsRequest { watch_job_request_type: Some(initial) }).await.expect("it is open");
     }
 
+    /// Sends a message of a kind that the scheduler does not know.
+    pub async fn send_unknown(&self) {
+        self.results.as_ref().expect("not half-closed").send(WatchJobsRequest::default()).await.expect("it is open");
+    }
+
     pub fn half_close(&mut self) {
         self.results = None;
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use grpc_server::LastRead;
+use grpc_server::{LastRead, UnknownMessages};
 use http::{HeaderValue, Request, Response, header};
 use identity::{Caller, Peer, SpiffeId};
 use runtime::log_limiter::LogLimiter;
@@ -53,6 +53,7 @@ pub struct PlacementService {
     options: Arc<ServiceOptions>,
     hub: HubHandle,
     refused: Refused,
+    unknown: UnknownMessages,
     readers: mpsc::Sender<Admitted>,
     next: Arc<AtomicU64>,
     leaving: Arc<AtomicBool>,
@@ -60,12 +61,18 @@ pub struct PlacementService {
 }
 
 impl PlacementService {
-    pub fn new(options: ServiceOptions, hub: HubHandle, refused: Refused) -> (Self, ReadersTask) {
+    pub fn new(
+        options: ServiceOptions,
+        hub: HubHandle,
+        refused: Refused,
+        unknown: UnknownMessages,
+    ) -> (Self, ReadersTask) {
         let (task, readers) = ReadersTask::new();
         let service = Self {
             options: Arc::new(options),
             hub,
             refused,
+            unknown,
             readers,
             next: Arc::default(),
             leaving: Arc::default(),
@@ -115,6 +122,7 @@ impl PlacementService {
             messages,
             closed,
             refused: self.refused.clone(),
+            unknown: self.unknown.clone(),
             address: peer.remote_addr().ip(),
             log_limiter: self.log_limiter.clone(),
         };

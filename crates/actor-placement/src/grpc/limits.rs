@@ -20,5 +20,7 @@ const FREE_STREAMS: usize = 2;
 
 pub fn admission(mtls: bool, (interval, timeout): (Duration, Duration)) -> Admission {
     let admission = Admission::default().keepalive(interval, timeout).requests(ALL_STREAMS, FREE_STREAMS);
+    // Without a leader, daprd leaves up to two connections a second behind, which would fill the memory.
+    let admission = admission.closing_idle();
     if mtls { admission.streams(STREAMS) } else { admission.per_peer(CONNECTIONS_PER_ADDRESS) }
 }

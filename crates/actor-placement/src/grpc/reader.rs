@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use grpc_server::LastRead;
+use grpc_server::{LastRead, UnknownMessages};
 use identity::Caller;
 use proto::placement::v1::Host as WireHost;
 use proto::scheduler::v1::ReportActorTypesRequest;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tonic::codec::Streaming;
 use tonic::{Code, Status};
 
-use crate::core::{Cut, Protocol, SidecarVersion, StreamId, authorize};
+use crate::core::{Cut, Operation, Protocol, SidecarVersion, StreamId, authorize};
 use crate::hub::{HubHandle, Input, NamespaceHandle};
 use crate::metrics::{OfReason, Refused};
 use crate::outbox::Outbox;
@@ -90,6 +90,7 @@ pub(super) struct Reader {
     pub closed: oneshot::Receiver<()>,
     /// Counts streams that are refused.
     pub refused: Refused,
+    pub unknown: UnknownMessages,
     /// Address of the peer, and the limit of log lines for each address.
     pub address: IpAddr,
     pub log_limiter: Arc<LogLimiter<IpAddr>>,
@@ -117,14 +118,14 @@ impl ReadersTask {
 impl Reader {
     async fn run(mut self: Box<Self>, outbox: Outbox) {
         // Boxed, because opening needs memory that reading does not.
-        let Some(hub) = Box::pin(self.open(outbox)).await else { return };
-        if AssertUnwindSafe(self.read(&hub)).catch_unwind().await.is_err() {
+        let Some((hub, app)) = Box::pin(self.open(outbox)).await else { return };
+        if AssertUnwindSafe(self.read(&hub, &app)).catch_unwind().await.is_err() {
             hub.send(Input::Closed { stream: self.stream, ending: Ending::Failed }).await;
         }
     }
 
-    /// Reads the first message and tells the hub. Returns `None` if the stream ended before.
-    async fn open(&mut self, outbox: Outbox) -> Option<NamespaceHandle> {
+    /// Reads the first message and tells the hub. Also returns its namespace and app id; `None` if the stream ended.
+    async fn open(&mut self, outbox: Outbox) -> Option<(NamespaceHandle, [Arc<str>; 2])> {
         let first = match self.first().await {
             Ok(first) => first,
             Err(ending) => {
@@ -151,13 +152,13 @@ impl Reader {
             Messages::Rendezvous { .. } => SidecarVersion::V119,
         };
         let (stream, host) = (self.stream, wire::host(&first));
-        let hub = self.hub.of_namespace(namespace.clone());
+        let (hub, app) = (self.hub.of_namespace(namespace.clone()), [namespace.clone(), host.id.clone()]);
         hub.send(Input::Opened { stream, namespace, host, sidecar_version, outbox }).await;
-        Some(hub)
+        Some((hub, app))
     }
 
     /// Forwards messages until the stream ends.
-    async fn read(&mut self, hub: &NamespaceHandle) {
+    async fn read(&mut self, hub: &NamespaceHandle, [namespace, app_id]: &[Arc<str>; 2]) {
         let stream = self.stream;
         let mut paced = Instant::now();
         loop {
@@ -175,6 +176,10 @@ impl Reader {
                 _ = &mut self.closed => return,
                 read = next => read,
             };
+            if read.as_ref().is_ok_and(|message| wire::operation(message) == Operation::Other) {
+                self.unknown.ignore("a message about actors", namespace, app_id);
+                continue;
+            }
             let (input, is_last) = match self.check(read) {
                 Ok(message) => (Input::Received { stream, message: wire::message(message) }, false),
                 Err(ending) => match self.messages.cut(&ending) {

@@ -14,6 +14,9 @@ use super::{PREFIX, framed};
 use crate::core::{Order, Table};
 use crate::status::Ending;
 
+/// No operation has this number, so the message is ignored.
+const UNKNOWN: i32 = -1;
+
 /// An encoded `PlacementTable` for each actor type. Equal tables have equal bytes.
 pub type TypeTables = BTreeMap<String, Bytes>;
 
@@ -39,14 +42,13 @@ impl Requests {
                 Ok(WireHost { name, id, namespace, operation, entities: report.actor_types, ..WireHost::default() })
             }
             (_, None) => Err(Ending::Invalid("first message must be a host report")),
-            (None, _) => Err(Ending::Unexpected("a message must have a report or an acknowledgement")),
+            (None, _) => Ok(WireHost { operation: UNKNOWN, ..WireHost::default() }),
             (Some(Msg::Ack(ack)), Some([_, id, namespace])) => {
                 let operation = match ack.operation() {
                     Operation::Lock => HostOperation::Lock.into(),
                     Operation::Update => HostOperation::Update.into(),
                     Operation::Unlock => HostOperation::Unlock.into(),
-                    // No operation has this number, so the message is ignored.
-                    Operation::Unknown => -1,
+                    Operation::Unknown => UNKNOWN,
                 };
                 let (id, namespace) = (id.clone(), namespace.clone());
                 Ok(WireHost { id, namespace, operation, version: Some(ack.seq), ..WireHost::default() })
@@ -123,7 +125,9 @@ mod tests {
         assert_eq!(requests.read(report("h:1", "ns")).unwrap().entities, ["a"]);
         let read = requests.read(ack).unwrap();
         assert_eq!((read.operation(), read.version, &*read.namespace), (HostOperation::Update, Some(7), "ns"));
-        for later in [report("h:1", "other"), report("h:2", "ns"), ReportActorTypesRequest::default()] {
+        let newer = requests.read(ReportActorTypesRequest::default()).unwrap();
+        assert_eq!(crate::wire::operation(&newer), crate::core::Operation::Other);
+        for later in [report("h:1", "other"), report("h:2", "ns")] {
             assert!(matches!(requests.read(later), Err(Ending::Unexpected(_))));
         }
     }

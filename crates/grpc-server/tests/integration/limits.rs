@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client_limits::Bounds;
-use grpc_server::Admission;
+use grpc_server::{Admission, End};
 use http::StatusCode;
 use http::header::DATE;
 use testkit::wait_until;
@@ -14,13 +14,41 @@ use crate::support::{ADDRESS, Client, DEADLINE, Server};
 
 const ANOTHER_ADDRESS: u8 = 2;
 
+async fn stream(client: &Client) -> h2::RecvStream {
+    client.send("/stream").await.expect("a stream").await.expect("an answer").into_body()
+}
+
+#[tokio::test]
+async fn a_connection_without_a_stream_gives_way_in_order() {
+    let mut server = Server::start(Admission::default().per_peer(2)).await;
+    let (busy, mut leaked) = (Client::connect(&server).await, Client::connect(&server).await);
+    let _stream = stream(&busy).await;
+    leaked.call("/").await.expect("an answer");
+    let accepted = || async {
+        let new = Client::connect(&server).await;
+        new.call("/").await.ok().map(|_| new)
+    };
+    let _new = wait_until("a connection is accepted", DEADLINE, accepted).await;
+    leaked.until_closed().await;
+    assert_eq!(server.next_end().await, End::InOrder);
+    assert_eq!(busy.call("/").await.expect("an answer"), StatusCode::OK);
+}
+
+#[tokio::test]
+async fn a_service_for_streams_closes_a_connection_after_its_last_one() {
+    let server = Server::start(Admission::default().closing_idle()).await;
+    let (busy, mut leaked) = (Client::connect(&server).await, Client::connect(&server).await);
+    let _stream = stream(&busy).await;
+    leaked.call("/").await.expect("an answer");
+    leaked.until_closed().await;
+    assert_eq!(busy.call("/").await.expect("an answer"), StatusCode::OK);
+}
+
 #[tokio::test]
 async fn an_address_with_too_many_connections_gets_no_other_until_one_ends() {
     let server = Server::start(Admission::default().per_peer(2)).await;
     let clients = [Client::connect(&server).await, Client::connect(&server).await];
-    for client in &clients {
-        assert_eq!(client.call("/").await.expect("an answer"), StatusCode::OK);
-    }
+    let _streams = [stream(&clients[0]).await, stream(&clients[1]).await];
     let mut refused = testkit::tcp_from(ADDRESS, server.address).await.expect("it listens");
     let end = timeout(DEADLINE, refused.read(&mut [0; 1])).await.expect("it is closed");
     assert_eq!(end.expect("it is closed in order"), 0);
