@@ -80,6 +80,7 @@ fn the_costly_properties_hold_in_all_cases() -> Result<()> {
         ("placement", "failover::"),
         ("scheduler", "volume::hostile::"),
         ("sentry", "bundle_decision::"),
+        ("sentry", "external_issuer::life::"),
         ("sentry", "root_rotation::simulation::"),
     ] {
         pass_whole(&Program::IgnoredTests.test_program(package, "integration")?, module)?;

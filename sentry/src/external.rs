@@ -183,21 +183,27 @@ impl ExternalIssuer {
         let chain = match timeout(ANSWER_LIMIT, authority.sign(&request)).await.map_err(silent)?? {
             Answer::Chain(chain) => chain,
             // The wait for the skew, and as much again for a clock that is ahead. Beyond that, a clock is wrong.
-            Answer::TooFresh { by_secs } if by_secs <= 2 * skew + CLAIM_SECS => {
+            Answer::TooFresh { chain, by_secs } if by_secs <= 2 * skew + CLAIM_SECS => {
+                self.accept(&chain, key, clock.now() + by_secs)?;
                 return Ok(Obtained::Later { secs: by_secs });
             }
-            Answer::TooFresh { by_secs } => {
+            Answer::TooFresh { by_secs, .. } => {
                 return Err(Failure::unusable(format!("it is not valid for another {by_secs}s")));
             }
         };
-        let new = config.policy.roots.read_answer(&chain, key, clock.now())?;
-        self.verify(&new).map_err(Failure::unusable)?;
-        Ok(Obtained::Bundle(Box::new(new)))
+        Ok(Obtained::Bundle(Box::new(self.accept(&chain, key, clock.now())?)))
+    }
+
+    /// The bundle of an answer, if it can be used at this time.
+    fn accept(&self, chain: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, Failure> {
+        let new = self.options.config.policy.roots.read_answer(chain, key, now)?;
+        self.verify(&new, now).map_err(Failure::unusable)?;
+        Ok(new)
     }
 
     /// Name constraints may exclude a DNS name of a service, which could then not be reached.
-    fn verify(&self, bundle: &X509Bundle) -> Result<(), String> {
-        let (names, now) = (self.options.names.load(), self.options.clock.now());
+    fn verify(&self, bundle: &X509Bundle, now: i64) -> Result<(), String> {
+        let names = self.options.names.load();
         sign_and_verify_with(bundle, &names.sentry, &[], now)?;
         all_dns_names(&names).into_iter().try_for_each(|name| {
             sign_and_verify_with(bundle, &names.sentry, std::slice::from_ref(&name), now)
@@ -251,20 +257,25 @@ impl ExternalIssuer {
     /// The snapshot with the new issuer; `None` if it is not needed any more.
     fn adopt(&self, snapshot: &Snapshot, new: &X509Bundle, now: i64) -> Result<Option<(Snapshot, Stored)>, Failure> {
         let policy = &self.options.config.policy;
+        let record = IssuerRecord::succeeded(snapshot, new.issuer_id(), now);
         let (mut next, stored) = match external::adopt(snapshot, new, policy, now)? {
             Adoption::Discard => return Ok(None),
             Adoption::Replace(next) => (*next, Stored::Issuer),
-            Adoption::Move(old) => {
+            Adoption::Return(next) => (*next, Stored::Return),
+            Adoption::Announced(next) => (*next, Stored::AnnouncedIssuer),
+            Adoption::Move(from) => {
+                let (mut from, old) = *from;
+                record.put(&mut from);
                 let (successor, stored) = match self.bridge(new, &old, now) {
                     Ok(successor) => (successor, Stored::BridgedMove),
                     Err(_) if policy.allows_outage => (Successor::from(new.stored().clone()), Stored::UnbridgedMove),
-                    Err(why) => return Err(Failure::unbridgeable(why)),
+                    Err(why) => (Successor::from(new.stored().clone()), Stored::WaitingMove { why }),
                 };
-                (rotation::announce(snapshot, &old, &successor, Trigger::Move, now), stored)
+                (rotation::announce(&from, &old, &successor, Trigger::Move, now), stored)
             }
         };
         next.rotation.requested_key.clear();
-        IssuerRecord::succeeded(snapshot, new.issuer_id(), now).put(&mut next);
+        record.put(&mut next);
         Ok(Some((next, stored)))
     }
 
@@ -273,7 +284,7 @@ impl ExternalIssuer {
         let successor = bridged(new, old).map_err(|error| error.to_string())?;
         let anchors = old.lineage().root().pem().into_bytes();
         let seen_by_old = StoredX509 { anchors, chain: successor.chain.clone(), key: successor.key.clone() };
-        self.verify(&X509Bundle::load(seen_by_old, now).map_err(|error| error.to_string())?)?;
+        self.verify(&X509Bundle::load(seen_by_old, now).map_err(|error| error.to_string())?, now)?;
         Ok(successor)
     }
 

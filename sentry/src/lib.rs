@@ -266,6 +266,7 @@ fn rotation_options(
             is_external: config.external.is_some(),
             allows_outage: config.allows_outage,
         },
+        external: config.external.clone(),
         sidecars,
         clock,
     }

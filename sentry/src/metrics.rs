@@ -76,6 +76,7 @@ pub struct Metrics {
     pub old_anchor_pods: Gauge,
     /// In Unix seconds; 0 if no sidecar depends on an old root.
     pub old_root_end: Gauge,
+    pub leaving: Gauge,
     /// 1 if the root should be replaced but cannot be, for this reason.
     pub rotation_blocked: Family<Reason, Gauge>,
     pub turned_away: Family<Reason, Counter>,
@@ -113,6 +114,7 @@ impl Metrics {
             rotation_phase: Family::default(),
             old_anchor_pods: Gauge::default(),
             old_root_end: Gauge::default(),
+            leaving: Gauge::default(),
             rotation_blocked: Family::default(),
             turned_away: Family::default(),
             freshness: Freshness::default(),
@@ -214,6 +216,11 @@ impl Metrics {
             "dapr_sentry_old_root_end_timestamp_seconds",
             "When the sidecars that lack the current root lose their connections, 0 if there are none",
             self.old_root_end.clone(),
+        );
+        registry.register(
+            "dapr_sentry_leaving_external_root",
+            "1 while sentry moves from an external root to its own",
+            self.leaving.clone(),
         );
         registry.register(
             "dapr_sentry_root_rotation_blocked",

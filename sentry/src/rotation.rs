@@ -2,31 +2,32 @@
 //! reports it. [`crate::core::rotation`] decides the steps. [`crate::bundle_reconciler`] calls this module whenever it
 //! has read the store.
 
+mod report;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use identity::SpiffeId;
 use informer::ListError;
-use runtime::events::Severity;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::Instant;
 
 use crate::clock::ApiClock;
 use crate::cluster_cache::{AnchorWatch, ClusterCache};
 use crate::core::bundle::Bundle;
-use crate::core::issuer_failure::Failure;
 use crate::core::issuer_record::IssuerRecord;
-use crate::core::rotation::{self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View};
-use crate::core::validity::{Lifetimes, date};
+use crate::core::rotation::{self, Blocked, Change, Phase, Plan, PodCount, Settings, Step, View, moves};
+use crate::core::validity::Lifetimes;
 use crate::crypto::CryptoError;
 use crate::events::Events;
+use crate::external::config::ExternalConfig;
 use crate::metrics::{Metrics, PhaseLabel, Reason};
 use crate::new_ca::generate_successor;
 use crate::store::{Read, Store, StoreError};
+use report::{Reporter, count_cached_pods};
 
 /// Interval of repeated warnings.
 const WARN_EVERY: Duration = Duration::from_hours(1);
-const RESTART: &str = "kubectl dapr restart --all-namespaces";
 
 /// Why a step failed. It is tried again at the next check.
 #[derive(Debug, thiserror::Error)]
@@ -58,6 +59,7 @@ pub struct RotationOptions {
     /// Determines NotBefore of the new CA.
     pub lifetimes: Lifetimes,
     pub settings: Settings,
+    pub external: Option<Arc<ExternalConfig>>,
     pub sidecars: Sidecars,
     /// All replicas use the time of the API server.
     pub clock: ApiClock,
@@ -107,8 +109,11 @@ impl Rotation {
         }
         let now = self.options.clock.now();
         let (x509, settings) = (&bundle.x509, self.options.settings);
-        let mut view = View { snapshot: &read.snapshot, bundle: x509, settings, now, has_signed_histories: false };
-        let (mut plan, mut signing) = (rotation::plan(view, |root| self.count_cached_pods(root)), None);
+        let external = self.options.external.clone();
+        let pinned = external.as_ref().map(|external| &external.policy.roots);
+        let mut view =
+            View { snapshot: &read.snapshot, bundle: x509, settings, pinned, now, has_signed_histories: false };
+        let (mut plan, mut signing) = (rotation::plan(view, |root| count_cached_pods(self.pods.as_ref(), root)), None);
         // The removal of a root cannot be undone, and caches may be outdated.
         if let (Step::Write(_, Change::Retired { .. }), Some(root)) = (&plan.step, plan.root)
             && view.command().is_none()
@@ -125,7 +130,10 @@ impl Rotation {
         }
         self.show_earliest_end(view, &plan);
         self.update_metrics(&plan);
-        self.warn(&plan, view, events);
+        self.metrics.leaving.set(moves::is_leaving(view).into());
+        if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) && self.reporter(events).warn(&plan, view) {
+            self.warned_at = Some(Instant::now());
+        }
         let (next, change) = match plan.step {
             Step::Stay if plan.phase.is_none() => return Ok(Checked::NoRotation),
             Step::Stay => return Ok(Checked::InProgress),
@@ -146,7 +154,10 @@ impl Rotation {
             Err(error) => return Err(error.into()),
         }
         self.metrics.changed.inc();
-        self.report(change, plan.root, signing.as_deref(), events);
+        self.reporter(events).report(change, plan.root, signing.as_deref());
+        if view.command().is_some() && matches!(change, Change::Retired { .. } | Change::FormerRetired) {
+            report::still_trusted(events);
+        }
         Ok(Checked::Written)
     }
 
@@ -164,9 +175,8 @@ impl Rotation {
         self.metrics.show_earliest_end(x509, old_root_end.into_iter().chain(signers_until).min());
     }
 
-    fn count_cached_pods(&self, root: NewRoot) -> PodCount {
-        let found = self.pods.as_ref().and_then(|pods| pods.pods_without(root));
-        found.map_or(PodCount::Unknown, |pods| PodCount::Known(pods.count))
+    fn reporter<'a>(&'a self, events: &'a Events) -> Reporter<'a> {
+        Reporter { pods: self.pods.as_ref(), events }
     }
 
     fn update_metrics(&self, plan: &Plan) {
@@ -183,123 +193,4 @@ impl Rotation {
             self.metrics.rotation_blocked.get_or_create(&label).set(i64::from(plan.blocked == Some(blocked)));
         }
     }
-
-    /// Warns once an hour about problems that need an action.
-    fn warn(&mut self, plan: &Plan, view: View<'_>, events: &Events) {
-        if self.warned_at.is_some_and(|at| at.elapsed() < WARN_EVERY) {
-            return;
-        }
-        let note = if plan.blocked.is_some() && IssuerRecord::renewal_in(view.snapshot).is_some() {
-            let refusal = Failure::unbridgeable("a path length leaves no room for a new CA below the issuer");
-            format!("no external authority is named, so the issuer is not renewed, but {refusal}")
-        } else if let Some(blocked) = plan.blocked {
-            let why = match blocked {
-                Blocked::PathLength => {
-                    "its issuer's path length does not allow a rotation: store a new CA, then restart every sidecar"
-                }
-                Blocked::UserCa => {
-                    "it is yours, or in Helm values: store a new one, or use the command start (ca-rotation) to let sentry create one"
-                }
-            };
-            format!("the CA ends soon and is not replaced, because {why}")
-        } else if let (Some(at), Some(root)) = (plan.breaks_at, plan.root) {
-            format!(
-                "{} will lose their connections on {}, when the old root ends. Before that, run `{RESTART}`",
-                self.describe(plan.old_anchor_pods, root),
-                date(at)
-            )
-        } else {
-            return;
-        };
-        self.warned_at = Some(Instant::now());
-        let reason = "RootRotationNeedsAction";
-        tracing::warn!(reason, note, "root rotation needs an action");
-        events.report(Severity::Warning, reason, note);
-    }
-
-    /// Describes the pods that trust only the old root.
-    fn describe(&self, old_anchor_pods: PodCount, root: NewRoot) -> String {
-        let names = self.pods.as_ref().and_then(|pods| pods.pods_without(root)).map(|pods| pods.names);
-        match old_anchor_pods {
-            PodCount::Unknown => "any sidecars that were started before the new root".into(),
-            PodCount::Known(count) => {
-                format!("{count} pods that trust only the old root ({})", names.unwrap_or_default().join(", "))
-            }
-        }
-    }
-
-    /// `signing`: the Configuration for whose workflows the old root stays.
-    fn report(&self, change: Change, root: Option<NewRoot>, signing: Option<&str>, events: &Events) {
-        let (severity, reason, note) = match change {
-            Change::Announced(trigger) => {
-                let why = match trigger {
-                    Trigger::Command => "on command",
-                    Trigger::Expiry => "because the CA ends soon",
-                    Trigger::Move => "because no external authority is named any more",
-                };
-                let note = format!("a new root was created {why}: old and new root are published");
-                (Severity::Normal, "RootRotationAnnounced", note)
-            }
-            Change::Signing => (Severity::Normal, "RootRotationSigning", self.note_of_signing(root)),
-            Change::SigningUnbridged => {
-                let note = "the new issuer signs certificates, which pods with only the old root refuse: restart them";
-                (Severity::Warning, "RootRotationSigning", note.into())
-            }
-            Change::Retired { left, forced: true } if left != PodCount::Known(0) => {
-                let pods = root.map_or_else(String::new, |root| self.describe(left, root));
-                let note =
-                    format!("the old root was removed early: {pods} cannot connect any more and must be restarted");
-                (Severity::Warning, "RootRotationForced", note)
-            }
-            Change::Retired { .. } => {
-                (Severity::Normal, "RootRotationDone", "the old root was removed: no pod needs it any more".into())
-            }
-            Change::Kept { left: left @ PodCount::Known(1..) } => {
-                let pods = root.map_or_else(String::new, |root| self.describe(left, root));
-                let note = format!("the old root has expired: {pods} cannot connect any more and must be restarted");
-                (Severity::Warning, "RootRotationForced", note)
-            }
-            Change::Kept { .. } => kept(signing),
-            Change::FormerRetired => {
-                (Severity::Normal, "RootRotationDone", "the roots of earlier rotations were removed on command".into())
-            }
-            Change::Cancelled => {
-                (Severity::Normal, "RootRotationCancelled", "the new root was removed on command".into())
-            }
-            Change::Abandoned => {
-                let note = "another writer changed the trust bundle or the rotation's state: the rotation ended, and the bundle remains as it is".into();
-                (Severity::Warning, "RootRotationAbandoned", note)
-            }
-            Change::Refused(why) => {
-                (Severity::Warning, "RootRotationRefused", format!("the command ca-rotation was refused: {why}"))
-            }
-        };
-        match severity {
-            Severity::Normal => tracing::info!(reason, note, "root rotation advanced"),
-            Severity::Warning => tracing::error!(reason, note, "root rotation needs an action"),
-        }
-        events.report(severity, reason, note);
-    }
-
-    fn note_of_signing(&self, root: Option<NewRoot>) -> String {
-        let text = "the new issuer signs certificates, which pods with the old root trust as well";
-        match root.map(|root| (self.count_cached_pods(root), root)) {
-            None | Some((PodCount::Known(0), _)) => text.into(),
-            Some((pods, root)) => format!("{text}: restart {} before the old root ends", self.describe(pods, root)),
-        }
-    }
-}
-
-/// A user who began the rotation may have wanted to be rid of the old root, and so gets a warning.
-fn kept(signing: Option<&str>) -> (Severity, &'static str, String) {
-    let Some(name) = signing else {
-        let note = "the old CA has expired: its root stays among the anchors for the histories of signed workflows";
-        return (Severity::Normal, "RootRotationDone", note.into());
-    };
-    let note = format!(
-        "the rotation has ended, but the old root stays trusted, because Configuration {name} enables \
-         WorkflowHistorySigning. The command retire (ca-rotation) removes it; workflows that were signed under it then \
-         fail as tampered"
-    );
-    (Severity::Warning, "RootRotationKeptRoot", note)
 }

@@ -88,6 +88,13 @@ groups:
     annotations:
       summary: "Sentry gets no issuer from the external authority ({{ $labels.reason }}), and signs with its present one."
       runbook_url: docs/monitoring.md#daprissuerunavailable
+  - alert: DaprLeavingExternalRoot
+    expr: max(dapr_sentry_leaving_external_root) == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "No external authority is named any more, so sentry moves to a root of its own. Restore dapr_sentry.externalIssuer to undo that."
+      runbook_url: docs/monitoring.md#daprleavingexternalroot
   - alert: DaprCertificateNotRenewed
     # Certificates are renewed after half of their life. This is the last third of a short life, and the last half hour
     # of a longer one.

@@ -34,6 +34,7 @@ dict "root" . "v" values "installed" dict: fills `installed` with
 {{- $_ := set $installed "anchors" (default (default "" $said.trustAnchors) (dig "data" (include "dapr.anchorsName" .v) "" $bundle | b64dec)) -}}
 {{- $sentry := lookup "apps/v1" "Deployment" $namespace "dapr-sentry" -}}
 {{- $_ := set $installed "sentry" (dig "spec" "template" "metadata" "labels" "dapr.io/implementation" "upstream" $sentry) -}}
+{{- $_ := set $installed "hasAuthority" (contains "DAPRCP_SENTRY_EXTERNAL_TRUST_ANCHORS" (toJson $sentry.spec)) -}}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "Deployment" $namespace "dapr-operator") -}}
 {{- if eq .name "dapr-operator" }}{{ $_ := set $installed "image" .image }}{{ end -}}
 {{- end -}}

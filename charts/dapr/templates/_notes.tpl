@@ -56,10 +56,15 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
 > Warning: global.allowDisruptiveUpgrade is set, so the next upgrade may cut running
 > sidecars off from the control plane. Remove it from the values now.
 {{- end }}
+{{- if and .Installed.hasAuthority (not .V.dapr_sentry.externalIssuer.trustAnchors) }}
+
+> Warning: this upgrade removes dapr_sentry.externalIssuer. Sentry now leaves your root for
+> one of its own, and all applications must restart. To undo that, restore the values.
+{{- end }}
 {{- if .V.dapr_sentry.externalIssuer.allowOutage }}
 
 > Warning: dapr_sentry.externalIssuer.allowOutage is set, so a move to another root may cut
-> running sidecars off. Remove it from the values when the move has begun.
+> running sidecars off. Remove it from the values when the new issuer signs.
 {{- end }}
 {{- if eq .V.global.daprControlPlaneOs "windows" }}
 

@@ -133,6 +133,12 @@ impl CaCertificate {
         X509Certificate::from_der(&self.der).map(|(_, parsed)| parsed.issuer().to_string()).unwrap_or_default()
     }
 
+    /// The SHA-256 of its `SubjectPublicKeyInfo`, in hex.
+    pub fn key_digest(&self) -> String {
+        let key = X509Certificate::from_der(&self.der).map(|(_, parsed)| parsed.public_key().raw.to_vec());
+        hex::encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &key.unwrap_or_default()))
+    }
+
     pub fn pem(&self) -> String {
         pem_block("CERTIFICATE", self.der.clone())
     }

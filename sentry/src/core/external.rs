@@ -5,9 +5,10 @@
 //! | nothing | becomes the first bundle |
 //! | an issuer below the same root | replaces the issuer, also an expired one; a root rotation goes on |
 //! | an issuer below another root | begins a root rotation, which is called a move |
+//! | an announced issuer below the same root, which waits for pods | replaces that issuer |
 //!
-//! A move begins only between rotations, and changed settings cancel none. So replicas with different settings cannot
-//! undo each other's work during a rollout.
+//! A move begins only between rotations, so that replicas with different settings cannot keep undoing each other's work.
+//! [`moves`] has the exceptions.
 
 mod answer;
 
@@ -15,11 +16,10 @@ pub use answer::PinnedRoots;
 
 use super::bundle::X509Bundle;
 use super::bundle_error::BundleError;
-use super::certificate_id::CertificateId;
 use super::issuer_failure::{Cause, Failure};
 use super::issuer_record::IssuerRecord;
 use super::lineage::Lineage;
-use super::rotation::{self, Phase, RENEW};
+use super::rotation::{self, Phase, RENEW, moves};
 use super::snapshot::{Snapshot, StoredRotation};
 
 /// Seconds by which the clocks of the replicas and the API server differ even if all is well.
@@ -35,14 +35,31 @@ pub struct Policy {
 /// Whether the stored bundle needs a new issuer. Fails if it needs a move that cannot begin. An empty or invalid bundle
 /// needs none, because [`super::reconcile`] decides about those.
 pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
-    let Some(lineage) = replaceable(snapshot, now) else { return Ok(false) };
-    if !policy.roots.iter().any(|root| lineage.is_below(root)) {
+    let Some(lineage) = replaceable(snapshot, now) else { return needs_announced(snapshot, policy, now) };
+    if !policy.roots.sign(&lineage) {
+        if policy.roots.iter().any(|root| moves::can_return_to(snapshot, root)) {
+            return Ok(true);
+        }
         return check_move(snapshot, policy, now).map(|()| true);
     }
     let has_pinned_root = lineage.roots().iter().any(|root| policy.roots.iter().any(|pinned| pinned.der == root.der));
     let is_due = IssuerRecord::of(snapshot).renewal(&lineage).is_none_or(|renewal| renewal.due <= now);
-    let is_asked = snapshot.rotation.command.as_deref() == Some(RENEW) || !snapshot.rotation.requested_key.is_empty();
-    Ok(is_due || is_asked || !has_pinned_root)
+    Ok(is_due || is_asked(snapshot) || !has_pinned_root)
+}
+
+fn is_asked(snapshot: &Snapshot) -> bool {
+    snapshot.rotation.command.as_deref() == Some(RENEW) || !snapshot.rotation.requested_key.is_empty()
+}
+
+/// A move may wait for pods for longer than its issuer lasts.
+fn needs_announced(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
+    match moves::waiting(snapshot).filter(|announced| policy.roots.sign(announced)) {
+        Some(_) if is_asked(snapshot) || moves::announced_renewal(snapshot).is_none_or(|it| it.due <= now) => Ok(true),
+        Some(_) if !policy.allows_outage => {
+            Err(Failure::unbridgeable("so it waits until every pod has been restarted, and has that root"))
+        }
+        Some(_) | None => Ok(false),
+    }
 }
 
 /// The lineage of a valid or expired bundle, unless its successor is announced already.
@@ -57,14 +74,12 @@ fn replaceable(snapshot: &Snapshot, now: i64) -> Option<Lineage> {
 
 fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Failure> {
     match X509Bundle::load(snapshot.x509(), now) {
-        Ok(_) if rotation::phase(snapshot).is_some() => Err(Failure::new(
+        Ok(_) if rotation::phase(snapshot).is_some() && moves::given_way(snapshot, now).is_none() => Err(Failure::new(
             Cause::RotationInProgress,
             "the move to the new root waits for the end of a root rotation: restart the pods that need the old root",
         )),
-        Ok(old) if old.has_room_for_successor() => Ok(()),
-        _ if policy.allows_outage => Ok(()),
-        Ok(_) => Err(Failure::unbridgeable("a path length leaves no room for two more authorities below the issuer")),
-        Err(_) => Err(Failure::unbridgeable("the issuer has expired")),
+        Err(_) if !policy.allows_outage => Err(Failure::unbridgeable("because the issuer has expired")),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
@@ -80,8 +95,12 @@ pub fn valid_since(snapshot: &Snapshot, skew: i64, now: i64) -> i64 {
 pub enum Adoption {
     /// Store this snapshot, in which the new issuer signs.
     Replace(Box<Snapshot>),
-    /// Begin a rotation from this bundle.
-    Move(Box<X509Bundle>),
+    /// The same, below the root that a rotation was to retire.
+    Return(Box<Snapshot>),
+    /// Store this snapshot, in which the new issuer is the announced one.
+    Announced(Box<Snapshot>),
+    /// Begin a rotation from this snapshot and its bundle.
+    Move(Box<(Snapshot, X509Bundle)>),
     /// The bundle has changed since the request, and must stay as it is.
     Discard,
 }
@@ -94,17 +113,26 @@ pub fn adopt(snapshot: &Snapshot, new: &X509Bundle, policy: &Policy, now: i64) -
         let first = Snapshot { anchors: stored.anchors, reset: false, rotation: StoredRotation::default(), ..next };
         return Ok(Adoption::Replace(Box::new(first)));
     }
-    let Some(old) = replaceable(snapshot, now) else { return Ok(Adoption::Discard) };
+    let Some(old) = replaceable(snapshot, now) else {
+        if moves::waiting(snapshot).is_none_or(|announced| !announced.is_below(new.lineage().root())) {
+            return Ok(Adoption::Discard);
+        }
+        let rotation = StoredRotation { next_chain: next.chain, next_key: next.key, ..next.rotation };
+        return Ok(Adoption::Announced(Box::new(Snapshot { rotation, ..snapshot.clone() })));
+    };
     next.anchors = rotation::with_root(&snapshot.anchors, &stored.anchors);
     if old.is_below(new.lineage().root()) {
         next.chain.extend(old.bridge_pem(now).bytes());
         return Ok(Adoption::Replace(Box::new(rotation::carried_over(snapshot, next))));
     }
+    if moves::can_return_to(snapshot, new.lineage().root()) {
+        return Ok(Adoption::Return(Box::new(moves::returned(&next, new.lineage().root(), &old, now))));
+    }
     check_move(snapshot, policy, now)?;
-    if let Ok(old) = X509Bundle::load(snapshot.x509(), now) {
-        return Ok(Adoption::Move(Box::new(old)));
+    let from = moves::given_way(snapshot, now).unwrap_or_else(|| snapshot.clone());
+    if let Ok(old) = X509Bundle::load(from.x509(), now) {
+        return Ok(Adoption::Move(Box::new((from, old))));
     }
     // Nobody can use the expired issuer any more, so there is nothing to wait for.
-    let old_roots: Vec<CertificateId> = old.roots().iter().map(|root| CertificateId::of(&root.der)).collect();
-    Ok(Adoption::Replace(Box::new(rotation::ended_keeping(&next, &old_roots))))
+    Ok(Adoption::Replace(Box::new(rotation::ended_keeping(&next, &old.root_ids()))))
 }

@@ -77,7 +77,7 @@ impl Failure {
         let advice = "dapr_sentry.externalIssuer.allowOutage moves anyway, and all applications must then restart";
         Self::new(
             Cause::Unbridgeable,
-            format!("a move to the new root would cut off running sidecars: {why}. {advice}"),
+            format!("a move to the new root would cut off running sidecars, {why}. {advice}"),
         )
     }
 }

@@ -74,10 +74,12 @@ impl IssuerRecord {
         Self { issuers, ..Self::default() }
     }
 
-    /// The authority has signed, and its answer is fetched again at this time.
+    /// The authority has signed, and its answer is fetched again at this time. Only the first attempt has that time
+    /// before it is overdue, and only a stored issuer ends a failure. Otherwise each new wait would silence the alerts.
     #[must_use]
     pub fn waiting(self, until: i64) -> Self {
-        Self { issuers: self.issuers, claimed_until: until, usable_at: until, ..Self::default() }
+        let is_first = self.usable_at == 0 && self.failure.is_none();
+        Self { claimed_until: until, usable_at: if is_first { until } else { self.usable_at }, ..self }
     }
 
     #[must_use]

@@ -39,6 +39,10 @@ impl Lineage {
         &self.roots
     }
 
+    pub fn root_ids(&self) -> Vec<CertificateId> {
+        self.roots.iter().map(|root| CertificateId::of(&root.der)).collect()
+    }
+
     /// Whether `root` signs the own part, even if it is another certificate than the stored one.
     pub fn is_below(&self, root: &CaCertificate) -> bool {
         self.root().subject == root.subject && self.root().key == root.key

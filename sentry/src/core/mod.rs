@@ -28,6 +28,7 @@ pub mod profile;
 pub mod reconcile;
 pub mod redirect;
 pub mod refusal;
+pub mod removed_roots;
 pub mod rotation;
 pub mod signer;
 pub mod snapshot;

@@ -11,6 +11,7 @@ use super::bundle_error::BundleError;
 use super::jwks::{JwksError, JwtBundle};
 use super::jwt::Algorithm;
 use super::keys::KeyType;
+use super::removed_roots;
 use super::rotation;
 use super::snapshot::{PublicCopy, Snapshot};
 use super::validity::date;
@@ -180,7 +181,12 @@ fn adopt(snapshot: &Snapshot, rules: JwtRules<'_>, now: i64) -> Action {
 /// The ConfigMap that matches the stored material.
 pub fn wanted_copy(snapshot: &Snapshot) -> PublicCopy {
     let jwks = if snapshot.jwt_key.is_empty() { Vec::new() } else { snapshot.jwks.clone() };
-    PublicCopy { anchors: snapshot.anchors.clone(), jwks, old_root_end: rotation::old_root_end(snapshot).map(date) }
+    PublicCopy {
+        anchors: snapshot.anchors.clone(),
+        jwks,
+        old_root_end: rotation::old_root_end(snapshot).map(date),
+        retired_roots: removed_roots::published(snapshot),
+    }
 }
 
 fn load_jwt(snapshot: &Snapshot, rules: JwtRules<'_>) -> Result<JwtBundle, Problem> {

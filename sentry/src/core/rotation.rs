@@ -4,14 +4,15 @@
 //! | phase | anchors | signs | ends when |
 //! |---|---|---|---|
 //! | none | old | old issuer | a command is given, or the CA ends soon |
-//! | announce | new, old | old issuer | both anchors have reached all replicas and services |
+//! | announce | new, old | old issuer | both anchors have reached all replicas and services; without a bridge, also all pods |
 //! | sign | new, old | new issuer; its chain also leads to the old anchor | the old CA has ended; if a command began the rotation, already when all certificates of the old issuer have ended and no pod has only the old anchor |
 //!
 //! A rotation that nobody asked for takes nothing away. Another cluster or a proxy may have a copy of the old anchor, and
 //! daprd verifies the history of a signed workflow against its anchors for as long as it is stored. So the old anchor
 //! stays as a former root, which only the command `retire` removes.
 //!
-//! A move to or from an external authority is a rotation that counts as begun by a command.
+//! A move to or from an external authority is a rotation that counts as begun by a command. [`moves`] decides what
+//! happens if the settings change during one.
 //!
 //! Workloads that have only the old anchor can verify every leaf until the last step: the chain continues from the new
 //! issuer through the new root, signed by the old issuer, to the old anchor. Each step is one conditional write of the
@@ -19,205 +20,28 @@
 //! a digest of its bundle: if somebody else replaces the bundle, the rotation ends and the new bundle stays. Upstream's
 //! sentry ignores the state and accepts the bundle of every phase.
 
-use serde::{Deserialize, Serialize};
+mod decision;
+pub mod moves;
+mod state;
+
+pub use decision::{Blocked, Change, NewRoot, Phase, Plan, PodCount, RENEW, Settings, Step, Trigger, View};
+pub use state::ended_keeping;
 
 use super::bundle::{StoredX509, X509Bundle};
 use super::bundle_error::BundlePart;
 use super::ca_certificate::CaCertificate;
 use super::certificate_id::{CertificateId, pem_without};
 use super::issuer_record::IssuerRecord;
-use super::snapshot::{Snapshot, StoredRotation};
-
-/// The command that asks an external authority for a new issuer.
-pub const RENEW: &str = "renew";
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Phase {
-    /// Both anchors are published, and the old issuer signs.
-    Announce,
-    /// The new issuer signs.
-    Sign,
-}
-
-impl Phase {
-    /// Value of the label `phase`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Announce => "announce",
-            Self::Sign => "sign",
-        }
-    }
-}
-
-/// Content of `root-rotation.json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct State {
-    phase: Phase,
-    /// When the phase began.
-    since: i64,
-    root: CertificateId,
-    /// The old anchors, which are removed at the end.
-    retiring: Vec<CertificateId>,
-    /// SHA-256 of the anchors and the chain in this phase.
-    bundle: String,
-    /// Until when certificates of the old issuer may be in use.
-    leaves_until: i64,
-    /// The last second of the old CA.
-    old_until: i64,
-    /// Release 1.19.0 does not store it.
-    trigger: Option<Trigger>,
-    /// The new chain does not lead to the old anchor, which the user has accepted.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_unbridged: bool,
-    /// The new root was among the anchors before, so it stays if the rotation is cancelled.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    was_trusted: bool,
-}
-
-/// Times in seconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Settings {
-    /// How long before its end a CA that sentry created is replaced; 0 for never.
-    pub before: i64,
-    /// Time for a new root to reach all replicas, the injector and the control plane.
-    pub settle: i64,
-    /// Longest lifetime of a leaf.
-    pub ttl: i64,
-    /// Whether the user names an external authority.
-    pub is_external: bool,
-    /// Whether the move back from such an authority may cut off the sidecars that have only its root.
-    pub allows_outage: bool,
-}
-
-/// The new root, for the search of pods that still need the old one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NewRoot {
-    pub id: CertificateId,
-    /// When the new root had reached everybody who reads the published anchors; `None` before. Needed for pods whose
-    /// anchors cannot be seen.
-    pub published: Option<i64>,
-}
-
-/// Number of pods that have only the old anchor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PodCount {
-    /// Some sidecars cannot be seen.
-    Unknown,
-    Known(usize),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Trigger {
-    Command,
-    /// The CA ends soon.
-    Expiry,
-    /// The user names another authority, or none any more. It is stored as a command, which earlier releases know.
-    #[serde(rename(serialize = "command"))]
-    Move,
-}
-
-/// Why a CA that ends soon, or that is not renewed any more, is not replaced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Blocked {
-    /// A path length does not allow a new CA below the old issuer.
-    PathLength,
-    /// Sentry did not create the CA, or it is also stored elsewhere, such as in Helm values, and would be written
-    /// again. Only a command replaces it.
-    UserCa,
-}
-
-impl Blocked {
-    /// Value of the label `reason`.
-    pub fn reason(self) -> &'static str {
-        match self {
-            Self::PathLength => "path_length",
-            Self::UserCa => "user_ca",
-        }
-    }
-}
-
-/// What a write changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Change {
-    /// A new root was created, and is published beside the old one.
-    Announced(Trigger),
-    /// The new issuer signs from now on.
-    Signing,
-    /// The same, and pods with only the old root do not accept its certificates.
-    SigningUnbridged,
-    /// The old root was removed.
-    Retired {
-        /// Pods that still had only the old root.
-        left: PodCount,
-        /// Whether the root was removed although there may be such pods.
-        forced: bool,
-    },
-    /// The rotation has ended, and the old root stays among the anchors.
-    Kept {
-        /// Pods that still had only the old root when it expired.
-        left: PodCount,
-    },
-    /// A user removed the roots that earlier rotations had kept.
-    FormerRetired,
-    /// A user cancelled the rotation before the new issuer signed.
-    Cancelled,
-    /// Somebody else changed the bundle or the state, which ended the rotation.
-    Abandoned,
-    /// A command was refused.
-    Refused(&'static str),
-}
-
-/// The next action of a rotation.
-#[derive(Debug, PartialEq)]
-pub enum Step {
-    Stay,
-    /// Create a successor and store the result of [`announce`].
-    Begin(Trigger),
-    /// Store this snapshot.
-    Write(Box<Snapshot>, Change),
-}
-
-/// State of a rotation and the next action.
-#[derive(Debug, PartialEq)]
-pub struct Plan {
-    /// `None` if no rotation is in progress.
-    pub phase: Option<Phase>,
-    /// `None` if no rotation is in progress.
-    pub root: Option<NewRoot>,
-    pub old_anchor_pods: PodCount,
-    /// Why no rotation begins although the CA ends soon.
-    pub blocked: Option<Blocked>,
-    /// End of the old CA, if pods may have only its anchor.
-    pub needed_until: Option<i64>,
-    /// The same, if that is soon.
-    pub breaks_at: Option<i64>,
-    pub step: Step,
-}
-
-/// The facts for a decision. The bundle is valid, and the ConfigMap matches it.
-#[derive(Debug, Clone, Copy)]
-pub struct View<'a> {
-    pub snapshot: &'a Snapshot,
-    pub bundle: &'a X509Bundle,
-    pub settings: Settings,
-    pub now: i64,
-    /// Whether an app may sign the histories of its workflows.
-    pub has_signed_histories: bool,
-}
-
-impl View<'_> {
-    /// The user's command, unless it is for the external authority.
-    pub fn command(&self) -> Option<&str> {
-        self.snapshot.rotation.command.as_deref().filter(|command| !self.settings.is_external || *command != RENEW)
-    }
-}
+use super::removed_roots;
+use super::snapshot::Snapshot;
+use state::{Course, State, former_roots, without_rotation};
 
 /// How long before the end of the old CA pods with only its anchor are reported.
 const WARN_SECS: i64 = 14 * 24 * 3600;
 /// A short-lived CA is replaced when this fraction of its lifetime remains.
 const LIFE_PART: i64 = 3;
+/// A wait for pods ends at most this long before the old issuer, in case sentry is down at that moment.
+const LAST_SECS: i64 = 24 * 3600;
 
 impl Plan {
     fn without_rotation(step: Step) -> Self {
@@ -234,13 +58,13 @@ pub fn plan(view: View<'_>, count: impl Fn(NewRoot) -> PodCount) -> Plan {
     let Some(state) = State::of(view.snapshot) else {
         return Plan::without_rotation(Step::Write(Box::new(without_rotation(view.snapshot)), Change::Abandoned));
     };
-    let root = state.new_root();
+    let root = state.new_root(view.settings.settle);
     let old_anchor_pods = count(root);
     let step = match state.phase {
-        Phase::Announce => step_of_announce(view, &state),
+        Phase::Announce => step_of_announce(view, &state, old_anchor_pods),
         Phase::Sign => step_of_sign(view, &state, old_anchor_pods),
     };
-    let needed_until = (old_anchor_pods != PodCount::Known(0)).then_some(state.served_until(view.settings.settle));
+    let needed_until = (old_anchor_pods != PodCount::Known(0)).then_some(state.served_until(view.settings));
     Plan {
         phase: Some(state.phase),
         root: Some(root),
@@ -273,8 +97,7 @@ fn plan_start(view: View<'_>) -> Plan {
         {
             (Step::Stay, None)
         }
-        None if renewal.is_some() && (has_room || view.settings.allows_outage) => (Step::Begin(Trigger::Move), None),
-        None if renewal.is_some() => (Step::Stay, Some(Blocked::PathLength)),
+        None if renewal.is_some() => (Step::Begin(Trigger::Move), None),
         None if !is_near => (Step::Stay, None),
         None if !has_room => (Step::Stay, Some(Blocked::PathLength)),
         None if view.snapshot.managed_by_others || !bundle.is_made_by_sentry() => (Step::Stay, Some(Blocked::UserCa)),
@@ -293,39 +116,46 @@ fn retire_former_roots(view: View<'_>) -> Step {
     let (mut former, in_use) = (former_roots(view.snapshot), view.bundle.anchors_of_chain());
     // Somebody may have restored an old CA.
     former.retain(|root| !in_use.contains(root));
-    if former.is_empty() {
+    if former.is_empty() && removed_roots::are_all_retired(view.snapshot) {
         return refuse(view, "no rotation is in progress, and none has kept a root");
     }
-    let anchors = pem_without(&view.snapshot.anchors, &former);
-    let mut next = Snapshot { anchors, ..without_rotation(view.snapshot) };
+    let mut next = without_rotation(view.snapshot);
+    removed_roots::retire(&mut next, &former);
     next.rotation.former_roots.clear();
     Step::Write(Box::new(next), Change::FormerRetired)
 }
 
-/// The anchors that earlier rotations have kept, as opposed to those that a user has added.
-fn former_roots(snapshot: &Snapshot) -> Vec<CertificateId> {
-    let listed: Vec<CertificateId> = serde_json::from_slice(&snapshot.rotation.former_roots).unwrap_or_default();
-    CertificateId::all_of(&snapshot.anchors).into_iter().filter(|anchor| listed.contains(anchor)).collect()
+fn withdraw(view: View<'_>, state: &State, change: Change) -> Step {
+    let mut next = without_rotation(view.snapshot);
+    if !state.was_trusted {
+        next.anchors = pem_without(&next.anchors, &[state.root]);
+    }
+    Step::Write(Box::new(next), change)
 }
 
-fn step_of_announce(view: View<'_>, state: &State) -> Step {
+fn step_of_announce(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Step {
     match view.command() {
-        Some("cancel") => {
-            let mut next = without_rotation(view.snapshot);
-            if !state.was_trusted {
-                next.anchors = pem_without(&next.anchors, &[state.root]);
-            }
-            return Step::Write(Box::new(next), Change::Cancelled);
-        }
+        Some("cancel") => return withdraw(view, state, Change::Cancelled),
         Some("start") => return refuse(view, "a rotation is in progress"),
         Some("retire") => return refuse(view, "the new issuer does not sign yet"),
         Some(_) => return refuse(view, "allowed are start, cancel and retire"),
         None => {}
     }
-    let has_settled = view.now >= state.since + view.settings.settle;
     let ends_first = state.old_until - view.now <= view.settings.settle;
-    if !has_settled && !ends_first {
-        return Step::Stay;
+    if !ends_first {
+        if view.now < state.settled_at(view.settings.settle) {
+            return Step::Stay;
+        }
+        if moves::is_taken_back(view, state) {
+            return withdraw(view, state, Change::TakenBack);
+        }
+        let lacks_pods = old_anchor_pods != PodCount::Known(0) && view.now < state.served_until(view.settings);
+        // The authority has failed during the wait, so its issuer may expire before the present one.
+        let is_stale =
+            moves::announced_renewal(view.snapshot).is_some_and(|it| it.due < view.now && it.end < state.old_until);
+        if state.waits_since.is_some() && (lacks_pods || is_stale) {
+            return Step::Stay;
+        }
     }
     let mut next = without_rotation(view.snapshot);
     next.chain.clone_from(&view.snapshot.rotation.next_chain);
@@ -334,8 +164,9 @@ fn step_of_announce(view: View<'_>, state: &State) -> Step {
         return Step::Write(Box::new(without_rotation(view.snapshot)), Change::Abandoned);
     }
     let leaves_until = (view.now + view.settings.ttl + view.settings.settle).min(state.old_until);
-    State { phase: Phase::Sign, since: view.now, leaves_until, ..state.clone() }.put(&mut next);
-    Step::Write(Box::new(next), if state.is_unbridged { Change::SigningUnbridged } else { Change::Signing })
+    State { phase: Phase::Sign, since: view.now, leaves_until, waits_since: None, ..state.clone() }.put(&mut next);
+    let cuts_off = state.is_unbridged && old_anchor_pods != PodCount::Known(0);
+    Step::Write(Box::new(next), if cuts_off { Change::SigningUnbridged } else { Change::Signing })
 }
 
 fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Step {
@@ -346,20 +177,23 @@ fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Ste
         Some("cancel") => return refuse(view, "the new issuer signs already"),
         Some(_) => return refuse(view, "allowed are start, cancel and retire"),
     }
-    let leaves_are_gone = view.now > state.leaves_until;
+    let has_returned =
+        state.course == Some(Course::Return) && view.now > state.since + view.settings.ttl + view.settings.settle;
+    let leaves_are_gone = view.now > state.leaves_until || has_returned;
     let is_done = leaves_are_gone && old_anchor_pods == PodCount::Known(0);
     let is_automatic = state.is_automatic(view.settings);
     // A move to an external authority waits for the end of this rotation.
     let waits_for_expiry = is_automatic && !view.settings.is_external;
     if (waits_for_expiry || !is_done) && command.is_none() && view.now <= state.old_until {
-        return Step::Stay;
+        return moves::step_towards_next(view, state);
     }
     let mut next = without_rotation(view.snapshot);
     let change = if command.is_none() && (is_automatic || view.has_signed_histories) {
         next = ended_keeping(&next, &state.retiring);
         Change::Kept { left: old_anchor_pods }
     } else {
-        next.anchors = pem_without(&next.anchors, &state.retiring);
+        let take_out = if command.is_some() { removed_roots::retire } else { removed_roots::remove };
+        take_out(&mut next, &state.retiring);
         Change::Retired { left: old_anchor_pods, forced: !is_done }
     };
     next.chain = view.bundle.lineage().own_pem().into_bytes();
@@ -369,7 +203,7 @@ fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Ste
     Step::Write(Box::new(next), change)
 }
 
-/// A new CA. Unless the user accepts an outage, its root is also signed by the old issuer.
+/// A new CA. If possible, its root is also signed by the old issuer.
 #[derive(Clone)]
 pub struct Successor {
     pub root: Vec<u8>,
@@ -385,24 +219,31 @@ impl From<StoredX509> for Successor {
     }
 }
 
-/// The snapshot that starts a rotation from `old`, which is the bundle of `snapshot`, to `successor`.
+/// The snapshot that starts a rotation from `old`, which is the bundle of `snapshot`, to `successor`. If that is from an
+/// external authority, the snapshot must have its record.
 pub fn announce(snapshot: &Snapshot, old: &X509Bundle, successor: &Successor, trigger: Trigger, now: i64) -> Snapshot {
     let root = CertificateId::all_of(&successor.root).first().copied().unwrap_or_default();
     let mut next = without_rotation(snapshot);
     next.anchors = with_root(&snapshot.anchors, &successor.root);
     next.rotation.next_chain.clone_from(&successor.chain);
     next.rotation.next_key.clone_from(&successor.key);
+    let is_unbridged = !CertificateId::all_of(&successor.chain).contains(&old.issuer_id());
+    let end = old.chain_not_after();
+    let is_leaving = trigger == Trigger::Move && moves::announced_renewal(&next).is_none();
     let state = State {
         phase: Phase::Announce,
-        since: now,
+        since: if is_unbridged { end - LAST_SECS.min((end - now) / 10) } else { now },
         root,
         retiring: old.anchors_of_chain(),
         bundle: String::new(),
-        leaves_until: old.chain_not_after(),
-        old_until: old.chain_not_after(),
+        leaves_until: end,
+        old_until: end,
         trigger: Some(trigger),
-        is_unbridged: !CertificateId::all_of(&successor.chain).contains(&old.issuer_id()),
+        is_unbridged,
         was_trusted: CertificateId::all_of(&snapshot.anchors).contains(&root),
+        waits_since: is_unbridged.then_some(now),
+        gives_way_at: None,
+        course: is_leaving.then_some(Course::Leaving),
     };
     state.put(&mut next);
     next
@@ -420,10 +261,12 @@ pub fn phase(snapshot: &Snapshot) -> Option<Phase> {
     State::of(snapshot).map(|state| state.phase)
 }
 
-/// The last second at which pods with only the old anchor accept new certificates. `None` except in the phase Sign,
-/// because until then the new root may not have reached every injector, and may be withdrawn.
+/// The last second at which pods with only the old anchor accept new certificates. `None` in a phase Announce that
+/// waits for no pods, because the new root may not have reached every injector, and may be withdrawn.
 pub fn old_root_end(snapshot: &Snapshot) -> Option<i64> {
-    State::of(snapshot).filter(|state| state.phase == Phase::Sign).map(|state| state.served_until(0))
+    // After a return, no pod needs the root that ends.
+    let state = State::of(snapshot).filter(|state| state.course != Some(Course::Return))?;
+    (state.phase == Phase::Sign || state.waits_since.is_some()).then(|| state.latest_end())
 }
 
 /// Lets the rotation of `before` go on with `renewed`, which has another issuer below the same root. A successor that
@@ -432,66 +275,7 @@ pub fn carried_over(before: &Snapshot, renewed: Snapshot) -> Snapshot {
     let mut next = without_rotation(&renewed);
     next.rotation.command = renewed.rotation.command;
     if let Some(state) = State::of(before).filter(|state| state.phase == Phase::Sign) {
-        state.put(&mut next);
+        State { gives_way_at: None, ..state }.put(&mut next);
     }
     next
-}
-
-/// Ends a rotation, and notes that these anchors stay until the command `retire`.
-pub fn ended_keeping(snapshot: &Snapshot, roots: &[CertificateId]) -> Snapshot {
-    let mut next = without_rotation(snapshot);
-    let former = [&former_roots(snapshot), roots].concat();
-    next.rotation.former_roots = serde_json::to_vec(&former).expect("numbers serialise");
-    next
-}
-
-impl State {
-    /// Without a stored trigger, a rotation counts as automatic if it could have been.
-    fn is_automatic(&self, settings: Settings) -> bool {
-        self.trigger.map_or(self.old_until - self.since <= settings.before, |trigger| trigger == Trigger::Expiry)
-    }
-
-    /// The last second at which pods with only the old anchor accept new certificates.
-    fn served_until(&self, settle: i64) -> i64 {
-        match self.phase {
-            Phase::Announce if self.is_unbridged => self.since + settle,
-            Phase::Sign if self.is_unbridged => self.since,
-            Phase::Announce | Phase::Sign => self.old_until,
-        }
-    }
-
-    fn new_root(&self) -> NewRoot {
-        let published = match self.phase {
-            Phase::Announce => None,
-            // The new root had reached everybody before this phase began.
-            Phase::Sign => Some(self.since),
-        };
-        NewRoot { id: self.root, published }
-    }
-
-    /// `None` if the state is invalid or belongs to another bundle.
-    fn of(snapshot: &Snapshot) -> Option<Self> {
-        let state: Self = serde_json::from_slice(&snapshot.rotation.state).ok()?;
-        (state.bundle == bundle_digest(snapshot)).then_some(state)
-    }
-
-    fn put(mut self, snapshot: &mut Snapshot) {
-        self.bundle = bundle_digest(snapshot);
-        snapshot.rotation.state = serde_json::to_vec(&self).expect("numbers and strings serialise");
-    }
-}
-
-fn bundle_digest(snapshot: &Snapshot) -> String {
-    let mut context = aws_lc_rs::digest::Context::new(&aws_lc_rs::digest::SHA256);
-    context.update(&snapshot.anchors);
-    // Separates the two values, which never contain this byte.
-    context.update(&[0]);
-    context.update(&snapshot.chain);
-    hex::encode(context.finish())
-}
-
-fn without_rotation(snapshot: &Snapshot) -> Snapshot {
-    let (state, next_chain, next_key) = Default::default();
-    let rotation = StoredRotation { state, next_chain, next_key, command: None, ..snapshot.rotation.clone() };
-    Snapshot { rotation, ..snapshot.clone() }
 }

@@ -47,6 +47,8 @@ pub struct PublicCopy {
     pub jwks: Vec<u8>,
     /// The annotation `dapr.io/old-root-end`, in RFC 3339. The operator evicts pods by it.
     pub old_root_end: Option<String>,
+    /// The annotation `dapr.io/retired-roots`. The plugin names the pods that still trust one.
+    pub retired_roots: Option<String>,
 }
 
 impl Snapshot {
@@ -84,6 +86,8 @@ pub struct StoredRotation {
     pub next_key: Vec<u8>,
     /// `former-roots.json`: which of the anchors earlier rotations have kept.
     pub former_roots: Vec<u8>,
+    /// `removed-roots.json`: which anchors were removed, and whether on command.
+    pub removed_roots: Vec<u8>,
     /// `external-issuer.json`: which issuers came from an external authority, and how the last request went.
     pub external: Vec<u8>,
     /// `requested-issuer.key`: the key for which sentry asks that authority, until it has an issuer.

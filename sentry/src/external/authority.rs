@@ -16,7 +16,7 @@ pub enum Answer {
     /// The PEM of the certificate, and of those above it.
     Chain(String),
     /// The certificate begins after [`Request::valid_since`]. The authority keeps it for a later call.
-    TooFresh { by_secs: i64 },
+    TooFresh { chain: String, by_secs: i64 },
 }
 
 #[derive(Debug)]

@@ -87,7 +87,7 @@ impl Authority for CertManager {
                     let issuer = CaCertificate::read_all(chain.as_bytes(), BundlePart::IssuerChain).ok();
                     let valid_from = issuer.and_then(|chain| Some(chain.first()?.not_before)).unwrap_or_default();
                     if valid_from > request.valid_since {
-                        return Ok(Answer::TooFresh { by_secs: valid_from - request.valid_since });
+                        return Ok(Answer::TooFresh { chain, by_secs: valid_from - request.valid_since });
                     }
                     self.delete().await?;
                     return Ok(Answer::Chain(chain));

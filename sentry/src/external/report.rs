@@ -9,11 +9,17 @@ use crate::core::validity::date;
 use crate::events::Events;
 
 /// What a stored answer has changed.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub enum Stored {
     Issuer,
     BridgedMove,
     UnbridgedMove,
+    /// With the reason why sidecars would refuse a bridge.
+    WaitingMove {
+        why: String,
+    },
+    AnnouncedIssuer,
+    Return,
 }
 
 pub fn success(events: &Events, stored: Stored, snapshot: &Snapshot) {
@@ -26,6 +32,20 @@ pub fn success(events: &Events, stored: Stored, snapshot: &Snapshot) {
             (Severity::Normal, "IssuerRenewed", format!("the external authority signed a new issuer{until}"))
         }
         Stored::BridgedMove => (Severity::Normal, "RootRotationAnnounced", announced.to_owned()),
+        Stored::WaitingMove { why } => {
+            let note = format!(
+                "the external root is published beside the old one. Pods with only the old root would refuse its \
+                 certificates ({why}), so its issuer signs when they have been restarted"
+            );
+            (Severity::Warning, "RootRotationAnnounced", note)
+        }
+        Stored::AnnouncedIssuer => {
+            (Severity::Normal, "IssuerRenewed", "the issuer that waits for the restart of all pods was renewed".into())
+        }
+        Stored::Return => {
+            let note = "the move is undone: an issuer below the former root signs again, and no pod needs a restart";
+            (Severity::Normal, "RootRotationReturned", note.into())
+        }
         Stored::UnbridgedMove => {
             let note = format!("{announced}. That cuts off the pods that have only the old root: restart them now");
             (Severity::Warning, "RootRotationAnnounced", note)

@@ -42,6 +42,16 @@ impl Verifier<'_> {
     }
 }
 
+/// `openssl req -x509` makes a CA by default, and programs in Go accept that from a server.
+fn explained(error: Error) -> Error {
+    // rustls has no variant for it, and wraps the error of webpki.
+    if !error.to_string().contains("CaUsedAsEndEntity") {
+        return error;
+    }
+    let advice = "issue it with CA:FALSE, as with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE`";
+    Error::General(format!("the server's TLS certificate is marked as a CA; {advice}"))
+}
+
 impl ServerCertVerifier for Verifier<'_> {
     fn verify_server_cert(
         &self,
@@ -55,7 +65,8 @@ impl ServerCertVerifier for Verifier<'_> {
         let intermediates: Vec<_> =
             intermediates.iter().filter(|authority| self.may_sign(authority)).cloned().collect();
         let algorithms = provider().signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, &intermediates, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, &intermediates, now, algorithms)
+            .map_err(explained)?;
         verify_server_name(&leaf, name).map(|()| ServerCertVerified::assertion())
     }
 
@@ -94,6 +105,19 @@ mod tests {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, name);
         params
+    }
+
+    #[test]
+    fn a_self_signed_server_is_told_to_drop_the_mark_of_a_ca_which_helps() {
+        let verify = |is_ca| {
+            let mut params = CertificateParams::new(["bao".to_owned()]).unwrap();
+            params.is_ca = is_ca;
+            let (own, mut roots) = (params.self_signed(&KeyPair::generate().unwrap()).unwrap(), RootCertStore::empty());
+            roots.add(own.der().clone()).unwrap();
+            Verifier::new(roots).verify_server_cert(own.der(), &[], &"bao".try_into().unwrap(), &[], UnixTime::now())
+        };
+        assert!(verify(IsCa::Ca(BasicConstraints::Unconstrained)).unwrap_err().to_string().contains("CA:FALSE"));
+        verify(IsCa::ExplicitNoCa).unwrap();
     }
 
     #[test]

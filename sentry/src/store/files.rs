@@ -15,7 +15,9 @@ use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
 use super::error::StoreError;
-use super::items::{EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE};
+use super::items::{
+    EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REMOVED_ROOTS, REQUESTED_KEY, ROTATION_STATE,
+};
 use super::read::{Read, Revision};
 use crate::core::snapshot::{Snapshot, StoredRotation};
 
@@ -71,6 +73,7 @@ impl FileStore {
                 next_chain: self.item(NEXT_CHAIN).await?,
                 next_key: self.item(NEXT_KEY).await?,
                 former_roots: self.item(FORMER_ROOTS).await?,
+                removed_roots: self.item(REMOVED_ROOTS).await?,
                 external: self.item(EXTERNAL).await?,
                 requested_key: self.item(REQUESTED_KEY).await?,
                 command: (!command.is_empty()).then_some(command),
@@ -189,6 +192,7 @@ impl FileStore {
             (FORMER_ROOTS, &rotation.former_roots),
             (EXTERNAL, &rotation.external),
             (REQUESTED_KEY, &rotation.requested_key),
+            (REMOVED_ROOTS, &rotation.removed_roots),
         ];
         bundle.into_iter().chain(more).collect()
     }

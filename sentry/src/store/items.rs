@@ -7,6 +7,7 @@ pub(super) const ROTATION_STATE: &str = "root-rotation.json";
 pub(super) const NEXT_CHAIN: &str = "next-issuer.crt";
 pub(super) const NEXT_KEY: &str = "next-issuer.key";
 pub(super) const FORMER_ROOTS: &str = "former-roots.json";
+pub(super) const REMOVED_ROOTS: &str = "removed-roots.json";
 /// The same for an issuer from an external authority.
 pub(super) const EXTERNAL: &str = "external-issuer.json";
 pub(super) const REQUESTED_KEY: &str = "requested-issuer.key";

@@ -12,7 +12,9 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
 
 use super::error::StoreError;
-use super::items::{EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REQUESTED_KEY, ROTATION_STATE};
+use super::items::{
+    EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REMOVED_ROOTS, REQUESTED_KEY, ROTATION_STATE,
+};
 use super::read::{Objects, Read, Revision};
 use crate::core::snapshot::{PublicCopy, Snapshot, StoredRotation};
 
@@ -27,8 +29,9 @@ const RESET: &str = "dapr.io/ca-reset";
 const ROTATION: &str = "dapr.io/ca-rotation";
 /// The chart sets this annotation if the CA is in its values. Helm owns no field whose value it did not change.
 const IN_VALUES: &str = "dapr.io/ca-in-values";
-/// Annotation of the ConfigMap.
+/// Annotations of the ConfigMap.
 const OLD_ROOT_END: &str = "dapr.io/old-root-end";
+const RETIRED_ROOTS: &str = "dapr.io/retired-roots";
 
 const FIELD_MANAGER: &str = "dapr-sentry";
 /// Field managers of a sentry: this one, upstream's, and a client without a name.
@@ -87,6 +90,7 @@ impl KubeStore {
                 next_chain: value(NEXT_CHAIN),
                 next_key: value(NEXT_KEY),
                 former_roots: value(FORMER_ROOTS),
+                removed_roots: value(REMOVED_ROOTS),
                 external: value(EXTERNAL),
                 requested_key: value(REQUESTED_KEY),
                 command: annotation(ROTATION).cloned(),
@@ -95,6 +99,7 @@ impl KubeStore {
                 anchors: public(&self.names.anchors),
                 jwks: public(&self.names.jwks),
                 old_root_end: config_map.annotations().get(OLD_ROOT_END).cloned(),
+                retired_roots: config_map.annotations().get(RETIRED_ROOTS).cloned(),
             }),
         };
         let revision = Revision::Kubernetes(Box::new(Objects { secret, config_map }));
@@ -137,6 +142,7 @@ impl KubeStore {
             (NEXT_CHAIN, &rotation.next_chain),
             (NEXT_KEY, &rotation.next_key),
             (FORMER_ROOTS, &rotation.former_roots),
+            (REMOVED_ROOTS, &rotation.removed_roots),
             (EXTERNAL, &rotation.external),
             (REQUESTED_KEY, &rotation.requested_key),
         ] {
@@ -155,8 +161,10 @@ impl KubeStore {
 
     pub(super) async fn write_copy(&self, copy: &PublicCopy, objects: Objects) -> Result<(), StoreError> {
         let mut config_map = objects.config_map;
-        config_map.annotations_mut().remove(OLD_ROOT_END);
-        config_map.annotations_mut().extend(copy.old_root_end.clone().map(|end| (OLD_ROOT_END.to_owned(), end)));
+        for (name, value) in [(OLD_ROOT_END, &copy.old_root_end), (RETIRED_ROOTS, &copy.retired_roots)] {
+            config_map.annotations_mut().remove(name);
+            config_map.annotations_mut().extend(value.clone().map(|value| (name.to_owned(), value)));
+        }
         let data = config_map.data.get_or_insert_default();
         for (name, value) in [(&self.names.anchors, &copy.anchors), (&self.names.jwks, &copy.jwks)] {
             if value.is_empty() {

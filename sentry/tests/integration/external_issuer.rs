@@ -1,5 +1,6 @@
 //! Issuers from an external authority: renewals, failures, and moves between roots, on a clock that the tests set.
 
+mod life;
 mod openbao;
 mod site;
 
@@ -7,7 +8,7 @@ use rcgen::{BasicConstraints, CertificateParams, GeneralSubtree, IsCa, NameConst
 use sentry::args::Args;
 use sentry::core::external::valid_since;
 use sentry::core::issuer_record::IssuerRecord;
-use sentry::core::rotation::{self, Blocked, Change, Phase, Settings, Step, Trigger};
+use sentry::core::rotation::{self, Change, Phase, Settings, Step, Trigger};
 
 use crate::support::{Ca, certificates};
 use site::{Answer, DAY, EXTERNAL, SETTLE, Site, at};
@@ -230,26 +231,53 @@ async fn the_root_of_signed_workflows_outlives_a_move_renewals_and_a_cancelled_m
 }
 
 #[tokio::test]
-async fn a_move_that_cannot_be_bridged_is_refused_unless_the_outage_is_allowed() {
+async fn a_move_that_cannot_be_bridged_waits_for_all_pods_unless_the_outage_is_allowed() {
     // With 2, the intermediate of the new root is one too many, which only the answer shows.
-    for (path_length, requests) in [(0, 0), (2, 1)] {
-        let limit = |index, it: &mut CertificateParams| {
-            if index == 1 {
-                it.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
-            }
-        };
-        let old = Ca::with(&rcgen::PKCS_ED25519, limit).stored();
-        let site = Site::with(old.clone()).await;
-        let pki = site.pki("new");
+    for path_length in [0, 2] {
+        let site = Site::constrained(path_length).await;
+        let (pki, old) = (site.pki("new"), site.stored().await);
         let replica = site.replica(&pki, &[]);
+        for _ in 0..4 {
+            site.pass(31 * DAY);
+            replica.issuer.check().await;
+            assert_eq!(begin_to_sign(&site, EXTERNAL).await, Step::Stay);
+        }
         replica.issuer.check().await;
-        assert_eq!((pki.requests(), replica.problem().as_deref()), (requests, Some("unbridgeable")));
-        assert_eq!(site.stored().await.x509(), old);
-        site.replica(&pki, &["--external-allow-outage"]).issuer.check().await;
-        assert!(matches!(begin_to_sign(&site, EXTERNAL).await, Step::Write(_, Change::SigningUnbridged)));
+        assert_eq!((pki.requests(), replica.problem().as_deref()), (4, Some("unbridgeable")));
+        let state: serde_json::Value = serde_json::from_slice(&site.stored().await.rotation.state).unwrap();
+        assert_eq!(state["since"], old.lineage().unwrap().end() - DAY, "earlier releases go on ten minutes after it");
+        let allowing = Settings { allows_outage: true, ..EXTERNAL };
+        assert!(matches!(begin_to_sign(&site, allowing).await, Step::Write(_, Change::SigningUnbridged)));
         assert!(site.is_trusted_by(&pki.root).await && !site.is_trusted_by(&old.anchors).await);
         assert!(site.rotate(EXTERNAL, 1, false).await.breaks_at.is_some_and(|at| at <= site.now()));
     }
+}
+
+#[tokio::test]
+async fn a_move_whose_values_are_restored_in_its_phase_announce_is_taken_back() {
+    let (site, pki, _replica) = Site::external().await;
+    site.pass(SETTLE + 1);
+    site.rotate(BUILT_IN, 0, false).await;
+    assert_eq!(site.rotate(EXTERNAL, 1, false).await.step, Step::Stay, "this may be an old replica in a rollout");
+    assert!(matches!(begin_to_sign(&site, EXTERNAL).await, Step::Write(_, Change::TakenBack)));
+    assert_eq!(site.stored().await.anchors, pki.root.as_bytes());
+}
+
+#[tokio::test]
+async fn a_rollback_in_the_phase_sign_gives_old_pods_half_of_the_issuers_time_and_keeps_their_root() {
+    let site = Site::built_in().await;
+    let first = certificates(&site.stored().await.anchors).remove(0);
+    site.replica(&site.pki("new"), &[]).issuer.check().await;
+    begin_to_sign(&site, EXTERNAL).await;
+    let Step::Write(_, Change::GivesWayAt(end)) = site.rotate(BUILT_IN, 1, false).await.step else { panic!("no end") };
+    site.pass(44 * DAY);
+    let plan = site.rotate(BUILT_IN, 1, false).await;
+    assert_eq!((plan.step, plan.breaks_at), (Step::Stay, Some(end)));
+    assert_eq!(rotation::old_root_end(&site.stored().await), Some(end));
+    site.pass(DAY);
+    site.rotate(BUILT_IN, 1, false).await;
+    assert_eq!(site.rotate(BUILT_IN, 1, false).await.step, Step::Begin(Trigger::Move));
+    assert!(certificates(&site.stored().await.anchors).contains(&first));
 }
 
 #[tokio::test]
@@ -262,8 +290,8 @@ async fn the_move_back_needs_room_below_the_issuer_too() {
     let allowing = Settings { allows_outage: true, ..BUILT_IN };
     assert_eq!(site.rotate(allowing, 0, false).await.step, Step::Stay, "this may be an old replica in a rollout");
     site.pass(SETTLE + 1);
-    assert_eq!(site.rotate(BUILT_IN, 0, false).await.blocked, Some(Blocked::PathLength));
-    site.rotate(allowing, 0, false).await;
+    site.rotate(BUILT_IN, 0, false).await;
+    assert_eq!(begin_to_sign(&site, BUILT_IN).await, Step::Stay, "a pod lacks the new root");
     assert!(matches!(begin_to_sign(&site, allowing).await, Step::Write(_, Change::SigningUnbridged)));
 }
 

@@ -80,7 +80,7 @@ fn verifies(anchors: &[u8], presented: &Presented, now: i64) -> bool {
 }
 
 fn view<'a>(snapshot: &'a Snapshot, bundle: &'a X509Bundle, now: i64) -> View<'a> {
-    View { snapshot, bundle, settings: SETTINGS, now, has_signed_histories: false }
+    View { snapshot, bundle, settings: SETTINGS, pinned: None, now, has_signed_histories: false }
 }
 
 fn look(snapshot: &Snapshot, now: i64, pods: PodCount) -> Plan {

@@ -302,7 +302,8 @@ async fn in_standalone_mode_a_file_starts_a_rotation_that_survives_a_restart() {
     // Temporary files of a killed process are removed after a minute.
     until("only the bundle is left", || {
         let names = std::fs::read_dir(&creds).unwrap().flatten().map(|entry| entry.file_name().into_string().unwrap());
-        names.collect::<BTreeSet<_>>() == ["ca.crt", "issuer.crt", "issuer.key"].map(str::to_owned).into()
+        names.collect::<BTreeSet<_>>()
+            == ["ca.crt", "issuer.crt", "issuer.key", "removed-roots.json"].map(str::to_owned).into()
     })
     .await;
 }

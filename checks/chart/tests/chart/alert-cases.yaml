@@ -77,6 +77,9 @@ DaprIssuerUnavailable:
 - {series: {'dapr_sentry_issuer_problem{reason="refused"}': 0 1x20}, fires: 16, labels: {reason: refused}}
 - series: {'dapr_sentry_issuer_problem{reason="refused"}': 1x30, dapr_sentry_issuer_renewal_seconds: -60x30}
 - series: {'dapr_sentry_issuer_problem{reason="refused"}': 1x10 0x20}
+DaprLeavingExternalRoot:
+- {series: {dapr_sentry_leaving_external_root: 0 1x10}, fires: 6}
+- series: {dapr_sentry_leaving_external_root: 1x3 0x10}
 DaprCertificateNotRenewed:
 # The last half hour of a long life, the last third of a short one, and long after the end.
 - {series: {'dapr_certificate_expiry_seconds{pod="a"}': 5430-60x80}, fires: 66, labels: {pod: a}}

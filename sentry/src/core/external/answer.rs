@@ -5,6 +5,7 @@ use crate::core::bundle_error::{BundleError, BundlePart};
 use crate::core::ca_certificate::CaCertificate;
 use crate::core::issuer_failure::Failure;
 use crate::core::keys::PrivateKey;
+use crate::core::lineage::Lineage;
 use crate::core::validity::MIN_REMAINING_SECS;
 
 /// Certificates of an answer that are looked at.
@@ -21,6 +22,11 @@ impl PinnedRoots {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &CaCertificate> {
         self.0.iter()
+    }
+
+    /// Whether one of them is above this issuer.
+    pub fn sign(&self, lineage: &Lineage) -> bool {
+        self.iter().any(|root| lineage.is_below(root))
     }
 
     /// Returns a bundle with the issuer for `key`, its intermediates, and one pinned root. `answer`: certificates in

@@ -36,7 +36,9 @@ fn automatic_rotations_keep_the_way_to_the_old_root_until_its_end_and_the_root_u
         before = kept;
     }
     let (retired, change) = written(look(&command(&before, "retire"), now, NO_POD));
-    assert_eq!((change, &retired.rotation), (Change::FormerRetired, &StoredRotation::default()));
+    let rest = StoredRotation { removed_roots: Vec::new(), ..retired.rotation.clone() };
+    assert_eq!((change, rest), (Change::FormerRetired, StoredRotation::default()));
+    assert_eq!(wanted_copy(&retired).retired_roots.unwrap().split(',').count(), 10);
     assert_eq!(certificates(&retired.anchors)[1..], certificates(foreign.as_bytes()));
     assert!(verifies(&retired.anchors, &issue(&load(&retired, now), now), now));
 }
@@ -65,4 +67,14 @@ fn a_rotation_of_the_former_release_is_automatic_if_it_could_have_been() {
         sign.rotation.state = serde_json::to_vec(&state).unwrap();
         assert_eq!(look(&sign, end - DAY, NO_POD).step == Step::Stay, stays, "{days_left}");
     }
+}
+
+#[test]
+fn a_root_is_published_as_retired_only_by_the_command_even_if_that_comes_after_the_rotation() {
+    let (before, now) = (own(), unix_now() + 2 * TTL);
+    let (ended, _) = written(look(&signing(&before, unix_now(), Trigger::Command), now, NO_POD));
+    let (retired, _) = written(look(&command(&ended, "retire"), now, NO_POD));
+    let restored = Snapshot { rotation: retired.rotation.clone(), ..before.clone() };
+    let key = before.lineage().unwrap().root().key_digest();
+    assert_eq!([&ended, &retired, &restored].map(|it| wanted_copy(it).retired_roots), [None, Some(key), None]);
 }

@@ -267,7 +267,7 @@ proptest! {
         prop_assert!(world.phases.contains("announce") && world.phases.contains("sign"), "{:?}", world.phases);
         let left = CertificateId::all_of(&world.stored.anchors);
         prop_assert!(left.len() == 1 && left[0] != first_root);
-        prop_assert_eq!(&world.stored.rotation, &StoredRotation::default());
+        prop_assert_eq!(StoredRotation { removed_roots: Vec::new(), ..world.stored.rotation.clone() }, StoredRotation::default());
         prop_assert_eq!(world.copy(), world.stored.anchors.as_slice());
         for replica in &world.replicas {
             prop_assert_eq!(&replica.held.as_ref().unwrap().stored().anchors, &world.stored.anchors);
