@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
+use crate::core::certificate::{self, RetiredRoots};
 use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Report, Right, Setup, is_settling};
 use crate::core::health::Apps;
 use crate::core::pod::Pod;
@@ -164,7 +165,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         injector_webhook,
         injection,
         conversion,
-        anchors,
+        published,
         issuer_chain,
         backups,
         survey,
@@ -175,7 +176,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         cluster.objects::<MutatingWebhookConfiguration>(None).get(Role::Injector.workload()),
         injection(cluster),
         conversion(cluster),
-        control_plane::anchors(cluster),
+        control_plane::published(cluster),
         control_plane::issuer_chain(cluster),
         cluster.own_objects::<CronJob>().get("dapr-scheduler-backup"),
         survey,
@@ -190,7 +191,8 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         injector_webhook,
         injection,
         conversion,
-        anchors,
+        retired_roots: published.as_ref().map(RetiredRoots::of).unwrap_or_default(),
+        anchors: published.map(|config_map| certificate::published(&config_map)),
         issuer_chain,
         backups,
         faulty_objects: survey.faulty(),

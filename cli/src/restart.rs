@@ -10,10 +10,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::ConfigMap;
 use rules::Inventory;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
+use crate::core::certificate::{self, RetiredRoots};
 use crate::core::health::AppHealth;
 use crate::core::resource::Gap;
 use crate::core::restart::hazard::Hazard;
@@ -67,18 +69,19 @@ impl Restarts<'_> {
         let mut objects = Inventory::default();
         let mut gaps = inventory::read(&self.step(), &mut objects, &[scope]).await;
         gaps.retain(Gap::is_of_dapr);
-        let published = control_plane::anchors(&self.step()).await.unwrap_or_else(|reason| {
+        let bundle = control_plane::published(&self.step()).await.unwrap_or_else(|reason| {
             gaps.push(Gap { plural: "sentry's roots", reason });
-            Vec::new()
+            ConfigMap::default()
         });
-        (Facts { published, reloads: Reloads::of(&objects), now: Timestamp::now() }, gaps)
+        let (published, retired) = (certificate::published(&bundle), RetiredRoots::of(&bundle));
+        (Facts { published, retired, reloads: Reloads::of(&objects), now: Timestamp::now() }, gaps)
     }
 
     async fn given(&self, target: &Target, facts: &Facts) -> Result<Sidecar, String> {
         if let Some(hazard @ Hazard::NotInjected) = target.hazard() {
             return Err(hazard.to_string());
         }
-        Sidecar::given(&workloads::preview(&self.step(), target).await, &facts.published)
+        Sidecar::given(&workloads::preview(&self.step(), target).await, &facts.published, &facts.retired)
     }
 
     async fn entry(&self, mut target: Target, facts: &Facts) -> Result<Option<Entry>> {

@@ -85,6 +85,24 @@ pub fn published(config_map: &ConfigMap) -> Vec<Certificate> {
     config_map.data.iter().flatten().flat_map(|(_, value)| Certificate::from_pem(value.as_bytes())).collect()
 }
 
+/// The roots that were removed by the command `retire`. Sentry lists the hashes of their keys on that ConfigMap.
+#[derive(Clone, Debug, Default)]
+pub struct RetiredRoots(Vec<String>);
+
+impl RetiredRoots {
+    /// What a restart costs.
+    pub const PRICE: &str = "workflows that were signed under a retired root fail as tampered after the restart";
+
+    pub fn of(config_map: &ConfigMap) -> Self {
+        let listed = config_map.metadata.annotations.as_ref().and_then(|all| all.get("dapr.io/retired-roots"));
+        Self(listed.into_iter().flat_map(|keys| keys.split(',')).map(String::from).collect())
+    }
+
+    pub fn are_among(&self, anchors: &[Certificate]) -> bool {
+        anchors.iter().any(|anchor| self.0.contains(&anchor.key))
+    }
+}
+
 /// The issuer's chain in the Secret `dapr-trust-bundle`, under sentry's name or cert-manager's.
 pub fn issuer_chain(secret: &Secret) -> Option<Vec<Certificate>> {
     ["issuer.crt", "tls.crt"].into_iter().find_map(|key| in_secret(secret, key))

@@ -104,3 +104,9 @@ pub fn pod_with(name: &str, tag: &str, arguments: &[&str]) -> Pod {
     pod["spec"]["containers"] = json!([{"name": "daprd", "image": format!("daprd:{tag}"), "args": arguments}]);
     Pod { is_ours: true, ..read_pod(&pod) }
 }
+
+/// What sentry publishes after the command `retire` for this root.
+pub fn retired(root: &super::certificate::Certificate) -> super::certificate::RetiredRoots {
+    let config_map = json!({"metadata": {"annotations": {"dapr.io/retired-roots": format!("00,{}", root.key)}}});
+    super::certificate::RetiredRoots::of(&serde_json::from_value(config_map).unwrap())
+}

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::core::restart::controller::{Controller, RESTARTED_AT};
+use crate::core::restart::controller::{Controller, RESTARTED_AT, RESTARTED_BY_PLUGIN};
 use crate::core::restart::target::{Name, Target};
 use crate::core::seen::{Seen, Unseen};
 
@@ -45,7 +45,8 @@ pub async fn preview(cluster: &Cluster, target: &Target) -> Seen<Pod> {
 
 /// As `kubectl rollout restart` does.
 pub async fn restart(cluster: &Cluster, name: &Name) -> Seen<()> {
-    let annotations = json!({RESTARTED_AT: jiff::Timestamp::now()});
+    let now = jiff::Timestamp::now();
+    let annotations = json!({RESTARTED_AT: now, RESTARTED_BY_PLUGIN: now});
     let patch = &json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     let (namespace, object) = (Some(name.namespace.as_str()), &name.object);
     match name.kind.as_str() {

@@ -32,6 +32,10 @@ fn sentry_metrics(facts: &Facts) -> impl Iterator<Item = &Metrics> {
     facts.service(Role::Sentry).into_iter().flat_map(Service::metrics).map(|(_, metrics)| metrics)
 }
 
+fn sentry_shows(facts: &Facts, metric: &str) -> bool {
+    sentry_metrics(facts).any(|metrics| metrics.sum(metric).is_some_and(|sum| sum > 0.0))
+}
+
 fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
     let time = format!("{}, on {}", when(end, facts.now), end.strftime("%Y-%m-%d"));
     if end <= facts.now {
@@ -42,6 +46,8 @@ fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
         Verdict::ok(message)
     } else if sentry_metrics(facts).any(|metrics| metrics.sum(REMAINING).is_some()) {
         Verdict::warning(message, "renew it in the external authority, or move to another root", MOVING)
+    } else if sentry_shows(facts, "dapr_sentry_root_rotation_phase") {
+        Verdict::warning(message, "a rotation is in progress: run kubectl dapr restart --all-namespaces", ROTATION)
     } else if facts.service(Role::Sentry).is_some_and(Service::is_ours) {
         let start = format!("kubectl annotate secret dapr-trust-bundle --namespace {}", facts.namespace);
         Verdict::warning(message, format!("renew your own CA, or: {start} dapr.io/ca-rotation=start"), ROTATION)
@@ -118,6 +124,11 @@ pub fn issuer(facts: &Facts) -> Verdict {
             format!("sentry cannot use the stored CA ({problem}); it signs with the last valid one until it restarts"),
             STORE_VALID,
             OWN_CA,
+        ),
+        _ if sentry_shows(facts, "dapr_sentry_leaving_external_root") => Verdict::warning(
+            "no external authority is named any more, so sentry moves to a root of its own",
+            "restore dapr_sentry.externalIssuer to undo that, or run kubectl dapr restart --all-namespaces",
+            MOVING,
         ),
         _ => external_issuer(facts).unwrap_or_else(|| match stored.flatten().or(reported) {
             Some(end) => expiry("issuer", end, facts),

@@ -6,7 +6,7 @@ use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde_json::Value;
 
-use crate::core::certificate::Certificate;
+use crate::core::certificate::{Certificate, RetiredRoots};
 use crate::core::check::verdict::Verdict;
 use crate::core::pod::Pod;
 use crate::core::role::{PLACES_ACTORS, Role};
@@ -31,6 +31,7 @@ pub struct Facts {
     /// A dry run of a Subscription in the version in which it is not stored.
     pub conversion: Seen<()>,
     pub anchors: Seen<Vec<Certificate>>,
+    pub retired_roots: RetiredRoots,
     pub issuer_chain: Seen<Vec<Certificate>>,
     /// The CronJob that the chart has if backups are scheduled.
     pub backups: Seen<CronJob>,

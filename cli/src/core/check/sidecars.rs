@@ -9,7 +9,7 @@ use rules::sidecar::annotations::parse_release;
 use super::facts::Facts;
 use super::services::OLDEST;
 use super::verdict::Verdict;
-use crate::core::certificate::Trust;
+use crate::core::certificate::{RetiredRoots, Trust};
 use crate::core::pod::Pod;
 use crate::core::role::Role;
 use crate::core::words::{count, minor_version, some, when};
@@ -18,6 +18,7 @@ const VULNERABLE: Range<[u32; 3]> = [1, 19, 0]..[1, 19, 2];
 const RESTART: &str = "restart them, for example with kubectl rollout restart";
 const RESTART_OUTDATED: &str = "run kubectl dapr restart --all-namespaces";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
+const RETIRE: &str = "docs/sentry.md#cancel-a-rotation-or-retire-a-root";
 
 /// "2 pods (a/b, a/c)".
 pub(super) fn listed(pods: &[&Pod]) -> String {
@@ -96,11 +97,17 @@ pub fn roots(pods: &[Pod], facts: &Facts) -> Verdict {
         let trust = |pod: &Pod| Trust::of(&pod.container.as_ref()?.anchors, published);
         let with = |wanted| pods.iter().filter(|pod| trust(pod) == Some(wanted)).collect::<Vec<_>>();
         let (foreign, old) = (with(Trust::Foreign), with(Trust::Old));
+        let has_retired =
+            |pod: &&Pod| pod.container.as_ref().is_some_and(|it| facts.retired_roots.are_among(&it.anchors));
+        let retired: Vec<_> = pods.iter().filter(has_retired).collect();
         if published.is_empty() {
             Verdict::unknown(&"no root is published")
         } else if !foreign.is_empty() {
             let message = format!("sidecars trust another CA, and can connect to nothing new, in {}", listed(&foreign));
             Verdict::failed(message, format!("{RESTART_OUTDATED}; or restore the former CA"), ROTATION)
+        } else if !retired.is_empty() {
+            let message = format!("sidecars still trust a retired root in {}", listed(&retired));
+            Verdict::warning(message, format!("{RESTART_OUTDATED}; {}", RetiredRoots::PRICE), RETIRE)
         } else if !old.is_empty() {
             let message = format!("sidecars have only the old root in {}", listed(&old));
             let end = old_root_end(facts)

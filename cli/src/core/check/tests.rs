@@ -55,6 +55,7 @@ fn healthy() -> Facts {
         injection: Probe { namespace: "shop".into(), answer: Ok(()), was_counted: Ok(true) },
         conversion: Ok(()),
         anchors: Ok(anchors),
+        retired_roots: crate::core::certificate::RetiredRoots::default(),
         issuer_chain: Ok(certificates(300)),
         backups: Err(Unseen::Absent),
         pods: Ok(vec![pod]),
@@ -266,6 +267,13 @@ fn faults_of_the_authority_are_named_also_without_the_secret() {
         reports(f, Role::Sentry, "dapr_sentry_old_root_end_timestamp_seconds 1767400200");
     };
     assert_named(rotating, &["sidecar-roots: Warning: on 2026-01-03 00:30 UTC"]);
+    let retired = |f: &mut Facts| {
+        let stolen = certificates(9).remove(0);
+        f.retired_roots = crate::core::sample::retired(&stolen);
+        f.pods.as_mut().unwrap()[0].container.as_mut().unwrap().anchors.push(stolen);
+    };
+    assert_named(retired, &["sidecar-roots: Warning: still trust a retired root"]);
+    assert_named(told("dapr_sentry_leaving_external_root 1"), &["issuer: Warning: moves to a root of its own"]);
 }
 
 #[test]

@@ -10,6 +10,8 @@ use super::hazard::Hazard;
 
 /// The annotation of a pod template with which kubectl and this plugin restart a workload.
 pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
+/// Only this plugin sets it too, so that a tenant's restart of a broken app does not stop the restarts of all others.
+pub const RESTARTED_BY_PLUGIN: &str = "kubectl-dapr/restartedAt";
 
 #[derive(Clone, Debug)]
 pub struct Controller {
@@ -42,10 +44,10 @@ fn stops_all(surge: i64, unavailable: i64, wanted: i32) -> Option<Hazard> {
 }
 
 impl Controller {
-    /// Whether it was restarted within a day, and lacks available pods.
+    /// Whether this plugin has restarted it within a day, and it lacks available pods.
     pub fn is_down_since_restart(&self, now: Timestamp) -> bool {
         let annotations = self.template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
-        let restarted = annotations.and_then(|all| all.get(RESTARTED_AT)?.parse::<Timestamp>().ok());
+        let restarted = annotations.and_then(|all| all.get(RESTARTED_BY_PLUGIN)?.parse::<Timestamp>().ok());
         !self.is_available && restarted.is_some_and(|at| now.duration_since(at) < SignedDuration::from_hours(24))
     }
 }

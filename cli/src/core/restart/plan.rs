@@ -9,16 +9,19 @@ use super::hazard::Hazard;
 use super::reloads::Reloads;
 use super::sidecar::Sidecar;
 use super::target::{Name, Target};
-use crate::core::certificate::Certificate;
+use crate::core::certificate::{Certificate, RetiredRoots};
 use crate::core::resource::{Gap, incomplete};
 use crate::core::view::{Block, Cell};
 use crate::core::words::some;
+
+const RETIRED: &str = "roots: it trusts a retired one";
 
 /// What holds for all workloads.
 #[derive(Debug, Default)]
 pub struct Facts {
     /// Sentry's trust anchors; empty if they cannot be read.
     pub published: Vec<Certificate>,
+    pub retired: RetiredRoots,
     pub reloads: Reloads,
     pub now: Timestamp,
 }
@@ -65,6 +68,7 @@ impl Entry {
             Err(_) => Vec::from_iter(sidecar.lack_of(&facts.published)),
         };
         let mut outdated: BTreeSet<String> = target.sidecars().flat_map(differences).collect();
+        outdated.extend(target.sidecars().any(|sidecar| sidecar.trusts(&facts.retired)).then(|| RETIRED.into()));
         let missed = facts.reloads.missed_by(target);
         outdated.extend((!missed.is_empty()).then(|| format!("not reloaded: {}", some(&missed))));
         let is_down = target.controller.as_ref().is_some_and(|it| it.is_down_since_restart(facts.now));
@@ -120,6 +124,9 @@ impl Plan {
             if !rows.is_empty() {
                 blocks.extend([Block::Heading(heading.into()), Block::Table { columns, rows }]);
             }
+        }
+        if self.workloads.iter().flat_map(|entry| &entry.outdated).any(|why| why == RETIRED) {
+            blocks.push(Block::note(format!("Warning: {}.", RetiredRoots::PRICE)));
         }
         blocks
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use rules::sidecar::annotations::SKIPPED;
 
-use crate::core::certificate::{Certificate, Trust};
+use crate::core::certificate::{Certificate, RetiredRoots, Trust};
 use crate::core::mask::quote;
 use crate::core::pod::SIDECAR;
 use crate::core::seen::Seen;
@@ -43,7 +43,7 @@ impl Sidecar {
     }
 
     /// The sidecar in the answer to a dry run, or why a restart would not bring a current one.
-    pub fn given(answer: &Seen<Pod>, published: &[Certificate]) -> Result<Self, String> {
+    pub fn given(answer: &Seen<Pod>, published: &[Certificate], retired: &RetiredRoots) -> Result<Self, String> {
         let pod = answer.as_ref().map_err(|reason| format!("the dry run of a new pod fails: {reason}"))?;
         let sidecar = Self::of(pod).ok_or_else(|| {
             let skipped = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(SKIPPED));
@@ -52,11 +52,18 @@ impl Sidecar {
         })?;
         match sidecar.lack_of(published) {
             Some(_) => Err("the injector does not have the current root yet".into()),
+            None if sidecar.trusts(retired) => {
+                Err("the injector still has the retired root; try again in a minute".into())
+            }
             None => Ok(sidecar),
         }
     }
 
-    /// A root that has been removed since is no reason for a restart, or each rotation would need two.
+    pub fn trusts(&self, retired: &RetiredRoots) -> bool {
+        retired.are_among(&self.anchors)
+    }
+
+    /// A root that its rotation has removed since is no reason for a restart, or each rotation would need two.
     pub fn lack_of(&self, anchors: &[Certificate]) -> Option<String> {
         match Trust::of(&self.anchors, anchors)? {
             Trust::Current => None,

@@ -85,11 +85,27 @@ fn a_workload_is_blocked_unless_the_injector_gives_a_sidecar_with_the_published_
         (Ok(Pod::default()), "gets no sidecar"),
         (Err(Unseen::Forbidden("create pods".into())), "you may not create pods"),
     ] {
-        let given = Sidecar::given(&answer, &facts.published);
+        let given = Sidecar::given(&answer, &facts.published, &facts.retired);
         let entry = Entry::of(&target(vec![trusting(&old)]), &given, &facts).unwrap();
         assert_eq!((entry.action, entry.outdated.len()), (Action::Blocked, 1));
         assert!(entry.reason.unwrap().contains(reason), "{reason}");
     }
+}
+
+#[test]
+fn a_sidecar_that_trusts_a_retired_root_is_restarted_once_the_injector_has_dropped_it() {
+    let (old, new) = (sample::root(10), sample::root(400));
+    let both = format!("{new}{old}");
+    let retired = sample::retired(&Certificate::from_pem(old.as_bytes())[0]);
+    let facts = Facts { published: Certificate::from_pem(new.as_bytes()), retired, ..Facts::default() };
+    let action = |held: &str, given: &str| {
+        let given = Sidecar::given(&Ok(trusting(given)), &facts.published, &facts.retired);
+        Entry::of(&target(vec![trusting(held)]), &given, &facts).map(|entry| entry.action)
+    };
+    assert_eq!(
+        [action(&both, &both), action(&both, &new), action(&new, &new)],
+        [Some(Action::Blocked), Some(Action::Restart), None]
+    );
 }
 
 #[test]
@@ -137,14 +153,16 @@ fn strategies_that_stop_all_pods_or_replace_not_all_are_hazards() {
 
 #[test]
 fn a_workload_is_remembered_for_a_day_if_its_restart_has_left_it_without_pods() {
-    let is_down = |hours: i64, available: u8| {
+    let is_down = |by: &str, hours: i64, available: u8| {
         let now = jiff::Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_hours(hours);
-        let annotations = json!({"kubectl.kubernetes.io/restartedAt": "1970-01-01T00:00:00Z"});
+        let annotations = json!({by: "1970-01-01T00:00:00Z"});
         let (spec, status) =
             (json!({"template": {"metadata": {"annotations": annotations}}}), json!({"availableReplicas": available}));
         Controller::from(typed::<Deployment>(json!({"spec": spec, "status": status}))).is_down_since_restart(now)
     };
-    assert_eq!([is_down(23, 0), is_down(24, 0), is_down(1, 1)], [true, false, false]);
+    let own = "kubectl-dapr/restartedAt";
+    assert_eq!([is_down(own, 23, 0), is_down(own, 24, 0), is_down(own, 1, 1)], [true, false, false]);
+    assert!(!is_down("kubectl.kubernetes.io/restartedAt", 1, 0));
 }
 
 #[test]
