@@ -135,7 +135,7 @@ pub enum Change {
 #[derive(Debug, PartialEq)]
 pub enum Step {
     Stay,
-    /// Create a successor and store the result of [`announce`].
+    /// Create a successor and store the result of [`super::announce`].
     Begin(Trigger),
     /// Store this snapshot.
     Write(Box<Snapshot>, Change),
