@@ -199,6 +199,7 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
         let mut serving = pin!(builder(limits).serve_connection(io, service));
         let mut given_up = pin!(connection.given_up());
         let mut unneeded = pin!(until_unneeded(&accepted, &has_called));
+        // A time limit, because a client can delay the orderly end for ever.
         let mut overdue = pin!(async {
             admitted.has_given_way().await;
             tokio::time::sleep(GRACE).await;

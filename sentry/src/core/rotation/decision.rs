@@ -137,7 +137,6 @@ pub enum Step {
     Stay,
     /// Create a successor and store the result of [`super::announce`].
     Begin(Trigger),
-    /// Store this snapshot.
     Write(Box<Snapshot>, Change),
 }
 
