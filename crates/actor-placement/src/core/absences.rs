@@ -4,6 +4,7 @@
 //! Only the operator, which knows the pods, can tell the two apart. Sidecars of the scheduler's protocol are left out,
 //! because their pings tell them of every end.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,35 +16,61 @@ use super::times::Times;
 const REMEMBERED: Duration = Duration::from_mins(15);
 /// A namespace remembers so many more absences than it has streams and held hosts.
 const MOST: usize = 200;
+/// Of so many of its actor types an absence tells whether they have moved.
+const MOST_TYPES: usize = 16;
 
 /// The app id and the host name of a sidecar.
 pub type SidecarName = (Arc<str>, Arc<str>);
 
-/// When each absence is forgotten.
+/// A sidecar without a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Absence<'a> {
+    pub sidecar: &'a SidecarName,
+    /// Since its stream has ended.
+    pub time: Duration,
+    pub actors_moved: bool,
+}
+
 #[derive(Clone, Debug, Default)]
-pub(super) struct Absences(Times<SidecarName>);
+pub(super) struct Absences {
+    forgotten_at: Times<SidecarName>,
+    types: BTreeMap<SidecarName, Vec<Arc<str>>>,
+}
 
 impl Absences {
-    pub fn begin(&mut self, now: Moment, sidecar: SidecarName) {
-        self.0.insert(sidecar, now + REMEMBERED);
+    pub fn begin(&mut self, now: Moment, sidecar: SidecarName, types: &[Arc<str>]) {
+        self.types.insert(sidecar.clone(), types.iter().take(MOST_TYPES).cloned().collect());
+        self.forgotten_at.insert(sidecar, now + REMEMBERED);
     }
 
     pub fn end(&mut self, stream: &Stream) {
-        self.0.remove(&(stream.host.id.clone(), stream.host.name.clone()));
+        let sidecar = (stream.host.id.clone(), stream.host.name.clone());
+        self.forgotten_at.remove(&sidecar);
+        self.types.remove(&sidecar);
     }
 
     /// Forgets those that have expired, and the oldest one if there are too many. `present`: streams and held hosts.
     pub fn trim(&mut self, now: Moment, present: usize) {
-        self.0.expire(now);
-        if self.0.len() > MOST + present {
-            self.0.remove_first();
+        let mut forgotten = self.forgotten_at.expire(now);
+        if self.forgotten_at.len() > MOST + present {
+            forgotten.extend(self.forgotten_at.remove_first());
+        }
+        for sidecar in forgotten {
+            self.types.remove(&sidecar);
         }
     }
 
-    /// Each with the time since its stream has ended.
-    pub fn remembered(&self, now: Moment) -> impl Iterator<Item = (&SidecarName, Duration)> {
-        let remembered = self.0.iter().filter(move |(_, until)| now < **until);
-        remembered.map(move |(sidecar, until)| (sidecar, now + REMEMBERED - *until))
+    /// `has_moved` takes the name of a host, and one of its actor types.
+    pub fn remembered(
+        &self,
+        now: Moment,
+        has_moved: impl Fn(&Arc<str>, &Arc<str>) -> bool,
+    ) -> impl Iterator<Item = Absence<'_>> {
+        self.forgotten_at.iter().filter(move |(_, until)| now < **until).map(move |(sidecar, until)| Absence {
+            sidecar,
+            time: now + REMEMBERED - *until,
+            actors_moved: self.types[sidecar].iter().any(|kind| has_moved(&sidecar.1, kind)),
+        })
     }
 }
 
@@ -69,7 +96,7 @@ mod tests {
     }
 
     fn absent(machine: &Dissemination, now: u64) -> Vec<String> {
-        machine.absences(at(now)).map(|((_, name), time)| format!("{name} {}", time.as_secs())).collect()
+        machine.absences(at(now)).map(|it| format!("{} {}", it.sidecar.1, it.time.as_secs())).collect()
     }
 
     #[test]
@@ -96,6 +123,23 @@ mod tests {
             machine.step(at(1), event);
         }
         assert_eq!(absent(&machine, 2), [""; 0]);
+    }
+
+    #[test]
+    fn actors_have_moved_only_to_a_connected_host_of_their_type_in_the_table() {
+        let mut ledger = Ledger::default();
+        let changes = vec![(host(1).name, host(1).entry()), (host(2).name, host(2).entry())];
+        ledger.apply(&LedgerRecord::Table { version: 1, changes, protocol: Protocol::Ring });
+        let mut machine = Dissemination::restore(Settings::default(), &ledger, at(1));
+        for (name, kind) in [("h3", "a"), ("h4", "b")] {
+            machine.absences.begin(at(1), ("app".into(), name.into()), &[kind.into()]);
+        }
+        let moved = |machine: &Dissemination| -> Vec<_> {
+            machine.absences(at(2)).filter(|it| it.actors_moved).map(|it| it.sidecar.1.to_string()).collect()
+        };
+        assert_eq!(moved(&machine), [""; 0]);
+        machine.step(at(2), opened(1, 1, V117));
+        assert_eq!(moved(&machine), ["h3"], "h2 is still held");
     }
 
     #[test]

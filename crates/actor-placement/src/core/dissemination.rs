@@ -87,7 +87,7 @@ impl Dissemination {
         };
         let mut absences = Absences::default();
         for (name, entry) in ledger.hosts.iter().filter(|_| ledger.protocol == Protocol::Ring) {
-            absences.begin(now, (entry.id.clone(), name.clone()));
+            absences.begin(now, (entry.id.clone(), name.clone()), &entry.entities);
         }
         Self {
             settings,

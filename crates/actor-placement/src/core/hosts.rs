@@ -1,10 +1,11 @@
 //! Decides which hosts the next table names. Joins, reports, ends and holds are kept as the difference from the current
 //! table.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::absences::SidecarName;
+use super::absences::{Absence, SidecarName};
 use super::bounds::{Bounds, Excess, STREAMS_OF_HOST};
 use super::changes::Change;
 use super::command::{Command, EndReason};
@@ -144,14 +145,22 @@ impl Dissemination {
     pub(super) fn note_absence(&mut self, now: Moment, stream: &Stream) {
         let (host, version) = (&stream.host, stream.sidecar_version);
         if version.is_sidecar() && version.protocol() == Protocol::Ring && self.streams.of_host(&host.name).is_empty() {
-            self.absences.begin(now, (host.id.clone(), host.name.clone()));
+            self.absences.begin(now, (host.id.clone(), host.name.clone()), &host.entities);
         }
         self.absences.trim(now, self.streams.len() + self.holds.len());
     }
 
-    /// The absent sidecars, each with the time since its stream has ended.
-    pub fn absences(&self, now: Moment) -> impl Iterator<Item = (&SidecarName, Duration)> {
-        self.absences.remembered(now)
+    pub fn absences(&self, now: Moment) -> impl Iterator<Item = Absence<'_>> {
+        let hosted = LazyCell::new(|| {
+            let connected =
+                self.tables.current().hosts.iter().filter(|(name, _)| !self.streams.of_host(name).is_empty());
+            connected.flat_map(|(_, entry)| &entry.entities).collect::<BTreeSet<_>>()
+        });
+        self.absences.remembered(now, move |name, kind| self.tables.host(name).is_none() && hosted.contains(kind))
+    }
+
+    pub fn has_streams(&self) -> bool {
+        !self.streams.is_empty()
     }
 
     pub fn is_connected(&self, (app_id, name): &SidecarName) -> bool {

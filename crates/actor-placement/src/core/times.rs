@@ -52,10 +52,10 @@ impl<K: Clone + Ord> Times<K> {
         Some(at)
     }
 
-    pub fn remove_first(&mut self) {
-        if let Some((_, key)) = self.ordered.pop_first() {
-            self.of.remove(&key);
-        }
+    pub fn remove_first(&mut self) -> Option<K> {
+        let (_, key) = self.ordered.pop_first()?;
+        self.of.remove(&key);
+        Some(key)
     }
 
     pub fn first(&self) -> Option<Moment> {

@@ -182,11 +182,16 @@ impl Namespaces {
     pub fn absences(&self, now: Moment, ListAbsences { least_seconds, mut known }: ListAbsences) -> AbsenceList {
         let mut absences = Vec::new();
         for (namespace, state) in &self.all {
-            for ((app_id, name), time) in state.machine.absences(now) {
-                let seconds = u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+            for absence in state.machine.absences(now) {
+                let ((app_id, name), actors_moved) = (absence.sidecar, absence.actors_moved);
+                let seconds = u32::try_from(absence.time.as_secs()).unwrap_or(u32::MAX);
                 if seconds >= least_seconds {
                     let [namespace, app_id, name] = [namespace, app_id, name].map(ToString::to_string);
-                    absences.push(Absence { sidecar: Some(Sidecar { namespace, app_id, name }), seconds });
+                    absences.push(Absence {
+                        sidecar: Some(Sidecar { namespace, app_id, name }),
+                        seconds,
+                        actors_moved,
+                    });
                 }
             }
         }
@@ -194,7 +199,12 @@ impl Namespaces {
             let sidecar = (app_id.as_str().into(), name.as_str().into());
             self.all.get(namespace.as_str()).is_some_and(|state| state.machine.is_connected(&sidecar))
         });
-        AbsenceList { absences, returned: known }
+        let connected = self.all.iter().filter(|(_, state)| state.machine.has_streams());
+        AbsenceList {
+            absences,
+            returned: known,
+            connected_namespaces: connected.map(|(name, _)| name.to_string()).collect(),
+        }
     }
 
     /// Updates the metrics of each namespace, and returns the sums.
