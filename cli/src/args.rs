@@ -100,7 +100,7 @@ pub enum Command {
         #[arg(long, value_name = "PART")]
         only: Option<Part>,
     },
-    /// Restore a backup into the namespace that it came from, or that of --dapr-namespace. No job is replaced or deleted.
+    /// Restore a backup into the namespace that it came from, or that of --dapr-namespace.
     Restore {
         /// A folder that `backup` has written.
         folder: PathBuf,
@@ -110,9 +110,17 @@ pub enum Command {
         /// Replace a different CA of the cluster. Sidecars that trust only that one must be restarted.
         #[arg(long)]
         replace_ca: bool,
+        /// Save and delete all jobs of upstream's scheduler first, as after a rollback. Otherwise no job is replaced or deleted.
+        #[arg(long)]
+        replace_jobs: bool,
         /// Verify the backup and say what would be written where, but change nothing.
         #[arg(long)]
         dry_run: bool,
+    },
+    /// Do the work of the chart's hooks: finish what a failed upgrade has left, or go back to upstream's chart.
+    Upgrade {
+        /// Helm makes the change itself, between the two steps.
+        step: upgrade_hooks::Step,
     },
     /// Serve checks, apps, resources, actors and jobs as read-only web pages on this machine.
     Ui {

@@ -1,13 +1,15 @@
 //! `backup` and `restore`: a folder with the jobs, the CA, and their checksums.
 
-use std::collections::BTreeMap;
+mod etcd;
+mod files;
+mod upstream;
+
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use aws_lc_rs::digest;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use proto::jobs::v1::backups_client::BackupsClient;
@@ -16,17 +18,18 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
+use self::etcd::Etcd;
+use self::files::{complete, create, draft, next_chunk, sum, write};
 use crate::args::Part;
 use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE};
 use crate::core::backup::{
-    CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, ca_step, portable, read_sums, saved_ca, write_sums,
+    CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, UPSTREAM_JOBS, ca_step, portable, read_sums, saved_ca,
 };
 use crate::core::role::Role;
 use crate::core::seen::optional;
 use crate::core::words::printable;
 use crate::jobs;
 
-const CHUNK: usize = 64 << 10;
 /// A transfer may take any time, but not stall for longer. Also the time for a request after a transfer.
 const STALL: Duration = Duration::from_mins(1);
 
@@ -38,36 +41,6 @@ fn refused(status: &Status) -> anyhow::Error {
         );
     }
     anyhow!(jobs::explained(status))
-}
-
-/// A new file that only its owner may read.
-fn create(path: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.write(true).create_new(true).open(path)
-}
-
-fn write(path: &Path, text: &str) -> Result<()> {
-    let written = create(path).and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
-    written.with_context(|| format!("cannot write {}", path.display()))
-}
-
-/// The next bytes of a file; `None` at its end.
-fn next_chunk(file: &mut File) -> io::Result<Option<Vec<u8>>> {
-    let mut chunk = vec![0; CHUNK];
-    let length = file.read(&mut chunk)?;
-    chunk.truncate(length);
-    Ok((length > 0).then_some(chunk))
-}
-
-fn sum(path: &Path) -> Result<String> {
-    let mut hash = digest::Context::new(&digest::SHA256);
-    let mut file = File::open(path).with_context(|| path.display().to_string())?;
-    while let Some(chunk) = next_chunk(&mut file).with_context(|| path.display().to_string())? {
-        hash.update(&chunk);
-    }
-    Ok(hex::encode(hash.finish()))
 }
 
 /// As JSON, because it is saved and written back with all its fields.
@@ -100,10 +73,7 @@ async fn record(cluster: &Cluster, time: jiff::Timestamp) {
 
 /// The folder gets its name only when it is complete.
 pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Result<()> {
-    ensure!(folder.symlink_metadata().is_err(), "{} exists, and is not overwritten", folder.display());
-    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let draft = tempfile::Builder::new().prefix("dapr-backup-").suffix(".unfinished").tempdir_in(parent);
-    let draft = draft.map_err(|error| anyhow!("cannot create a folder in {}: {}", parent.display(), error.kind()))?;
+    let draft = draft(folder)?;
     let (mut files, began) = (Vec::new(), jiff::Timestamp::now());
     if only != Some(Part::Jobs) {
         let absent = || format!("there is no Secret {SECRET} in the namespace {}", cluster.dapr_namespace());
@@ -114,10 +84,7 @@ pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Resul
         save_jobs(cluster, create(&draft.path().join(JOBS))?).await?;
         files.push(JOBS);
     }
-    let sums: Result<BTreeMap<_, _>> = files.iter().map(|file| Ok((*file, sum(&draft.path().join(file))?))).collect();
-    write(&draft.path().join(SUMS), &write_sums(&sums?))?;
-    write(&draft.path().join(ORIGIN), &format!("{}\n", cluster.dapr_namespace()))?;
-    fs::rename(draft.path(), folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    complete(&draft, &files, cluster.dapr_namespace(), folder)?;
     for file in files {
         let what = if file == CA { "the CA, with its private key" } else { "the jobs, with their data" };
         eprintln!("saved {what}: {}", folder.join(file).display());
@@ -128,10 +95,18 @@ pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Resul
     Ok(())
 }
 
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub replace_ca: bool,
+    pub replace_jobs: bool,
+    pub dry_run: bool,
+}
+
 /// A backup whose wanted files are intact.
 pub struct Verified<'a> {
     folder: &'a Path,
-    has_jobs: bool,
+    /// The name of their file.
+    jobs: Option<&'static str>,
     ca: Option<Value>,
 }
 
@@ -142,14 +117,14 @@ impl<'a> Verified<'a> {
             sums.with_context(|| format!("{} is no folder of `kubectl dapr backup`: {SUMS}", folder.display()))?;
         let mut sums = read_sums(&sums)?;
         let wanted = only.map(|part| if part == Part::Ca { CA } else { JOBS });
-        sums.retain(|file, _| wanted.is_none_or(|wanted| wanted == *file));
+        sums.retain(|file, _| wanted.is_none_or(|wanted| (wanted == CA) == (*file == CA)));
         ensure!(!sums.is_empty(), "the backup has no {}", wanted.unwrap_or("files"));
         for (file, expected) in &sums {
             let path = folder.join(file);
             ensure!(sum(&path)? == *expected, "{} does not match {SUMS}; nothing was restored", path.display());
         }
         let ca = sums.contains_key(CA).then(|| anyhow::Ok(serde_json::from_slice(&fs::read(folder.join(CA))?)?));
-        Ok(Self { folder, has_jobs: sums.contains_key(JOBS), ca: ca.transpose().context(CA)? })
+        Ok(Self { folder, jobs: sums.into_keys().find(|file| *file != CA), ca: ca.transpose().context(CA)? })
     }
 
     /// The namespace that the backup came from. Those of release 1.19.0 have at most Helm's note on the Secret.
@@ -175,14 +150,18 @@ impl<'a> Verified<'a> {
         ca["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str().map(str::to_owned)
     }
 
-    /// `may_replace`: whether another CA may be replaced. A refusal comes before any change.
-    pub async fn restore(&self, cluster: &Cluster, may_replace: bool, is_dry_run: bool) -> Result<()> {
+    /// A refusal comes before any change.
+    pub async fn restore(&self, cluster: &Cluster, options: Options) -> Result<()> {
+        ensure!(
+            self.jobs.is_some() || !options.replace_jobs,
+            "--replace-jobs needs jobs to restore, and there is only the CA"
+        );
         eprintln!("target: the namespace {} at {}", cluster.dapr_namespace(), printable(&cluster.server));
         let mut ca = None;
         if let Some(saved) = &self.ca {
             let stored = stored_ca(cluster).await?;
             let step = ca_step(saved, stored.as_ref(), jiff::Timestamp::now())?;
-            if step == CaStep::Replace && !may_replace {
+            if step == CaStep::Replace && !options.replace_ca {
                 bail!(
                     "the cluster has another CA, so nothing was restored: keep it with --only jobs, or replace it with \
                      --replace-ca and then restart the sidecars that trust only that one"
@@ -190,7 +169,7 @@ impl<'a> Verified<'a> {
             }
             ca = Some((saved, stored.unwrap_or_default(), step));
         }
-        if is_dry_run {
+        if options.dry_run {
             let found = optional(cluster.objects::<Namespace>(None).get(cluster.dapr_namespace()).await);
             ensure!(!matches!(found, Ok(None)), "the namespace {} does not exist", cluster.dapr_namespace());
             match ca.map(|(_, _, step)| step) {
@@ -199,20 +178,16 @@ impl<'a> Verified<'a> {
                 Some(_) => eprintln!("would write the CA, with its private key, into the Secret {SECRET}"),
                 None => {}
             }
-            if self.has_jobs {
-                jobs::scheduler(cluster).await.context("the jobs could not be restored")?;
-                eprintln!("would store the jobs that the scheduler lacks");
-            }
-            return Ok(());
+            return self.restore_jobs(cluster, options).await.context("the jobs could not be restored");
         }
         // A new CA may disturb the scheduler's replicas, and a cluster without one has no scheduler that runs.
         let ca_first = ca.take_if(|(_, _, step)| *step != CaStep::Replace);
         if let Some((saved, stored, step)) = ca_first {
             self.restore_ca(cluster, saved, stored, step).await?;
         }
-        if self.has_jobs {
-            self.restore_jobs(cluster).await.context("the jobs are not restored; the command can be repeated")?;
-        }
+        self.restore_jobs(cluster, options)
+            .await
+            .context("the jobs are not restored; the command can be repeated when this is mended")?;
         if let Some((saved, stored, step)) = ca {
             self.restore_ca(&cluster.within(STALL), saved, stored, step).await?;
         }
@@ -246,11 +221,26 @@ impl<'a> Verified<'a> {
         Ok(())
     }
 
-    async fn restore_jobs(&self, cluster: &Cluster) -> Result<()> {
+    async fn restore_jobs(&self, cluster: &Cluster, options: Options) -> Result<()> {
+        let Some(name) = self.jobs else { return Ok(()) };
+        let channel = jobs::scheduler(cluster).await?;
+        if let Some(etcd) = Etcd::of(cluster, channel.clone()).await? {
+            let restore = upstream::Restore { cluster, etcd, folder: self.folder, file: name };
+            return Box::pin(restore.run(options.replace_jobs, options.dry_run)).await;
+        }
+        ensure!(
+            !options.replace_jobs,
+            "--replace-jobs is only for upstream's scheduler, and the cluster runs this project's"
+        );
+        ensure!(name == JOBS, "{UPSTREAM_JOBS} is only for upstream's scheduler, and the cluster runs this project's");
+        if options.dry_run {
+            eprintln!("would store the jobs that the scheduler lacks");
+            return Ok(());
+        }
         let mut file = File::open(self.folder.join(JOBS))?;
         // After a failed read the file ends early, which the scheduler reports.
         let chunks = std::iter::from_fn(move || next_chunk(&mut file).ok().flatten().map(|data| BackupChunk { data }));
-        let mut client = BackupsClient::new(jobs::scheduler(cluster).await?);
+        let mut client = BackupsClient::new(channel);
         let restored =
             client.restore(futures::stream::iter(chunks)).await.map_err(|status| refused(&status))?.into_inner();
         eprintln!("jobs stored: {}, existing: {}", restored.stored, restored.existing);

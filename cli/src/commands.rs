@@ -8,6 +8,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use rules::{Kind, Object};
 use serde::Serialize;
+use upgrade_hooks::{Release, Step, leftovers};
 
 use crate::args::{Args, Command, Described, Format, Output, Restart, Workflows};
 use crate::cluster::Cluster;
@@ -111,13 +112,17 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
                 saved = backup::save(&cluster, &folder, only) => saved.map(|()| 0),
             }
         }
-        Command::Restore { folder, only, replace_ca, dry_run } => {
+        Command::Restore { folder, only, replace_ca, replace_jobs, dry_run } => {
             let backup = backup::Verified::open(&folder, only)?;
             if flags.dapr_namespace.is_none() {
                 flags.dapr_namespace = Some(backup.origin()?);
             }
-            backup.restore(&connect(&flags).await?, replace_ca, dry_run).await.map(|()| 0)
+            backup
+                .restore(&connect(&flags).await?, backup::Options { replace_ca, replace_jobs, dry_run })
+                .await
+                .map(|()| 0)
         }
+        Command::Upgrade { step } => Box::pin(upgrade(&flags, step)).await.map(|()| 0),
         Command::Ui { port } => ui::serve(connect(&flags).await?, &flags, port).await.map(|()| 0),
         Command::Version { client, output } => version((!client).then_some(&flags), plugin, output).await,
         Command::Completion => write(complete::SCRIPT).map(|()| 0),
@@ -141,6 +146,22 @@ async fn interruption() -> io::Result<()> {
 
 #[cfg(not(unix))]
 use tokio::signal::ctrl_c as interruption;
+
+async fn upgrade(flags: &Connection, step: Step) -> Result<()> {
+    let cluster = connect(flags).await?;
+    let (client, namespace) = (&cluster.client, cluster.dapr_namespace());
+    eprintln!("target: the namespace {namespace} at {}", printable(&cluster.server));
+    let release = Release::new(client, namespace);
+    let plan = cluster.in_time(async { Ok(release.plan(step).await) }).await??;
+    release.run(step, &plan, async { drop(interruption().await) }).await?;
+    if step == Step::Prepare {
+        return write("Change the release now. Then run `kubectl dapr upgrade finish`, even if the change fails.\n");
+    }
+    tokio::time::timeout(TIME, leftovers::remove(client, namespace))
+        .await
+        .context("the hooks' Jobs and rights may be left")?;
+    write("Kubernetes updates the pods, and no Service is diverted.\n")
+}
 
 /// Looks at the apps of all namespaces, unless the flag names one.
 async fn check(flags: &Connection, is_pre: bool) -> Result<Report> {

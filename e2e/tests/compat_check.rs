@@ -46,7 +46,7 @@ pub async fn dapr(trial: &Trial, arguments: &[&str]) -> Result<Output> {
 }
 
 /// The messages of a command that must end with this code.
-async fn messages(trial: &Trial, arguments: &[&str], code: i32) -> Result<String> {
+pub async fn messages(trial: &Trial, arguments: &[&str], code: i32) -> Result<String> {
     let ended = dapr(trial, arguments).await?;
     let messages = String::from_utf8(ended.stderr)?;
     ensure!(ended.status.code() == Some(code), "{arguments:?}: {}: {messages}", ended.status);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, SCHEDULER_VARIABLE, WAIT, sidecar_values};
 use cluster::options::{ControlPlane, Up};
-use cluster::{Cluster, stuck};
+use cluster::{Cluster, stuck, wait_for};
 use e2e::compat;
 use e2e::compat::app_group::RELEASES;
 use e2e::compat::bundle::Bundle;
@@ -72,7 +72,7 @@ const REFUSALS: [&str; 2] = [
 
 /// The control plane that the user has installed.
 #[derive(Clone, Copy)]
-struct Installed {
+pub struct Installed {
     control_plane: ControlPlane,
     /// That of the former release, with [`ControlPlane::Ours`].
     commit: &'static str,
@@ -82,7 +82,7 @@ struct Installed {
 
 /// A step of the user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Change {
+pub enum Change {
     /// An upgrade to this chart with `--reuse-values`.
     ReuseValues,
     /// A rollback to the chart before.
@@ -140,7 +140,12 @@ async fn all_services_have_the_tag(trial: &Trial, tag: &str) -> Result<()> {
 }
 
 /// Fails if the hooks have left an object or a change of one.
-fn hooks_have_cleaned_up(cluster: &Cluster) -> Result<()> {
+pub async fn hooks_have_cleaned_up(cluster: &Cluster) -> Result<()> {
+    // The garbage collector deletes the rights of the second hook.
+    wait_for("the hooks have cleaned up", Duration::from_secs(30), async || nothing_is_left(cluster).map(Some)).await
+}
+
+fn nothing_is_left(cluster: &Cluster) -> Result<()> {
     let kinds = "jobs,serviceaccounts,configmaps,roles,rolebindings,clusterroles,clusterrolebindings,endpointslices";
     let names = cluster.kubectl(&["get", kinds, "--namespace", SYSTEM, "--output=name"])?;
     let left: Vec<_> = names.lines().filter(|name| name.contains("dapr-") && name.contains("-upgrade")).collect();
@@ -177,7 +182,7 @@ fn long_form(mut object: Value) -> Value {
 }
 
 impl Installed {
-    const fn upstreams(control_plane: ControlPlane, ha: bool) -> Self {
+    pub const fn upstreams(control_plane: ControlPlane, ha: bool) -> Self {
         Self { control_plane, commit: "", ha, scheduler_places: false }
     }
 
@@ -185,7 +190,7 @@ impl Installed {
         Self { commit, ..Self::upstreams(ControlPlane::Ours, true) }
     }
 
-    fn values(self) -> Result<NamedTempFile> {
+    pub fn values(self) -> Result<NamedTempFile> {
         let mut global =
             json!({ "ha": { "enabled": self.ha }, "mtls": { "controlPlaneTrustDomain": "fuse.openova.io" } });
         if let Some(release) = self.control_plane.release() {
@@ -203,7 +208,7 @@ impl Installed {
     }
 
     /// Installs its chart and its CRDs.
-    async fn install(self, values: &Path) -> Result<()> {
+    pub async fn install(self, values: &Path) -> Result<()> {
         let cache = Cache::of_user()?;
         let release = self.control_plane.release();
         let built =
@@ -230,12 +235,8 @@ impl Installed {
         if self.control_plane == ControlPlane::Ours {
             return Ok(());
         }
-        let mut operator = Command::new(programs::ours::programs()?.join("operator"));
-        operator.args(["upgrade", step, "--kubeconfig"]).arg(cluster.admin().kubeconfig);
-        if self.scheduler_places {
-            operator.args(["--placement=keep", "--scheduler"]);
-        }
-        output(&mut operator).map(say)
+        let mut plugin = Command::new(programs::ours::programs()?.join("kubectl-dapr"));
+        output(plugin.args(["upgrade", step, "--kubeconfig"]).arg(cluster.kubeconfig())).map(say)
     }
 
     fn fault(self, change: Change) -> Fault {
@@ -249,13 +250,13 @@ impl Installed {
     }
 
     /// Makes a change, and fails if a Dapr resource loses a field by it.
-    async fn change(self, trial: &Trial, change: Change, values: &Path) -> Result<()> {
+    pub async fn change(self, trial: &Trial, change: Change, values: &Path) -> Result<()> {
         say(format!("changing the control plane: {change:?}"));
         let (cluster, values, before) = (trial.cluster.clone(), values.to_owned(), resources(trial)?);
         spawn_blocking(move || change.make(&cluster, self, &values)).await??;
         let after = resources(trial)?;
         ensure!(after == before, "the resources were\n{before}\nand are\n{after}");
-        hooks_have_cleaned_up(&trial.cluster)?;
+        hooks_have_cleaned_up(&trial.cluster).await?;
         if self.commit == former::THIRD {
             all_services_have_the_tag(trial, if change == Change::Rollback { self.commit } else { VERSION }).await?;
         }

@@ -19,6 +19,7 @@ mod compat_documents;
 mod compat_external_issuer;
 mod compat_gitops;
 mod compat_hardened;
+mod compat_hooks;
 mod compat_hot_reload;
 mod compat_hot_reload_older;
 mod compat_injector;
@@ -48,6 +49,7 @@ mod compat_stat;
 mod compat_stuck_workflows;
 mod compat_upgrade;
 mod compat_upstream_suites;
+mod compat_way_back;
 mod compat_workloads;
 mod inject_ca_bundle;
 mod inject_guard;
@@ -82,6 +84,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_external_issuer::TESTS,
     compat_gitops::TESTS,
     compat_hardened::TESTS,
+    compat_hooks::TESTS,
     compat_hot_reload::TESTS,
     compat_hot_reload_older::TESTS,
     compat_injector::TESTS,
@@ -111,6 +114,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_stuck_workflows::TESTS,
     compat_upgrade::TESTS,
     compat_upstream_suites::TESTS,
+    compat_way_back::TESTS,
     compat_workloads::TESTS,
     inject_ca_bundle::TESTS,
     inject_guard::TESTS,

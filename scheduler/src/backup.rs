@@ -7,12 +7,10 @@ mod client;
 mod command;
 mod destination;
 pub mod file;
-mod frames;
 mod offline;
 mod restore;
 mod service;
 
 pub use command::Command;
-pub use frames::FileError;
 pub(crate) use offline::links_to_folder;
 pub use service::BackupService;

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use job_backup::upstream::Record;
+use prost::Message as _;
+use proto::scheduler::v1::StoredJob;
+use schedule::{Schedule, ScheduleError};
 use serde_json::{Value, json};
 
 use super::certificate::{chain_end, in_secret, issuer_chain};
@@ -11,6 +15,9 @@ use super::words::when;
 
 /// As `scheduler backup` writes it.
 pub const JOBS: &str = "jobs.backup";
+/// Instead of that, the jobs that `--replace-jobs` has deleted. Each is its length in eight bytes, big-endian, and a
+/// [`job_backup::upstream::Record`].
+pub const UPSTREAM_JOBS: &str = "upstream-jobs.records";
 /// The Secret, which `kubectl create` accepts.
 pub const CA: &str = "ca.json";
 /// In the format of `sha256sum`.
@@ -49,11 +56,33 @@ pub fn write_sums(sums: &BTreeMap<&str, String>) -> String {
 pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, Refusal> {
     let line = |line: &str| {
         let (sum, file) = line.split_once(' ')?;
-        let file = [JOBS, CA].into_iter().find(|known| *known == file.trim_start_matches([' ', '*']).trim_end())?;
+        let file = [JOBS, UPSTREAM_JOBS, CA]
+            .into_iter()
+            .find(|known| *known == file.trim_start_matches([' ', '*']).trim_end())?;
         (sum.len() == 64).then(|| (file, sum.to_lowercase()))
     };
     let lines = text.trim_start_matches('\u{feff}').lines().enumerate().filter(|(_, text)| !text.trim().is_empty());
     lines.map(|(at, text)| line(text).ok_or(Refusal::Sums(at + 1))).collect()
+}
+
+/// Upstream's scheduler restarts without end if it finds a schedule that it cannot read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readable {
+    Yes,
+    /// Only if its image has the database of time zones, as upstream's own images do.
+    WithZones,
+    No,
+}
+
+pub fn readable_by_upstream(record: &Record) -> Readable {
+    let Some(request) = StoredJob::decode(&*record.job).ok().and_then(|job| job.job) else { return Readable::No };
+    let Some(text) = request.schedule else { return Readable::Yes };
+    match Schedule::parse(&text) {
+        // The second comes only from an older scheduler of upstream, which accepts it.
+        Ok(_) | Err(ScheduleError::IntervalInTimeZone(_)) if text.contains("TZ=") => Readable::WithZones,
+        Ok(_) => Readable::Yes,
+        Err(_) => Readable::No,
+    }
 }
 
 fn issuer_end(secret: &Value) -> Option<Timestamp> {
@@ -124,6 +153,20 @@ mod tests {
         assert_eq!(metadata["annotations"], json!({"meta.helm.sh/release-name": "dapr"}));
         assert!(metadata["uid"].is_null());
         assert_eq!(saved_ca(&json!({"data": {}})), Err(Refusal::NoIssuer));
+    }
+
+    #[test]
+    fn a_schedule_that_would_stop_upstreams_scheduler_is_found() {
+        let readable = |text: Option<&str>| {
+            let job =
+                Some(proto::scheduler::v1::StoredRequest { schedule: text.map(Into::into), ..Default::default() });
+            readable_by_upstream(&Record {
+                job: StoredJob { job, ..StoredJob::default() }.encode_to_vec(),
+                ..Record::default()
+            })
+        };
+        let texts = [None, Some("@every 1h"), Some("CRON_TZ=Asia/Tokyo 0 0 3 * * *"), Some("TZ=Mars @daily")];
+        assert_eq!(texts.map(readable), [Readable::Yes, Readable::Yes, Readable::WithZones, Readable::No]);
     }
 
     #[test]

@@ -30,7 +30,6 @@ pub mod policy;
 pub mod problem_events;
 pub mod raw_json;
 pub mod review;
-pub mod rollout;
 pub mod secret_fetches;
 pub mod secret_index;
 pub mod service;

@@ -1,8 +1,11 @@
+use std::time::Duration;
+
 use serde_json::{Value, json};
-use testkit::api_server::ApiServer;
+use testkit::api_server::{ApiServer, Fault};
+use tokio::time::sleep;
+use upgrade_hooks::{PLACEMENT, REVISION, SCHEDULER};
 
 use super::*;
-use crate::core::rollout::REVISION;
 
 #[tokio::test(start_paused = true)]
 async fn an_abandoned_return_of_placement_is_undone_without_placement() {
@@ -23,9 +26,15 @@ async fn an_abandoned_return_of_placement_is_undone_without_placement() {
         (service()["metadata"]["annotations"]["dapr.io/diverted"].is_string(), slice.is_some())
     };
 
-    let addresses = Addresses::new(&server.client(), namespace);
-    addresses.add_stable().await.unwrap();
-    addresses.take_all_out_of_dns().await.unwrap();
+    server.serve("/apis/apps/v1", "statefulsets");
+    server.serve("/api/v1", "pods");
+    server.put(
+        "pods",
+        namespace,
+        SCHEDULER,
+        &json!({ "metadata": { "labels": { "dapr.io/serves-placement": "true" } } }),
+    );
+    Box::pin(Command::parse_from(["upgrade", "prepare"]).run_step(&server.client())).await.unwrap();
     assert_ne!(selected(), selector);
     assert_eq!(mark_and_slice(), (true, true));
     let command = Command::parse_from(["upgrade", "finish", "--placement=keep"]);
@@ -189,4 +198,26 @@ async fn placement_is_removed_only_if_the_scheduler_still_takes_its_place() {
         assert_eq!(cluster.pods(PLACEMENT, "old").len(), left);
         assert!(cluster.set(PLACEMENT)["metadata"]["annotations"]["helm.sh/resource-policy"].is_null());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scheduler_that_is_down_already_is_the_one_that_goes_first() {
+    let cluster = Cluster::upgraded(SCHEDULER, "broken", ONLY_SCHEDULER).await;
+    cluster.0.edit("pods", NAMESPACE, &format!("{SCHEDULER}-0"), |pod| pod["status"] = json!({}));
+    let healthy = cluster.pods(SCHEDULER, "old").split_off(1);
+    cluster.finish(ONLY_SCHEDULER, |_| {}).await.unwrap_err();
+    assert_eq!(cluster.pods(SCHEDULER, "old"), healthy);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_hook_outlasts_an_outage_of_the_api_server() {
+    let cluster = Cluster::upgraded(PLACEMENT, "new", &[]).await;
+    let outage = |second| match second {
+        10 => cluster.0.fail(|_| Some(Fault::HangUp)),
+        100 => cluster.0.fail(|_| Some(Fault::Status(503))),
+        190 => cluster.0.heal(),
+        _ => {}
+    };
+    cluster.finish(&[], outage).await.unwrap();
+    assert_eq!((cluster.pods(PLACEMENT, "new").len(), cluster.is_held(PLACEMENT)), (3, false));
 }

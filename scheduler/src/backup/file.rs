@@ -1,24 +1,15 @@
-//! The jobs in a backup, which are inside of its frames.
-//!
-//! Each job is the length of its description, the length of its content, the description and the content. The
-//! description is a `daprcp.jobs.v1.Job` with its progress, without content and version. After the last job come a
-//! zero and the number of jobs. Numbers have eight bytes and are big-endian.
+//! Writes the jobs of a store into a backup, and reads them. [`job_backup`] has the format.
 
 use std::io::{self, Read, Write};
 use std::iter::repeat_n;
 use std::sync::Arc;
 
+use job_backup::{FileError, FrameWriter};
 use prost::Message as _;
 use proto::jobs::v1 as encoded;
 
-use super::frames::{FileError, FrameReader, FrameWriter};
-use crate::core::encoding::{self, Unreadable};
+use crate::core::encoding;
 use crate::core::{Job, JobView, MAX_KEY_LENGTH, Spec};
-
-/// A description has been a part of a log entry.
-const MAX_DESCRIPTION: usize = raft::MAX_RECORD;
-/// The largest value of `--max-job-size`.
-const MAX_CONTENT: usize = 1 << 30;
 
 /// Writes a backup, and returns the number of its jobs. After a failure it lacks its end. Waits for the disk.
 pub fn write(jobs: &JobView, output: impl Write) -> io::Result<u64> {
@@ -54,66 +45,33 @@ fn write_job(job: &Job, jobs: &JobView, frames: &mut impl Write) -> io::Result<(
 pub fn verify(input: impl Read) -> Result<u64, FileError> {
     let mut reader = Reader::begin(input)?;
     while reader.next_job()?.is_some() {}
-    Ok(reader.count)
+    Ok(reader.0.count())
 }
 
 /// Reads the jobs of a backup one by one.
-pub struct Reader<R> {
-    frames: FrameReader<R>,
-    /// Bytes of the last job's content that were not read.
-    unread: usize,
-    count: u64,
-}
+pub struct Reader<R>(job_backup::Reader<R>);
 
 impl<R: Read> Reader<R> {
     pub fn begin(input: R) -> Result<Self, FileError> {
-        Ok(Self { frames: FrameReader::begin(input)?, unread: 0, count: 0 })
+        job_backup::Reader::begin(input).map(Self)
     }
 
     /// The next job without its content, and the size of that. `None` once, at the end of a complete backup.
     pub fn next_job(&mut self) -> Result<Option<(Job, usize)>, FileError> {
-        self.frames.take(std::mem::take(&mut self.unread), |_| ())?;
-        let length = self.length("the description of a job", MAX_DESCRIPTION)?;
-        if length == 0 {
-            return self.end().map(|()| None);
-        }
-        self.unread = self.length("the content of a job", MAX_CONTENT)?;
-        let mut description = vec![0; length];
-        self.frames.fill(&mut description)?;
-        let job = encoded::Job::decode(&*description).map_err(Unreadable::from).and_then(encoding::read_job);
-        self.count += 1;
-        let job = job.map_err(|error| self.frames.damaged(error.to_string()))?;
+        let Some(job) = self.0.next_job()? else { return Ok(None) };
+        let job = encoding::read_job(job).map_err(|error| self.0.damaged(error.to_string()))?;
         if job.spec.key.len() > MAX_KEY_LENGTH {
             let length = job.spec.key.len();
-            return Err(self.frames.damaged(format!("a key has {length} bytes, allowed are {MAX_KEY_LENGTH}")));
+            return Err(self.0.damaged(format!("a key has {length} bytes, allowed are {MAX_KEY_LENGTH}")));
         }
-        Ok(Some((job, self.unread)))
+        Ok(Some((job, self.0.content_size())))
     }
 
     /// Adds its content to the job that [`Self::next_job`] returned last.
     pub fn with_content(&mut self, job: Job) -> Result<Job, FileError> {
-        let mut content: Arc<[u8]> = repeat_n(0, std::mem::take(&mut self.unread)).collect();
-        self.frames.fill(Arc::make_mut(&mut content))?;
+        let mut content: Arc<[u8]> = repeat_n(0, self.0.content_size()).collect();
+        self.0.read_content(Arc::make_mut(&mut content))?;
         Ok(Job { spec: Spec { content, upload: None, ..Arc::unwrap_or_clone(job.spec) }.into(), ..job })
-    }
-
-    fn end(&mut self) -> Result<(), FileError> {
-        let (expected, found) = (self.number()?, self.count);
-        if found != expected {
-            return Err(self.frames.damaged(format!("it has {found} jobs instead of {expected}")));
-        }
-        self.frames.end()
-    }
-
-    fn length(&mut self, of: &str, most: usize) -> Result<usize, FileError> {
-        let length = self.number()?;
-        let allowed = usize::try_from(length).ok().filter(|length| *length <= most);
-        allowed.ok_or_else(|| self.frames.damaged(format!("{of} has {length} bytes, allowed are {most}")))
-    }
-
-    fn number(&mut self) -> Result<u64, FileError> {
-        let mut bytes = [0; 8];
-        self.frames.fill(&mut bytes).map(|()| u64::from_be_bytes(bytes))
     }
 }
 
@@ -146,6 +104,22 @@ mod tests {
             assert_eq!(fault(&file[..length]), format!("the backup is incomplete: it ends after {length} bytes"));
         }
         assert!(fault(&[&file[..], &[0]].concat()).ends_with("more follows after its end"));
+    }
+
+    #[test]
+    fn the_plugin_gives_upstream_the_records_that_the_etcd_api_shows() {
+        use crate::kv::stored::{write_counter, write_job};
+        let file = &include_bytes!("../../tests/golden/backups/format-1.backup")[..];
+        let (mut ours, mut plugins) =
+            (Reader::begin(file).expect("intact"), job_backup::Reader::begin(file).expect("intact"));
+        while let Some((job, _)) = ours.next_job().expect("intact") {
+            let job = Job { version: crate::core::Version(7), ..ours.with_content(job).expect("intact") };
+            let record = job_backup::upstream::Record::read(&mut plugins, 7).expect("intact").expect("as many jobs");
+            assert_eq!(record.name, job.spec.key.as_bytes());
+            assert!(record.job == write_job(&job).encode_to_vec(), "{}", job.spec.key);
+            assert_eq!(record.counter, Some(write_counter(&job).encode_to_vec()));
+        }
+        assert!(plugins.count() > 1);
     }
 
     #[test]

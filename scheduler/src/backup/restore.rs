@@ -2,12 +2,12 @@
 
 use std::io::Read;
 
+use job_backup::FileError;
 use proto::jobs::v1::Restored;
 use tokio::task::spawn_blocking;
 use tonic::{Code, Status};
 
 use super::file::Reader;
-use super::frames::FileError;
 use crate::core::{Existing, Job, JobRecord, NoRoom, PART};
 use crate::job_store::JobStore;
 use crate::limits::Limits;

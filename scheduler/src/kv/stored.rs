@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use job_backup::upstream::METADATA;
 use prost::Message as _;
 use proto::scheduler::v1::stored_job::Begin as StoredBegin;
 use proto::scheduler::v1::{NamedJob, StoredCounter, StoredJob, StoredRequest};
@@ -12,8 +13,6 @@ use crate::core::{
 };
 use crate::status::Refusal;
 use crate::wire;
-
-const METADATA: &str = "type.googleapis.com/dapr.proto.scheduler.v1.JobMetadata";
 
 /// Why a record of upstream cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -58,13 +58,13 @@ only by DNS.
 {{- if and (not (include "dapr.mayBeUpstreams" (dict "global" .V.global "name" $name))) (semverCompare ">=1.19.0" (default "1.19.0" $version)) }}true{{ end -}}
 {{- end -}}
 
-{{/* dict "object" YAML "events" list "weight" number: the object as a hook, which Helm deletes after its success. */}}
+{{/* dict "object" YAML "events" list "weight" number "stays" bool: the object as a hook. Helm deletes it unless it stays. */}}
 {{- define "dapr.hook" -}}
 {{- $object := fromYaml .object -}}
 {{- $_ := set $object.metadata "annotations" (dict
   "helm.sh/hook" (join "," .events)
   "helm.sh/hook-weight" (toString .weight)
-  "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") -}}
+  "helm.sh/hook-delete-policy" (ternary "before-hook-creation,hook-succeeded" "before-hook-creation" (not .stays))) -}}
 {{ toYaml $object }}
 {{- end -}}
 
@@ -86,6 +86,7 @@ spec:
   backoffLimit: 2
   # A pod that starts only after Helm has given up would disturb a later change.
   activeDeadlineSeconds: 900
+  ttlSecondsAfterFinished: 86400
   template:
     metadata:
       labels:
@@ -96,7 +97,7 @@ spec:
         linkerd.io/inject: disabled
     spec:
       restartPolicy: Never
-      serviceAccountName: dapr-upgrade
+      serviceAccountName: dapr-upgrade{{ if eq $command "finish" }}-finish{{ end }}
       enableServiceLinks: false
       containers:
       - name: dapr-upgrade
@@ -104,6 +105,11 @@ spec:
         imagePullPolicy: {{ .Values.global.imagePullPolicy }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
         {{- include "dapr.resources" (dict "own" .Values.resources "cpu" "25m" "memory" "32Mi") | nindent 8 }}
+        {{- if eq $command "finish" }}
+        env:
+        - name: DAPRCP_UPGRADE_JOB_UID
+          valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']"}}
+        {{- end }}
         command: ["/operator"]
         args:
         - "upgrade"
@@ -158,4 +164,16 @@ rules:
   resources: ["endpointslices"]
   verbs: ["create", "patch", "delete"]
   resourceNames: ["dapr-placement-server-upgrade"]
+{{- end -}}
+
+{{/* Further rules, with which the second hook makes its Job the owner of its rights. Some API servers ask for `delete`. */}}
+{{- define "dapr.handOverRules" -}}
+- apiGroups: [""]
+  resources: ["serviceaccounts"]
+  verbs: ["patch", "delete"]
+  resourceNames: ["dapr-upgrade-finish"]
+- apiGroups: ["rbac.authorization.k8s.io"]
+  resources: ["roles", "rolebindings"]
+  verbs: ["patch", "delete"]
+  resourceNames: ["dapr-upgrade-finish"]
 {{- end -}}

@@ -1,4 +1,4 @@
-{{- /* docs/upgrade.md describes these hooks. Their rights exist only while they run. */}}
+{{- /* docs/upgrade.md describes these hooks. */}}
 {{- include "dapr.prepare" . }}
 {{- $steps := include "dapr.upgradeSteps" . | fromJson }}
 {{- if and $steps (include "dapr.canRunHooks" .) }}
@@ -8,7 +8,7 @@
 {{- $all := ternary $before (append $before "post-upgrade") (not $replaces) }}
 {{- $labels := include "dapr.labels" $scope | fromYaml }}
 {{- $metadata := dict "name" "dapr-upgrade" "namespace" .Release.Namespace "labels" $labels }}
-{{- $needed := list (dict "events" $all "object" (dict "apiVersion" "v1" "kind" "ServiceAccount" "metadata" $metadata | toYaml)) }}
+{{- $needed := list (dict "events" $before "object" (dict "apiVersion" "v1" "kind" "ServiceAccount" "metadata" $metadata | toYaml)) }}
 
 {{- if $steps.crds }}
 {{- $files := dict }}
@@ -31,7 +31,15 @@
 {{- if $replaces }}
 {{- $role := dict "scope" $scope "kind" "Role" "name" "dapr-upgrade" "account" "dapr-upgrade" }}
 {{- range list (print (include "dapr.roleHead" $role) "\n" (include "dapr.upgradeRules" .)) (include "dapr.binding" $role) }}
-{{- $needed = append $needed (dict "events" $all "object" .) }}
+{{- $needed = append $needed (dict "events" $before "object" .) }}
+{{- end }}
+{{- /* Helm would delete these rights when it gives up, and the hook could not follow a rollback. They go with its Job. */}}
+{{- $role = dict "scope" $scope "kind" "Role" "name" "dapr-upgrade-finish" "account" "dapr-upgrade-finish" }}
+{{- range list
+  (dict "apiVersion" "v1" "kind" "ServiceAccount" "metadata" (merge (dict "name" $role.name) $metadata) | toYaml)
+  (print (include "dapr.roleHead" $role) "\n" (include "dapr.upgradeRules" .) "\n" (include "dapr.handOverRules" .))
+  (include "dapr.binding" $role) }}
+{{- $needed = append $needed (dict "events" (list "post-upgrade") "object" . "stays" true) }}
 {{- end }}
 {{- end }}
 

@@ -98,13 +98,18 @@ fn there_are_none_without_a_cluster_or_an_image_that_has_the_command() {
 }
 
 #[test]
-fn every_field_exists_and_helm_deletes_every_object() {
+fn every_field_exists_and_helm_deletes_all_but_the_rights_of_the_second_hook() {
     let hooks =
         hooks(&render_upstream("default.yaml"), &[], &["global.networkPolicy.enabled=true,global.nodeSelector.pool=a"]);
     assert_fields_exist(&hooks);
     object(&hooks, "NetworkPolicy", "dapr-upgrade");
     for (key, hook) in &hooks {
         let policy = &hook["metadata"]["annotations"]["helm.sh/hook-delete-policy"];
-        assert_eq!(policy, "before-hook-creation,hook-succeeded", "{key:?}");
+        let stays = hook["kind"] != "Job" && hook["metadata"]["name"] == "dapr-upgrade-finish";
+        assert_eq!(
+            policy,
+            if stays { "before-hook-creation" } else { "before-hook-creation,hook-succeeded" },
+            "{key:?}"
+        );
     }
 }

@@ -11,7 +11,7 @@ use crate::core::role::Role;
 const STABLE: &str = "dapr-placement-server-api";
 /// The first hook adds it to placement's headless Service, and the second removes it.
 const HOOKS_SLICE: &str = "dapr-placement-server-upgrade";
-const FIX: &str = "unless an upgrade is running, upgrade again, or roll back and run `operator upgrade finish`";
+const FIX: &str = "unless an upgrade is running, upgrade again, or roll back and run `kubectl dapr upgrade finish`";
 const LINK: &str = "docs/upgrade.md#if-an-upgrade-fails";
 
 /// `None` if nothing of the kind is seen, so that `--strict` needs no further right.

@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::requests::{MANAGER, PLACEMENT as HEADLESS, deleted};
-use crate::core::rollout::REVISION;
+use super::rollout::REVISION;
 
 const STABLE: &str = "dapr-placement-server-api";
 /// The EndpointSlice with the address of [`STABLE`].
@@ -73,6 +73,11 @@ impl Addresses {
     pub async fn take_out_of_proxy(&self, revision: &str) -> Result<()> {
         let spec = json!({ "selector": { REVISION: revision }, "publishNotReadyAddresses": true });
         self.patch(STABLE, json!({ "spec": spec })).await.map(drop)
+    }
+
+    pub async fn select_other_than(&self, revision: &str) -> Result<bool> {
+        let selector = self.find(HEADLESS).await?.and_then(|service| service.spec?.selector).unwrap_or_default();
+        Ok(selector.get(REVISION).is_some_and(|selected| selected != revision))
     }
 
     /// Undoes all changes, also those of an earlier run.

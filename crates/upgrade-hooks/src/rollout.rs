@@ -57,7 +57,8 @@ impl Rollout {
         }
         let is_untouched =
             self.current.is_empty() && self.outdated.len() >= self.wanted && self.outdated.iter().all(stays);
-        self.outdated.last().filter(|_| is_untouched).map_or(Next::Wait, Next::One)
+        // Beside a pod that is down, another would cost the quorum.
+        self.outdated.iter().max_by_key(|pod| !is_ready(pod)).filter(|_| is_untouched).map_or(Next::Wait, Next::One)
     }
 }
 

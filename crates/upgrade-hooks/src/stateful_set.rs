@@ -1,5 +1,7 @@
 //! Decides in place of Kubernetes when the pods of a StatefulSet are replaced.
 
+use std::sync::Once;
+
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -8,22 +10,26 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::requests::{deleted, wait_until};
-use crate::core::rollout::{REVISION, Rollout};
+use super::rollout::{REVISION, Rollout};
 
 /// Annotation with the update strategy that the set had before it was held. The chart reads it, too.
 const STRATEGY: &str = "dapr.io/update-strategy";
 const KEEP: &str = "helm.sh/resource-policy";
+/// Tells the hook's [`KEEP`] from that of a user.
+const KEPT: &str = "dapr.io/kept";
 
 pub struct Set {
     name: &'static str,
     sets: Api<StatefulSet>,
     pods: Api<Pod>,
+    told_wait: Once,
 }
 
 impl Set {
     pub fn new(client: &Client, namespace: &str, name: &'static str) -> Self {
         Self {
             name,
+            told_wait: Once::new(),
             sets: Api::namespaced(client.clone(), namespace),
             pods: Api::namespaced(client.clone(), namespace),
         }
@@ -35,6 +41,14 @@ impl Set {
 
     pub async fn is_held(&self) -> Result<bool> {
         Ok(self.get().await?.annotations().contains_key(STRATEGY))
+    }
+
+    pub async fn is_kept(&self) -> Result<bool> {
+        Ok(self.get().await?.annotations().contains_key(KEPT))
+    }
+
+    pub fn tell_wait(&self) {
+        self.told_wait.call_once(|| println!("waiting until the new pods of {} are ready", self.name));
     }
 
     pub async fn has_pods_with(&self, label: &str) -> Result<bool> {
@@ -71,12 +85,12 @@ impl Set {
     /// Keeps Helm from deleting the set.
     pub async fn keep(&self) -> Result<()> {
         println!("keeping {} until the second step", self.name);
-        self.patch(json!({ "metadata": { "annotations": { KEEP: "keep" } } })).await
+        self.patch(json!({ "metadata": { "annotations": { KEEP: "keep", KEPT: "true" } } })).await
     }
 
     /// Undoes [`Set::keep`].
     pub async fn leave_to_helm(&self) -> Result<()> {
-        self.patch(json!({ "metadata": { "annotations": { KEEP: null } } })).await
+        self.patch(json!({ "metadata": { "annotations": { KEEP: null, KEPT: null } } })).await
     }
 
     /// Whether the template has this argument.
@@ -98,7 +112,7 @@ impl Set {
 
     /// Replaces a pod while the others serve.
     pub async fn replace_one(&self, pod: &Pod) -> Result<()> {
-        println!("replacing {}, and waiting until it is ready", pod.name_any());
+        println!("replacing {} first", pod.name_any());
         self.delete_pod(pod, DeleteParams::default()).await
     }
 

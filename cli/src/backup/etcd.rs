@@ -1,0 +1,125 @@
+//! The jobs in the etcd of upstream's scheduler. Its own API would demand the identity of each app.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use job_backup::upstream::Record;
+use proto::etcd::compare::Target;
+use proto::etcd::kv_client::KvClient;
+use proto::etcd::request_op::Request;
+use proto::etcd::{
+    Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use crate::cluster::Cluster;
+use crate::core::jobs::{COUNTERS, JOBS};
+use crate::core::role::Role;
+use crate::{control_plane, jobs};
+
+const LIMIT: Duration = Duration::from_mins(1);
+/// Names in one answer. etcd walks through all further keys for each.
+const PAGE: i64 = 10_000;
+
+pub struct Etcd(KvClient<Channel>);
+
+/// What came of a write.
+pub enum Stored {
+    Yes,
+    Exists,
+    Unfit,
+}
+
+fn key(folder: &str, name: &[u8]) -> Vec<u8> {
+    [folder.as_bytes(), name].concat()
+}
+
+/// Runs the requests if the job has been written so many times since it was created.
+fn if_version(name: &[u8], version: i64, requests: impl IntoIterator<Item = Request>) -> TxnRequest {
+    let compare = Compare { key: key(JOBS, name), target: Some(Target::Version(version)), ..Compare::default() };
+    let success = requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
+    TxnRequest { compare: vec![compare], success, failure: Vec::new() }
+}
+
+async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Result<T, Status>> {
+    let answer = timeout(LIMIT, call).await.context("the scheduler has not answered for a minute")?;
+    Ok(answer.map(Response::into_inner))
+}
+
+fn explained<T>(answer: Result<T, Status>) -> Result<T> {
+    answer.map_err(|status| anyhow!(jobs::explained(&status)))
+}
+
+impl Etcd {
+    /// `None` for this project's scheduler. Its pods may lack their label, but it refuses conditions.
+    pub async fn of(cluster: &Cluster, channel: Channel) -> Result<Option<Self>> {
+        let pods = control_plane::pods(cluster, Role::Scheduler).await?;
+        if pods.iter().all(|pod| pod.is_ours) {
+            return Ok(None);
+        }
+        ensure!(
+            !pods.iter().any(|pod| pod.is_ours),
+            "only some pods of the scheduler are upstream's: wait until its rollout has ended"
+        );
+        let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
+        match answer(client.txn(if_version(b"", 0, []))).await? {
+            Err(status) if matches!(status.code(), Code::InvalidArgument | Code::Unimplemented) => Ok(None),
+            other => explained(other).map(|_| Some(Self(client))),
+        }
+    }
+
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        explained(answer(self.0.clone().range(request)).await?)
+    }
+
+    pub async fn names(&self) -> Result<Vec<Vec<u8>>> {
+        let (mut names, mut from) = (Vec::new(), key(JOBS, b""));
+        // The character after the slash.
+        let end = key(JOBS.trim_end_matches('/'), b"0");
+        loop {
+            let request = RangeRequest {
+                key: from,
+                range_end: end.clone(),
+                limit: PAGE,
+                keys_only: true,
+                ..RangeRequest::default()
+            };
+            let page = self.range(request).await?;
+            names.extend(page.kvs.iter().filter_map(|entry| entry.key.strip_prefix(JOBS.as_bytes()).map(Vec::from)));
+            let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(names) };
+            from = [&last.key[..], &[0]].concat();
+        }
+    }
+
+    async fn entry(&self, key: Vec<u8>) -> Result<Option<KeyValue>> {
+        Ok(self.range(RangeRequest { key, ..RangeRequest::default() }).await?.kvs.pop())
+    }
+
+    /// The job with its version.
+    pub async fn get(&self, name: Vec<u8>) -> Result<Option<(Record, i64)>> {
+        let counter = self.entry(key(COUNTERS, &name)).await?.map(|counter| counter.value);
+        Ok(self.entry(key(JOBS, &name)).await?.map(|job| (Record { name, job: job.value, counter }, job.version)))
+    }
+
+    /// Keeps a job that was overwritten since it had this version.
+    pub async fn delete(&self, name: &[u8], version: i64) -> Result<()> {
+        let delete = |folder| {
+            Request::RequestDeleteRange(DeleteRangeRequest { key: key(folder, name), ..DeleteRangeRequest::default() })
+        };
+        explained(answer(self.0.clone().txn(if_version(name, version, [JOBS, COUNTERS].map(delete)))).await?).map(drop)
+    }
+
+    /// One job in each transaction, because upstream tells jobs apart by their revisions.
+    pub async fn create(&self, Record { name, job, counter }: Record) -> Result<Stored> {
+        let put = |folder, value| Request::RequestPut(PutRequest { key: key(folder, &name), value, lease: 0 });
+        let puts = counter.map(|counter| put(COUNTERS, counter)).into_iter().chain([put(JOBS, job)]);
+        match answer(self.0.clone().txn(if_version(&name, 0, puts))).await? {
+            Err(status) if ["too large", "larger than max"].iter().any(|text| status.message().contains(text)) => {
+                Ok(Stored::Unfit)
+            }
+            other => Ok(if explained(other)?.succeeded { Stored::Yes } else { Stored::Exists }),
+        }
+    }
+}

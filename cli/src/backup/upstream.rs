@@ -1,0 +1,153 @@
+//! Restores jobs into upstream's scheduler, which has outdated ones after a rollback.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _};
+use std::iter::from_fn;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
+use job_backup::Reader;
+use job_backup::upstream::Record;
+use prost::Message as _;
+
+use super::etcd::{Etcd, Stored};
+use super::files::{complete, create, draft};
+use crate::cluster::Cluster;
+use crate::core::backup::{Readable, UPSTREAM_JOBS, readable_by_upstream};
+use crate::core::words::{printable, some};
+
+/// Requests at a time, so that they share the writes to etcd's disk.
+const AT_ONCE: usize = 32;
+
+pub struct Restore<'a> {
+    pub cluster: &'a Cluster,
+    pub etcd: Etcd,
+    pub folder: &'a Path,
+    /// The name of the file with the jobs.
+    pub file: &'a str,
+}
+
+fn name_of(record: &Record) -> String {
+    String::from_utf8_lossy(&record.name).into()
+}
+
+fn next_saved(file: &mut BufReader<File>) -> Result<Option<Record>> {
+    if file.fill_buf()?.is_empty() {
+        return Ok(None);
+    }
+    let (mut length, mut bytes) = ([0; 8], Vec::new());
+    file.read_exact(&mut length)?;
+    let length = u64::from_be_bytes(length);
+    ensure!(file.take(length).read_to_end(&mut bytes)? as u64 == length, "it ends within a job");
+    Ok(Some(Record::decode(&*bytes)?))
+}
+
+impl Restore<'_> {
+    pub async fn run(&self, replaces: bool, is_dry_run: bool) -> Result<()> {
+        self.warn_of_running_apps().await;
+        // Nothing is deleted for a file that cannot be read to its end.
+        let total = self.survey().with_context(|| format!("cannot read {}", self.folder.join(self.file).display()))?;
+        let names = self.etcd.names().await?;
+        eprintln!("jobs in the backup: {total}, in upstream's scheduler: {}", names.len());
+        if !replaces && !names.is_empty() {
+            eprintln!(
+                "note: the scheduler's jobs stay; if a rollback has brought back outdated ones, use --replace-jobs"
+            );
+        }
+        if is_dry_run {
+            let first = if replaces { "save and delete all jobs of the scheduler, and then " } else { "" };
+            eprintln!("would {first}store the jobs that the scheduler lacks");
+            return Ok(());
+        }
+        if replaces && !names.is_empty() {
+            let saved = self.save(names).await.context("the scheduler's jobs cannot be saved, so none was deleted")?;
+            eprintln!(
+                "deleting them: until this command has succeeded, the scheduler lacks jobs, so keep the apps stopped"
+            );
+            let deletions = iter(&saved).map(|(name, version)| self.etcd.delete(name, *version));
+            deletions.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        }
+        self.store().await
+    }
+
+    async fn warn_of_running_apps(&self) {
+        let pods = self.cluster.app_pods(None).await.unwrap_or_default();
+        let running = pods.iter().filter(|pod| pod.running().is_some());
+        let names: Vec<_> = running.map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect();
+        if !names.is_empty() {
+            eprintln!("warning: apps with jobs should be stopped, but these pods run: {}", printable(&some(&names)));
+        }
+    }
+
+    /// Returns the number of the backup's jobs.
+    fn survey(&self) -> Result<usize> {
+        let (mut total, mut zoned) = (0, Vec::new());
+        for record in self.records()? {
+            let record = record?;
+            total += 1;
+            zoned.extend((readable_by_upstream(&record) == Readable::WithZones).then(|| name_of(&record)));
+        }
+        if !zoned.is_empty() {
+            eprintln!(
+                "warning: these jobs name a time zone, and stop a scheduler whose image lacks /usr/share/zoneinfo; upstream's \
+                 own images have it: {}",
+                printable(&some(&zoned))
+            );
+        }
+        Ok(total)
+    }
+
+    fn records(&self) -> Result<Box<dyn Iterator<Item = Result<Record>>>> {
+        let mut file = BufReader::new(File::open(self.folder.join(self.file))?);
+        if self.file == UPSTREAM_JOBS {
+            return Ok(Box::new(from_fn(move || next_saved(&mut file).transpose()).fuse()));
+        }
+        let mut reader = Reader::begin(file)?;
+        Ok(Box::new(from_fn(move || Record::read(&mut reader, rand::random()).map_err(Into::into).transpose()).fuse()))
+    }
+
+    /// Writes a backup inside of the folder. Returns the names and versions of its jobs.
+    async fn save(&self, names: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, i64)>> {
+        let folder =
+            self.folder.join(jiff::Timestamp::now().strftime("replaced-jobs-%Y-%m-%dT%H-%M-%S%.3fZ").to_string());
+        let draft = draft(&folder)?;
+        let (mut file, mut saved) = (BufWriter::new(create(&draft.path().join(UPSTREAM_JOBS))?), Vec::new());
+        let mut jobs = iter(names).map(|name| self.etcd.get(name)).buffered(AT_ONCE);
+        while let Some(found) = jobs.try_next().await? {
+            let Some((record, version)) = found else { continue };
+            file.write_all(&(record.encoded_len() as u64).to_be_bytes())?;
+            file.write_all(&record.encode_to_vec())?;
+            saved.push((record.name, version));
+        }
+        file.into_inner()?.sync_all()?;
+        complete(&draft, &[UPSTREAM_JOBS], self.cluster.dapr_namespace(), &folder)?;
+        eprintln!("saved the scheduler's jobs: {}", folder.display());
+        Ok(saved)
+    }
+
+    async fn store(&self) -> Result<()> {
+        let write = async |record: Record| {
+            let is_readable = readable_by_upstream(&record) != Readable::No;
+            anyhow::Ok((name_of(&record), if is_readable { self.etcd.create(record).await? } else { Stored::Unfit }))
+        };
+        let mut writes = iter(self.records()?).map_ok(write).try_buffer_unordered(AT_ONCE);
+        let (mut stored, mut existing, mut unfit) = (0_u64, 0_u64, Vec::new());
+        while let Some((name, outcome)) =
+            writes.try_next().await.with_context(|| format!("after {stored} stored jobs"))?
+        {
+            match outcome {
+                Stored::Yes => stored += 1,
+                Stored::Exists => existing += 1,
+                Stored::Unfit => unfit.push(name),
+            }
+        }
+        eprintln!("jobs stored: {stored}, existing: {existing}");
+        ensure!(
+            unfit.is_empty(),
+            "all others are stored, but these are too large for upstream's scheduler, or have a schedule that it cannot read: {}",
+            some(&unfit)
+        );
+        Ok(())
+    }
+}

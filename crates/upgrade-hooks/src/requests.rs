@@ -1,0 +1,52 @@
+//! What the requests of all steps share.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use tokio::time::{sleep, timeout};
+
+pub const PLACEMENT: &str = "dapr-placement-server";
+/// Manager of the fields that the commands write.
+pub const MANAGER: &str = "dapr-upgrade";
+pub const POLL_EVERY: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// Begins `work` anew while the API server is unreachable or overloaded.
+pub async fn persist(limit: Duration, work: impl AsyncFn() -> Result<()>) -> Result<()> {
+    let passes = |error: &kube::Error| match error {
+        kube::Error::Api(status) => status.code == 429 || status.code >= 500,
+        other => matches!(other, kube::Error::HyperError(_) | kube::Error::Service(_)),
+    };
+    let attempts = async {
+        loop {
+            match Box::pin(work()).await {
+                Err(error) if error.downcast_ref().is_some_and(passes) => {
+                    println!("trying again: {error}: {}", error.root_cause());
+                }
+                outcome => return outcome,
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    };
+    timeout(limit, attempts)
+        .await
+        .map_err(|_| anyhow!("not done after {limit:?}; look at the pods, and run the command again"))?
+}
+
+pub async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result<()> {
+    if !holds().await? {
+        println!("waiting until {what}");
+        while !holds().await? {
+            sleep(POLL_EVERY).await;
+        }
+    }
+    Ok(())
+}
+
+/// The object is gone, whoever deleted it. A conflict means that its name is now that of another one.
+pub fn deleted<T>(answer: kube::Result<T>) -> kube::Result<()> {
+    match answer {
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+        other => other.map(drop),
+    }
+}
