@@ -12,13 +12,13 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ConfigMap;
 use rules::Inventory;
+use rules::hazard::Hazard;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 use crate::core::certificate::{self, RetiredRoots};
 use crate::core::health::AppHealth;
 use crate::core::resource::Gap;
-use crate::core::restart::hazard::Hazard;
 use crate::core::restart::plan::{Action, Entry, Facts, Plan};
 use crate::core::restart::reloads::Reloads;
 use crate::core::restart::rollout::{Outcome, Rollout};

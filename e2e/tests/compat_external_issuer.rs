@@ -40,8 +40,8 @@ const LIFETIME: &str = "5m";
 const LIMIT: Duration = Duration::from_mins(2);
 /// The namespace of OpenBao.
 const SECURITY: &str = "security";
-/// The workloads that `restart` skips. A disruption budget protects the last two. The operator tries them by name, and
-/// pauses only between evictions that succeed.
+/// The workloads that `restart` skips. The operator evicts both pods of the first. A disruption budget protects the two
+/// of the second, and the third has only one.
 const SKIPPED: [&str; 3] = ["unguarded", "guarded-set", "guarded-agent"];
 
 fn hardened() -> Value {
@@ -113,11 +113,11 @@ async fn begin_signed_workflow(trial: &Trial) -> Result<String> {
 }
 
 async fn deploy_skipped(trial: &Trial) -> Result<()> {
-    let apps = SKIPPED.map(|id| App::new(id).on_node(CONTROL_PLANE));
+    let apps = SKIPPED.map(|id| App::new(id).on_node(CONTROL_PLANE).replicas(if id == SKIPPED[2] { 1 } else { 2 }));
     trial.apply(workload(&apps[0], "Deployment", &json!({ "strategy": { "type": "Recreate" } }))).await?;
-    trial.apply(workload(&apps[1], "StatefulSet", &json!({}))).await?;
+    trial.apply(workload(&apps[1], "StatefulSet", &json!({ "updateStrategy": { "type": "OnDelete" } }))).await?;
     trial.apply(workload(&apps[2], "DaemonSet", &json!({ "updateStrategy": { "type": "OnDelete" } }))).await?;
-    let selector = json!({ "matchExpressions": [{ "key": "app", "operator": "In", "values": SKIPPED[1..] }] });
+    let selector = json!({ "matchExpressions": [{ "key": "app", "operator": "In", "values": [SKIPPED[1]] }] });
     let (metadata, spec) = (json!({ "name": "guard" }), json!({ "minAvailable": 2, "selector": selector }));
     trial
         .apply(json!({ "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata, "spec": spec }))
@@ -202,18 +202,18 @@ async fn pods_with_old_root(trial: &Trial, new_root: &str, number: usize) -> Res
 
 /// The built-in CA ends in a year.
 async fn evict_the_rest(trial: &Trial, new_root: &str) -> Result<()> {
-    pods_with_old_root(trial, new_root, SKIPPED.len()).await?;
+    pods_with_old_root(trial, new_root, 5).await?;
     upgrade(&trial.cluster, &json!({ "dapr_operator": { "evictBeforeRootEnds": "9000h" } }))?;
-    pods_with_old_root(trial, new_root, SKIPPED.len() - 1).await?;
-    trial.ready(&App::new(SKIPPED[0])).await?;
-    for (kind, id) in [("StatefulSet", SKIPPED[1]), ("DaemonSet", SKIPPED[2])] {
-        wait_for(&format!("the budget keeps the pod of {id}"), LIMIT, async || {
-            Ok(trial.warnings(kind, id).await?.iter().any(|note| note.contains("disruption budget")).then_some(()))
+    pods_with_old_root(trial, new_root, 4).await?;
+    pods_with_old_root(trial, new_root, 3).await?;
+    trial.ready(&App::new(SKIPPED[0]).replicas(2)).await?;
+    for (kind, id, why) in [("StatefulSet", SKIPPED[1], "disruption budget"), ("DaemonSet", SKIPPED[2], "only pod")] {
+        wait_for(&format!("an Event tells why {id} keeps its pods"), LIMIT, async || {
+            Ok(trial.warnings(kind, id).await?.iter().any(|note| note.contains(why)).then_some(()))
         })
         .await?;
     }
-    pods_with_old_root(trial, new_root, SKIPPED.len() - 1).await?;
-    // Their evictions would take two more minutes.
+    pods_with_old_root(trial, new_root, 3).await?;
     trial.cluster.kubectl(&["delete", "statefulsets,daemonsets", "--all", "--namespace", trial.namespace])?;
     pods_with_old_root(trial, new_root, 0).await
 }

@@ -2,6 +2,7 @@
 
 use identity::Namespace;
 use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ApiResource;
 use kube::core::{DynamicResourceScope, GroupVersionKind};
 use kube::{Api, Client, Resource};
@@ -22,6 +23,18 @@ pub fn reference_to(kind: ApiKind, key: &ObjectKey, uid: &str) -> ObjectReferenc
         namespace: Some(key.namespace.to_string()),
         name: Some(key.name.clone()),
         uid: (!uid.is_empty()).then(|| uid.to_owned()),
+        ..ObjectReference::default()
+    }
+}
+
+/// For Events that must outlast a pod.
+pub fn reference_to_owner(namespace: &str, owner: &OwnerReference) -> ObjectReference {
+    ObjectReference {
+        api_version: Some(owner.api_version.clone()),
+        kind: Some(owner.kind.clone()),
+        namespace: Some(namespace.to_owned()),
+        name: Some(owner.name.clone()),
+        uid: Some(owner.uid.clone()),
         ..ObjectReference::default()
     }
 }

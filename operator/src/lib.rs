@@ -19,7 +19,7 @@
 //! | operator.services | workloads and due Services | lease, API server | API server | stop |
 //! | operator.uninjected-pods | – | lease, operator.watch.pods, API server | operator.events, metrics | stop |
 //! | operator.stranded-sidecars | absent sidecars | lease, placement, API server | operator.events, metrics, API server | stop |
-//! | operator.old-roots | the pod that is being replaced | lease, API server | operator.events, metrics, API server | stop |
+//! | operator.old-roots | – | lease, API server | operator.events, metrics, API server | stop |
 //! | operator.watchdog | – | lease, API server | API server | stop |
 //! | operator.events | unsent Kubernetes Events | all tasks | API server | at most 3 s after stop |
 //! | operator.reports | – | store | log, metrics, operator.events | stop |
@@ -31,7 +31,7 @@
 pub mod args;
 pub mod core;
 mod dynamic_resource;
-mod eviction;
+pub mod eviction;
 pub mod grpc;
 pub mod metrics;
 pub mod old_roots;
@@ -71,6 +71,7 @@ use crate::args::{Config, WatchdogPeriod};
 use crate::core::api_kind::ApiKind;
 use crate::core::old_versions::Limits;
 use crate::core::service::{Mtls, WorkloadKind};
+use crate::eviction::Gate;
 use crate::grpc::Api;
 use crate::metrics::Metrics;
 use crate::old_roots::OldRoots;
@@ -108,6 +109,7 @@ struct Operator {
     admission: Admission,
     metrics: Metrics,
     events: Events,
+    gate: Gate,
     health: Health,
     tasks: TaskSet,
 }
@@ -127,7 +129,9 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         runtime::kube_client_without_retries(&config.args.kube, "operator").await.context("error creating operator")?;
     let (events, recorder) = Events::new(Some(client.clone()), "operator");
     events.register(&mut registry, "dapr_operator");
-    let mut operator = Operator { config, client, store, admission, metrics, events, health, tasks };
+    let (namespace, scopes) = (config.namespace.clone(), config.scopes());
+    let gate = Gate::new(eviction::cluster::Cluster { client: client.clone(), namespace, scopes });
+    let mut operator = Operator { config, client, store, admission, metrics, events, gate, health, tasks };
     operator.tasks.spawn("operator.events", |stop| recorder.run(stop));
     let (metrics, events) = (operator.metrics.clone(), operator.events.clone());
     operator.tasks.spawn("operator.reports", |stop| report::run(reports, metrics, events, stop));
@@ -338,18 +342,17 @@ impl Operator {
     }
 
     fn start_stranded_sidecars(&mut self, tls: Arc<rustls::ClientConfig>, leading: watch::Receiver<bool>) {
+        let placement = stranded_sidecars::Placement { address: self.config.args.placement_address.clone(), tls };
         let task = StrandedSidecars {
-            placement: self.config.args.placement_address.clone(),
-            tls,
-            client: self.client.clone(),
-            namespaces: self.config.watch_namespaces.clone(),
+            gate: self.gate.clone(),
             restarts: self.config.args.restart_stranded_sidecars,
             events: self.events.clone(),
             metric: self.metrics.stranded_pods.clone(),
         };
-        if !task.placement.is_empty() {
+        if !placement.address.is_empty() {
             self.tasks.spawn("operator.stranded-sidecars", |stop| async move {
-                while_leading(leading, stop, |term| task.clone().run(term)).await
+                while_leading(leading, stop, |term| task.clone().run(|request| placement.clone().ask(request), term))
+                    .await
             });
         }
     }
@@ -358,10 +361,9 @@ impl Operator {
         let args = &self.config.args;
         // The file is mounted from the ConfigMap.
         let anchors_key = args.trust_anchors_file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let (client, namespace) = (self.client.clone(), self.config.namespace.clone());
         let task = OldRoots {
-            cluster: old_roots::cluster::Cluster { client, namespace, anchors_key },
-            scopes: self.config.scopes(),
+            gate: self.gate.clone(),
+            anchors_key,
             before: args.evict_before_root_ends,
             events: self.events.clone(),
             metrics: self.metrics.root_evictions.clone(),
@@ -406,10 +408,10 @@ impl Operator {
             tracing::info!("watchdog is disabled");
             return;
         }
-        let (client, labelling, events) = (self.client.clone(), self.config.labelling, self.events.clone());
+        let (gate, labelling, events) = (self.gate.clone(), self.config.labelling, self.events.clone());
         let per_minute = self.config.args.max_pod_restarts_per_minute;
         self.tasks.spawn("operator.watchdog", |stop| async move {
-            let watchdog = || Watchdog::new(client.clone(), scopes.clone(), labelling, per_minute, events.clone());
+            let watchdog = || Watchdog::new(gate.clone(), labelling, per_minute, events.clone());
             while_leading(leading, stop, |term| watchdog().run(period, term)).await
         });
     }

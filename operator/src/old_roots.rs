@@ -1,40 +1,59 @@
-//! Evicts the pods whose sidecar lacks the current root, before the old one ends. [`crate::core::old_roots`] decides which.
-//!
-//! One pod of the cluster at a time: the next eviction waits until the last pod is replaced by a ready one. Nothing is
-//! stored, so a new leader waits for that only before it evicts another pod of the same controller.
-
-pub mod cluster;
+//! Offers the pods whose sidecar lacks the current root to the [`Gate`], before the old one ends.
+//! [`crate::core::old_roots`] decides which.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use identity::Namespace;
-use k8s_openapi::api::core::v1::ObjectReference;
+use identity::{TrustAnchors, covers};
+use informer::list;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
+use kube::{Api, ResourceExt as _};
+use rules::hazard::{Hazard, Purpose};
 use runtime::CancellationToken;
 use runtime::events::{Events, Report, Severity};
 use tokio::time::{Instant, sleep};
 
-use self::cluster::{CALL_LIMIT, Cluster, Obstacle};
-use crate::core::old_roots::{Roots, WorkloadPod, is_whole, old_ones, pause};
-use crate::eviction::{Attempt, try_to_evict};
+use crate::core::eviction::PATIENCE;
+use crate::core::old_roots::{LAST_DAYS, Roots, WorkloadPod, pause};
+use crate::core::watchdog::INJECTED;
+use crate::dynamic_resource::reference_to_owner;
+use crate::eviction::cluster::{ApiError, call};
+use crate::eviction::{Gate, Outcome, Request};
 use crate::metrics::root_evictions::{EvictionMetrics, Stop};
+use crate::pod_reader::all_pods;
 
+const TRUST_BUNDLE: &str = "dapr-trust-bundle";
+/// Sentry's annotation on that ConfigMap.
+const OLD_ROOT_END: &str = "dapr.io/old-root-end";
 /// How often the ConfigMap is read.
 const ROUND: Duration = Duration::from_secs(15);
 /// Longest time between two lists of all pods.
 const LIST_EVERY: Duration = Duration::from_hours(1);
-/// Pause after a pass that has left pods, and between two looks at a replacement that is overdue.
+/// Pause after a pass that has left pods.
 const RETRY: Duration = Duration::from_mins(1);
+/// Comes on top for each of them, because thousands may be spared for weeks.
+const RETRY_PER_POD: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// The time that a replacement gets before it is reported.
-const PATIENCE: Duration = Duration::from_mins(5);
+
+/// Why no pod may be evicted now.
+#[derive(Debug, thiserror::Error)]
+enum Obstacle {
+    #[error("no sidecar injector is ready, so a new pod would get no sidecar")]
+    NoInjector,
+    #[error("the sidecar injector does not have the current root yet")]
+    OldInjector,
+    #[error("the ConfigMap {TRUST_BUNDLE} has no trust anchors")]
+    NoAnchors,
+    #[error(transparent)]
+    Api(#[from] ApiError),
+}
 
 #[derive(Clone)]
 pub struct OldRoots {
-    pub cluster: Cluster,
-    /// The namespaces with the pods; `None` for the whole cluster.
-    pub scopes: Vec<Option<Namespace>>,
+    pub gate: Gate,
+    /// The key of the trust anchors in the ConfigMap.
+    pub anchors_key: String,
     /// How long before its end a pod is evicted.
     pub before: Duration,
     pub events: Events,
@@ -47,8 +66,8 @@ impl OldRoots {
         let rounds = async {
             loop {
                 let obstacle = self.round(&mut last).await.err();
-                self.metrics.show(obstacle.as_ref().map(cause));
                 if let Some(error) = &obstacle {
+                    self.metrics.show(Some(cause(error)));
                     tracing::warn!(error = %runtime::error_chain(error), "pods that lack the current root are not evicted");
                 }
                 sleep(if obstacle.is_some() { RETRY } else { ROUND }).await;
@@ -61,11 +80,12 @@ impl OldRoots {
 
     /// `last`: the roots of the last pass, and when the next one is due if they stay.
     async fn round(&self, last: &mut Option<(Roots, Instant)>) -> Result<(), Obstacle> {
-        let roots = self.cluster.roots().await?;
+        let roots = self.roots().await?;
         if last.as_ref().is_none_or(|(known, next)| *known != roots || *next <= Instant::now()) {
             let rest = self.pass(&roots).await?;
             *last = Some((roots, Instant::now() + rest));
         }
+        self.report_overdue().await;
         Ok(())
     }
 
@@ -76,32 +96,56 @@ impl OldRoots {
         let first = pods.iter().filter_map(|pod| pod.due_in(self.before, now)).min();
         pods.retain(|pod| pod.due_in(self.before, now) == Some(Duration::ZERO));
         pods.sort_by_key(|pod| (pod.end, pod.is_ready));
-        let mut left_alone = BTreeSet::new();
+        let (mut left_alone, mut retry) = (BTreeSet::new(), RETRY);
         for (at, pod) in pods.iter().enumerate() {
             if left_alone.contains(&pod.controller.uid) {
                 continue;
             }
-            if self.cluster.roots().await? != *roots {
+            if self.roots().await? != *roots {
                 break;
             }
-            self.cluster.check_injector(roots).await?;
-            self.metrics.show(None);
-            if self.replace(pod, roots).await? {
-                sleep(pause(pods.len() - at - 1, pod.end.unwrap_or(now), Timestamp::now())).await;
-            } else {
-                left_alone.insert(&pod.controller.uid);
+            self.check_injector(roots).await?;
+            match self.evict(pod, roots).await? {
+                Outcome::Evicted => {
+                    self.await_replacement().await;
+                    sleep(pause(pods.len() - at - 1, pod.end.unwrap_or(now), Timestamp::now())).await;
+                    continue;
+                }
+                // These may differ between the pods of a controller.
+                Outcome::Gone | Outcome::Spared(Hazard::OptedOut | Hazard::HeldBack) => {}
+                Outcome::Spared(_) | Outcome::Refused(_) => left_alone.extend([&pod.controller.uid]),
             }
+            retry += RETRY_PER_POD;
         }
-        Ok(first.unwrap_or(LIST_EVERY).clamp(RETRY, LIST_EVERY))
+        Ok(first.unwrap_or(LIST_EVERY).max(retry).min(LIST_EVERY))
+    }
+
+    async fn roots(&self) -> Result<Roots, Obstacle> {
+        let maps = Api::<ConfigMap>::namespaced(self.gate.cluster.client.clone(), self.gate.cluster.namespace.as_str());
+        let bundle = call(maps.get_opt(TRUST_BUNDLE)).await?.ok_or(Obstacle::NoAnchors)?;
+        let old_end = bundle.annotations().get(OLD_ROOT_END).and_then(|end| end.parse().ok());
+        let anchors = bundle.data.and_then(|mut data| data.remove(&self.anchors_key));
+        let anchors = anchors.filter(|pem| TrustAnchors::parse(pem.clone()).is_ok());
+        Ok(Roots { anchors: anchors.ok_or(Obstacle::NoAnchors)?, old_end })
+    }
+
+    /// The injector writes the same anchors into its webhook that it gives to sidecars.
+    async fn check_injector(&self, roots: &Roots) -> Result<(), Obstacle> {
+        let webhook = self.gate.cluster.injector().await?.ok_or(Obstacle::NoInjector)?;
+        let has_roots = webhook.client_config.ca_bundle.is_some_and(|pem| covers(&pem.0, roots.anchors.as_bytes()));
+        if has_roots { Ok(()) } else { Err(Obstacle::OldInjector) }
     }
 
     /// Skips one of several namespaces if it cannot be listed, because the rights in a namespace are deleted with it.
-    async fn old_pods(&self, roots: &Roots) -> Result<Vec<WorkloadPod>, Obstacle> {
-        let (mut pods, mut failures) = (Vec::new(), 0);
-        for scope in &self.scopes {
-            match self.cluster.replicas(scope.as_ref(), roots, |pod| pod.end.is_some()).await {
+    async fn old_pods(&self, roots: &Roots) -> Result<Vec<WorkloadPod>, ApiError> {
+        let (cluster, mut pods, mut failures) = (&self.gate.cluster, Vec::new(), 0);
+        let read = |json: &str| old(&serde_json::from_str(json).ok()?, roots);
+        for scope in &cluster.scopes {
+            match list(&cluster.client, &all_pods(scope.as_ref()).with_labels(INJECTED), |pod| read(pod.json().get()))
+                .await
+            {
                 Ok(found) => pods.extend(found),
-                Err(error) if failures + 1 == self.scopes.len() => return Err(error),
+                Err(error) if failures + 1 == cluster.scopes.len() => return Err(error.into()),
                 Err(error) => {
                     failures += 1;
                     tracing::warn!(%error, ?scope, "pods of a namespace are not searched for old roots");
@@ -111,86 +155,55 @@ impl OldRoots {
         Ok(pods)
     }
 
-    /// Returns whether the pod is gone.
-    async fn replace(&self, pod: &WorkloadPod, roots: &Roots) -> Result<bool, Obstacle> {
-        let (siblings, wanted) = self.cluster.siblings(pod, roots).await?;
-        let Some(pod) = siblings.iter().find(|sibling| sibling.uid == pod.uid) else { return Ok(false) };
-        let mut old = old_ones(&siblings);
-        let attempt = if wanted > 0 && is_whole(&siblings, &old, wanted) {
-            try_to_evict(&self.cluster.client, &pod.namespace, &pod.name, &pod.uid, CALL_LIMIT).await
-        } else {
-            Attempt::Refused("its controller lacks a pod, or has a new one that is not ready".into())
-        };
-        let lack = format!("lacks the current root, and loses its connections on {}", pod.end.unwrap_or_default());
-        match attempt {
-            Attempt::Evicted => {}
-            Attempt::Gone => return Ok(false),
-            Attempt::Unanswered => return Err(Obstacle::NoAnswer),
-            Attempt::Refused(why) => {
-                let note = format!("the pod {} {lack}, but cannot be evicted now: {why}", pod.name);
-                self.tell(pod, Severity::Warning, "DaprRootEvictionBlocked", note);
-                return Ok(false);
+    async fn evict(&self, pod: &WorkloadPod, roots: &Roots) -> Result<Outcome, ApiError> {
+        let WorkloadPod { namespace, name, uid, .. } = pod;
+        let (purpose, is_due) = (pod.purpose(Timestamp::now()), &|other: &Pod| old(other, roots).is_some());
+        let outcome = self.gate.evict(Request { purpose, namespace, name, uid, is_due }).await?;
+        let end = pod.end.unwrap_or_default();
+        let lack = format!("lacks the current root, and loses its connections on {end}");
+        let blocked =
+            |rest: String| (Severity::Warning, "DaprRootEvictionBlocked", format!("the pod {name} {lack}, but {rest}"));
+        let (severity, reason, note) = match &outcome {
+            Outcome::Gone => return Ok(outcome),
+            Outcome::Evicted => {
+                self.metrics.evicted.inc();
+                tracing::info!(namespace, pod = name, "pod that lacks the current root evicted");
+                (Severity::Normal, "DaprRootEviction", format!("the pod {name} is evicted, because it {lack}"))
             }
-        }
-        self.metrics.evicted.inc();
-        tracing::info!(namespace = pod.namespace, pod = pod.name, "pod that lacks the current root evicted");
-        self.tell(
-            pod,
-            Severity::Normal,
-            "DaprRootEviction",
-            format!("the pod {} is evicted, because it {lack}", pod.name),
-        );
-        old.remove(&pod.uid);
-        // An app that was broken before must not stop the evictions of all others.
-        if pod.is_ready {
-            self.await_replacement(pod, &old).await;
-        }
-        Ok(true)
+            Outcome::Spared(hazard) if !hazard.stops(Purpose::EndingRoot) => blocked(format!(
+                "is spared until {}, so restart it before that: {hazard}",
+                end.saturating_sub(LAST_DAYS).unwrap_or(end)
+            )),
+            Outcome::Spared(hazard) => blocked(format!("is spared: {hazard}")),
+            Outcome::Refused(why) => blocked(format!("cannot be evicted now: {why}")),
+        };
+        self.events.report(Report { about: reference_to_owner(namespace, &pod.controller), severity, reason, note });
+        Ok(outcome)
     }
 
-    /// Has no time limit: that is how the evictions stop.
-    async fn await_replacement(&self, pod: &WorkloadPod, old: &BTreeSet<String>) {
-        let overdue_at = Instant::now() + PATIENCE;
-        loop {
-            sleep(if Instant::now() < overdue_at { LOOK_EVERY } else { RETRY }).await;
-            // A rotation may end meanwhile, and a later pod lacks the root that it removes.
-            let found = async { self.cluster.siblings(pod, &self.cluster.roots().await?).await };
-            match found.await {
-                Ok((siblings, wanted)) if is_whole(&siblings, old, wanted) => return self.metrics.show(None),
-                // The rights in a namespace are deleted with it.
-                Err(Obstacle::Api(kube::Error::Api(status))) if status.code == 403 => return self.metrics.show(None),
-                _ if Instant::now() < overdue_at => {}
-                Err(error) => self.metrics.show(Some(cause(&error))),
-                Ok(_) => {
-                    self.metrics.show(Some(Stop::Replacement));
-                    let note = format!(
-                        "the evicted pod {} has no ready replacement with the current root. Until it has, no other pod of \
-                         the cluster is evicted. `kubectl dapr apps` tells why",
-                        pod.name
-                    );
-                    self.tell(pod, Severity::Warning, "DaprRootEvictionsStopped", note);
-                }
-            }
+    async fn await_replacement(&self) {
+        let until = Instant::now() + PATIENCE;
+        self.report_overdue().await;
+        while Instant::now() < until && self.gate.is_under_way().await {
+            sleep(LOOK_EVERY).await;
         }
+        self.report_overdue().await;
     }
 
-    /// The Event is on the controller, which outlasts the pod.
-    fn tell(&self, pod: &WorkloadPod, severity: Severity, reason: &'static str, note: String) {
-        let about = ObjectReference {
-            api_version: Some(pod.controller.api_version.clone()),
-            kind: Some(pod.controller.kind.clone()),
-            namespace: Some(pod.namespace.clone()),
-            name: Some(pod.controller.name.clone()),
-            uid: Some(pod.controller.uid.clone()),
-            ..ObjectReference::default()
-        };
-        self.events.report(Report { about, severity, reason, note });
+    async fn report_overdue(&self) {
+        let purposes = [Purpose::OldRoot, Purpose::EndingRoot];
+        let has_stopped = self.gate.report_overdue(&purposes, &self.events, "DaprRootEvictionsStopped").await;
+        self.metrics.show(has_stopped.then_some(Stop::Replacement));
     }
+}
+
+fn old(pod: &Pod, roots: &Roots) -> Option<WorkloadPod> {
+    WorkloadPod::of(pod, roots).filter(|pod| pod.end.is_some())
 }
 
 fn cause(obstacle: &Obstacle) -> Stop {
     match obstacle {
         Obstacle::NoInjector | Obstacle::OldInjector => Stop::Injector,
-        Obstacle::NoAnchors | Obstacle::Api(_) | Obstacle::List(_) | Obstacle::NoAnswer => Stop::ApiServer,
+        Obstacle::NoAnchors | Obstacle::Api(_) => Stop::ApiServer,
     }
 }

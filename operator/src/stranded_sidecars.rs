@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::future::join_all;
 use identity::client::channel;
 use identity::{AppId, Namespace};
-use kube::Client;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -17,6 +16,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use proto::placement::absences::absences_client::AbsencesClient;
 use proto::placement::absences::{self as wire, AbsenceList, ListAbsences};
+use rules::hazard::{Hazard, Purpose};
 use runtime::events::{Events, Report, Severity};
 use runtime::{BoxError, CancellationToken};
 use rustls::ClientConfig;
@@ -25,9 +25,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::core::app_pod::AppPod;
 use crate::core::object::AppIdentity;
-use crate::core::stranded::{Absences, STRANDED_AFTER, Sidecar};
+use crate::core::stranded::{Absences, Heard, STRANDED_AFTER, Sidecar};
 use crate::dynamic_resource::reference_to_pod;
-use crate::eviction::{Attempt, try_to_evict};
+use crate::eviction::{Gate, Outcome, Request};
 use crate::pod_reader::{PodReader, Search};
 
 /// Reason of the Events.
@@ -35,6 +35,8 @@ const EVENT_REASON: &str = "DaprSidecarStranded";
 const ROUND: Duration = Duration::from_secs(5);
 /// Limit of one call. DNS may still name a replica that is gone.
 const CALL_LIMIT: Duration = Duration::from_secs(3);
+/// No pod is evicted by an older answer of placement, as after a wait for the API server.
+const OUTDATED_AFTER: Duration = Duration::from_secs(30);
 const LARGEST_ANSWER: usize = 16 << 20;
 
 /// The namespaces and names of the pods, for the metric. Clones share them.
@@ -55,68 +57,20 @@ impl Collector for StrandedPods {
 }
 
 #[derive(Clone)]
-pub struct StrandedSidecars {
-    /// A name that resolves to all replicas of placement, with their port for sidecars.
-    pub placement: String,
+pub struct Placement {
+    /// A name that resolves to all its replicas, with their port for sidecars.
+    pub address: String,
     pub tls: Arc<ClientConfig>,
-    pub client: Client,
-    /// Empty: all namespaces.
-    pub namespaces: BTreeSet<Namespace>,
-    pub restarts: bool,
-    pub events: Events,
-    pub metric: StrandedPods,
 }
 
-impl StrandedSidecars {
-    pub async fn run(self, stop: CancellationToken) {
-        let (reader, started) = (PodReader::new(Some(self.client.clone())), Instant::now());
-        let (mut absences, mut rounds) = (Absences::default(), interval(ROUND));
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let work = async {
-            loop {
-                // A sidecar that is stranded announces nothing.
-                rounds.tick().await;
-                let has_answer = self.ask(&mut absences, started).await;
-                let mut current = BTreeSet::new();
-                for app in absences.apps() {
-                    // The reader logs a failure, and the next round tries again.
-                    if let Ok(pods) = reader.of_app(&app, Search::Injected).await {
-                        absences.found(&app, &pods);
-                        current.insert(app);
-                    }
-                }
-                self.report(&absences);
-                // Without a leader of placement, a new pod would get no table either.
-                let overdue =
-                    absences.to_restart(started.elapsed()).into_iter().filter(|_| self.restarts && has_answer);
-                for (app, pod) in overdue.filter(|(app, _)| current.contains(app)) {
-                    self.restart(&app, &pod).await;
-                }
-            }
-        };
-        stop.run_until_cancelled(work).await;
-        // The next leader exposes them.
-        self.metric.0.lock().clear();
-    }
-
-    /// Returns whether a leader has answered. Upstream's placement and earlier releases never do.
-    async fn ask(&self, absences: &mut Absences, started: Instant) -> bool {
-        let known = absences.stranded().map(|(sidecar, _)| written(sidecar)).collect();
-        let request = ListAbsences { least_seconds: STRANDED_AFTER.as_secs().try_into().unwrap_or(u32::MAX), known };
-        let Ok(Ok(replicas)) = timeout(CALL_LIMIT, lookup_host(&self.placement)).await else { return false };
+impl Placement {
+    /// The answer of the leader. Upstream's placement and earlier releases give none.
+    pub async fn ask(self, request: ListAbsences) -> Option<AbsenceList> {
+        let replicas = timeout(CALL_LIMIT, lookup_host(&self.address)).await.ok()?.ok()?;
         let answers =
             join_all(replicas.map(|replica| timeout(CALL_LIMIT, self.list(replica.to_string(), &request)))).await;
         let log = |error: &BoxError| tracing::debug!(%error, "a replica of placement has not listed absent sidecars");
-        let Some(list) = answers.into_iter().flatten().find_map(|answer| answer.inspect_err(log).ok()) else {
-            return false;
-        };
-        let absent = list
-            .absences
-            .into_iter()
-            .filter_map(|absence| Some((self.read(absence.sidecar?)?, Duration::from_secs(absence.seconds.into()))));
-        let returned = list.returned.into_iter().filter_map(|sidecar| self.read(sidecar)).collect();
-        absences.hear(started.elapsed(), absent.collect(), &returned);
-        true
+        answers.into_iter().flatten().find_map(|answer| answer.inspect_err(log).ok())
     }
 
     async fn list(&self, replica: String, request: &ListAbsences) -> Result<AbsenceList, BoxError> {
@@ -124,35 +78,108 @@ impl StrandedSidecars {
             AbsencesClient::new(channel(&replica, Some(self.tls.clone()))?).max_decoding_message_size(LARGEST_ANSWER);
         Ok(client.list(request.clone()).await?.into_inner())
     }
+}
+
+#[derive(Clone)]
+pub struct StrandedSidecars {
+    pub gate: Gate,
+    pub restarts: bool,
+    pub events: Events,
+    pub metric: StrandedPods,
+}
+
+impl StrandedSidecars {
+    /// `ask`: like [`Placement::ask`].
+    pub async fn run<F: Future<Output = Option<AbsenceList>>>(
+        self,
+        ask: impl Fn(ListAbsences) -> F,
+        stop: CancellationToken,
+    ) {
+        let (reader, started) = (PodReader::new(Some(self.gate.cluster.client.clone())), Instant::now());
+        let (mut absences, mut rounds) = (Absences::default(), interval(ROUND));
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let work = async {
+            loop {
+                // A sidecar that is stranded announces nothing.
+                rounds.tick().await;
+                self.gate.report_overdue(&[Purpose::Stranded, Purpose::ActorsMoved], &self.events, EVENT_REASON).await;
+                let known = absences.stranded().map(|(sidecar, _)| written(sidecar)).collect();
+                let answer =
+                    ask(ListAbsences { least_seconds: STRANDED_AFTER.as_secs().try_into().unwrap_or(u32::MAX), known })
+                        .await;
+                let heard_at = started.elapsed();
+                let connected = answer.map(|list| self.hear(&mut absences, list, heard_at)).unwrap_or_default();
+                absences.excuse(heard_at, &connected);
+                for app in absences.apps() {
+                    // The reader logs a failure, and the next round tries again.
+                    if let Ok(pods) = reader.of_app(&app, Search::Injected).await {
+                        absences.found(&app, &pods);
+                    }
+                }
+                self.report(&absences, &connected);
+                for (sidecar, pod, purpose) in absences.to_restart(heard_at) {
+                    let is_wanted = self.restarts && started.elapsed() < heard_at + OUTDATED_AFTER;
+                    if is_wanted && self.restart(&sidecar.app, &pod, purpose).await {
+                        absences.postpone(heard_at, &sidecar);
+                    }
+                }
+            }
+        };
+        stop.run_until_cancelled(Box::pin(work)).await;
+        // The next leader exposes them.
+        self.metric.0.lock().clear();
+    }
+
+    /// Returns the namespaces in which a sidecar is connected.
+    fn hear(&self, absences: &mut Absences, list: AbsenceList, now: Duration) -> BTreeSet<String> {
+        let absent = list.absences.into_iter().filter_map(|wire::Absence { sidecar, seconds, actors_moved }| {
+            Some((self.read(sidecar?)?, Heard { time: Duration::from_secs(seconds.into()), actors_moved }))
+        });
+        let returned = list.returned.into_iter().filter_map(|sidecar| self.read(sidecar)).collect();
+        absences.hear(now, absent.collect(), &returned);
+        list.connected_namespaces.into_iter().collect()
+    }
 
     /// `None` if no watched pod can have this sidecar.
     fn read(&self, wire::Sidecar { namespace, app_id, name }: wire::Sidecar) -> Option<Sidecar> {
         let app = AppIdentity { namespace: Namespace::parse(&namespace).ok()?, app_id: AppId::parse(&app_id).ok()? };
-        (self.namespaces.is_empty() || self.namespaces.contains(&app.namespace)).then_some(Sidecar { app, name })
+        let mut scopes = self.gate.cluster.scopes.iter();
+        scopes.any(|scope| scope.as_ref().is_none_or(|only| *only == app.namespace)).then_some(Sidecar { app, name })
     }
 
-    fn report(&self, absences: &Absences) {
+    fn report(&self, absences: &Absences, connected: &BTreeSet<String>) {
         let pods = absences.stranded().map(|(sidecar, pod)| (sidecar.app.namespace.to_string(), pod.name.clone()));
         *self.metric.0.lock() = pods.collect();
         for (Sidecar { app, .. }, pod) in absences.stranded() {
+            let advice = if connected.contains(app.namespace.as_str()) {
+                "delete this pod".into()
+            } else {
+                format!("{}. Check the way to placement before you delete this pod", Hazard::NoPlacement)
+            };
             let note = "the sidecar has lost placement and does not reconnect, so it may run actors that have moved to \
-                other pods, or hang in calls of actors: delete this pod";
-            self.tell(app, pod, note.into());
+                other pods, or hang in calls of actors";
+            self.tell(app, pod, format!("{note}: {advice}"));
         }
     }
 
-    async fn restart(&self, app: &AppIdentity, pod: &AppPod) {
-        let note = match try_to_evict(&self.client, app.namespace.as_str(), &pod.name, &pod.life.uid, CALL_LIMIT).await
-        {
-            Attempt::Evicted => {
-                tracing::info!(namespace = %app.namespace, pod = pod.name, "pod with a stranded sidecar evicted");
+    /// Returns whether the pod should rest before it is offered again.
+    async fn restart(&self, app: &AppIdentity, pod: &AppPod, purpose: Purpose) -> bool {
+        let (namespace, name, uid) = (app.namespace.as_str(), &pod.name, &pod.life.uid);
+        let outcome = self.gate.evict(Request { purpose, namespace, name, uid, is_due: &|_| false }).await;
+        let note = match &outcome {
+            Ok(Outcome::Evicted) => {
+                tracing::info!(namespace, pod = name, "pod with a stranded sidecar evicted");
                 "the pod is evicted, because its sidecar has lost placement and does not reconnect".into()
             }
-            Attempt::Refused(why) => format!("the pod with a stranded sidecar cannot be evicted now: {why}"),
-            // The next round tries again, if the pod is still there.
-            Attempt::Gone | Attempt::Unanswered => return,
+            Ok(Outcome::Spared(hazard)) => format!("the pod with a stranded sidecar is spared: {hazard}"),
+            Ok(Outcome::Refused(why)) => format!("the pod with a stranded sidecar cannot be evicted now: {why}"),
+            Ok(Outcome::Gone) => return false,
+            Err(error) => {
+                format!("the pod with a stranded sidecar cannot be evicted now: {}", runtime::error_chain(error))
+            }
         };
         self.tell(app, pod, note);
+        !matches!(outcome, Ok(Outcome::Spared(Hazard::EarlierReplacement)))
     }
 
     fn tell(&self, app: &AppIdentity, pod: &AppPod, note: String) {

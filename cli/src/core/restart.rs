@@ -3,7 +3,6 @@
 //! What a sidecar should be is the injector's answer to a dry run, so nothing here knows how one is made.
 
 pub mod controller;
-pub mod hazard;
 pub mod plan;
 pub mod reloads;
 pub mod rollout;

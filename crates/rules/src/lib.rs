@@ -24,6 +24,7 @@ mod component;
 mod copies;
 mod cron;
 mod finding;
+pub mod hazard;
 mod index;
 mod inventory;
 mod json;

@@ -28,7 +28,6 @@ pub struct Life {
     pub uid: String,
     /// It is ready, and is not being deleted.
     pub is_ready: bool,
-    pub has_controller: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -46,12 +45,6 @@ struct Metadata {
     uid: String,
     annotations: BTreeMap<String, String>,
     deletion_timestamp: Option<String>,
-    owner_references: Option<Vec<Owner>>,
-}
-
-#[derive(Deserialize)]
-struct Owner {
-    controller: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -137,11 +130,7 @@ impl AppPod {
         }
         let tag = sidecar.and_then(|sidecar| sidecar_version::tag(&sidecar.image));
         let is_ready = status.conditions.iter().flatten().any(|it| it.r#type == "Ready" && it.status == "True");
-        let life = Life {
-            uid: metadata.uid,
-            is_ready: is_ready && metadata.deletion_timestamp.is_none(),
-            has_controller: metadata.owner_references.iter().flatten().any(|owner| owner.controller == Some(true)),
-        };
+        let life = Life { uid: metadata.uid, is_ready: is_ready && metadata.deletion_timestamp.is_none() };
         Some(Self {
             life,
             dapr_pod: dapr_pod(&metadata.name, &metadata.annotations)?,

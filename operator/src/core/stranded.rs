@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rules::hazard::Purpose;
+
 use super::Uptime;
 use super::app_pod::AppPod;
 use super::object::AppIdentity;
@@ -16,6 +18,8 @@ use super::object::AppIdentity;
 pub const STRANDED_AFTER: Duration = Duration::from_secs(40);
 /// Sidecars that find placement through outdated DNS need up to 70 s (docs/limits.md#delays-when-placement-is-replaced).
 const RESTART_AFTER: Duration = Duration::from_secs(90);
+/// Pause before a pod that the gate has examined and spared is offered again.
+const OFFER_AGAIN: Duration = Duration::from_secs(30);
 
 /// A sidecar as placement names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,10 +38,19 @@ enum State {
     Gone,
 }
 
+/// What placement tells of an absent sidecar.
+#[derive(Clone, Copy, Debug)]
+pub struct Heard {
+    pub time: Duration,
+    pub actors_moved: bool,
+}
+
 #[derive(Clone, Debug)]
 struct Absence {
-    /// How long it had lasted at this uptime.
-    heard: (Duration, Uptime),
+    heard: Heard,
+    heard_at: Uptime,
+    /// It is not evicted earlier.
+    postponed_until: Uptime,
     state: State,
 }
 
@@ -47,17 +60,22 @@ pub struct Absences(BTreeMap<Sidecar, Absence>);
 impl Absences {
     /// Takes the answer of placement's leader. Stranded sidecars stay until they return, because a new leader may not
     /// know them.
-    pub fn hear(&mut self, now: Uptime, absent: BTreeMap<Sidecar, Duration>, returned: &BTreeSet<Sidecar>) {
+    pub fn hear(&mut self, now: Uptime, absent: BTreeMap<Sidecar, Heard>, returned: &BTreeSet<Sidecar>) {
         self.0.retain(|sidecar, absence| {
             !returned.contains(sidecar) && (absent.contains_key(sidecar) || matches!(absence.state, State::Stranded(_)))
         });
-        for (sidecar, time) in absent {
-            let absence = self.0.entry(sidecar).or_insert(Absence { heard: (time, now), state: State::Unclear });
+        for (sidecar, heard) in absent {
+            let absence = self.0.entry(sidecar).or_insert(Absence {
+                heard,
+                heard_at: now,
+                postponed_until: now,
+                state: State::Unclear,
+            });
             // It has returned between two answers, or another pod has its address, or another replica leads.
-            if time < absence.heard.0 && absence.state == State::Gone {
+            if heard.time < absence.heard.time && absence.state == State::Gone {
                 absence.state = State::Unclear;
             }
-            absence.heard = (time, now);
+            (absence.heard, absence.heard_at) = (heard, now);
         }
     }
 
@@ -91,14 +109,32 @@ impl Absences {
         })
     }
 
-    /// The pods that may be evicted now: one of each app, and only if something creates it again.
-    pub fn to_restart(&self, now: Uptime) -> BTreeMap<AppIdentity, AppPod> {
-        let is_overdue = |sidecar: &Sidecar| {
-            let (time, at) = self.0[sidecar].heard;
-            time + now.saturating_sub(at) >= RESTART_AFTER
+    /// Where no sidecar reaches placement, a new one would not either. When that ends, each gets its time to reconnect.
+    pub fn excuse(&mut self, now: Uptime, connected_namespaces: &BTreeSet<String>) {
+        for (sidecar, absence) in &mut self.0 {
+            if !connected_namespaces.contains(sidecar.app.namespace.as_str()) {
+                absence.postponed_until = now + RESTART_AFTER;
+            }
+        }
+    }
+
+    pub fn postpone(&mut self, now: Uptime, sidecar: &Sidecar) {
+        if let Some(absence) = self.0.get_mut(sidecar) {
+            absence.postponed_until = now + OFFER_AGAIN;
+        }
+    }
+
+    /// The pods to evict now: one of each app, and first those whose actors have moved.
+    pub fn to_restart(&self, now: Uptime) -> Vec<(Sidecar, AppPod, Purpose)> {
+        let is_overdue = |it: &Absence| {
+            it.postponed_until <= now && it.heard.time + now.saturating_sub(it.heard_at) >= RESTART_AFTER
         };
-        let overdue = self.stranded().filter(|(sidecar, pod)| pod.life.has_controller && is_overdue(sidecar));
-        overdue.map(|(sidecar, pod)| (sidecar.app.clone(), pod.clone())).collect()
+        let mut overdue: Vec<_> = self.stranded().map(|(sidecar, pod)| (sidecar, pod, &self.0[sidecar])).collect();
+        overdue.sort_by_key(|(.., absence)| (!absence.heard.actors_moved, absence.postponed_until));
+        let mut apps = BTreeSet::new();
+        overdue.retain(|(sidecar, _, absence)| is_overdue(absence) && apps.insert(&sidecar.app));
+        let purpose = |it: &Absence| if it.heard.actors_moved { Purpose::ActorsMoved } else { Purpose::Stranded };
+        overdue.into_iter().map(|(sidecar, pod, absence)| (sidecar.clone(), pod.clone(), purpose(absence))).collect()
     }
 }
 
@@ -127,7 +163,6 @@ mod tests {
                 "name": format!("cart-{number}"), "uid": format!("{number}{}", state == "successor"),
                 "annotations": { "dapr.io/enabled": "true" },
                 "deletionTimestamp": (state == "ending").then_some("2030-01-01T00:00:00Z"),
-                "ownerReferences": [{ "controller": state != "bare" }],
             },
             "status": {
                 "podIPs": [{ "ip": format!("10.0.0.{number}") }],
@@ -137,10 +172,17 @@ mod tests {
         AppPod::read(&pod.to_string()).unwrap()
     }
 
-    /// Sidecars with these numbers have been absent for 40 s.
+    /// Sidecars with these numbers have been absent for 40 s. The actors of the second have moved.
     fn absences(numbers: &[u8], pods: &[AppPod]) -> Absences {
         let mut absences = Absences::default();
-        absences.hear(secs(0), numbers.iter().map(|number| (sidecar(*number), secs(40))).collect(), &BTreeSet::new());
+        absences.hear(
+            secs(0),
+            numbers
+                .iter()
+                .map(|number| (sidecar(*number), Heard { time: secs(40), actors_moved: *number == 2 }))
+                .collect(),
+            &BTreeSet::new(),
+        );
         absences.found(&app(), pods);
         absences
     }
@@ -165,9 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn one_pod_of_an_app_is_restarted_late_and_never_one_without_a_controller() {
-        let absences = absences(&[1, 2, 3], &[pod(1, "ready"), pod(2, "ready"), pod(3, "bare")]);
-        let restarted = |now| absences.to_restart(secs(now)).into_values().map(|pod| pod.name).collect::<Vec<_>>();
-        assert_eq!([restarted(49), restarted(50)], [vec![], vec!["cart-2"]]);
+    fn one_pod_of_an_app_is_restarted_late_and_later_still_after_an_outage() {
+        let mut absences = absences(&[1, 2, 3], &[pod(1, "ready"), pod(2, "ready"), pod(3, "ready")]);
+        let restarted = |absences: &Absences, now| {
+            absences.to_restart(secs(now)).into_iter().map(|it| it.1.name).collect::<String>()
+        };
+        absences.excuse(secs(5), &["shop".into()].into());
+        assert_eq!([49, 50].map(|now| restarted(&absences, now)), ["", "cart-2"]);
+        absences.postpone(secs(50), &sidecar(2));
+        assert_eq!(restarted(&absences, 55), "cart-1");
+        absences.excuse(secs(100), &["bank".into()].into());
+        assert_eq!([189, 190].map(|now| restarted(&absences, now)), ["", "cart-2"]);
     }
 }

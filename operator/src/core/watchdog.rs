@@ -4,13 +4,14 @@
 //! valid, the injector's webhook selects it, and its controller is of a kind that the injector serves in every
 //! cluster. If successors come back without a sidecar nevertheless, [`FutileEvictions`] ends the evictions.
 
-use std::collections::{BTreeMap, HashMap};
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
+use super::controller::controller_of;
 use super::{label_selector, service};
 
 /// Label that the injector sets.
@@ -32,10 +33,6 @@ const CONTROLLERS: [(&str, &str); 5] = [
     ("apps", "StatefulSet"),
     ("batch", "Job"),
 ];
-/// Evictions of one controller without a sidecar after which its evictions end.
-const MOST_FUTILE: u32 = 3;
-/// How long evictions of that controller are suspended.
-const SUSPENDED_FOR: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
@@ -75,7 +72,7 @@ pub fn judge(pod: &Pod, labelling: Labelling) -> Verdict {
     }
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     let is_over = matches!(phase, Some("Succeeded" | "Failed"));
-    let Some(owner) = controller(pod) else { return Verdict::Leave };
+    let Some(owner) = controller_of(&pod.metadata) else { return Verdict::Leave };
     if pod.metadata.deletion_timestamp.is_some() || is_over {
         return Verdict::Leave;
     }
@@ -94,10 +91,6 @@ pub fn judge(pod: &Pod, labelling: Labelling) -> Verdict {
         return Verdict::Futile { why };
     }
     Verdict::Evict
-}
-
-pub fn controller(pod: &Pod) -> Option<&OwnerReference> {
-    pod.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
 fn labels_of(pod: &Pod) -> Option<&BTreeMap<String, String>> {
@@ -150,8 +143,8 @@ pub struct Candidate {
     pub created: i64,
 }
 
-/// Order of evictions: namespaces take turns, and the youngest pods of a namespace come first. So a candidate that
-/// is younger than every evicted pod must be a successor.
+/// Order of evictions: namespaces take turns, and the youngest pods of a namespace come first. So a successor
+/// that lacks its sidecar too goes before further pods do.
 pub fn in_turn(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates.sort_by(|a, b| (&a.namespace, b.created, &a.name).cmp(&(&b.namespace, a.created, &b.name)));
     let mut turns = BTreeMap::<String, usize>::new();
@@ -165,44 +158,6 @@ pub fn in_turn(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
         .collect();
     in_turn.sort_by_key(|(turn, _)| *turn);
     in_turn.into_iter().map(|(_, candidate)| candidate).collect()
-}
-
-/// Controllers whose evicted pods come back without a sidecar, by UID.
-#[derive(Debug, Default)]
-pub struct FutileEvictions {
-    controllers: HashMap<String, Evictions>,
-}
-
-/// Evictions of one controller.
-#[derive(Debug)]
-struct Evictions {
-    /// Creation time of the youngest evicted pod, Unix time in seconds.
-    youngest: i64,
-    /// Number of evicted pods that replaced an evicted one.
-    futile: u32,
-    /// When the last pod was evicted.
-    at: Instant,
-}
-
-impl FutileEvictions {
-    /// False once too many pods of this controller came back without a sidecar.
-    pub fn may_help(&self, controller: &str) -> bool {
-        self.controllers.get(controller).is_none_or(|seen| seen.futile < MOST_FUTILE)
-    }
-
-    /// `created`: creation time of the evicted pod, Unix time in seconds.
-    pub fn evicted(&mut self, controller: &str, created: i64, now: Instant) {
-        let first = Evictions { youngest: created, futile: 0, at: now };
-        let seen = self.controllers.entry(controller.to_owned()).or_insert(first);
-        seen.at = now;
-        if created > seen.youngest {
-            (seen.youngest, seen.futile) = (created, seen.futile + 1);
-        }
-    }
-
-    pub fn forget(&mut self, now: Instant) {
-        self.controllers.retain(|_, seen| now < seen.at + SUSPENDED_FOR);
-    }
 }
 
 /// Time between two evictions; `None` for no limit.
@@ -348,23 +303,6 @@ mod tests {
         let order: Vec<_> = in_turn(many).into_iter().map(|c| (c.namespace, c.created)).collect();
         let expected = [("a", 2), ("b", 9), ("a", 1), ("a", 0)];
         assert_eq!(order, expected.map(|(namespace, created)| (namespace.to_owned(), created)));
-    }
-
-    #[test]
-    fn a_controller_whose_pods_come_back_without_a_sidecar_is_left_alone_for_an_hour() {
-        let (mut evictions, start) = (FutileEvictions::default(), Instant::now());
-        for pod in [30, 20, 10] {
-            evictions.evicted("u", pod, start);
-        }
-        assert!(evictions.may_help("u"), "its first pods were there before");
-        for back in 1..=i64::from(MOST_FUTILE) {
-            assert!(evictions.may_help("u"));
-            evictions.evicted("u", 30 + back, start);
-        }
-        assert!(!evictions.may_help("u"));
-        assert!(evictions.may_help("other"));
-        evictions.forget(start + SUSPENDED_FOR);
-        assert!(evictions.may_help("u"));
     }
 
     #[test]

@@ -3,7 +3,9 @@
 use std::ops::Deref;
 use std::time::Duration;
 
+use identity::Namespace;
 use operator::core::api_kind::ApiKind;
+use operator::eviction::{self, Gate};
 use operator::metrics::Metrics;
 use prometheus_client::registry::Registry;
 use runtime::CancellationToken;
@@ -33,6 +35,13 @@ impl Deref for Cluster {
     fn deref(&self) -> &ApiServer {
         &self.0
     }
+}
+
+/// Without namespaces, for the whole cluster.
+pub fn gate(client: kube::Client, namespaces: &[&str]) -> Gate {
+    let mut scopes: Vec<_> = namespaces.iter().map(|name| Some(Namespace::parse(name).unwrap())).collect();
+    scopes.extend(namespaces.is_empty().then_some(None));
+    Gate::new(eviction::cluster::Cluster { client, namespace: Namespace::parse("dapr-system").unwrap(), scopes })
 }
 
 /// A running task of the operator.

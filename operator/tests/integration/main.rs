@@ -7,6 +7,7 @@ mod authorization;
 mod cluster;
 mod conditions;
 mod crd;
+mod evictions;
 mod golden;
 mod metric_names;
 mod old_roots;

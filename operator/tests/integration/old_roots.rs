@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use identity::Namespace;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator::old_roots::OldRoots;
 use serde_json::{Value, json};
@@ -12,7 +11,7 @@ use testkit::api_server::Fault;
 use testkit::ca::TestCa;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, Running};
+use crate::cluster::{Cluster, Running, gate};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -31,7 +30,10 @@ impl Shop {
         shop.injector(1, &shop.both);
         for (name, replicas) in [("cart", 2), ("till", 1)] {
             let spec = json!({"replicas": replicas, "selector": {}});
-            shop.cluster.put("replicasets", json!({"metadata": {"namespace": "shop", "name": name}, "spec": spec}));
+            shop.cluster.put(
+                "replicasets",
+                json!({"metadata": {"namespace": "shop", "name": name, "uid": name}, "spec": spec}),
+            );
         }
         for name in ["cart-0", "cart-1", "till-0"] {
             shop.cluster.put("pods", pod(name, &shop.old, "True"));
@@ -56,10 +58,8 @@ impl Shop {
 
     fn run(&self) -> Running {
         self.cluster.run(|client, metrics, events, stop| {
-            let namespace = Namespace::parse("dapr-system").unwrap();
-            let cluster = operator::old_roots::cluster::Cluster { client, namespace, anchors_key: "ca.crt".into() };
             let (before, metrics) = (45 * 24 * HOUR, metrics.root_evictions);
-            OldRoots { cluster, scopes: vec![None], before, events, metrics }.run(stop)
+            OldRoots { gate: gate(client, &[]), anchors_key: "ca.crt".into(), before, events, metrics }.run(stop)
         })
     }
 
@@ -107,30 +107,43 @@ async fn nothing_is_evicted_before_its_time_or_before_the_injector_has_the_root(
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_evictions_stop_until_the_replacement_is_ready_and_has_the_root() {
-    let shop = Shop::new(10);
+async fn a_missing_replacement_stops_its_workload_and_holds_up_the_others_for_a_while() {
+    let shop = Shop::new(2);
     let running = shop.run();
-    assert_eq!(shop.pods_after(HOUR / 4).await, ["cart-1", "till-0"]);
-    for (anchors, ready) in [(&shop.both, "False"), (&shop.old, "True")] {
-        shop.cluster.put("pods", pod("cart-2", anchors, ready));
-        assert_eq!(shop.pods_after(HOUR / 4).await, ["cart-1", "cart-2", "till-0"]);
-        assert!(has_stopped(&running, "replacement") && shop.has_event("DaprRootEvictionsStopped", "cart", "cart-0"));
-    }
+    assert_eq!(shop.pods_after(HOUR / 8).await, ["cart-1", "till-0"]);
+    assert!(has_stopped(&running, "replacement") && shop.has_event("DaprRootEvictionsStopped", "cart", "cart-0"));
+    shop.cluster.put("pods", pod("cart-2", &shop.both, "False"));
+    assert_eq!(shop.pods_after(HOUR).await, ["cart-1", "cart-2"]);
     shop.cluster.put("pods", pod("cart-2", &shop.both, "True"));
-    assert_eq!(shop.pods_after(Duration::from_secs(59)).await.len(), 3, "a minute lies between two evictions");
-    assert_eq!(shop.pods_after(HOUR / 30).await, ["cart-2", "till-0"]);
-    assert!(!has_stopped(&running, "replacement"));
-    shop.cluster.delete("replicasets", "shop", "cart");
-    assert_eq!(shop.pods_after(HOUR / 30).await, ["cart-2"], "a controller that is gone needs no replacement");
+    shop.cluster.delete("replicasets", "shop", "till");
+    assert_eq!(shop.pods_after(HOUR / 20).await, ["cart-2"]);
+    assert!(!has_stopped(&running, "replacement"), "a controller that is gone needs no replacement");
     assert!(running.metrics().contains("dapr_operator_root_evictions_total 3"));
+    running.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_only_pod_gets_a_warning_and_goes_in_the_last_days() {
+    let shop = Shop::new(4);
+    shop.cluster.edit("replicasets", "shop", "cart", |set| {
+        set["metadata"]["annotations"]["restart.dapr.io/skip"] = json!("yes");
+    });
+    let running = shop.run();
+    assert_eq!(shop.pods_after(HOUR / 4).await.len(), 3);
+    assert!(shop.has_event("DaprRootEvictionBlocked", "till", "is spared until"));
+    assert!(shop.has_event("DaprRootEvictionBlocked", "cart", "restart.dapr.io/skip"));
+    shop.publish(3);
+    assert_eq!(shop.pods_after(HOUR / 4).await, ["cart-0", "cart-1"]);
     running.end().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_eviction_is_reported_and_repeated_and_never_becomes_a_deletion() {
     for (code, message) in [(429, "the disruption budget forbids it"), (403, "cannot create resource pods/eviction")] {
-        let shop = Shop::new(10);
-        shop.cluster.fail(move |asked| asked.path.contains("/pods/cart-").then_some(Fault::Refusal(code, message)));
+        let shop = Shop::new(2);
+        shop.cluster.fail(move |asked| {
+            (asked.path.contains("/pods/cart-") && asked.method == "POST").then_some(Fault::Refusal(code, message))
+        });
         let running = shop.run();
         assert_eq!(shop.pods_after(HOUR / 60).await, ["cart-0", "cart-1"]);
         shop.cluster.put("pods", pod("till-1", &shop.both, "True"));
@@ -145,7 +158,7 @@ async fn a_refused_eviction_is_reported_and_repeated_and_never_becomes_a_deletio
 
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_leaves_a_controller_alone_whose_new_pod_is_not_ready() {
-    let shop = Shop::new(10);
+    let shop = Shop::new(2);
     shop.cluster.put("pods", pod("cart-0", &shop.both, "False"));
     let running = shop.run();
     assert_eq!(shop.pods_after(HOUR / 4).await, ["cart-0", "cart-1"]);

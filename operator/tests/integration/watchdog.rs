@@ -10,13 +10,13 @@ use testkit::api_server::Fault;
 use testkit::log::LogLines;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, Running};
+use crate::cluster::{Cluster, Running, gate};
 
 const OFTEN: WatchdogPeriod = WatchdogPeriod::Every(Duration::from_secs(10));
 
 fn watch(cluster: &Cluster, period: WatchdogPeriod, labelling: Labelling, per_minute: i32) -> Running {
     cluster.run(move |client, _metrics, events, stop| {
-        Watchdog::new(client, vec![None], labelling, per_minute, events).run(period, stop)
+        Watchdog::new(gate(client, &[]), labelling, per_minute, events).run(period, stop)
     })
 }
 
@@ -60,6 +60,7 @@ fn pod(name: &str) -> Value {
 fn with_sidecar(name: &str) -> Value {
     let mut pod = pod(name);
     pod["spec"]["containers"] = json!([{ "name": "app" }, { "name": "daprd" }]);
+    pod["status"] = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
     pod
 }
 
@@ -76,7 +77,10 @@ async fn no_injector_deployment_or_0_ready_replicas_deletes_nothing_and_the_pass
     injector(&cluster, 0);
     sleep(Duration::from_mins(1)).await;
     assert_eq!(cluster.writes(), Vec::<String>::new());
-    assert!(cluster.requests("GET", "/deployments").len() > 20, "a pass that failed is tried again soon");
+    assert!(
+        cluster.requests("GET", "/deployments/dapr-sidecar-injector").len() > 20,
+        "a pass that failed is tried again soon"
+    );
     injector(&cluster, 1);
     cluster.put(
         "mutatingwebhookconfigurations",
@@ -208,8 +212,7 @@ async fn a_namespace_that_may_not_be_listed_does_not_stop_the_watchdog_elsewhere
     cluster.put("pods", pod("cart"));
     cluster.fail(|asked| asked.path.contains("/namespaces/gone/").then_some(Fault::Refusal(403, "no")));
     let running = cluster.run(|client, _metrics, events, stop| {
-        let scopes = ["gone", "shop", "dapr-system"].map(|name| Some(name.to_owned())).to_vec();
-        Watchdog::new(client, scopes, Labelling::Off, 0, events).run(OFTEN, stop)
+        Watchdog::new(gate(client, &["gone", "shop", "dapr-system"]), Labelling::Off, 0, events).run(OFTEN, stop)
     });
     cluster.until("the pod is evicted", |c| is_gone(c, "cart")).await;
     running.end().await;
@@ -295,5 +298,36 @@ async fn evictions_are_spaced_and_stop_when_the_injector_goes() {
     injector(&cluster, 0);
     sleep(Duration::from_mins(5)).await;
     assert_eq!(cluster.requests("POST", "/eviction").len(), 4);
+    running.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_for_which_its_stateful_set_waits_does_not_wait_for_the_others() {
+    for (policy, is_evicted) in [("OrderedReady", true), ("Parallel", false)] {
+        let (cluster, mut first) = (with_injector(), pod("cart-1-0"));
+        let metadata = json!({ "namespace": "shop", "name": "cart-1", "uid": "rs" });
+        cluster.put(
+            "statefulsets",
+            json!({ "metadata": metadata, "spec": { "replicas": 3, "podManagementPolicy": policy } }),
+        );
+        first["metadata"]["ownerReferences"][0]["kind"] = json!("StatefulSet");
+        cluster.put("pods", first);
+        let running = watch_often(&cluster);
+        sleep(Duration::from_mins(1)).await;
+        assert_eq!(is_gone(&cluster, "cart-1-0"), is_evicted, "{policy}");
+        running.end().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_that_does_not_come_is_reported_even_after_a_single_pass() {
+    let (cluster, mut only) = (with_injector(), pod("cart"));
+    let metadata = json!({ "namespace": "shop", "name": "cart-1", "uid": "rs" });
+    cluster.put("replicasets", json!({ "metadata": metadata, "spec": { "replicas": 1 } }));
+    only["status"] = with_sidecar("ready")["status"].take();
+    cluster.put("pods", only);
+    let running = watch(&cluster, WatchdogPeriod::Once, Labelling::Off, 0);
+    sleep(Duration::from_mins(7)).await;
+    assert!(cluster.events().iter().any(|it| it.object == "cart-1" && it.message.contains("no ready replacement")));
     running.end().await;
 }

@@ -5,7 +5,8 @@
 {{- $operator := $.V.dapr_operator }}
 {{- $watchdog := ne (toString $operator.watchInterval) "0" }}
 {{- $roots := not (has (toString (default "" $operator.evictBeforeRootEnds)) (list "" "0" "0s")) }}
-{{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "restarts" $operator.restartStrandedSidecars "roots" $roots "reconciler" $operator.serviceReconciler.enabled }}
+{{- $evicts := or $watchdog $roots $operator.restartStrandedSidecars }}
+{{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "evicts" $evicts "reconciler" $operator.serviceReconciler.enabled }}
 {{- $_ := set $rules "upstreams" (include "dapr.mayBeUpstreams" (dict "global" $global "name" $operator.image.name)) }}
 {{ include "dapr.serviceAccount" (dict "scope" . "name" "operator") }}
 ---
@@ -23,8 +24,8 @@ rules:
   verbs: ["get", "patch"]
   resourceNames: ["dapr-operator"]
 {{- end }}
-{{- if or $watchdog $roots }}
-# The watchdog evicts only pods that the injector's webhook selects. Others would come back without a sidecar.
+{{- if $evicts }}
+# The operator evicts only pods that the injector's webhook selects. Others would come back without a sidecar.
 {{- if $roots }}
 # Its CA bundle tells whether the injector has the current root.
 {{- end }}
@@ -32,8 +33,6 @@ rules:
   resources: ["mutatingwebhookconfigurations"]
   verbs: ["get"]
   resourceNames: ["dapr-sidecar-injector"]
-{{- end }}
-{{- if $watchdog }}
 - apiGroups: [""]
   resources: ["namespaces"]
   verbs: ["get"]
@@ -60,15 +59,11 @@ rules:
   resources: ["leases"]
   verbs: ["create"]
 {{- if $roots }}
-# Before it evicts a pod that lacks the current root, it reads when the old one ends, and whether an injector is ready.
+# Before it evicts a pod that lacks the current root, it reads when the old one ends.
 - apiGroups: [""]
   resources: ["configmaps"]
   verbs: ["get"]
   resourceNames: ["dapr-trust-bundle"]
-- apiGroups: ["apps"]
-  resources: ["deployments"]
-  verbs: ["get"]
-  resourceNames: ["dapr-sidecar-injector"]
 {{- end }}
 {{- if $namespaced }}
 {{ include "dapr.operatorRules" $rules }}
@@ -90,7 +85,7 @@ rules:
 
 {{/*
 Rights of the operator in the namespaces that it watches.
-dict "global" . "secrets" bool "watchdog" bool "restarts" bool "roots" bool "reconciler" bool "upstreams" text: what needs further rights
+dict "global" . "secrets" bool "watchdog" bool "evicts" bool "reconciler" bool "upstreams" text: what needs further rights
 */}}
 {{- define "dapr.operatorRules" -}}
 - apiGroups: ["dapr.io"]
@@ -112,19 +107,20 @@ dict "global" . "secrets" bool "watchdog" bool "restarts" bool "roots" bool "rec
   resources: ["secrets"]
   verbs: ["get", "list", "watch"]
 {{- end }}
-{{- if or .watchdog .restarts .roots }}
+{{- if .evicts }}
 - apiGroups: [""]
   resources: ["pods/eviction"]
   verbs: ["create"]
-{{- end }}
-{{- if .roots }}
-# The next eviction waits until the controller of the last one has all its pods again.
+# Its controller and the injector tell whether an evicted pod would be replaced.
 - apiGroups: ["apps"]
-  resources: ["replicasets", "statefulsets", "daemonsets"]
+  resources: ["deployments", "replicasets", "statefulsets", "daemonsets"]
+  verbs: ["get"]
+- apiGroups: [""]
+  resources: ["replicationcontrollers"]
   verbs: ["get"]
 {{- end }}
 {{- if .watchdog }}
-# The watchdog checks that an injector is ready.
+# The watchdog also looks for an injector in other namespaces.
 - apiGroups: ["apps"]
   resources: ["deployments"]
   verbs: ["list"]

@@ -195,8 +195,8 @@ fn evictions_before_a_root_ends_need_no_right_to_change_a_workload_or_delete_a_p
         });
         added.collect::<Vec<_>>().join(" ")
     };
-    let needed = "mutatingwebhookconfigurations/get pods/eviction/create replicasets/get daemonsets/get configmaps/get \
-                  deployments/get";
+    let needed = "mutatingwebhookconfigurations/get namespaces/get pods/eviction/create replicasets/get daemonsets/get \
+                  replicationcontrollers/get configmaps/get";
     assert_eq!([added("1080h"), added("0")], [needed, ""]);
     let objects = render(&["--set", "dapr_operator.evictBeforeRootEnds=1080h"]);
     assert_eq!(variable(container(&objects, "dapr-operator"), "DAPRCP_OPERATOR_EVICT_BEFORE_ROOT_ENDS"), Some("1080h"));

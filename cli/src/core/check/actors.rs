@@ -34,7 +34,11 @@ pub fn stranded(operator: &Service) -> Option<Verdict> {
     }
     let pods = format!("{} ({})", count(paths.len(), "pod"), some(&paths));
     let message = format!("the sidecar has lost placement and may run actors that have moved, in {pods}");
-    Some(Verdict::warning(message, "delete these pods", "docs/placement.md#stranded-sidecars"))
+    Some(Verdict::warning(
+        message,
+        "delete these pods, if new ones can reach placement",
+        "docs/placement.md#stranded-sidecars",
+    ))
 }
 
 /// Only notes, because `--strict` must still pass where it did. `None` unless our services place actors.

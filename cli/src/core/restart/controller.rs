@@ -5,8 +5,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-
-use super::hazard::Hazard;
+use rules::hazard::{Hazard, opts_out};
 
 /// The annotation of a pod template with which kubectl and this plugin restart a workload.
 pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
@@ -24,6 +23,9 @@ pub struct Controller {
 }
 
 fn owner(metadata: &ObjectMeta) -> Option<Hazard> {
+    if opts_out(metadata) {
+        return Some(Hazard::OptedOut);
+    }
     metadata.owner_references.iter().flatten().next().map(|owner| Hazard::Owned(owner.kind.clone()))
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use rules::hazard::Hazard;
 use serde::Serialize;
 
-use super::hazard::Hazard;
 use super::reloads::Reloads;
 use super::sidecar::Sidecar;
 use super::target::{Name, Target};
@@ -124,6 +124,9 @@ impl Plan {
             if !rows.is_empty() {
                 blocks.extend([Block::Heading(heading.into()), Block::Table { columns, rows }]);
             }
+        }
+        if self.with(Action::Skip).iter().any(|entry| !entry.outdated.is_empty()) {
+            blocks.push(Block::note("Skipped workloads stay outdated until you or their owners replace their pods."));
         }
         if self.workloads.iter().flat_map(|entry| &entry.outdated).any(|why| why == RETIRED) {
             blocks.push(Block::note(format!("Warning: {}.", RetiredRoots::PRICE)));

@@ -5,11 +5,11 @@ use std::fmt;
 
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use rules::hazard::{Hazard, opts_out};
 use rules::sidecar::annotations::IMAGE;
 use serde::Serialize;
 
 use super::controller::Controller;
-use super::hazard::Hazard;
 use super::sidecar::{Sidecar, container};
 use crate::core::pod::SIDECAR;
 
@@ -118,6 +118,9 @@ impl Target {
         let has_own = template.spec.as_ref().and_then(container).is_some();
         if has_own || self.pods.iter().all(|pod| label(pod, INJECTED).is_none()) {
             return Some(Hazard::NotInjected);
+        }
+        if self.pods.iter().any(|pod| opts_out(&pod.metadata)) {
+            return Some(Hazard::OptedOut);
         }
         let image = template.metadata.and_then(|metadata| metadata.annotations?.remove(IMAGE.key));
         match (&self.controller, self.name.kind.as_str()) {

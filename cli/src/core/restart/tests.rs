@@ -1,12 +1,12 @@
 use jiff::SignedDuration;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
+use rules::hazard::Hazard;
 use rules::{Inventory, Object};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::controller::Controller;
-use super::hazard::Hazard;
 use super::plan::{Action, Entry, Facts};
 use super::reloads::Reloads;
 use super::rollout::{Outcome, Rollout};
@@ -169,6 +169,9 @@ fn a_workload_is_remembered_for_a_day_if_its_restart_has_left_it_without_pods() 
 fn jobs_bare_pods_and_sidecars_of_others_are_hazards() {
     let with = |field: &str, value: Value| target(vec![pod("a", |pod| pod["metadata"][field] = value)]).hazard();
     assert_eq!(with("ownerReferences", owner("batch/v1", "Job", "a")), Some(Hazard::Job));
+    let skip = json!({"restart.dapr.io/skip": "true"});
+    let annotated = Controller::from(typed::<Deployment>(json!({"metadata": {"annotations": skip}})));
+    assert_eq!([annotated.hazard, with("annotations", skip)], [Some(Hazard::OptedOut), Some(Hazard::OptedOut)]);
     assert_eq!(with("ownerReferences", json!([])), Some(Hazard::BarePod));
     let foreign = with("ownerReferences", owner("apps.kruise.io/v1beta1", "StatefulSet", "a"));
     assert_eq!(foreign, Some(Hazard::Owned("StatefulSet.apps.kruise.io".into())));

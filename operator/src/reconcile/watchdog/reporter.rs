@@ -1,36 +1,38 @@
 //! Reports of the watchdog: lines in the log, and Events on pods and their controllers.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::error::Error;
 
-use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
 use runtime::events::{Events, Report, Severity};
 use runtime::log_limiter::LogLimiter;
 
+use crate::core::controller::is_job;
 use crate::core::watchdog::Candidate;
+use crate::dynamic_resource::reference_to_owner;
 use crate::uninjected_pods::EVENT_REASON;
 
 pub(super) struct Reporter {
-    events: Events,
+    pub(super) events: Events,
     /// Limits the messages about pods of each namespace.
     log: LogLimiter<String>,
-    /// UID and problem of pods that were already reported.
-    reported: HashSet<(String, &'static str)>,
+    /// What was last reported of each pod, by its UID.
+    reported: HashMap<String, String>,
     /// Problems of the watchdog itself that were already logged.
     warned: HashSet<&'static str>,
 }
 
 impl Reporter {
     pub(super) fn new(events: Events) -> Self {
-        Self { events, log: LogLimiter::strict(), reported: HashSet::new(), warned: HashSet::new() }
+        Self { events, log: LogLimiter::strict(), reported: HashMap::new(), warned: HashSet::new() }
     }
 
     /// Forgets all pods but these.
     pub(super) fn forget_others(&mut self, present: &[Candidate]) {
         let present: HashSet<&str> = present.iter().map(|candidate| candidate.uid.as_str()).collect();
-        self.reported.retain(|(uid, _)| present.contains(uid.as_str()));
+        self.reported.retain(|uid, _| present.contains(uid.as_str()));
     }
 
     pub(super) fn evicted(&self, pod: &Pod, owner: &OwnerReference) {
@@ -38,24 +40,17 @@ impl Reporter {
         if let Some(left_out) = self.log.next(namespace.clone()) {
             tracing::warn!(namespace, pod = name, owner = owner.name, left_out, "evicted a pod without its sidecar");
         }
-        let about_owner = ObjectReference {
-            api_version: Some(owner.api_version.clone()),
-            kind: Some(owner.kind.clone()),
-            name: Some(owner.name.clone()),
-            uid: Some(owner.uid.clone()),
-            namespace: Some(namespace),
-            ..ObjectReference::default()
-        };
-        let note =
-            format!("evicted pod {name}: it had no Dapr sidecar although it is annotated; its successor gets one");
+        let about_owner = reference_to_owner(&namespace, owner);
+        let price = if is_job(owner) { "; that may count against the backoffLimit of its Job" } else { "" };
+        let note = format!("evicted pod {name}: it had no Dapr sidecar although it is annotated{price}");
         for about in [pod.object_ref(&()), about_owner] {
             self.events.report(Report { about, severity: Severity::Normal, reason: EVENT_REASON, note: note.clone() });
         }
     }
 
-    /// The pod has no sidecar and is not evicted. Reports each pod and `problem` once.
-    pub(super) fn left(&mut self, pod: &Pod, problem: &'static str, why: &str) {
-        if self.reported.insert((pod.metadata.uid.clone().unwrap_or_default(), problem)) {
+    /// The pod has no sidecar and is not evicted. Reports that once while the reason stays.
+    pub(super) fn left(&mut self, pod: &Pod, why: &str) {
+        if self.reported.insert(pod.uid().unwrap_or_default(), why.into()).as_deref() != Some(why) {
             let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
             if let Some(left_out) = self.log.next(namespace.clone()) {
                 tracing::warn!(namespace, pod = name, why, left_out, "pod without its sidecar is not evicted");

@@ -1,0 +1,179 @@
+//! Finds the [hazards](Hazard) of an eviction in a pod's controller, and in what came of earlier evictions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use rules::hazard::{Hazard, Purpose};
+
+use super::Uptime;
+
+/// The time that a replacement gets before it is reported, and before other workloads go on without it.
+pub const PATIENCE: Duration = Duration::from_mins(5);
+/// Each further failure doubles that wait, up to about five hours.
+const MOST_DOUBLINGS: usize = 6;
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+const LOOK_AT_OVERDUE_EVERY: Duration = Duration::from_mins(1);
+/// A controller is left alone when so many of its replacements were evicted too.
+const MOST_COMEBACKS: u32 = 3;
+const REMEMBERED: Duration = Duration::from_hours(1);
+
+/// A pod of a controller that is not being deleted.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    pub uid: String,
+    pub is_ready: bool,
+    /// It is to be evicted too.
+    pub is_due: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Replicas {
+    pub pods: Vec<Replica>,
+    pub wanted: usize,
+    /// The controller creates no further pod while one is not ready.
+    pub is_ordered: bool,
+}
+
+pub fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+impl Replicas {
+    fn ready(&self) -> usize {
+        self.pods.iter().filter(|pod| pod.is_ready).count()
+    }
+
+    pub fn are_ready(&self) -> bool {
+        self.ready() >= self.wanted
+    }
+
+    /// Needs no memory, so it also holds for a new leader. Pods that are due and not ready do not wait for each other,
+    /// because the fault may be what keeps them unready.
+    pub fn hazard(&self, of_ready_pod: bool) -> Option<Hazard> {
+        let counted = self.pods.iter().filter(|pod| pod.is_ready || (pod.is_due && !of_ready_pod));
+        let expected = if self.is_ordered && !of_ready_pod { self.pods.len() } else { self.wanted };
+        if counted.count() < expected {
+            return Some(Hazard::Incomplete);
+        }
+        (of_ready_pod && self.ready() <= 1).then_some(Hazard::OneReplica)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Eviction {
+    pub purpose: Purpose,
+    pub namespace: String,
+    pub pod: String,
+    pub controller: OwnerReference,
+    pub at: Uptime,
+}
+
+#[derive(Debug)]
+struct Record {
+    last: Eviction,
+    /// The UIDs of the controller's pods at its first eviction.
+    originals: BTreeSet<String>,
+    comebacks: u32,
+    /// Set while the replacement of a ready pod is awaited.
+    next_look: Option<Uptime>,
+}
+
+/// The earlier evictions, by the UID of their controller.
+#[derive(Debug, Default)]
+pub struct History(BTreeMap<String, Record>);
+
+impl History {
+    /// `uid`: that of the evicted one among the `replicas`.
+    pub fn record(&mut self, eviction: Eviction, uid: &str, replicas: &Replicas) {
+        let record = self.0.entry(eviction.controller.uid.clone()).or_insert_with(|| Record {
+            last: eviction.clone(),
+            originals: replicas.pods.iter().map(|pod| pod.uid.clone()).collect(),
+            comebacks: 0,
+            next_look: None,
+        });
+        record.comebacks += u32::from(!record.originals.contains(uid));
+        // An app that was broken before tells nothing about the chances of others.
+        if replicas.pods.iter().any(|pod| pod.uid == uid && pod.is_ready) {
+            record.next_look = Some(eviction.at + LOOK_EVERY);
+        }
+        record.last = eviction;
+    }
+
+    /// Returns the evictions whose replacements are to be looked at now, and forgets the old ones.
+    pub fn take_due_looks(&mut self, now: Uptime) -> Vec<Eviction> {
+        self.0.retain(|_, record| record.next_look.is_some() || now < record.last.at + REMEMBERED);
+        let due = self.0.values_mut().filter(|record| record.next_look.is_some_and(|at| at <= now));
+        due.map(|record| {
+            let pause = if now < record.last.at + PATIENCE { LOOK_EVERY } else { LOOK_AT_OVERDUE_EVERY };
+            record.next_look = Some(now + pause);
+            record.last.clone()
+        })
+        .collect()
+    }
+
+    pub fn replaced(&mut self, eviction: &Eviction) {
+        if let Some(record) = self.0.get_mut(&eviction.controller.uid) {
+            record.next_look = None;
+        }
+    }
+
+    fn unreplaced(&self) -> impl Iterator<Item = &Eviction> {
+        self.0.values().filter(|record| record.next_look.is_some()).map(|record| &record.last)
+    }
+
+    pub fn overdue(&self, now: Uptime) -> impl Iterator<Item = &Eviction> {
+        self.unreplaced().filter(move |eviction| eviction.at + PATIENCE <= now)
+    }
+
+    /// Whether a replacement is missing that still has time.
+    pub fn is_under_way(&self, now: Uptime) -> bool {
+        self.unreplaced().any(|eviction| now < eviction.at + PATIENCE)
+    }
+
+    pub fn comes_back(&self, controller: &str) -> bool {
+        self.0.get(controller).is_some_and(|record| record.comebacks >= MOST_COMEBACKS)
+    }
+
+    /// A missing replacement may have a cause that all pods share, and more of them make that likelier. Of another
+    /// namespace only the first counts, so that a tenant cannot hold up the others again and again.
+    pub fn holds_up(&self, namespace: &str, now: Uptime) -> bool {
+        let (mut first_of, mut own) = (BTreeMap::new(), Vec::new());
+        for eviction in self.unreplaced() {
+            let first = first_of.entry(&eviction.namespace).or_insert(eviction.at);
+            *first = eviction.at.min(*first);
+            own.extend((eviction.namespace == namespace).then_some(eviction.at));
+        }
+        let doublings = (first_of.len() + own.len()).saturating_sub(1).min(MOST_DOUBLINGS);
+        first_of.into_values().chain(own).max().is_some_and(|last| now < last + PATIENCE * (1 << doublings))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_in_many_namespaces_slow_all_down_and_many_in_one_only_that_one() {
+        let minutes = |failed: &[&str], namespace| {
+            let mut history = History::default();
+            let pods = vec![Replica { uid: "p".into(), is_ready: true, is_due: true }];
+            for (number, namespace) in failed.iter().enumerate() {
+                let controller = OwnerReference { uid: number.to_string(), ..OwnerReference::default() };
+                let eviction = Eviction {
+                    purpose: Purpose::OldRoot,
+                    namespace: (*namespace).into(),
+                    pod: "p".into(),
+                    controller,
+                    at: Uptime::ZERO,
+                };
+                history.record(eviction, "p", &Replicas { pods: pods.clone(), ..Replicas::default() });
+            }
+            (0..1000).find(|minute| !history.holds_up(namespace, Duration::from_mins(*minute))).unwrap()
+        };
+        assert_eq!([minutes(&[], "z"), minutes(&["a"], "z"), minutes(&["a", "b", "c"], "z")], [0, 5, 20]);
+        assert_eq!([minutes(&["a"; 50], "z"), minutes(&["a"], "a"), minutes(&["a"; 50], "a")], [5, 10, 320]);
+    }
+}

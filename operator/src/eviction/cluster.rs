@@ -1,0 +1,222 @@
+//! The requests around an eviction.
+
+use std::time::Duration;
+
+use identity::Namespace;
+use informer::{ListError, list};
+use k8s_openapi::api::admissionregistration::v1::{MutatingWebhook, MutatingWebhookConfiguration};
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::core::v1::{self as k8s, Pod};
+use k8s_openapi::api::policy::v1::Eviction;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, OwnerReference, Preconditions};
+use kube::api::{ApiResource, DeleteParams, ListParams, PartialObjectMeta, PostParams};
+use kube::core::GroupVersionKind;
+use kube::{Api, Client, ResourceExt as _};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::timeout;
+use upgrade_hooks::{PLACEMENT, SCHEDULER};
+
+use crate::core::controller::{Controller, controller_of, is_job, is_known};
+use crate::core::eviction::{Replica, Replicas, is_ready};
+use crate::core::watchdog::{INJECTOR, WEBHOOK, WebhookSelectors, is_injector_ready};
+use crate::dynamic_resource::dynamic_api;
+use crate::pod_reader::all_pods;
+use crate::raw_object::RawObject;
+
+/// Limit of one API call.
+const CALL_LIMIT: Duration = Duration::from_secs(10);
+
+/// Tells which pods are to be evicted.
+pub type IsDue<'a> = &'a (dyn Fn(&Pod) -> bool + Sync);
+
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    #[error("the API server could not be asked")]
+    Call(#[from] kube::Error),
+    #[error(transparent)]
+    List(#[from] ListError),
+    #[error("the API server did not answer within {CALL_LIMIT:?}")]
+    NoAnswer,
+}
+
+impl ApiError {
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Call(kube::Error::Api(status)) if status.code == 403)
+    }
+}
+
+pub async fn call<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, ApiError> {
+    Ok(timeout(CALL_LIMIT, Box::pin(request)).await.map_err(|_elapsed| ApiError::NoAnswer)??)
+}
+
+/// `None` without the right, as with upstream's roles, or in a namespace that is being deleted with its roles.
+pub fn if_allowed<T>(answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
+    match answer {
+        Err(error) if error.is_forbidden() => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// A tenant's odd object is like none.
+fn parsed<T: DeserializeOwned>(object: &RawObject) -> Option<T> {
+    serde_json::from_str(object.json()).ok()
+}
+
+#[derive(Clone)]
+pub struct Cluster {
+    pub client: Client,
+    /// That of the control plane.
+    pub namespace: Namespace,
+    /// The namespaces with the pods; `None` for the whole cluster.
+    pub scopes: Vec<Option<Namespace>>,
+}
+
+impl Cluster {
+    fn raw(&self, resource: &ApiResource, namespace: Option<&str>) -> Api<RawObject> {
+        dynamic_api(self.client.clone(), resource, namespace)
+    }
+
+    /// The webhook of a ready injector. One that may not be read counts as selecting all pods.
+    pub async fn injector(&self) -> Result<Option<MutatingWebhook>, ApiError> {
+        if !self.is_injector_ready().await? {
+            return Ok(None);
+        }
+        let webhooks = Api::<MutatingWebhookConfiguration>::all(self.client.clone());
+        let found = if_allowed(call(webhooks.get_opt(WEBHOOK)).await)?;
+        Ok(found.map_or_else(|| Some(MutatingWebhook::default()), |found| found?.webhooks?.into_iter().next()))
+    }
+
+    /// Looks in other namespaces last, because a tenant can imitate the label.
+    async fn is_injector_ready(&self) -> Result<bool, ApiError> {
+        let deployments =
+            |scope: Option<&Namespace>| self.raw(&ApiResource::erase::<Deployment>(&()), scope.map(Namespace::as_str));
+        // The Deployment has the name of the webhook.
+        if let Some(own) = if_allowed(call(deployments(Some(&self.namespace)).get_opt(WEBHOOK)).await)?.flatten() {
+            return Ok(is_injector_ready(parsed(&own).as_slice()));
+        }
+        for scope in &self.scopes {
+            let found =
+                if_allowed(call(deployments(scope.as_ref()).list(&ListParams::default().labels(INJECTOR))).await)?;
+            if is_injector_ready(&found.iter().flatten().filter_map(parsed).collect::<Vec<_>>()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// A service that new sidecars wait for, and that has no ready replica. Users who need no actors or jobs may have
+    /// scaled those services to zero.
+    pub(super) async fn missing_service(&self) -> Result<Option<&'static str>, ApiError> {
+        let (deployment, set) = (ApiResource::erase::<Deployment>(&()), ApiResource::erase::<StatefulSet>(&()));
+        for (resource, name, is_essential) in
+            [(&deployment, "dapr-sentry", true), (&set, PLACEMENT, false), (&set, SCHEDULER, false)]
+        {
+            let found =
+                if_allowed(call(self.raw(resource, Some(self.namespace.as_str())).get_opt(name)).await)?.flatten();
+            if found
+                .as_ref()
+                .and_then(parsed::<Controller>)
+                .is_some_and(|it| !it.has_ready_pod() && (is_essential || it.wanted() > 0))
+            {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn selects(&self, webhook: MutatingWebhook, pod: &Pod) -> Result<bool, ApiError> {
+        let selectors = WebhookSelectors {
+            namespaces: webhook.namespace_selector.unwrap_or_default(),
+            objects: webhook.object_selector.unwrap_or_default(),
+        };
+        let mut labels = None;
+        if selectors.depends_on_namespace() {
+            let namespaces = Api::<PartialObjectMeta<k8s::Namespace>>::all(self.client.clone());
+            labels = call(namespaces.get(&pod.namespace().unwrap_or_default())).await?.metadata.labels;
+        }
+        Ok(selectors.covers(pod, &labels.unwrap_or_default()))
+    }
+
+    /// `None` if it is gone, or is being deleted.
+    pub async fn pod(&self, namespace: &str, name: &str, uid: &str) -> Result<Option<Pod>, ApiError> {
+        let found = call(self.raw(&ApiResource::erase::<Pod>(&()), Some(namespace)).get_opt(name)).await?;
+        let stays = |pod: &Pod| pod.metadata.uid.as_deref() == Some(uid) && pod.metadata.deletion_timestamp.is_none();
+        Ok(found.as_ref().and_then(parsed).filter(stays))
+    }
+
+    /// `None` if it is gone, is of another kind, or may not be read.
+    pub(super) async fn controller(
+        &self,
+        namespace: &str,
+        owner: &OwnerReference,
+    ) -> Result<Option<Controller>, ApiError> {
+        // Kubernetes does not check the name in a reference.
+        let is_name = owner.name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && owner.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
+        if !is_known(owner) || !is_name {
+            return Ok(None);
+        }
+        let (group, version) = owner.api_version.split_once('/').unwrap_or(("", &owner.api_version));
+        let api =
+            self.raw(&ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, &owner.kind)), Some(namespace));
+        let found = if_allowed(call(api.get_opt(&owner.name)).await)?.flatten();
+        Ok(found.as_ref().and_then(parsed::<Controller>).filter(|it| it.metadata.uid.as_ref() == Some(&owner.uid)))
+    }
+
+    /// A controller that is not known counts as wanting the pods that it has, and a Job as wanting none.
+    pub(super) async fn replicas(
+        &self,
+        namespace: &str,
+        owner: &OwnerReference,
+        controller: Option<&Controller>,
+        is_due: IsDue<'_>,
+    ) -> Result<Replicas, ApiError> {
+        let mut selected = all_pods(None).in_namespace(Some(namespace));
+        if let Some(selector) = controller.map(Controller::selector).filter(|selector| !selector.is_empty()) {
+            selected = selected.with_labels(&selector);
+        }
+        let all = list(&self.client, &selected, |object| {
+            let pod: Pod = serde_json::from_str(object.json().get()).ok()?;
+            controller_of(&pod.metadata).filter(|other| other.uid == owner.uid)?;
+            let replica = Replica { uid: pod.uid()?, is_ready: is_ready(&pod), is_due: is_due(&pod) };
+            Some(pod.metadata.deletion_timestamp.is_none().then_some(replica))
+        });
+        let all = Box::pin(all).await?;
+        let wanted = controller.map_or(if is_job(owner) { 0 } else { all.len() }, Controller::wanted);
+        Ok(Replicas {
+            pods: all.into_iter().flatten().collect(),
+            wanted,
+            is_ordered: controller.is_some_and(Controller::is_ordered),
+        })
+    }
+
+    fn pods_beside(&self, pod: &Pod) -> Api<RawObject> {
+        self.raw(&ApiResource::erase::<Pod>(&()), pod.metadata.namespace.as_deref())
+    }
+
+    /// The request names the UID, so a new pod of the same name is never evicted.
+    pub(super) async fn evict(&self, pod: &Pod) -> Result<(), ApiError> {
+        // `Api::evict` of this version of kube puts the precondition where the API server ignores it.
+        let eviction = Eviction {
+            metadata: ObjectMeta {
+                name: pod.metadata.name.clone(),
+                namespace: pod.namespace(),
+                ..ObjectMeta::default()
+            },
+            delete_options: Some(DeleteOptions {
+                preconditions: Some(Preconditions { uid: pod.uid(), resource_version: None }),
+                ..DeleteOptions::default()
+            }),
+        };
+        let (pods, name) = (self.pods_beside(pod), pod.name_any());
+        call(pods.create_subresource::<_, Value>("eviction", &name, &PostParams::default(), &eviction)).await.map(drop)
+    }
+
+    pub(super) async fn delete(&self, pod: &Pod) -> Result<(), ApiError> {
+        let as_read = kube::api::Preconditions { uid: pod.uid(), resource_version: pod.resource_version() };
+        call(self.pods_beside(pod).delete(&pod.name_any(), &DeleteParams::default().preconditions(as_read)))
+            .await
+            .map(drop)
+    }
+}
