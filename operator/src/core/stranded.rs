@@ -18,6 +18,8 @@ use super::object::AppIdentity;
 pub const STRANDED_AFTER: Duration = Duration::from_secs(40);
 /// Sidecars that find placement through outdated DNS need up to 70 s (docs/limits.md#delays-when-placement-is-replaced).
 const RESTART_AFTER: Duration = Duration::from_secs(90);
+/// If packets were dropped, a sidecar notices the end of that only when TCP repeats one, which takes up to two minutes.
+const RECONNECT_AFTER_OUTAGE: Duration = Duration::from_secs(150);
 /// Pause before a pod that the gate has examined and spared is offered again.
 const OFFER_AGAIN: Duration = Duration::from_secs(30);
 
@@ -113,7 +115,7 @@ impl Absences {
     pub fn excuse(&mut self, now: Uptime, connected_namespaces: &BTreeSet<String>) {
         for (sidecar, absence) in &mut self.0 {
             if !connected_namespaces.contains(sidecar.app.namespace.as_str()) {
-                absence.postponed_until = now + RESTART_AFTER;
+                absence.postponed_until = now + RECONNECT_AFTER_OUTAGE;
             }
         }
     }
@@ -217,6 +219,6 @@ mod tests {
         absences.postpone(secs(50), &sidecar(2));
         assert_eq!(restarted(&absences, 55), "cart-1");
         absences.excuse(secs(100), &["bank".into()].into());
-        assert_eq!([189, 190].map(|now| restarted(&absences, now)), ["", "cart-2"]);
+        assert_eq!([249, 250].map(|now| restarted(&absences, now)), ["", "cart-2"]);
     }
 }

@@ -225,11 +225,11 @@ impl World {
             .map(|pod| format!("never mended: {pod:?}"))
     }
 
-    /// After an outage, the sidecars return one by one within a minute.
+    /// After an outage, the sidecars return one by one within two minutes.
     fn connect(&mut self) {
         for pod in self.pods.iter_mut().filter(|pod| pod.is_ready && pod.has_new_root.is_some()) {
             match self.reachable_since.filter(|_| !pod.hangs) {
-                Some(since) if self.now >= since + pod.number % 4 * 20 => pod.absent_since = None,
+                Some(since) if self.now >= since + pod.number % 4 * 40 => pod.absent_since = None,
                 Some(_) => {}
                 None => pod.absent_since = pod.absent_since.or(Some(self.now)),
             }
