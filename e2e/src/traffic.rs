@@ -74,16 +74,23 @@ impl Traffic {
     /// Waits until calls of each kind succeed, and everything arrives again.
     pub async fn recovers(&self) -> Result<()> {
         let event = self.events.last().context("there was no fault")?;
-        let (since, with_actors) = (now(), !event.fault.bounds().needs_restart());
-        let recovered = async {
-            self.caller.succeeds(|kind| with_actors || kind != timeline::ACTOR).await?;
-            try_join_all(self.apps.iter().map(|app| app.gets_everything_after(since, with_actors))).await
-        };
-        recovered.await.map(drop).with_context(|| format!("after {}", event.what))
+        self.works(!event.fault.bounds().needs_restart()).await.with_context(|| format!("after {}", event.what))
+    }
+
+    /// The same without a fault whose times the manual gives.
+    pub async fn works(&self, with_actors: bool) -> Result<()> {
+        let since = now();
+        self.caller.succeeds(|kind| with_actors || kind != timeline::ACTOR).await?;
+        try_join_all(self.apps.iter().map(|app| app.gets_everything_after(since, with_actors))).await.map(drop)
     }
 
     /// Ends the calls. Fails if the applications saw anything that the manual does not allow.
     pub async fn end(self) -> Result<()> {
+        self.stop().await?.judge()
+    }
+
+    /// Ends the calls. Fails if a job or a workflow is lost.
+    pub async fn stop(self) -> Result<Timeline> {
         let (ended, mut calls) = (now(), self.caller.stop().await?);
         let may_forget = self.events.iter().any(|event| event.fault.bounds().forgets_new_jobs);
         calls.extend(self.new_jobs.stop(may_forget).await?);
@@ -92,6 +99,6 @@ impl Traffic {
         }
         try_join_all(self.apps.iter().map(JobApp::keeps_its_jobs)).await?;
         let series = try_join_all(self.apps.iter().map(JobApp::series)).await?.concat();
-        Timeline { began: self.began, ended, rate: RATE, events: self.events, calls, series }.judge()
+        Ok(Timeline { began: self.began, ended, rate: RATE, events: self.events, calls, series })
     }
 }

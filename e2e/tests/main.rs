@@ -24,6 +24,7 @@ mod compat_hot_reload;
 mod compat_hot_reload_older;
 mod compat_injector;
 mod compat_ip_families;
+mod compat_long_outages;
 mod compat_members;
 mod compat_memory;
 mod compat_monitoring;
@@ -89,6 +90,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_hot_reload_older::TESTS,
     compat_injector::TESTS,
     compat_ip_families::TESTS,
+    compat_long_outages::TESTS,
     compat_members::TESTS,
     compat_memory::TESTS,
     compat_monitoring::TESTS,

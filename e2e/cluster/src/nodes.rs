@@ -158,6 +158,12 @@ impl Nodes {
         self.partition(node, vec![rule(pod, POD_RANGE), rule(POD_RANGE, pod)])
     }
 
+    /// Drops the packets that these pods of the node send to a port.
+    pub fn block(&self, node: &str, pods: &[String], port: u16) -> Result<Partition> {
+        let rule = |pod| format!("iptables mangle FORWARD --source {pod} --protocol tcp --dport {port}");
+        self.partition(node, pods.iter().map(rule).collect())
+    }
+
     fn partition(&self, node: &str, rules: Rules) -> Result<Partition> {
         self.change_rules(node, "--insert", &rules)?;
         Ok(Partition { nodes: self.clone(), node: node.to_owned(), rules })

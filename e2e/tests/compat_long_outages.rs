@@ -1,0 +1,158 @@
+//! With the production values, each service and the API server is away for three minutes. No pod of an application is
+//! lost or restarted, and soon after the end everything works again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster::helm::NAMESPACE as SYSTEM;
+use cluster::nodes::{ALL, CONTROL_PLANE};
+use cluster::pods::restarts;
+use cluster::wait_for;
+use e2e::compat;
+use e2e::traffic::Traffic;
+use e2e::trial::{App, Trial, with_namespace};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+use programs::progress::say;
+use quickstart::applications::NAMESPACE as SAMPLES;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+e2e::tests! {
+    WHOLE_CONTROL_PLANE.values(production).with(&[AllSidecars]).timed() => [
+        operator, sentry, injector, placement, way_to_placement, scheduler, api_server,
+    ],
+}
+
+const OUTAGE: Duration = Duration::from_mins(3);
+const RECOVERY: Duration = Duration::from_mins(1);
+/// Outside of this code: daprd stays on its dead connection until TCP repeats a packet, after up to 120 s.
+const RETRANSMISSION: Duration = Duration::from_secs(120 + 10);
+const LIMIT: Duration = Duration::from_mins(3);
+
+fn production() -> Value {
+    let page = std::fs::read_to_string(programs::ours::workspace().join("docs/production.md")).expect("the manual");
+    let block = page.split("```").find_map(|block| block.strip_prefix("yaml")).expect("it has the values");
+    serde_yaml::from_str(block).expect("they are YAML")
+}
+
+async fn app_pods(trial: &Trial) -> Result<Vec<Pod>> {
+    let injected = ListParams::default().labels("dapr.io/sidecar-injected");
+    let mut pods = Api::<Pod>::all(trial.access.client()).list(&injected).await?.items;
+    pods.retain(|pod| {
+        pod.metadata.deletion_timestamp.is_none()
+            && [SAMPLES, trial.namespace].contains(&&*pod.namespace().unwrap_or_default())
+    });
+    Ok(pods)
+}
+
+async fn restarts_by_pod(trial: &Trial) -> Result<BTreeMap<String, i32>> {
+    Ok(app_pods(trial).await?.iter().map(|pod| (pod.name_any(), restarts(pod))).collect())
+}
+
+/// `outage` returns when it has ended.
+async fn survives(recovery: Duration, outage: impl AsyncFnOnce(&Trial) -> Result<()>) -> Result<()> {
+    with_namespace("long-outage", async |trial| {
+        let has_keepalives =
+            |pod: &Pod| pod.spec.iter().flat_map(|spec| &spec.security_context).any(|it| it.sysctls.is_some());
+        if !app_pods(trial).await?.iter().all(has_keepalives) {
+            compat::restart_applications(&trial.access, &trial.cluster).await?;
+        }
+        let plain = App::new("without-actors").replicas(2);
+        let (traffic, _) = tokio::try_join!(Traffic::of_all_sidecars(trial), trial.deploy(&plain))?;
+        let before = restarts_by_pod(trial).await?;
+        outage(trial).await?;
+        say("the outage has ended");
+        let ended = Instant::now();
+        let (old, new) = tokio::join!(async { traffic.works(true).await.map(|()| ended.elapsed()) }, async {
+            trial.deploy(&App::new("newcomer")).await.map(|_| ended.elapsed())
+        },);
+        let after = restarts_by_pod(trial).await?;
+        say(format!("calls, actors and jobs: {old:.0?}; a new pod: {new:.0?}; restarts: {after:?}"));
+        for (pod, restarts) in before {
+            ensure!(*after.get(&pod).with_context(|| format!("{pod} is lost"))? == restarts, "{pod} was restarted");
+        }
+        ensure!(old? <= recovery && new? <= RECOVERY, "the recovery took too long");
+        traffic.stop().await.map(drop)
+    })
+    .await
+}
+
+/// The outage ends when the pods may start again.
+async fn survives_without(kind: &str, name: &str) -> Result<()> {
+    survives(RECOVERY, async |trial| {
+        let workload = format!("{kind}/{name}");
+        let replicas = compat::replicas(&trial.cluster, &workload)?;
+        let scale = |to: usize| trial.cluster.kubectl(&["scale", "-n", SYSTEM, &workload, &format!("--replicas={to}")]);
+        scale(0)?;
+        let (pods, own) = (
+            Api::<Pod>::namespaced(trial.access.client(), SYSTEM),
+            ListParams::default().labels(&format!("app={name}")),
+        );
+        wait_for("its pods have ended", LIMIT, async || Ok(pods.list(&own).await?.items.is_empty().then_some(())))
+            .await?;
+        sleep(OUTAGE).await;
+        scale(replicas).map(drop)
+    })
+    .await
+}
+
+async fn operator() -> Result<()> {
+    survives_without("deployment", "dapr-operator").await
+}
+
+async fn sentry() -> Result<()> {
+    survives_without("deployment", "dapr-sentry").await
+}
+
+async fn injector() -> Result<()> {
+    survives_without("deployment", "dapr-sidecar-injector").await
+}
+
+async fn placement() -> Result<()> {
+    survives_without("statefulset", "dapr-placement-server").await
+}
+
+async fn scheduler() -> Result<()> {
+    survives_without("statefulset", "dapr-scheduler-server").await
+}
+
+/// As with a NetworkPolicy that omits the port. The operator still reaches placement, and finds all sidecars stranded.
+async fn way_to_placement() -> Result<()> {
+    survives(RETRANSMISSION, async |trial| {
+        let addresses: Vec<_> = app_pods(trial).await?.into_iter().filter_map(|pod| pod.status?.pod_ip).collect();
+        let nodes = trial.cluster.nodes()?;
+        let _blocked = ALL.iter().map(|node| nodes.block(node, &addresses, 50005)).collect::<Result<Vec<_>>>()?;
+        sleep(OUTAGE).await;
+        let pod = trial.access.pod_names(trial.namespace, "without-actors").await?.pop().context("no pod is left")?;
+        let warnings = trial.warnings("Pod", &pod).await?;
+        ensure!(warnings.iter().any(|note| note.contains("Check the way to placement")), "{pod}: {warnings:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// The kubelet would restart a suspended one. The outage ends when Kubernetes' own controllers run again.
+async fn api_server() -> Result<()> {
+    survives(RECOVERY, async |trial| {
+        let (nodes, processes) = (trial.cluster.nodes()?, trial.cluster.api_server_processes()?);
+        let (manifest, aside) =
+            ("/etc/kubernetes/manifests/kube-apiserver.yaml", "/etc/kubernetes/kube-apiserver.yaml");
+        nodes.run(CONTROL_PLANE, &["mv", manifest, aside])?;
+        let killed = processes.iter().try_for_each(cluster::process::Identity::kill);
+        sleep(OUTAGE).await;
+        let was_away = trial.access.client().apiserver_version().await.is_err();
+        nodes.run(CONTROL_PLANE, &["mv", aside, manifest])?;
+        ensure!(was_away, "the API server has answered: {killed:?}");
+        let mut canary = App::new("canary").deployment();
+        canary["spec"]["template"]["metadata"]["annotations"].take();
+        wait_for("Kubernetes starts a pod without Dapr", LIMIT, async || {
+            trial.apply(canary.clone()).await?;
+            Ok(trial.access.pods(trial.namespace, "canary").await?.iter().any(cluster::pods::is_ready).then_some(()))
+        })
+        .await
+    })
+    .await
+}
