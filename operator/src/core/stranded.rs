@@ -67,10 +67,12 @@ impl Absences {
             !returned.contains(sidecar) && (absent.contains_key(sidecar) || matches!(absence.state, State::Stranded(_)))
         });
         for (sidecar, heard) in absent {
+            // A new leader of the operator cannot know whether an outage has just ended.
+            let postponed_until = if heard.time < STRANDED_AFTER * 3 / 2 { now } else { now + RECONNECT_AFTER_OUTAGE };
             let absence = self.0.entry(sidecar).or_insert(Absence {
                 heard,
                 heard_at: now,
-                postponed_until: now,
+                postponed_until,
                 state: State::Unclear,
             });
             // It has returned between two answers, or another pod has its address, or another replica leads.

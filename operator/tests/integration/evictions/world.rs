@@ -225,11 +225,13 @@ impl World {
             .map(|pod| format!("never mended: {pod:?}"))
     }
 
-    /// After an outage, the sidecars return one by one within two minutes.
+    /// After an outage, every other sidecar returns only when TCP repeats a packet, ever more seldom.
     fn connect(&mut self) {
         for pod in self.pods.iter_mut().filter(|pod| pod.is_ready && pod.has_new_root.is_some()) {
+            let absence = pod.absent_since.map_or(0, |since| self.now - since);
+            let tries = pod.number.is_multiple_of(2) || absence.is_power_of_two() || absence.is_multiple_of(120);
             match self.reachable_since.filter(|_| !pod.hangs) {
-                Some(since) if self.now >= since + pod.number % 4 * 40 => pod.absent_since = None,
+                Some(_) if tries => pod.absent_since = None,
                 Some(_) => {}
                 None => pod.absent_since = pod.absent_since.or(Some(self.now)),
             }
