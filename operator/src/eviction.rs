@@ -172,7 +172,8 @@ impl Gate {
             Err(ApiError::Call(kube::Error::Api(status))) if status.code == 409 || is_missing(&status, &name) => {
                 Ok(Outcome::Gone)
             }
-            Err(ApiError::Call(kube::Error::Api(status))) => Ok(Outcome::Refused(status.message)),
+            // After a gateway's error or a timeout, the pod may be evicted. A pod with two budgets is refused with 500.
+            Err(ApiError::Call(kube::Error::Api(status))) if status.code <= 500 => Ok(Outcome::Refused(status.message)),
             answer => answer.map(|()| Outcome::Evicted),
         }
     }

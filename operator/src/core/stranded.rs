@@ -211,6 +211,15 @@ mod tests {
     }
 
     #[test]
+    fn a_new_leader_of_the_operator_gives_a_long_absent_sidecar_time_to_reconnect() {
+        let mut absences = Absences::default();
+        let heard = Heard { time: secs(600), actors_moved: false };
+        absences.hear(secs(0), [(sidecar(1), heard)].into(), &BTreeSet::new());
+        absences.found(&app(), &[pod(1, "ready")]);
+        assert_eq!([149, 150].map(|now| absences.to_restart(secs(now)).len()), [0, 1]);
+    }
+
+    #[test]
     fn one_pod_of_an_app_is_restarted_late_and_later_still_after_an_outage() {
         let mut absences = absences(&[1, 2, 3], &[pod(1, "ready"), pod(2, "ready"), pod(3, "ready")]);
         let restarted = |absences: &Absences, now| {

@@ -2,7 +2,7 @@
 //!
 //! A pod is evicted only if its successor would get a sidecar: it is annotated with exactly `true`, its app id is
 //! valid, the injector's webhook selects it, and its controller is of a kind that the injector serves in every
-//! cluster. If successors come back without a sidecar nevertheless, [`FutileEvictions`] ends the evictions.
+//! cluster. If successors come back without a sidecar nevertheless, the [gate](crate::eviction) ends the evictions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -12,6 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, 
 use kube::api::{ApiResource, DeleteParams, ListParams, PartialObjectMeta, PostParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, ResourceExt as _};
+use literals::names::is_subdomain;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -152,9 +153,7 @@ impl Cluster {
         owner: &OwnerReference,
     ) -> Result<Option<Controller>, ApiError> {
         // Kubernetes does not check the name in a reference.
-        let is_name = owner.name.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && owner.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
-        if !is_known(owner) || !is_name {
+        if !is_known(owner) || !is_subdomain(&owner.name) {
             return Ok(None);
         }
         let (group, version) = owner.api_version.split_once('/').unwrap_or(("", &owner.api_version));
