@@ -52,6 +52,14 @@ SEEDS ?= all
 SIM := cargo test --package placement --package scheduler --test sim
 SIM_CLUSTERS := cargo test --package placement --package scheduler --test sim_clusters
 
+# `make robustness` begins new seeds for so many minutes, or plays those of REPLAY=7,20..30.
+MINUTES ?= 10
+REPLAY ?=
+PARALLEL ?= 4
+# A folder with `scheduler` and `placement` in place of new debug builds, and one with another release to mix in.
+PROGRAMS ?=
+FORMER ?=
+
 .PHONY: help
 help: ## List the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -115,6 +123,13 @@ else
 	$(SIM_CLUSTERS) --profile sim --no-run
 	time SIM_SEEDS=$(SEEDS) $(SIM_CLUSTERS) --profile sim -- --include-ignored
 endif
+
+.PHONY: robustness
+robustness: prerequisites ## The real scheduler and placement under overlapping faults: MINUTES=60; REPLAY=n replays one seed
+	$(if $(PROGRAMS),,cargo build --locked --workspace --bin scheduler --bin placement)
+	CGO_ENABLED=0 go build -C e2e/robustness -trimpath -gcflags=all=-dwarf=false -o '$(CURDIR)/target/robustness/checker'
+	target/robustness/checker -programs '$(or $(PROGRAMS),$(or $(CARGO_TARGET_DIR),target)/debug)' -former '$(FORMER)' \
+		-minutes $(MINUTES) -seeds '$(REPLAY)' -only '$(ONLY)' -parallel $(PARALLEL)
 
 .PHONY: bench
 bench: bench-placement bench-sentry bench-operator bench-injector bench-scheduler ## All five benchmarks

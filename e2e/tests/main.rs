@@ -36,6 +36,7 @@ mod compat_release;
 mod compat_resources;
 mod compat_restart;
 mod compat_rights;
+mod compat_robustness;
 mod compat_rollouts;
 mod compat_rotation;
 mod compat_scheduler;
@@ -102,6 +103,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_resources::TESTS,
     compat_restart::TESTS,
     compat_rights::TESTS,
+    compat_robustness::TESTS,
     compat_rollouts::TESTS,
     compat_rotation::TESTS,
     compat_scheduler::TESTS,

@@ -6,6 +6,7 @@
 //! | | `former` | the services of a former release |
 //! | | `upstream` | Dapr's sidecar, scheduler and control plane; programs around packages of 1.19 |
 //! | | `samples`, `modules` | the sample applications; kind |
+//! | | `robustness` | the checker of `make robustness` |
 //! | prebuilt | `debian` | root file systems |
 //! | | `artifacts` | what an API server needs as a plain process |
 //! | images | `registry`, `sidecar` | pulls published images; chooses the cluster's sidecar |
@@ -25,6 +26,7 @@ pub mod node_image;
 pub mod ours;
 pub mod parts;
 pub mod registry;
+pub mod robustness;
 pub mod samples;
 pub mod sidecar;
 pub mod upstream;

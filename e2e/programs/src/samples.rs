@@ -44,15 +44,15 @@ pub fn build(cache: &Cache) -> Result<PathBuf> {
     })
 }
 
-/// Adds name and content of every Go file in `folder`, in a fixed order.
-fn add_sources(folder: &Path, recipe: &mut Vec<u8>) -> Result<()> {
+/// Adds name and content of every source file of the Go module in `folder`, in a fixed order.
+pub(crate) fn add_sources(folder: &Path, recipe: &mut Vec<u8>) -> Result<()> {
     let entries = fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     paths.sort();
     for path in paths {
         if path.is_dir() {
             add_sources(&path, recipe)?;
-        } else if path.extension().is_some_and(|kind| ["go", "mod", "sum"].iter().any(|known| kind == *known)) {
+        } else if path.extension().is_some_and(|kind| ["c", "go", "mod", "sum"].iter().any(|known| kind == *known)) {
             recipe.extend(path.strip_prefix(e2e_folder())?.display().to_string().into_bytes());
             recipe.extend(fs::read(&path).with_context(|| format!("read {}", path.display()))?);
         }

@@ -13,7 +13,7 @@ use programs::progress::side_by_side;
 use programs::registry::Registries;
 use programs::sidecar::sidecar;
 use programs::upstream::{Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_POLICY, V1_18_SQLITE, V1_19};
-use programs::{backend_images, former, modules, ours, packages, samples};
+use programs::{backend_images, former, modules, ours, packages, robustness, samples};
 
 use super::unit::{self, TestProgram};
 
@@ -44,6 +44,8 @@ pub enum Program {
     PolicyController,
     /// Delays the calls of fsync in another program.
     SlowSync,
+    /// The checker of `make robustness`.
+    Robustness,
     /// OpenBao, cert-manager and an API server as plain programs.
     ExternalAuthorities,
     Helm4,
@@ -87,6 +89,7 @@ impl Program {
             Self::Simulations => Ok(fs::write(self.list()?, serde_json::to_vec(&unit::build_simulations()?)?)?),
             Self::PolicyController => modules::kube_router(cache).map(drop),
             Self::SlowSync => bench::go_programs::build("slow-sync").map(drop),
+            Self::Robustness => robustness::build(cache).map(drop),
             Self::ExternalAuthorities => {
                 ApiArtifacts::install(cache)?;
                 HELM.install(cache)?;

@@ -1,0 +1,96 @@
+// Package bed runs the replicas of one cluster, each with its own network namespace, volume and clock.
+package bed
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"robustness/disk"
+)
+
+// A private tmpfs. `ip netns` needs to write to this folder.
+const scratch = "/run"
+
+// Options describe a cluster.
+type Options struct {
+	// "scheduler" or "placement".
+	Service  string
+	Replicas int
+	// Folders with that program. A replica takes the next one at each start.
+	Programs []string
+	Flags    []string
+	// The folder for the replicas' logs.
+	Logs string
+}
+
+// Isolation gives a process the namespaces that Start needs. Its mounts, links and children all end with it.
+func Isolation() *syscall.SysProcAttr {
+	isolation := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET | syscall.CLONE_NEWPID}
+	if os.Getuid() != 0 {
+		isolation.Cloneflags |= syscall.CLONE_NEWUSER
+		isolation.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+		isolation.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
+	}
+	return isolation
+}
+
+// Start runs the replicas until this process ends, which must have been started with Isolation.
+func Start(options Options) []*Replica {
+	if os.Getpid() != 1 {
+		panic("this process has no namespaces of its own")
+	}
+	Must(syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
+	Must(syscall.Mount("tmpfs", scratch, "tmpfs", 0, ""))
+	buildClockLibrary()
+	becomeRouter()
+	var replicas []*Replica
+	for index := range options.Replicas {
+		name := fmt.Sprint("r", index)
+		output, err := os.Create(filepath.Join(options.Logs, name+".log"))
+		Must(err)
+		r := &Replica{Name: name, Index: index, Volume: disk.New(scratch + "/volume-" + name), options: options, output: output}
+		r.connect()
+		r.ShiftClock(0)
+		Must(r.Volume.Mount())
+		replicas = append(replicas, r)
+	}
+	for _, r := range replicas {
+		r.flags = append(r.flagsAmong(replicas), options.Flags...)
+		go r.supervise()
+	}
+	return replicas
+}
+
+func (r *Replica) flagsAmong(all []*Replica) []string {
+	members := func(format string) string {
+		var list []string
+		for _, member := range all {
+			list = append(list, fmt.Sprintf(format, member.Name, member.ip()))
+		}
+		return strings.Join(list, ",")
+	}
+	flags := []string{"--id=" + r.Name, "--listen-address=" + r.ip(), "--port=" + sidecarPort}
+	if r.options.Service == "placement" {
+		return append(flags, "--initial-cluster="+members("%s=%s:8201"), "--raft-logstore-path="+r.Volume.Path+"/raft")
+	}
+	return append(flags, "--etcd-initial-cluster="+members("%s=http://%s:2380"), "--etcd-data-dir="+r.Volume.Path)
+}
+
+// Must ends the trial if the test bed itself fails.
+func Must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func run(input, program string, arguments ...string) {
+	command := exec.Command(program, arguments...)
+	command.Stdin = strings.NewReader(input)
+	if output, err := command.CombinedOutput(); err != nil {
+		panic(fmt.Sprintf("%v: %v: %s", command, err, output))
+	}
+}

@@ -1,0 +1,148 @@
+// Package jobs calls the scheduler as sidecars do, and remembers what it has promised.
+package jobs
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	api "github.com/dapr/dapr/pkg/proto/scheduler/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/protobuf/types/known/anypb"
+)
+
+const (
+	// The scheduler waits up to 15 s for a leader.
+	callLimit = 17 * time.Second
+	// Later than any jump of a clock.
+	distant   = "87600h"
+	namespace = "default"
+	largeSize = 128 << 10
+)
+
+// Load is all clients of one cluster. Each kind of job belongs to an app of its own.
+type Load struct {
+	Ledger     Ledger
+	History    History
+	Deliveries Deliveries
+
+	clients []client
+	turn    atomic.Int64
+	stopped <-chan struct{}
+	stop    func()
+	running sync.WaitGroup
+}
+
+// client calls one replica.
+type client struct {
+	api.SchedulerClient
+	connection *grpc.ClientConn
+}
+
+// Start begins to call all replicas.
+func Start(connections []*grpc.ClientConn) *Load {
+	ctx, stop := context.WithCancel(context.Background())
+	l := &Load{stopped: ctx.Done(), stop: stop}
+	for _, connection := range connections {
+		c := client{api.NewSchedulerClient(connection), connection}
+		l.clients = append(l.clients, c)
+		go l.Deliveries.receive(c)
+	}
+	l.repeat(200*time.Millisecond, l.Ledger.add)
+	l.repeat(3*time.Second, l.Ledger.audit)
+	l.repeat(2*time.Second, l.Deliveries.add)
+	for range 2 {
+		l.repeat(200*time.Millisecond, l.History.call)
+	}
+	return l
+}
+
+// repeat makes about one call in each interval. Each replica has its own caller, so one that hangs delays no other.
+func (l *Load) repeat(interval time.Duration, call func(context.Context, client) error) {
+	for _, c := range l.clients {
+		l.running.Go(func() {
+			for l.goesOnAfter(interval * time.Duration(len(l.clients))) {
+				began := time.Now()
+				// Each failed write makes the history harder to judge.
+				if c.connection.GetState() == connectivity.Ready && c.limited(call) != nil {
+					time.Sleep(500 * time.Millisecond)
+				}
+				// A busy machine gets fewer calls.
+				time.Sleep(min(2*time.Since(began), time.Second))
+			}
+		})
+	}
+}
+
+// goesOnAfter waits for about a period. Half of the waits end together with those of others, so that the calls overlap.
+func (l *Load) goesOnAfter(period time.Duration) bool {
+	end := time.Now().Add(period/2 + rand.N(period))
+	if rand.IntN(2) == 0 {
+		end = end.Round(period)
+	}
+	select {
+	case <-l.stopped:
+		return false
+	case <-time.After(time.Until(end)):
+		return true
+	}
+}
+
+func (c client) limited(call func(context.Context, client) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), callLimit)
+	defer cancel()
+	return call(ctx, c)
+}
+
+func (l *Load) next() client { return l.clients[int(l.turn.Add(1))%len(l.clients)] }
+
+// AddLargeJobs writes more than the log keeps, and then goes on slowly.
+func (l *Load) AddLargeJobs() {
+	data := make([]byte, largeSize)
+	for index := range data {
+		data[index] = byte(rand.Uint32())
+	}
+	write := func(ctx context.Context, c client) error {
+		return c.put(ctx, job{app: "large", name: "large", due: distant, data: string(data), overwrites: true})
+	}
+	for range 30 {
+		// They only take room, so a failure does not matter.
+		_ = l.next().limited(write)
+	}
+	l.repeat(time.Second, write)
+}
+
+// Probe stores a job through the next replica.
+func (l *Load) Probe() error { return l.next().limited(l.Ledger.add) }
+
+// Audit looks for lost jobs through the next replica.
+func (l *Load) Audit() error { return l.next().limited(l.Ledger.audit) }
+
+// Finish ends the calls, and reads all jobs. It can be repeated.
+func (l *Load) Finish() error {
+	l.stop()
+	l.running.Wait()
+	if err := l.Audit(); err != nil {
+		return err
+	}
+	return l.next().limited(l.History.readAll)
+}
+
+type job struct {
+	app, name, due, data string
+	overwrites           bool
+}
+
+func metadata(app string) *api.JobMetadata {
+	target := &api.JobTargetMetadata{Type: &api.JobTargetMetadata_Job{Job: &api.TargetJob{}}}
+	return &api.JobMetadata{AppId: app, Namespace: namespace, Target: target}
+}
+
+func (c client) put(ctx context.Context, j job) error {
+	content := &api.Job{DueTime: &j.due, Data: &anypb.Any{Value: []byte(j.data)}}
+	_, err := c.ScheduleJob(ctx, &api.ScheduleJobRequest{Name: j.name, Job: content, Metadata: metadata(j.app), Overwrite: j.overwrites})
+	return err
+}

@@ -1,0 +1,258 @@
+package trial
+
+import (
+	"errors"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"robustness/bed"
+	"robustness/disk"
+	"robustness/plan"
+)
+
+// play causes the faults of an episode, and returns when all have ended.
+func (t *trial) play(episode plan.Episode) {
+	first := append(t.those(func(s bed.Status) bool { return s.Leads }), t.replicas[0])[:1]
+	cast := slices.Concat(first, t.others(first))
+	log.Printf("EPISODE %s with the roles %v", episode.Story, cast)
+	var copies []disk.Copy
+	for _, r := range t.replicas {
+		copies = append(copies, r.Volume.Copy())
+	}
+	sideBySide(episode.Faults, func(planned plan.Fault) {
+		f := fault{trial: t, Fault: planned, copies: copies}
+		for _, role := range f.Roles {
+			f.targets = append(f.targets, cast[role])
+		}
+		time.Sleep(f.At)
+		log.Printf("FAULT %s of %v begins", f.Kind, f.targets)
+		f.cause()
+		log.Printf("FAULT %s of %v ends", f.Kind, f.targets)
+	})
+}
+
+func sideBySide[T any](all []T, work func(T)) {
+	var running sync.WaitGroup
+	for _, one := range all {
+		running.Go(func() { work(one) })
+	}
+	running.Wait()
+}
+
+func (t *trial) others(some []*bed.Replica) []*bed.Replica {
+	return slices.DeleteFunc(slices.Clone(t.replicas), func(r *bed.Replica) bool { return slices.Contains(some, r) })
+}
+
+// fault is a line of the schedule while it is played.
+type fault struct {
+	*trial
+	plan.Fault
+	targets []*bed.Replica
+	// The volumes at the beginning of the episode.
+	copies []disk.Copy
+}
+
+func (f fault) landed(format string, values ...any) {
+	log.Printf("FAULT %s: %s", f.Kind, fmt.Sprintf(format, values...))
+	f.update(func() { f.result.Landed[f.Kind]++ })
+}
+
+func (f fault) cause() {
+	switch f.Kind {
+	case plan.Partition:
+		f.partition()
+	case plan.Absence:
+		f.replaceCluster()
+	case plan.SlowService:
+		for _, r := range f.targets {
+			defer f.beginCondition(r, disk.Slow)()
+		}
+		time.Sleep(f.For)
+		f.demandProgress()
+	default:
+		sideBySide(f.targets, f.strike)
+	}
+}
+
+var conditions = map[plan.Kind]disk.Condition{
+	plan.SlowSyncs: disk.Slow, plan.FullVolume: disk.Full, plan.FailingSyncs: disk.FailingSyncs,
+	plan.DroppingSyncs: disk.DroppingSyncs, plan.FailingDisk: disk.Unreachable,
+}
+
+func (f fault) strike(r *bed.Replica) {
+	random := rand.New(rand.NewPCG(f.Seed, uint64(slices.Index(f.targets, r))))
+	switch f.Kind {
+	case plan.Kill:
+		defer f.takeDown(r, syscall.SIGKILL)()
+	case plan.Stop:
+		defer f.takeDown(r, syscall.SIGTERM)()
+	case plan.Pause:
+		defer r.Resume()
+		if r.Pause() {
+			f.landed("%s is suspended", r)
+		}
+	case plan.ClockJump:
+		defer f.shiftClock(r)()
+	case plan.PowerCut:
+		defer f.cutPower(r, disk.Fate(random.IntN(int(disk.Kept)+1)), random)()
+	case plan.TornWrite:
+		endDelay := delayNextSync(r.Volume)
+		defer f.cutPower(r, disk.Scattered, random)()
+		endDelay()
+	case plan.SlowSyncs, plan.FullVolume, plan.FailingSyncs, plan.DroppingSyncs, plan.FailingDisk:
+		defer f.beginCondition(r, conditions[f.Kind])()
+	case plan.FlipAnywhere:
+		f.corrupted(r, r.Volume.FlipBit(isAnyFile, random))
+	case plan.FlipDatabase:
+		f.corrupted(r, r.Volume.FlipBit(isDatabase, random))
+	case plan.FlipLog:
+		f.corrupted(r, r.Volume.FlipBit(isLog, random))
+	case plan.ZeroedEnd:
+		f.corrupted(r, r.Volume.ZeroEnd(isLog, random))
+	case plan.OldCopy, plan.MixedCopy, plan.Wipe:
+		defer f.replaceFiles(r, random)()
+	default:
+		panic("no such fault of one replica: " + f.Kind)
+	}
+	time.Sleep(f.For)
+}
+
+func (f fault) takeDown(r *bed.Replica, signal syscall.Signal) (end func()) {
+	if r.Signal(signal) {
+		f.landed("%s is %v", r, signal)
+	}
+	r.AwaitEnd()
+	return r.Release
+}
+
+func (f fault) shiftClock(r *bed.Replica) (end func()) {
+	jumps := []time.Duration{-24 * time.Hour, -time.Minute, 30 * time.Second, 24 * time.Hour}
+	jump := jumps[f.Seed%uint64(len(jumps))]
+	r.ShiftClock(jump)
+	return func() {
+		if shown := r.ClockError(); shown != 0 {
+			f.landed("the clock of %s is off by %v", r, shown)
+		}
+		r.ShiftClock(-jump)
+	}
+}
+
+func (f fault) beginCondition(r *bed.Replica, condition disk.Condition) (end func()) {
+	endCondition := r.Volume.Begin(condition)
+	return func() {
+		if hits := endCondition(); hits > 0 {
+			f.landed("%d calls of %s", hits, r)
+			if condition != disk.Slow && condition != disk.FailingSyncs {
+				f.noteHarm(r, torn)
+			}
+		}
+	}
+}
+
+// delayNextSync returns during a sync, unless the replica writes nothing.
+func delayNextSync(volume *disk.Volume) (end func() int) {
+	end = volume.Begin(disk.Slow)
+	_ = await(time.Second, func() error {
+		if volume.IsSyncing() {
+			return nil
+		}
+		return errors.New("no sync")
+	})
+	return end
+}
+
+func (f fault) cutPower(r *bed.Replica, fate disk.Fate, random *rand.Rand) (end func()) {
+	// A machine without power does not close its connections, and finishes no sync.
+	heal := bed.Cut([]*bed.Replica{r}, f.replicas)
+	r.Signal(syscall.SIGKILL)
+	reattach := r.Volume.Begin(disk.Unreachable)
+	r.AwaitEnd()
+	reattach()
+	r.Remount(func() {
+		files := r.Volume.LosePower(fate, random)
+		if len(files) > 0 {
+			f.noteHarm(r, torn)
+		}
+		if len(files) > 0 || f.Kind == plan.PowerCut {
+			f.landed("%s has the torn files %v", r, files)
+		}
+	})
+	return func() {
+		heal()
+		r.Release()
+	}
+}
+
+func (f fault) corrupted(r *bed.Replica, place string) {
+	if place != "" {
+		f.noteHarm(r, corrupted)
+		f.landed("%s: %s", r, place)
+	}
+}
+
+func (f fault) replaceFiles(r *bed.Replica, random *rand.Rand) (end func()) {
+	r.Signal(syscall.SIGKILL)
+	r.AwaitEnd()
+	r.Remount(func() {
+		files, what, h := f.copies[r.Index], "all files", rolledBack
+		switch f.Kind {
+		case plan.Wipe:
+			files, h = nil, wiped
+		case plan.MixedCopy:
+			files, what = mix(files, r.Volume.Copy(), random)
+		}
+		r.Volume.Restore(files)
+		f.noteHarm(r, h)
+		f.landed("%s: %s", r, what)
+	})
+	return r.Release
+}
+
+// partition cuts the targets off from all others or from only one, in both directions or in one.
+func (f fault) partition() {
+	others := f.others(f.targets)
+	if len(others) == 0 {
+		others = f.targets
+	}
+	if f.Seed%3 == 0 {
+		others = others[:1]
+	}
+	f.update(func() { f.partitions++ })
+	defer f.update(func() { f.partitions-- })
+	defer bed.Cut(f.targets, others)()
+	if f.Seed%4 != 0 {
+		defer bed.Cut(others, f.targets)()
+	}
+	if len(f.replicas) > 1 {
+		f.landed("%v cannot reach %v", f.targets, others)
+	}
+	time.Sleep(f.For)
+}
+
+func (f fault) replaceCluster() {
+	for _, r := range f.targets {
+		defer f.takeDown(r, syscall.SIGKILL)()
+	}
+	f.update(func() {
+		f.account.isReplaced = true
+		f.account.loseMajority(time.Now())
+	})
+	err := await(patience, func() error {
+		if ready := f.those(func(s bed.Status) bool { return s.IsReady }); len(ready) > 0 {
+			return fmt.Errorf("%v stay ready without a majority", ready)
+		}
+		return nil
+	})
+	if err == nil {
+		err = f.followAdvice(f.others(f.targets))
+	}
+	if err != nil {
+		f.violate("dead end", "%v", err)
+	}
+	time.Sleep(f.For)
+}

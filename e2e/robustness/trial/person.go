@@ -1,0 +1,91 @@
+package trial
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"robustness/bed"
+)
+
+var advice = regexp.MustCompile("run `scheduler repair --new-cluster` on (r[0-9]|the replica with the best store)")
+
+// isRepairedByPerson does what the product advises. That must make the cluster whole, with the jobs of the best store.
+func (t *trial) isRepairedByPerson() bool {
+	known, acknowledged, best := t.known(), t.jobs.Ledger.Acknowledged(), 0
+	for _, r := range t.replicas {
+		if !known.stores[r.Index].isDamaged() {
+			best = max(best, jobsOf(r).Count(acknowledged))
+		}
+	}
+	// After a loss, the stores have different histories, of which none is the best.
+	hasOneHistory := !known.isReplaced && len(t.jobs.Ledger.Loss().Names) == 0
+	err := t.followAdvice(t.replicas)
+	if err == nil {
+		err = await(patience, t.checkWhole)
+	}
+	if err == nil {
+		err = await(patience, t.jobs.Audit)
+	}
+	if err != nil {
+		t.violate("dead end", "%v", err)
+		return false
+	}
+	if kept := t.jobs.Ledger.Listed().Count(acknowledged); hasOneHistory && kept < best {
+		t.violate("worse store", "the repair has kept %d jobs, but an intact store had %d", kept, best)
+	}
+	t.update(func() { t.account.isReplaced = false })
+	return true
+}
+
+// followAdvice runs `scheduler repair` on each replica, and makes at most one new cluster if that is the advice.
+func (t *trial) followAdvice(reachable []*bed.Replica) (failure error) {
+	t.update(func() { t.result.NeededPerson = true })
+	hasFounded := false
+	// The repair of one replica may have to wait for that of another.
+	for range 2 {
+		failure = nil
+		for _, r := range reachable {
+			output, err := t.repair(r)
+			if err == nil {
+				continue
+			}
+			failure = err
+			if advised := advice.FindStringSubmatch(bed.LastLine(output)); advised != nil && !hasFounded {
+				hasFounded = true
+				if _, err := t.repair(t.founder(advised[1], reachable), "--new-cluster"); err != nil {
+					return err
+				}
+			}
+		}
+		if failure == nil {
+			break
+		}
+	}
+	return failure
+}
+
+var reportOfLoss = regexp.MustCompile("(?m)^(lost|unreadable): ")
+
+func (t *trial) repair(r *bed.Replica, flags ...string) (string, error) {
+	output, err := r.Repair(flags...)
+	if len(flags) > 0 || reportOfLoss.MatchString(output) {
+		t.update(func() { t.account.isLossAnnounced = true })
+	}
+	if err != nil {
+		err = fmt.Errorf("scheduler repair %v on %s: %w: %s%s", flags, r, err, bed.LastLine(output), t.describe())
+	}
+	return output, err
+}
+
+// founder returns the named replica. Former releases name none, and get the least harmed one with the most jobs.
+func (t *trial) founder(name string, reachable []*bed.Replica) *bed.Replica {
+	if index := slices.IndexFunc(t.replicas, func(r *bed.Replica) bool { return r.Name == name }); index >= 0 {
+		return t.replicas[index]
+	}
+	stores := t.known().stores
+	return slices.MinFunc(reachable, func(a, b *bed.Replica) int {
+		return cmp.Or(cmp.Compare(stores[a.Index].harm, stores[b.Index].harm), len(jobsOf(b))-len(jobsOf(a)))
+	})
+}

@@ -1,0 +1,172 @@
+// Package trial plays one plan against real programs, and judges what they do.
+package trial
+
+import (
+	"fmt"
+	"log"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"robustness/bed"
+	"robustness/hosts"
+	"robustness/jobs"
+	"robustness/plan"
+)
+
+// Result is what a trial has found, and how much it has tried.
+type Result struct {
+	Violations []string
+	// How often each kind of fault had an effect.
+	Landed map[plan.Kind]int
+	// Calls that Porcupine has judged, and jobs of the ledger.
+	Calls, Jobs, LostJobs int
+	NeededPerson          bool
+}
+
+type trial struct {
+	folder   string
+	replicas []*bed.Replica
+	// Nil for placement.
+	jobs *jobs.Load
+	// Fails unless the service takes a write.
+	probe func() error
+
+	mutex      sync.Mutex
+	result     Result
+	account    account
+	statuses   []bed.Status
+	partitions int
+}
+
+// Run plays the plan, and writes logs and the volumes of a failure into the folder. See bed.Start for what it needs.
+func Run(p plan.Plan, programs []string, folder string) Result {
+	t := start(p, programs, folder)
+	if err := await(patience, t.checkWhole); err != nil {
+		t.violate("no start", "%v", err)
+	} else {
+		t.playAndJudge(p)
+	}
+	defer t.lock()()
+	if len(t.result.Violations) > 0 {
+		for _, r := range t.replicas {
+			bed.Must(r.Volume.Copy().Save(filepath.Join(folder, r.Name)))
+		}
+	}
+	return t.result
+}
+
+func start(p plan.Plan, programs []string, folder string) *trial {
+	options := bed.Options{Service: p.Service, Replicas: p.Replicas, Programs: programs, Logs: folder}
+	if p.Service == "scheduler" {
+		options.Flags = []string{fmt.Sprint("--etcd-snapshot-count=", p.SnapshotCount)}
+	}
+	t := &trial{folder: folder, replicas: bed.Start(options), statuses: make([]bed.Status, p.Replicas)}
+	t.result.Landed, t.account.stores = map[plan.Kind]int{}, make([]store, p.Replicas)
+	var connections []*grpc.ClientConn
+	for _, r := range t.replicas {
+		connections = append(connections, r.Dial())
+		go t.watch(r)
+	}
+	go t.watchLeaders()
+	if p.Service == "scheduler" {
+		t.jobs = jobs.Start(connections)
+		t.probe = t.jobs.Probe
+	} else {
+		t.probe = hosts.Start(connections).Probe
+	}
+	return t
+}
+
+func (t *trial) playAndJudge(p plan.Plan) {
+	if t.jobs != nil && p.HasLargeJobs {
+		t.jobs.AddLargeJobs()
+	}
+	for _, episode := range p.Episodes {
+		t.play(episode)
+	}
+	isWhole := t.recovers()
+	if isWhole {
+		// This shows damage that caches have hidden, and a repair that was not durable.
+		t.play(plan.Episode{Story: "last-power-cut", Faults: []plan.Fault{{Kind: plan.PowerCut, Roles: []int{0, 1, 2, 3, 4}[:p.Replicas], Seed: p.Seed}}})
+		isWhole = t.recovers()
+	}
+	if t.jobs != nil {
+		if isWhole {
+			t.finishJobs()
+		}
+		t.judgeJobs()
+	}
+}
+
+func (t *trial) finishJobs() {
+	// This read may be the first to meet some damage.
+	if t.jobs.Finish() != nil && !t.recovers() {
+		return
+	}
+	if err := await(patience, t.jobs.Finish); err != nil {
+		t.violate("no recovery", "the jobs cannot be read: %v", err)
+	} else if t.known().mayLoseSince().IsZero() {
+		if err := await(patience, t.jobs.Deliveries.Check); err != nil {
+			t.violate("no delivery", "%v", err)
+		}
+	}
+}
+
+func (t *trial) judgeJobs() {
+	known, loss, all := t.known(), t.jobs.Ledger.Loss(), len(t.jobs.Ledger.Acknowledged())
+	if err := known.judge(loss); err != nil {
+		t.violate("lost jobs", "%d of %d, %v", len(loss.Names), all, err)
+	}
+	until := known.mayLoseSince()
+	if until.IsZero() {
+		until = time.Now()
+	}
+	calls, err := t.jobs.History.Check(until, filepath.Join(t.folder, "history.html"))
+	if err != nil {
+		t.violate("not linearizable", "%v", err)
+	}
+	defer t.lock()()
+	t.result.Calls, t.result.Jobs, t.result.LostJobs = calls, all, len(loss.Names)
+}
+
+func (t *trial) lock() (unlock func()) {
+	t.mutex.Lock()
+	return t.mutex.Unlock
+}
+
+// known returns a copy of the account.
+func (t *trial) known() *account {
+	defer t.lock()()
+	known := t.account
+	known.stores, known.rollbacks = slices.Clone(known.stores), slices.Clone(known.rollbacks)
+	return &known
+}
+
+func (t *trial) update(change func()) {
+	defer t.lock()()
+	change()
+}
+
+// violate records the first violation of each rule.
+func (t *trial) violate(rule, format string, values ...any) {
+	defer t.lock()()
+	if !slices.ContainsFunc(t.result.Violations, func(known string) bool { return strings.HasPrefix(known, rule) }) {
+		text := rule + ": " + fmt.Sprintf(format, values...)
+		log.Print("VIOLATION ", text)
+		t.result.Violations = append(t.result.Violations, text)
+	}
+}
+
+// await repeats a check until it succeeds, or returns its last error.
+func await(limit time.Duration, check func() error) error {
+	for deadline := time.Now().Add(limit); ; time.Sleep(100 * time.Millisecond) {
+		if err := check(); err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
