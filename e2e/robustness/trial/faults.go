@@ -243,8 +243,8 @@ func (f fault) replaceCluster() {
 		f.account.loseMajority(time.Now())
 	})
 	err := await(patience, func() error {
-		if ready := f.those(func(s bed.Status) bool { return s.IsReady }); len(ready) > 0 {
-			return fmt.Errorf("%v stay ready without a majority", ready)
+		if leaders := f.those(func(s bed.Status) bool { return s.Leads }); len(leaders) > 0 {
+			return fmt.Errorf("%v leads without a majority", leaders)
 		}
 		return nil
 	})
