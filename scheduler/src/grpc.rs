@@ -5,7 +5,7 @@ mod deliveries;
 mod job_stream;
 mod leader_client;
 mod leader_service;
-mod request_id;
+pub(crate) mod request_id;
 mod sidecar_service;
 
 use std::sync::Arc;

@@ -8,7 +8,9 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use raft::Leadership;
 
-use crate::core::{Audience, Job, JobRecord, JobView, Jobs, MAX_INLINE, Selection, Sizes, Spec, UploadId, may_repeat};
+use crate::core::{
+    Audience, Job, JobRecord, JobView, Jobs, MAX_INLINE, RequestId, Selection, Sizes, Spec, UploadId, may_repeat,
+};
 use crate::format;
 use crate::hub::{HubHandle, Input, MAX_WRITE};
 use crate::limits::Limits;
@@ -31,6 +33,7 @@ pub struct JobStore {
     limits: Limits,
     /// Uploads whose requests still run here.
     uploads: Arc<Mutex<HashSet<UploadId>>>,
+    request: Option<RequestId>,
 }
 
 /// Keeps the parts of an upload from being discarded.
@@ -44,7 +47,13 @@ impl Drop for Uploading<'_> {
 
 impl JobStore {
     pub fn new(replica: Replica, hub: HubHandle, limits: Limits) -> Self {
-        Self { replica, hub, limits, uploads: Arc::default() }
+        Self { replica, hub, limits, uploads: Arc::default(), request: None }
+    }
+
+    /// The same jobs, of which all repetitions of this request together change each at most once.
+    #[must_use]
+    pub fn once(&self, request: Option<RequestId>) -> Self {
+        Self { request, ..self.clone() }
     }
 
     pub fn limits(&self) -> &Limits {
@@ -190,6 +199,9 @@ impl JobStore {
     pub async fn write(&self, mut records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, Refusal> {
         if !self.leads() {
             return Err(Refusal::NotLeading);
+        }
+        if let Some(request) = self.request {
+            records = records.into_iter().map(|record| record.once(request)).collect();
         }
         let size = |record: &JobRecord| record.spec().map_or(0, |spec| spec.content.len());
         records.iter().try_for_each(|record| self.limits.check_job(size(record)))?;

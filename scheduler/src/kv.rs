@@ -21,13 +21,17 @@ pub use proxy::{KvProxy, leader_server};
 pub use refusal::Refusal;
 pub use service::KvService;
 
-use crate::core::{Job, JobRecord, JobView, Selection};
+use crate::core::{Job, JobRecord, JobView, RequestId, Selection};
 use crate::job_store::JobStore;
 use crate::replicated_state::ApplyResult;
 use crate::status;
 
 /// Access to the jobs.
 pub trait JobTable: Send + Sync + 'static {
+    /// See [`JobStore::once`].
+    #[must_use]
+    fn once(&self, request: Option<RequestId>) -> Self;
+
     fn job(&self, key: &str) -> impl Future<Output = Result<Option<Arc<Job>>, status::Refusal>> + Send;
 
     /// Selected jobs, in the order of their keys.
@@ -56,6 +60,10 @@ pub trait JobTable: Send + Sync + 'static {
 }
 
 impl JobTable for JobStore {
+    fn once(&self, request: Option<RequestId>) -> Self {
+        self.once(request)
+    }
+
     async fn job(&self, key: &str) -> Result<Option<Arc<Job>>, status::Refusal> {
         self.get(key).await
     }

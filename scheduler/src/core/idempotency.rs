@@ -24,7 +24,14 @@ const MAX_REMEMBERED: usize = 1 << 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId(pub u64);
 
-/// The last requests that stored a job.
+impl RequestId {
+    /// The id of what this request does to one of its jobs. All releases must compute the same.
+    pub(super) fn for_job(self, key: &str) -> Self {
+        Self(xxhash_rust::xxh3::xxh3_64_with_seed(key.as_bytes(), self.0))
+    }
+}
+
+/// The last requests that stored or deleted a job.
 #[derive(Clone, Debug, Default)]
 pub struct RecentRequests {
     ids: HashSet<RequestId>,

@@ -7,14 +7,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Deref;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use prost::Message as _;
 use proto::jobs::v1::{Header, UnusedUpload};
 
 use super::idempotency::{RecentRequests, RequestId};
 use super::job::{Job, PART, Spec, Trigger, Upload, UploadId, Version};
 use super::job_view::JobView;
-use super::key::{self, Audience};
-use super::plan::Progress;
+use super::key::{self, Audience, Target};
+use super::plan::{Begin, Plan, Progress};
+use super::request::Request;
 use super::rows::Rows;
 use super::sizes::{NoRoom, Quotas, Sizes, Usage, subtract};
 use super::{encoding, layout};
@@ -66,7 +68,28 @@ impl JobRecord {
 
     /// The job that is stored.
     pub fn spec(&self) -> Option<&Arc<Spec>> {
-        if let Self::Put { spec, .. } = self { Some(spec) } else { None }
+        let Self::Put { spec, progress, .. } = self else { return None };
+        // A deletion needs no room.
+        (progress.is_some() || !spec.content.is_empty() || spec.upload.is_some()).then_some(spec)
+    }
+
+    /// The same change, which has no effect when `request` is repeated.
+    ///
+    /// Only a `Put` has an id in all releases. So a deletion becomes the `Put` of an empty job without a tick.
+    #[must_use]
+    pub fn once(mut self, request: RequestId) -> Self {
+        if let Self::Delete(key) = &self
+            && let Some(target) = Target::before(key)
+        {
+            let plan = Plan { request: Request::default(), begin: Begin::After(Timestamp::UNIX_EPOCH), expiry: None };
+            let spec =
+                Spec { key: key.clone(), target, concurrency_key: None, plan, content: Arc::default(), upload: None };
+            self = Self::Put { spec: spec.into(), progress: None, existing: Existing::Replace, request: None };
+        }
+        if let Self::Put { spec, request: id, .. } = &mut self {
+            id.get_or_insert(request.for_job(&spec.key));
+        }
+        self
     }
 
     /// Namespace of the changed job.

@@ -62,6 +62,17 @@ impl Audience {
 }
 
 impl Target {
+    /// A target whose prefix the key has. It is not the job's own if its actor type or id contains the separator.
+    pub(super) fn before(key: &str) -> Option<Self> {
+        let mut parts = key.split(SEPARATOR);
+        let (kind, namespace, name) = (parts.next()?, parts.next()?.into(), parts.next()?.into());
+        let (recipients, actor_id) = match kind {
+            "app" => (Recipients::App(name), Arc::default()),
+            _ => (Recipients::ActorType(name), parts.next()?.into()),
+        };
+        Some(Self { audience: Audience { namespace, recipients }, actor_id }).filter(|it| key.starts_with(&it.prefix()))
+    }
+
     /// Common prefix of the keys of its jobs. The name follows.
     pub fn prefix(&self) -> String {
         match self.audience.recipients {

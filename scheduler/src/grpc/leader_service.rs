@@ -83,9 +83,10 @@ impl Scheduler for LeaderService {
     }
 
     async fn delete_job(&self, request: Request<DeleteJobRequest>) -> Result<Response<DeleteJobResponse>, Status> {
+        let jobs = self.0.once(request_id(&request));
         let DeleteJobRequest { name, metadata } = request.into_inner();
         let key = wire::target(metadata.as_ref())?.key(&name).map_err(Refusal::Name)?;
-        self.0.write(vec![JobRecord::Delete(key)]).await?;
+        jobs.write(vec![JobRecord::Delete(key)]).await?;
         Ok(Response::new(DeleteJobResponse {}))
     }
 
@@ -99,11 +100,12 @@ impl Scheduler for LeaderService {
         &self,
         request: Request<DeleteByMetadataRequest>,
     ) -> Result<Response<DeleteByMetadataResponse>, Status> {
+        let jobs = self.0.once(request_id(&request));
         let DeleteByMetadataRequest { metadata, id_prefix_match } = request.into_inner();
         let target = wire::target(metadata.as_ref())?;
         let is_prefix = id_prefix_match.unwrap_or_default();
         let selection = if is_prefix { Selection::with_id_prefix(&target) } else { Selection::of(&target) };
-        self.0.delete(&selection, drop).await?;
+        jobs.delete(&selection, drop).await?;
         Ok(Response::new(DeleteByMetadataResponse {}))
     }
 
@@ -111,9 +113,10 @@ impl Scheduler for LeaderService {
         &self,
         request: Request<DeleteByNamePrefixRequest>,
     ) -> Result<Response<DeleteByNamePrefixResponse>, Status> {
+        let jobs = self.0.once(request_id(&request));
         let DeleteByNamePrefixRequest { name_prefix, metadata } = request.into_inner();
         let selection = Selection::of(&wire::target(metadata.as_ref())?).with_name_prefix(&name_prefix);
-        self.0.delete(&selection, drop).await?;
+        jobs.delete(&selection, drop).await?;
         Ok(Response::new(DeleteByNamePrefixResponse {}))
     }
 

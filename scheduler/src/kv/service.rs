@@ -20,6 +20,7 @@ use super::refusal::Refusal;
 use super::stored::{self, Unusable, UpstreamJob};
 use super::{JobTable, listing};
 use crate::core::{Existing, Job, JobRecord, JobView};
+use crate::grpc::request_id::request_id;
 
 /// Operations in a transaction, as in etcd. `dapr scheduler import` sends as many.
 const MAX_OPERATIONS: usize = 128;
@@ -57,6 +58,10 @@ struct Deleted {
 impl<T: JobTable> KvService<T> {
     pub fn new(table: T) -> Self {
         Self { table }
+    }
+
+    fn once<Q>(&self, request: &Request<Q>) -> Self {
+        Self::new(self.table.once(request_id(request)))
     }
 
     async fn read(&self, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
@@ -223,7 +228,7 @@ impl<T: JobTable> Kv for KvService<T> {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let mut responses = self.put_all(vec![request.into_inner()]).await?;
+        let mut responses = self.once(&request).put_all(vec![request.into_inner()]).await?;
         Ok(Response::new(responses.remove(0)))
     }
 
@@ -231,11 +236,11 @@ impl<T: JobTable> Kv for KvService<T> {
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let mut responses = self.delete_all(&[request.into_inner()]).await?;
+        let mut responses = self.once(&request).delete_all(&[request.into_inner()]).await?;
         Ok(Response::new(responses.remove(0)))
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        Ok(Response::new(self.transact(request.into_inner()).await?))
+        Ok(Response::new(self.once(&request).transact(request.into_inner()).await?))
     }
 }

@@ -31,6 +31,10 @@ const REPORT: &str = "app||default||shop||yearly-01";
 struct MemoryJobTable(Arc<Mutex<Jobs>>);
 
 impl JobTable for MemoryJobTable {
+    fn once(&self, _request: Option<scheduler::core::RequestId>) -> Self {
+        self.clone()
+    }
+
     async fn job(&self, key: &str) -> Result<Option<Arc<Job>>, Refusal> {
         Ok(self.0.lock().get(key))
     }
