@@ -1,8 +1,8 @@
 //! Decides which time schedules refer to. A wrong one would skip ticks and expire jobs for good.
 //!
 //! It is that of the wall clock, with two exceptions. After a jump the time goes on as before, until another replica
-//! confirms the jump or it has lasted. And replicas that agree with each other outvote it; a follower hears
-//! of that from the leader.
+//! confirms the jump, or it has lasted and none confirms the former time. And replicas that agree with each other
+//! outvote it; a follower hears of that from the leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,7 +90,9 @@ impl Timekeeper {
         (self.origin, self.trust, news) = match (majority, before) {
             (Some(theirs), _) => (theirs, Trust::Outvoted, ClockNews::Outvoted(own.duration_since(theirs))),
             _ if agree(own, self.origin) => (own, Trust::Trusted, ClockNews::Returned),
-            _ if has_lasted || votes(own) > votes(self.origin) => (own, Trust::Trusted, ClockNews::Accepted(step)),
+            _ if votes(own) + usize::from(has_lasted) > votes(self.origin) => {
+                (own, Trust::Trusted, ClockNews::Accepted(step))
+            }
             (None, Trust::Doubted(_)) => (self.origin, before, ClockNews::Jumped(step)),
             (None, _) => (self.origin, Trust::Doubted(wall.uptime), ClockNews::Jumped(step)),
         };
@@ -151,6 +153,15 @@ mod tests {
         let mut follower = Timekeeper::new(at(0, DAY));
         follower.overruled(at(1, 0));
         assert_eq!(follower.read(at(2, DAY)).0, at(2, 0));
+    }
+
+    #[test]
+    fn a_jump_is_doubted_for_as_long_as_the_only_other_replica_has_the_former_time() {
+        let mut keeper = Timekeeper::new(at(0, 0));
+        for second in 1..60 {
+            keeper.reported(1, at(second, 0));
+            assert_eq!(keeper.read(at(second, DAY)).0, at(second, 0));
+        }
     }
 
     #[test]
