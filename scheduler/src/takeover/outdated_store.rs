@@ -2,21 +2,22 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use raft::Store;
 
 use super::DATABASE;
 use super::bolt::Bolt;
-use crate::paths::folder_of;
+use crate::paths::{folder_of, former_name};
 
 /// Renames `store` if upstream's scheduler has written to its `folder` since the store was created, because the jobs in
 /// the store are then outdated.
 ///
 /// A file beside the store contains the last write in the folder at that time. If this comparison is impossible, the
-/// store stays in use.
+/// store stays in use. A copy of the file keeps a flipped bit from looking like a write: earlier releases would take a
+/// checksum in it for one.
 pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
-    let [note, draft] = ["upstream", "draft"].map(|end| store.with_added_extension(end));
+    let [note, copy] = ["upstream", "upstream.copy"].map(|end| store.with_added_extension(end));
     let found = match last_write(folder) {
         Ok(found) => found,
         Err(error) => {
@@ -25,14 +26,13 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
             return Ok(());
         }
     };
+    let lacks = |file: &Path| !fs::read(file).is_ok_and(|before| before == found.as_bytes());
     // Without the file, the folder was unreadable when the store was created. The next start can compare again.
-    if store.try_exists()?
-        && let Ok(before) = fs::read_to_string(&note)
-    {
-        if found == NOTHING || before == found {
+    if store.try_exists()? && fs::read_to_string(&note).is_ok_and(|before| before != found) && lacks(&copy) {
+        if found == NOTHING {
             return Ok(());
         }
-        let former = free_name(store)?;
+        let former = former_name(store)?;
         fs::rename(store, &former)?;
         if folder_of(store).try_exists()? {
             fs::rename(folder_of(store), folder_of(&former))?;
@@ -42,10 +42,14 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     if let Some(data) = store.parent() {
         fs::create_dir_all(data)?;
     }
-    let mut file = File::create(&draft)?;
-    file.write_all(found.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(draft, note)
+    let write = |target: &Path| {
+        let draft = store.with_added_extension("draft");
+        let mut file = File::create(&draft)?;
+        file.write_all(found.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(draft, target)
+    };
+    [note, copy].iter().filter(|file| lacks(file)).try_for_each(|file| write(file))
 }
 
 /// Renames the folder of a store in format 1 if it has the log of format 2, and so belongs to a store that was removed.
@@ -54,21 +58,11 @@ pub fn set_aside_stray_folder(store: &Path) -> io::Result<()> {
         // A raise of the format was interrupted, and begins again.
         fs::remove_dir_all(Store::log_folder(store))?;
     } else if Store::log_folder(store).try_exists()? {
-        let former = folder_of(&free_name(store)?);
+        let former = folder_of(&former_name(store)?);
         fs::rename(folder_of(store), &former)?;
         tracing::warn!(folder = %former.display(), "setting the folder of an earlier store aside");
     }
     Ok(())
-}
-
-/// A name for `store` that no earlier one has: they may hold the only copy of their jobs.
-fn free_name(store: &Path) -> io::Result<PathBuf> {
-    let (mut name, mut number) = (store.with_added_extension("former"), 1);
-    while name.try_exists()? || folder_of(&name).try_exists()? {
-        number += 1;
-        name = store.with_added_extension(format!("former.{number}"));
-    }
-    Ok(name)
 }
 
 const NOTHING: &str = "nothing";
@@ -113,6 +107,12 @@ mod tests {
         assert!(!is_kept());
         assert!(data.path().join("jobs.redb.former").exists());
         assert!(is_kept());
+        for name in ["upstream", "upstream.copy", "upstream"] {
+            let mut note = fs::read(store.with_added_extension(name)).expect("a file");
+            note[0] ^= 1;
+            fs::write(store.with_added_extension(name), note).expect("a file");
+            assert!(is_kept(), "a bit has flipped in {name}");
+        }
         upstream_writes("killed");
         assert!(!is_kept());
         fs::write(folder.join(DATABASE), "damaged").expect("a file");
