@@ -20,7 +20,8 @@ use futures::future::join_all;
 use identity::server::Incoming;
 use identity::{Security, SpiffeId};
 use raft::{
-    Channels, Discovery, Members, Node, OpenError, Options, Shrinking, StartError, Store, Tasks, Transport, Work,
+    Channels, Discovery, Faults, Members, Node, OpenError, Options, Shrinking, StartError, Store, Tasks, Transport,
+    Work,
 };
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
@@ -94,9 +95,31 @@ impl Replica {
             // The last line if the disk hangs.
             tracing::info!(file = %file.display(), "opening the Raft log");
         }
-        let store = Store::open(file.as_deref())?.when_done(done);
-        let transport = Arc::new(Channels::new(security, options.identity.clone()));
-        Self::start_on(options, store, transport).await
+        let (transport, done) = (Arc::new(Channels::new(security, options.identity.clone())), Arc::new(done));
+        let open = || -> Result<_, OpenError> {
+            let done = done.clone();
+            file.as_deref().map(Store::verify_file).transpose()?;
+            Ok(Store::open(file.as_deref())?.when_done(move |work, took| done(work, took)))
+        };
+        let faults = Faults::default();
+        let first =
+            async { Self::start_on(options.clone(), open()?.watched_by(faults.clone()), transport.clone()).await };
+        let error = match Box::pin(first).await {
+            Ok(started) => return Ok(started),
+            Err(error) => error,
+        };
+        match &error {
+            ReplicaError::Open(error) => error.note_in(&faults),
+            ReplicaError::Start(error) => error.note_in(&faults),
+            ReplicaError::NotAMember { .. } => {}
+        }
+        // To the others that is a lost volume, and sidecars report again what only this log had.
+        let is_set_aside = |file: &Path| std::fs::rename(file, file.with_added_extension("damaged")).is_ok();
+        let Some(damage) = faults.damage().filter(|_| file.as_deref().is_some_and(is_set_aside)) else {
+            return Err(error);
+        };
+        tracing::warn!(damage, "the Raft log cannot be used and is set aside: this replica starts without one");
+        Box::pin(Self::start_on(options, open()?, transport)).await
     }
 
     pub async fn start_on(

@@ -155,7 +155,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
         stopping::leave(&leaving, &hub, Some(&placement), address).await;
     };
     let outcome = tasks.until_shutdown_after(Box::pin(leave), limit).await;
-    node.shutdown().await;
+    node.close().await;
     let Err(error) = outcome else { return Ok(()) };
     let Some(restart) = restart_after(&error, &faults).filter(|_| !is_stopped.load(Ordering::Relaxed)) else {
         return Err(error.into());
@@ -199,7 +199,7 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
 
     let limits = Limits::new(&config.store.folder.join(STORE_FILE), config.store.quotas, config.store.max_job_size);
     let folder = UpstreamFolder::new(&config.store.folder.join(UPSTREAM_FOLDER), limits.takeover());
-    let opening = Opening { config: &config, peers: &peers, limits: &limits };
+    let opening = Opening { config: &config, peers: &peers, limits: &limits, metrics: &metrics };
     let Opened { replica, store, origin, tasks: raft_tasks } = opening.open().await?;
     backlog.open(&replica);
     spawn_health(&mut tasks, health_listener, &health, replica.clone(), limits.clone());

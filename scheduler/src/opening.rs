@@ -1,4 +1,4 @@
-//! Opens the store and starts this replica's member of the cluster. If the store is damaged or its volume is full, a
+//! Opens the store and starts this replica's member of the cluster. If the store cannot be used, a
 //! stand-in without jobs starts instead: it answers probes and `scheduler repair`, and is never ready.
 
 use std::io;
@@ -6,11 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Channels, Credentials, Durable as _, Faults, Member, Node, Options, Origin, Store};
+use raft::{Channels, Credentials, Durable as _, Faults, Health, Member, Node, Options, Origin, Store, Work};
 use runtime::BoxError;
 
 use crate::args::{Config, StoreOptions};
 use crate::limits::Limits;
+use crate::metrics::Metrics;
 use crate::paths::UPSTREAM_FOLDER;
 use crate::repair::{self, Restart};
 use crate::replica::Replica;
@@ -26,6 +27,7 @@ pub struct Opening<'a> {
     pub config: &'a Config,
     pub peers: &'a Credentials,
     pub limits: &'a Limits,
+    pub metrics: &'a Metrics,
 }
 
 pub struct Opened {
@@ -46,27 +48,25 @@ fn unusable(folder: &Path, error: &io::Error) -> String {
 impl Opening<'_> {
     pub async fn open(&self) -> Result<Opened, BoxError> {
         let faults = Faults::default();
-        match &self.config.restart {
-            Restart::Damaged(what) => faults.damaged(what.clone()),
-            Restart::Full => {}
-            Restart::Plain | Restart::Replace | Restart::Force => match self.open_store(&faults).await {
-                Err(error) if Restart::after(&faults).is_some() => {
+        match self.config.restart.fault() {
+            Some(fault) => faults.found(fault.clone()),
+            None => match self.open_store(&faults).await {
+                Err(error) if faults.worst().is_some() => {
                     tracing::error!(error = runtime::error_chain(&*error), "the store cannot be opened");
                 }
                 opened => return opened,
             },
         }
-        if faults.damage().is_none() {
+        if faults.has(Health::Full) {
             ballast::release(self.limits.store());
-            tracing::error!("the volume is full: this replica waits for space");
         }
-        self.start(Store::open(None)?, Origin::StandIn, Arc::new(Unusable), &faults).await
+        self.start(Store::open(None)?.watched_by(faults.clone()), Origin::StandIn, Arc::new(Unusable), &faults).await
     }
 
     async fn open_store(&self, faults: &Faults) -> Result<Opened, BoxError> {
         let (file, upstream) = (self.limits.store(), self.config.store.folder.join(UPSTREAM_FOLDER));
         let in_folder = |error: io::Error| {
-            if error.kind() == io::ErrorKind::StorageFull {
+            if Faults::kind_of(&error).is_some_and(Health::may_pass) {
                 faults.note(&error);
             }
             unusable(&self.config.store.folder, &error)
@@ -84,7 +84,7 @@ impl Opening<'_> {
         }
         let last_write = timekeeping::last_write(file);
         let opened = Store::verify_file(file).and_then(|()| Store::open(Some(file)));
-        let store = opened.inspect_err(|error| error.note_in(faults))?;
+        let store = opened.inspect_err(|error| error.note_in(faults))?.watched_by(faults.clone());
         store.admit(ReplicatedState::NEWEST_FORMAT)?;
         if store.format() < FORMAT_2 {
             takeover::set_aside_stray_folder(file).map_err(in_folder)?;
@@ -117,7 +117,12 @@ impl Opening<'_> {
             force_new_cluster: force_new_cluster || self.config.restart == Restart::Force,
             snapshot_after: Some(snapshot_after),
         };
-        let store = store.watched_by(faults.clone()).with_origin(origin);
+        let appends = self.metrics.health.appends.clone();
+        let store = store.with_origin(origin).when_done(move |work, took| {
+            if work == Work::Append {
+                appends.observe(took.as_secs_f64());
+            }
+        });
         let transport = Arc::new(Channels::new(self.peers.security.clone(), self.peers.identity.clone()));
         let started = Node::start_durable(options, store.clone(), volume.clone(), self.limits.log(), transport);
         let (node, machine, tasks) = started.await.inspect_err(|error| error.note_in(faults))?;

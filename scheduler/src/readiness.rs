@@ -24,7 +24,8 @@ struct Readiness {
     omitted: u64,
     /// Format of the store.
     format: u32,
-    /// What is damaged in the store of this replica.
+    health: &'static str,
+    /// Why the store of this replica needs a repair.
     damage: Option<String>,
     room: Room,
     /// Whether this replica stays out of elections, because it dropped the end of its log.
@@ -39,7 +40,8 @@ async fn readyz(State((replica, limits)): State<(Replica, Limits)>) -> Response 
     let (complete, omitted) = replica.machine.with(|state| (state.is_complete(), state.omitted()));
     let (status, format, damage) = (replica.node.status(), replica.format(), replica.faults.damage());
     let (room, abstains) = (limits.space().room(), status.abstains);
-    let readiness = Readiness { status, complete, omitted, format, damage, room, abstains };
+    let readiness =
+        Readiness { status, complete, omitted, format, health: replica.node.health().name(), damage, room, abstains };
     let is_ready = readiness.status.quorum && readiness.complete;
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, Json(readiness)).into_response()

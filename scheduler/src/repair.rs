@@ -3,13 +3,15 @@
 //! | module | has |
 //! |---|---|
 //! | `verify` | reads all files in the background |
-//! | `task` | decides what a damaged replica does, by itself and for `scheduler repair` |
+//! | `disk` | tells a failing disk from damage |
+//! | `task` | what a replica does about its [health](raft::Health), and the [steps](crate::core::recovery) of the command |
 //! | `restart` | starts the process again in place, because only then are all files closed |
 //! | `files` | the copy that is set aside, and the marks beside the store |
 //! | `salvage` | makes a new store of what is readable |
 //! | `service`, `command` | the two ends of `scheduler repair` |
 
 mod command;
+mod disk;
 mod files;
 mod restart;
 mod salvage;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft::Durable as _;
+use raft::{Durable as _, Health};
 use runtime::{BoxError, CancellationToken};
 
 use crate::core::Room;
@@ -48,7 +48,7 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
             space
         };
         let space = replica.compute(measure).await?;
-        if space.room() != Room::Enough || replica.faults.was_full() {
+        if space.room() != Room::Enough || replica.faults.has(Health::Full) {
             remove_damaged_copy(replica, jobs.limits().store().to_owned()).await?;
         }
         match (std::mem::replace(&mut known, space.room()), known) {
@@ -76,7 +76,7 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
 /// Until a leader has the jobs, the copy may be needed.
 async fn remove_damaged_copy(replica: &Replica, store: PathBuf) -> Result<(), BoxError> {
     let node = &replica.node;
-    if repair::has_damaged_copy(&store) && (node.status().quorum || node.other_leader().await.is_some()) {
+    if repair::has_damaged_copy(&store) && (node.status().quorum || node.another_leads().await) {
         replica.compute(move || repair::remove_damaged_copy(&store)).await?;
     }
     Ok(())

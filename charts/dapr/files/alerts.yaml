@@ -202,7 +202,7 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "The disk of {{ $labels.pod }} is so slow that placement may lose its leader."
+      summary: "The disk of {{ $labels.pod }} is so slow that it may delay actors and elections."
       runbook_url: docs/monitoring.md#daprplacementdiskslow
   - alert: DaprPlacementLogGrows
     expr: dapr_placement_raft_log_entries > 10000 or dapr_placement_raft_log_bytes > 700e6
@@ -287,6 +287,39 @@ groups:
     annotations:
       summary: "{{ $labels.pod }} has set a damaged store aside within the last day. Its disk may be failing."
       runbook_url: docs/monitoring.md#daprschedulerstorerepaired
+  - alert: DaprSchedulerStoreReplaced
+    expr: dapr_scheduler_store_health{state="replaced"} == 1
+    labels: {severity: critical}
+    annotations:
+      summary: "The other replicas have gone on without the store of {{ $labels.pod }}, which may have jobs that they lack."
+      runbook_url: docs/monitoring.md#daprschedulerstorereplaced
+  - alert: DaprSchedulerPossibleLoss
+    expr: time() - (dapr_scheduler_store_possible_loss_timestamp_seconds != 0) < 86400
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.pod }} has dropped a torn write that no other replica has. Its jobs are lost if they were acknowledged."
+      runbook_url: docs/monitoring.md#daprschedulerpossibleloss
+  - alert: DaprSchedulerHasTwoLeaders
+    expr: sum(dapr_scheduler_leader) > 1
+    for: 3m
+    labels: {severity: critical}
+    annotations:
+      summary: "The replicas of the scheduler form two clusters, each with its own jobs."
+      runbook_url: docs/monitoring.md#daprschedulerhastwoleaders
+  - alert: DaprSchedulerDiskFails
+    expr: dapr_scheduler_store_health{state="unavailable"} == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The disk of {{ $labels.pod }} reports errors. The replica waits for it."
+      runbook_url: docs/monitoring.md#daprschedulerdiskfails
+  - alert: DaprSchedulerDiskSlow
+    expr: histogram_quantile(0.99, sum by (pod, le) (rate(dapr_scheduler_raft_append_seconds_bucket[5m]))) > 0.25
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The disk of {{ $labels.pod }} is so slow that it may delay jobs and elections."
+      runbook_url: docs/monitoring.md#daprschedulerdiskslow
   - alert: DaprSchedulerVolumeAlmostFull
     expr: dapr_scheduler_volume_used_bytes / dapr_scheduler_volume_size_bytes > 0.8
     for: 10m

@@ -22,11 +22,13 @@ const LONG_WAIT: Duration = Duration::from_secs(10);
 pub struct Comparison {
     /// When the warning is due; `None` afterwards.
     warning: Option<Instant>,
+    /// Of a possible loss.
+    has_told: bool,
 }
 
 impl Comparison {
     pub fn new() -> Self {
-        Self { warning: Some(Instant::now() + LONG_WAIT) }
+        Self { warning: Some(Instant::now() + LONG_WAIT), has_told: false }
     }
 
     pub async fn attempt(&mut self, node: &Node) -> Result<(), StorageError> {
@@ -34,13 +36,18 @@ impl Comparison {
         if !node.store().is_torn() || node.liveness().follows_leader() || node.voters().is_empty() {
             return Ok(());
         }
-        match longest_log(node).await {
-            Ok(longest) => {
+        match last_entries(node).await {
+            Ok(ends) => {
                 let own = node.store().clone().get_log_state().await?.last_log_id;
-                if let Some(longest) = longest.filter(|longest| Some(*longest) > own) {
-                    node.liveness().compared_logs(longest);
-                } else if node.store().mended().await {
+                let longer = ends.iter().copied().max().flatten().filter(|longest| Some(*longest) > own);
+                // The write may have been committed together with a member that has lost its log since.
+                if (longer.is_none() || ends.contains(&None)) && !std::mem::replace(&mut self.has_told, true) {
+                    node.store().note_possible_loss().await?;
                     tracing::warn!("no other member has the dropped write: it is lost if it was ever acknowledged");
+                }
+                match longer {
+                    Some(longest) => node.liveness().compared_logs(longest),
+                    None => drop(node.store().mended().await),
                 }
             }
             Err(silent) if self.warning.take_if(|due| *due <= Instant::now()).is_some() => {
@@ -55,25 +62,25 @@ impl Comparison {
     }
 }
 
-/// The highest last entry of the other voters. Fails with the names of those that do not answer.
+/// The last entries of the other voters. Fails with the names of those that do not answer.
 ///
 /// The dropped entries may have added voters. So this also asks all that another one names.
-async fn longest_log(node: &Node) -> Result<Option<LogId>, Vec<String>> {
+async fn last_entries(node: &Node) -> Result<Vec<Option<LogId>>, Vec<String>> {
     let mut next: Vec<_> = node.voters().into_values().collect();
-    let (mut asked, mut longest, mut silent) = (BTreeSet::from([node.member().name.clone()]), None, Vec::new());
+    let (mut asked, mut ends, mut silent) = (BTreeSet::from([node.member().name.clone()]), Vec::new(), Vec::new());
     while !next.is_empty() {
         let members: Vec<_> = next.drain(..).filter(|member| asked.insert(member.name.clone())).collect();
         for (member, log) in members.iter().zip(join_all(members.iter().map(|member| log_of(node, member))).await) {
             match log {
                 Some(Log { last, voters }) => {
-                    longest = longest.max(last);
+                    ends.push(last);
                     next.extend(voters);
                 }
                 None => silent.push(member.name.clone()),
             }
         }
     }
-    if silent.is_empty() { Ok(longest) } else { Err(silent) }
+    if silent.is_empty() { Ok(ends) } else { Err(silent) }
 }
 
 /// What a member has of this node's cluster.

@@ -9,8 +9,9 @@ use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use proto::raft::v1 as wire;
 
+use crate::core::Holdings;
 use crate::snapshot::Meta;
-use crate::types::{Entry, LogId, Member, Membership, NodeId, Record, StoredMembership, Types, Vote};
+use crate::types::{ClusterId, Entry, LogId, Member, Membership, NodeId, Record, StoredMembership, Types, Vote};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message} without {field}")]
@@ -43,6 +44,18 @@ pub fn id_of(term: u64, leader: NodeId, index: u64) -> LogId {
 
 pub fn read_log_id(id: wire::LogId) -> LogId {
     id_of(id.term, id.leader, id.index)
+}
+
+pub fn holdings(Holdings { cluster, last, missing }: Holdings) -> wire::Holdings {
+    wire::Holdings {
+        cluster: cluster.map(ClusterId::bytes).unwrap_or_default(),
+        last: last.as_ref().map(log_id),
+        missing,
+    }
+}
+
+pub fn read_holdings(wire::Holdings { cluster, last, missing }: &wire::Holdings) -> Holdings {
+    Holdings { cluster: ClusterId::parse(cluster), last: last.map(read_log_id), missing: *missing }
 }
 
 pub fn vote(vote: &Vote) -> wire::Vote {

@@ -50,12 +50,14 @@ pub async fn keep_in_touch(node: &Node) -> Infallible {
     }
 }
 
-/// Whether all other members answer. Without direct addresses there is nothing to find out, and none is asked.
+/// Whether all other members answer. Without direct addresses there is nothing to find out, and none is asked,
+/// unless members of a replaced cluster may have to hear of this one.
 async fn find_all(node: &Node) -> bool {
     let local = node.local();
     let known = node.members().into_values().chain(local.addresses.others());
     let mut others: BTreeMap<_, _> = known.map(|member| (member.name.clone(), member)).collect();
     others.remove(&local.member.name);
-    let others = others.values().filter(|member| !local.direct.is_empty() || local.addresses.spare(member).is_some());
+    let asks_all = !local.direct.is_empty() || !node.store().lineage().clusters().is_empty();
+    let others = others.values().filter(|member| asks_all || local.addresses.spare(member).is_some());
     join_all(others.map(|member| node.peers().find(member))).await.iter().all(Option::is_some)
 }

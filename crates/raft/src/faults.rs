@@ -1,66 +1,83 @@
 //! What has gone wrong with the files of a member. Whoever reads or writes them notes it here, because openraft keeps
 //! only the text of an error.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::sync::watch;
+use parking_lot::Mutex;
 
-/// The error number of a sector that the disk cannot read.
-const EIO: i32 = 5;
+use crate::core::{Fault, Health};
 
-/// Clones share the faults.
+/// How EIO is displayed and debugged. Libraries pass on only such a text.
+const EIO: [&str; 2] = ["(os error 5)", "Os { code: 5,"];
+
+/// The first fault of each kind: later ones may follow from it. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Faults {
-    damage: watch::Sender<Option<String>>,
-    was_full: Arc<AtomicBool>,
-}
+pub struct Faults(Arc<Mutex<BTreeMap<Health, String>>>);
 
 impl Faults {
-    /// Notes damage. Only the first is kept, because later ones may follow from it.
-    pub fn damaged(&self, what: String) {
-        self.damage.send_if_modified(|damage| {
-            let is_first = damage.is_none();
-            damage.get_or_insert(what);
-            is_first
-        });
+    /// What an error of a file of the store means. `None` for one of the set-up, such as a missing permission.
+    pub fn kind_of(error: &io::Error) -> Option<Health> {
+        match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(Health::Full),
+            _ if EIO.iter().any(|text| error.to_string().contains(text)) => Some(Health::Unavailable),
+            ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound => Some(Health::Damaged),
+            _ => None,
+        }
     }
 
-    /// Notes an error of a file of the store, if it means damage or a full volume.
+    /// Notes a fault.
+    pub fn found(&self, Fault { health, what }: Fault) {
+        self.0.lock().entry(health).or_insert(what);
+    }
+
+    /// Notes damage.
+    pub fn damaged(&self, what: String) {
+        self.found(Fault { health: Health::Damaged, what });
+    }
+
+    /// Notes an error of a file of the store, if it [means a fault](Faults::kind_of).
     pub fn note(&self, error: &io::Error) {
-        self.note_as(error, || error.to_string());
+        if let Some(health) = Self::kind_of(error) {
+            self.found(Fault { health, what: error.to_string() });
+        }
     }
 
     /// Like [`Faults::note`], for an error that does not name its file.
     pub fn note_at(&self, path: &Path, error: &io::Error) {
-        self.note_as(error, || format!("{}: {error}", path.display()));
+        self.note(&io::Error::new(error.kind(), format!("{}: {error}", path.display())));
     }
 
-    fn note_as(&self, error: &io::Error, what: impl Fn() -> String) {
-        match error.kind() {
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => self.was_full.store(true, Ordering::Release),
-            ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound => self.damaged(what()),
-            _ if error.raw_os_error() == Some(EIO) => self.damaged(what()),
-            _ => {}
-        }
+    pub(crate) fn take_from(&self, other: &Self) {
+        let theirs = other.0.lock().clone();
+        self.0.lock().extend(theirs);
     }
 
-    /// What is damaged, if anything is.
+    /// Returns whether there was such a fault.
+    pub(crate) fn forget(&self, kind: Health) -> bool {
+        self.0.lock().remove(&kind).is_some()
+    }
+
+    /// Whether there is such a fault.
+    pub fn has(&self, kind: Health) -> bool {
+        self.0.lock().contains_key(&kind)
+    }
+
+    pub(crate) fn health(&self, is_open: bool) -> Health {
+        Health::of(self.0.lock().keys().copied(), is_open)
+    }
+
+    /// The worst fault that can make a store fail.
+    pub fn worst(&self) -> Option<Fault> {
+        let faults = self.0.lock();
+        faults.range(Health::Full..).next_back().map(|(health, what)| Fault { health: *health, what: what.clone() })
+    }
+
+    /// Why the store needs a repair, if it does.
     pub fn damage(&self) -> Option<String> {
-        self.damage.borrow().clone()
-    }
-
-    /// Returns what is damaged, once something is.
-    pub async fn until_damaged(&self) -> String {
-        let mut damage = self.damage.subscribe();
-        damage.wait_for(Option::is_some).await.ok().and_then(|what| what.clone()).unwrap_or_default()
-    }
-
-    /// Whether a write has failed for lack of space.
-    pub fn was_full(&self) -> bool {
-        self.was_full.load(Ordering::Acquire)
+        self.worst().filter(|fault| fault.health.needs_repair()).map(|fault| fault.what)
     }
 }
 
@@ -69,14 +86,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_volume_and_a_missing_permission_are_no_damage() {
-        let faults = Faults::default();
-        faults.note(&ErrorKind::PermissionDenied.into());
-        assert_eq!((faults.damage(), faults.was_full()), (None, false));
-        faults.note(&ErrorKind::StorageFull.into());
-        assert_eq!((faults.damage(), faults.was_full()), (None, true));
-        faults.note(&io::Error::new(ErrorKind::InvalidData, "first"));
-        faults.note(&io::Error::from_raw_os_error(EIO));
+    fn only_wrong_content_is_damage() {
+        let (faults, eio) = (Faults::default(), io::Error::from_raw_os_error(5));
+        for (error, if_closed, if_open) in [
+            (ErrorKind::PermissionDenied.into(), Health::Sound, Health::Sound),
+            (ErrorKind::StorageFull.into(), Health::Full, Health::Sound),
+            (io::Error::new(ErrorKind::InvalidData, format!("{eio:?}")), Health::Unavailable, Health::Unavailable),
+            (io::Error::new(ErrorKind::InvalidData, eio), Health::Unavailable, Health::Unavailable),
+            (io::Error::new(ErrorKind::InvalidData, "first"), Health::Damaged, Health::Damaged),
+            (ErrorKind::UnexpectedEof.into(), Health::Damaged, Health::Damaged),
+        ] {
+            faults.note(&error);
+            assert_eq!([faults.health(false), faults.health(true)], [if_closed, if_open], "{error}");
+        }
         assert_eq!(faults.damage().as_deref(), Some("first"));
     }
 }

@@ -12,10 +12,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::compaction::Compaction;
+use crate::core::Health;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
 use crate::machine::Raft;
+use crate::network::Peers;
 use crate::status::{Leadership, STATE_EXPIRES};
+use crate::store::Store;
 use crate::types::{ClusterId, Metrics};
 use crate::{HEARTBEAT, LEADER_LEASE};
 
@@ -41,11 +44,6 @@ pub enum Unhealthy {
         /// The cluster that has this node as a member.
         other: ClusterId,
     },
-    #[error(
-        "this member has acknowledged entry {index}, which its log lacks: the volume was restored from an older copy, \
-         or lost data. Delete this member's store, and it gets the state from the others"
-    )]
-    LostEntries { index: u64 },
 }
 
 /// Derives [`Leadership`] from Raft's state. Nothing else writes it. For a durable state, the task also
@@ -54,21 +52,22 @@ pub struct LeadershipTask {
     raft: Raft,
     liveness: Liveness,
     local: Arc<LocalNode>,
+    store: Store,
     leadership: watch::Sender<Leadership>,
     compaction: Option<Compaction>,
 }
 
 impl LeadershipTask {
-    pub(crate) fn new(raft: Raft, liveness: Liveness, local: Arc<LocalNode>) -> (Self, watch::Receiver<Leadership>) {
+    pub(crate) fn new(raft: Raft, Peers { liveness, local, store, .. }: Peers) -> (Self, watch::Receiver<Leadership>) {
         let (leadership, rx) = watch::channel(Leadership::default());
-        (Self { raft, liveness, local, leadership, compaction: None }, rx)
+        (Self { raft, liveness, local, store, leadership, compaction: None }, rx)
     }
 
     pub(crate) fn with(self, compaction: Option<Compaction>) -> Self {
         Self { compaction, ..self }
     }
 
-    /// Runs until stopped. Fails if Raft fails or does not respond.
+    /// Runs until stopped. Fails if Raft fails or does not respond, or if the store must leave it.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let compaction = async {
             let Some(compaction) = &self.compaction else { return std::future::pending().await };
@@ -82,11 +81,27 @@ impl LeadershipTask {
         }
     }
 
+    fn core_reported(&self) {
+        if !self.store.hangs() {
+            self.liveness.core_reported();
+        }
+    }
+
+    /// Two nodes with one id would both count as that voter. A member may be renamed, though.
+    async fn refuse_copied_log(&self, metrics: &Metrics) {
+        if let Some(owner) = metrics.membership_config.membership().get_node(&self.local.id)
+            && owner.name != self.local.member.name
+            && self.local.addresses.lists(&owner.name)
+        {
+            self.store.condemn(Health::LostEntries, format!("this log was copied from member {}", owner.name)).await;
+        }
+    }
+
     /// An idle core publishes nothing.
     async fn ping_core(&self) -> Result<Infallible, BoxError> {
         loop {
             self.raft.with_raft_state(|_| ()).await?;
-            self.liveness.core_reported();
+            self.core_reported();
             // Its answer is the only sign that its disk does not hang.
             tokio::time::sleep(HEARTBEAT).await;
         }
@@ -98,6 +113,8 @@ impl LeadershipTask {
         loop {
             let now = metrics.borrow_and_update().clone();
             now.running_state.clone()?;
+            self.refuse_copied_log(&now).await;
+            self.store.check_verdict().inspect_err(|_| self.set(Leadership::Unknown))?;
             self.check_health(&now, silent_checks)?;
             self.liveness.set_members(now.membership_config.clone());
             self.update(&now).await;
@@ -109,7 +126,7 @@ impl LeadershipTask {
                 () = stop.cancelled() => return Ok(()),
                 changed = metrics.changed() => {
                     changed?;
-                    self.liveness.core_reported();
+                    self.core_reported();
                 }
                 // Raft's state does not change when a proof expires, or while a disk hangs.
                 () = tokio::time::sleep(CHECK_INTERVAL) => {}
@@ -121,12 +138,6 @@ impl LeadershipTask {
     fn check_health(&self, metrics: &Metrics, silent_checks: u32) -> Result<(), Unhealthy> {
         if silent_checks > MAX_SILENT_CHECKS {
             return Err(Unhealthy::Silent { for_secs: self.liveness.core_silence().as_secs() });
-        }
-        if let Some(index) = self.liveness.lost_entry() {
-            if let Some(compaction) = &self.compaction {
-                compaction.node.store().faults().damaged(format!("the log lacks entry {index}, which it once had"));
-            }
-            return Err(Unhealthy::LostEntries { index });
         }
         match self.liveness.claim() {
             Some((other, lasts)) if lasts > CLAIM_LIMIT && is_alone(metrics) => {

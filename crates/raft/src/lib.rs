@@ -6,11 +6,12 @@
 //!
 //! | part | does |
 //! |---|---|
-//! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness, torn writes |
+//! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness, torn writes, health |
 //! | [`Node`] | a running member: its state, and proposals of records |
 //! | [`Tasks`] | what must run beside a node. [`Tasks::spawn`] starts it all |
 //! | `start`, `replacement`, `hand_over`, `stopping` | start of a member, also as a new cluster; its successor; its stop |
-//! | [`Faults`], `retirement`, [`Remains`] | damage; removal of a damaged member; what is left of its store |
+//! | [`Faults`], [`uncached`] | what is wrong with a store; reads that reach the disk |
+//! | `retirement`, [`Remains`], `survey` | removal of a damaged member; what is left of its store; what all stores have |
 //! | [`Leadership`], `leadership`, `liveness` | whether this node leads, and when each member last accepted its messages |
 //! | `membership`, `departed`, `membership_changes` | founding and joining a cluster; removal of members |
 //! | [`UplinkTask`] | connects a follower to the leader, for messages of the service |
@@ -119,15 +120,17 @@ mod status;
 mod stopping;
 mod store;
 mod succession;
+mod survey;
 mod suspension;
 mod tasks;
 mod transport;
 mod types;
+pub mod uncached;
 mod uplink;
 
 use std::time::Duration;
 
-pub use self::core::LogLimits;
+pub use self::core::{Fault, Health, LogLimits};
 pub use addresses::Members;
 pub use credentials::Credentials;
 pub use durable::{Durable, Incoming, Parts, Task};
@@ -136,7 +139,7 @@ pub use machine::{Application, Machine, StateMachine};
 pub use node::{Node, NotReplicated};
 pub use options::{Discovery, Options, Roster, Shrinking};
 pub use random::seed_thread;
-pub use retirement::{NotRetired, OtherLeader};
+pub use retirement::NotRetired;
 pub use server::{bind, serve};
 pub use service::PeerService;
 pub use snapshot::{Arriving, SnapshotData};

@@ -40,8 +40,6 @@ struct Signs {
     acknowledgements: Acknowledgements,
     members: Arc<StoredMembership>,
     claim: Option<Claim>,
-    /// An entry that this node has acknowledged, and does not have.
-    lost_entry: Option<u64>,
     /// The last entry of the longest log, if all voters have named theirs to this node.
     longest_log: Option<LogId>,
     /// This node hands leadership over, and acts on no proof that it leads.
@@ -140,16 +138,6 @@ impl Liveness {
     pub fn is_spare(&self, term: u64, leader: NodeId, member: NodeId) -> bool {
         let signs = self.signs.lock();
         signs.acknowledgements.is_spare(term, signs.members.membership().get_joint_config(), leader, member)
-    }
-
-    /// This node lacks an entry that it has acknowledged.
-    pub fn lost(&self, index: u64) {
-        self.signs.lock().lost_entry = Some(index);
-    }
-
-    /// See [`Liveness::lost`].
-    pub fn lost_entry(&self) -> Option<u64> {
-        self.signs.lock().lost_entry
     }
 
     /// All voters have named their last entries, and this is the highest.

@@ -38,13 +38,6 @@ pub struct MajorityLost {
     cluster: ClusterId,
 }
 
-/// Two nodes have one id, so both would count as one voter.
-#[derive(Debug, thiserror::Error)]
-#[error("this log was copied from member {original}, which still runs: delete this log, and the member gets its own")]
-pub struct CopiedLog {
-    original: String,
-}
-
 /// Keeps this node a member of its cluster.
 pub struct MembershipTask {
     node: Node,
@@ -133,7 +126,6 @@ impl MembershipTask {
     /// Asks the other members for their state, and acts on it.
     async fn attempt(&mut self) -> Result<(), BoxError> {
         let others = self.probe_others().await;
-        self.check_log(&others)?;
         let is_blank = self.node.store().is_blank().await?;
         self.check_readiness(&others, is_blank);
         if self.node.leads_until().is_some() {
@@ -195,20 +187,13 @@ impl MembershipTask {
         self.node.liveness().members_answered(&answers, local.addresses.patience());
     }
 
-    /// Checks whether the member to which this log belongs runs elsewhere.
-    fn check_log(&self, others: &[Probed]) -> Result<(), CopiedLog> {
-        let (me, members) = (self.node.local().id, self.node.members());
-        let Some(owner) = members.get(&me) else { return Ok(()) };
-        match others.iter().find(|other| other.member.name == owner.name && other.node_id() == Some(me)) {
-            Some(original) => Err(CopiedLog { original: original.member.name.clone() }),
-            None => Ok(()),
-        }
-    }
-
     /// Acts for a node without a log.
     async fn found_or_join(&mut self, others: &[Probed]) -> Result<(), BoxError> {
         let options = self.node.options();
-        let answers = others.iter().map(|other| (other.member.name.as_str(), other.answer())).collect();
+        // One that has set its log aside waits for a leader too, and only force ends that.
+        let is_empty = |other: &Probed| other.state.as_ref().is_some_and(|state| state.had_log && !state.stops);
+        let answer = |other| if options.force_new_cluster && is_empty(other) { Answer::Blank } else { other.answer() };
+        let answers = others.iter().map(|other| (other.member.name.as_str(), answer(other))).collect();
         match next_step(&ClusterView { me: &options.me.name, others: answers, forced: options.force_new_cluster }) {
             Step::Join(_) => {
                 if let Some((member, leader)) = leader_among(others) {

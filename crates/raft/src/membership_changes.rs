@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tonic::Status;
 
 use crate::LEADER_LEASE;
-use crate::core::losing_votes;
+use crate::core::{losing_votes, majority};
 use crate::format_guard::FormatGuard;
 use crate::machine::Raft;
 use crate::network::Peers;
@@ -204,8 +204,8 @@ impl MembershipChanges {
         Ok(stopping.into_iter().map(|(id, _)| id).chain(silent).collect())
     }
 
-    /// Removes all members with the name of `damaged`, so that it may give its store up. Refuses while any other
-    /// member is missing: members are repaired one at a time.
+    /// Removes all members with the name of `damaged`, so that it may give its store up. Refuses unless the others
+    /// that vote are a majority of all, those under repair included.
     pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
         let (peers, _changing) = (&self.peers, self.changing.lock().await);
         let asked = peers.liveness.now();
@@ -227,9 +227,11 @@ impl MembershipChanges {
         let is_present = |id: &NodeId| *id == peers.local.id || present.contains(id);
         let name_of = |id: NodeId| members.get_node(&id).map(|member| &member.name);
         let sound: BTreeSet<_> = members.voter_ids().filter(is_present).filter_map(name_of).collect();
-        let mut expected = members.voter_ids().filter_map(name_of).chain(peers.local.addresses.listed());
-        if let Some(missing) = expected.find(|name| **name != damaged.name && !sound.contains(name)) {
-            return Err(Status::failed_precondition(format!("{missing} does not vote, and only one may be missing")));
+        let all: BTreeSet<_> = members.voter_ids().filter_map(name_of).chain(peers.local.addresses.listed()).collect();
+        let (voting, missing): (Vec<&String>, Vec<_>) =
+            all.iter().filter(|name| ***name != damaged.name).partition(|name| sound.contains(*name));
+        if let Some(missing) = missing.first().filter(|_| voting.len() < majority(all.len())) {
+            return Err(Status::failed_precondition(format!("{missing} does not vote, and the rest is no majority")));
         }
         self.remove_from(&members, &gone).await
     }

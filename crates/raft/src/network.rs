@@ -17,7 +17,7 @@ use tonic::Status;
 use crate::HEARTBEAT;
 use crate::append::last_of_only_records;
 use crate::codec::{self, Appended, Missing};
-use crate::core::Moment;
+use crate::core::{Health, Lineage, Moment};
 use crate::durable::Parts;
 use crate::liveness::Liveness;
 use crate::local_node::LocalNode;
@@ -130,13 +130,36 @@ impl Peers {
 
     fn probe_request(&self, member: &Member) -> wire::Request {
         let to = Contact { node: 0, member: member.clone() };
-        self.local.request_to(&to, request::Body::Probe(wire::ProbeRequest {}))
+        self.local.request_to(&to, request::Body::Probe(wire::ProbeRequest { replaced: self.store.lineage().bytes() }))
+    }
+
+    /// Takes the cluster of another member, and those that it has replaced.
+    pub(crate) async fn hear_of(&self, cluster: &[u8], replaced: &[u8]) {
+        let Some((own, other)) = self.local.cluster().zip(ClusterId::parse(cluster)) else { return };
+        let (ours, theirs) = (self.store.lineage(), Lineage::parse(replaced));
+        if ours.gives_way(own, other, &theirs) && self.store.is_blank().await.is_ok_and(|is_blank| !is_blank) {
+            self.store
+                .condemn(Health::Replaced, format!("the new cluster {other} has replaced its cluster {own}"))
+                .await;
+        } else if own == other
+            && !theirs.clusters().iter().all(|cluster| ours.has(*cluster))
+            && let Err(error) = self.store.extend_lineage(theirs.clusters().to_vec()).await
+        {
+            tracing::warn!(%error, "cannot store which clusters this one has replaced");
+        }
+    }
+
+    /// Fails while this node must neither lead nor follow.
+    pub(crate) fn check_store(&self) -> Result<(), Status> {
+        self.store.check_verdict().map_err(|fault| Status::unavailable(fault.to_string()))?;
+        if self.store.hangs() { Err(Status::unavailable("the disk hangs")) } else { Ok(()) }
     }
 
     async fn read_state(&self, address: &str, reply: Reply<'_>) -> Option<wire::ProbeReply> {
         match within(PROBE_LIMIT, reply).await {
             Ok(reply::Body::Probe(state)) => {
                 self.local.addresses.told(&state.name, &state.direct);
+                self.hear_of(&state.cluster, &state.replaced).await;
                 Some(state)
             }
             Ok(_) => None,
@@ -182,7 +205,8 @@ impl RaftNetworkFactory<Types> for Peers {
 pub struct Peer {
     target: Contact,
     peers: Peers,
-    /// The last request, if it had only records and succeeded. Heartbeats have their own `Peer`, which has none.
+    /// The last request, if it had only records of a durable state and succeeded.
+    /// Heartbeats have their own `Peer`, which has none.
     last_records: Option<SentRecords>,
 }
 
@@ -208,7 +232,6 @@ impl Peer {
         self.peers.call(&self.target, body, limit).await
     }
 
-    /// Sends an append of a leader with a durable state.
     async fn replicate(&mut self, mut rpc: AppendEntriesRequest<Types>) -> Result<Appended, Status> {
         let (sent, committed) = (self.peers.liveness.now(), rpc.leader_commit);
         if let Some(before) = &mut self.last_records
@@ -221,10 +244,8 @@ impl Peer {
             return Ok(Appended::All);
         }
         self.last_records = None;
-        // openraft counts entries that this node's disk is still writing.
-        rpc.leader_commit = committed.min(self.peers.store.committed());
         let reply = self.append_unless_lost(&mut rpc).await?;
-        if reply == Appended::All {
+        if reply == Appended::All && self.peers.store.is_tracked() {
             self.last_records = last_of_only_records(&rpc).map(|last| SentRecords { sent, last, committed });
         }
         Ok(reply)
@@ -255,16 +276,8 @@ impl Peer {
         Ok(reply)
     }
 
-    async fn append(&self, rpc: &AppendEntriesRequest<Types>) -> Result<Appended, Status> {
-        let sent = self.peers.liveness.now();
-        let reply = self.exchange(rpc).await?;
-        if !matches!(reply, Appended::HigherVote(_)) {
-            self.peers.liveness.accepted(rpc.vote.leader_id.term, self.target.node, sent);
-        }
-        Ok(reply)
-    }
-
     async fn exchange(&self, rpc: &AppendEntriesRequest<Types>) -> Result<Appended, Status> {
+        self.peers.check_store()?;
         let request = codec::append(rpc);
         let limit = append_limit(prost::Message::encoded_len(&request));
         let reply::Body::Append(reply) = self.call(request::Body::Append(request), limit).await? else {
@@ -377,8 +390,7 @@ impl RaftNetworkV2<Types> for Peer {
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, Failure> {
         let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
-        let reply = if self.peers.store.is_tracked() { self.replicate(rpc).await } else { self.append(&rpc).await };
-        Ok(match reply.map_err(|status| failure(&status))? {
+        Ok(match self.replicate(rpc).await.map_err(|status| failure(&status))? {
             Appended::All => Ok(last),
             Appended::Partly(last) => Ok(last),
             Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote)),

@@ -211,7 +211,7 @@ impl Node {
 
     /// Whether this node may become the leader.
     pub(crate) fn is_eligible(&self) -> bool {
-        !self.is_stopping() && !self.store().is_torn()
+        !self.is_stopping() && !self.store().is_torn() && self.peers.check_store().is_ok()
     }
 
     /// Founds a cluster with only this node, which others can join.
@@ -248,6 +248,7 @@ impl Node {
         if record.len() > MAX_RECORD {
             return Err(NotReplicated::TooLarge { bytes: record.len() });
         }
+        self.store().keep_pace().await;
         let _writing = self.gate().enter().await.ok_or(NotReplicated::HandingOver)?;
         let written = self.raft().client_write(Record(record)).await;
         written.map(|_| ()).map_err(|error| NotReplicated::Raft(error.into()))

@@ -43,9 +43,16 @@ async fn ask(peers: &Peers, members: &Membership) -> OldCluster {
         return OldCluster::Lives;
     }
     let answer = |voter: &NodeId| match members.get_node(voter).and_then(|member| states.get(&member.name)) {
-        _ if *voter == local.id => Answer::Belongs,
+        // One that abstains helps no majority.
+        _ if *voter == local.id => {
+            if peers.store.is_torn() {
+                Answer::Silent
+            } else {
+                Answer::Belongs
+            }
+        }
         Some(state) if ClusterId::parse(&state.cluster) != local.cluster() => Answer::Blank,
-        Some(state) if state.node == *voter => Answer::Belongs,
+        Some(state) if state.node == *voter && !state.abstains => Answer::Belongs,
         // A member with another id may have got its vote after the end of this log.
         _ => Answer::Silent,
     };

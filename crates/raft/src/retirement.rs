@@ -8,7 +8,7 @@ use proto::raft::v1::{self as wire, request};
 use tonic::Code;
 
 use crate::node::Node;
-use crate::types::{ClusterId, Contact};
+use crate::types::Contact;
 
 /// The removal needs two commits.
 const RETIRE_LIMIT: Duration = Duration::from_secs(10);
@@ -30,19 +30,10 @@ pub enum NotRetired {
     },
 }
 
-/// Whose leader another member is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OtherLeader {
-    /// This member can follow it.
-    OfThisCluster,
-    /// This member's log is of a cluster that was replaced.
-    OfAnotherCluster,
-}
-
 impl Node {
     /// Returns once the store may be given up. From the first request on, this process asks for no vote any more.
     pub async fn retire(&self) -> Result<(), NotRetired> {
-        let (leader, _) = self.find_leader().await.ok_or(NotRetired::NoLeader)?;
+        let leader = self.find_leader().await.ok_or(NotRetired::NoLeader)?;
         self.liveness().retire();
         let retired = self.peers().ask(&leader, request::Body::Retire(wire::RetireRequest {}), RETIRE_LIMIT).await;
         retired.map_err(|error| {
@@ -53,10 +44,8 @@ impl Node {
     }
 
     /// Whether another member says that it leads.
-    pub async fn other_leader(&self) -> Option<OtherLeader> {
-        let (_, cluster) = self.find_leader().await?;
-        let is_foreign = !self.members().is_empty() && cluster != self.local().cluster();
-        Some(if is_foreign { OtherLeader::OfAnotherCluster } else { OtherLeader::OfThisCluster })
+    pub async fn another_leads(&self) -> bool {
+        self.find_leader().await.is_some()
     }
 
     /// Whether the list of members names only this one, and so does its log.
@@ -64,10 +53,10 @@ impl Node {
         self.local().addresses.others().is_empty() && self.members().len() <= 1
     }
 
-    async fn find_leader(&self) -> Option<(Contact, Option<ClusterId>)> {
+    async fn find_leader(&self) -> Option<Contact> {
         let ask = |member| async move {
             let state = self.peers().probe(&member).await.filter(|state| state.leads)?;
-            Some((Contact { node: state.node, member }, ClusterId::parse(&state.cluster)))
+            Some(Contact { node: state.node, member })
         };
         join_all(self.local().addresses.others().into_iter().map(ask)).await.into_iter().flatten().next()
     }

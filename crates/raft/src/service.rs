@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 use crate::MAX_MESSAGE;
 use crate::append::completes_log;
 use crate::codec::{self, Appended, Missing};
+use crate::core::{Health, Holdings};
 use crate::gate::WriteGate;
 use crate::incoming_checkpoint::IncomingCheckpoint;
 use crate::incoming_snapshot::{IncomingSnapshot, Progress};
@@ -28,7 +29,7 @@ use crate::machine::{Checkpoints, Raft};
 use crate::membership_changes::MembershipChanges;
 use crate::network::{Peers, too_new};
 use crate::store::{Origin, Store};
-use crate::types::{ClusterId, NodeId, Vote};
+use crate::types::{ClusterId, LogId, NodeId, Vote};
 
 /// Committed bytes that wait in memory to be applied, above which a member takes no more entries.
 const MAX_BACKLOG: u64 = 16 << 20;
@@ -44,6 +45,7 @@ pub struct PeerService {
     pub(crate) gate: Arc<WriteGate>,
     pub(crate) changes: MembershipChanges,
     store: Store,
+    peers: Peers,
     incoming: IncomingSnapshot,
     /// Only for a durable state.
     checkpoint: Option<IncomingCheckpoint>,
@@ -55,7 +57,17 @@ impl PeerService {
         let checkpoint = durable.map(|state| IncomingCheckpoint::new(state, store.clone()));
         let (local, liveness) = (peers.local.clone(), peers.liveness.clone());
         let changes = MembershipChanges::new(raft.clone(), peers.clone());
-        Self { raft, local, liveness, gate, changes, store, incoming: IncomingSnapshot::default(), checkpoint }
+        Self {
+            raft,
+            local,
+            liveness,
+            gate,
+            changes,
+            store,
+            peers: peers.clone(),
+            incoming: IncomingSnapshot::default(),
+            checkpoint,
+        }
     }
 
     /// Removes the parts of a snapshot whose leader has sent no more for so long.
@@ -84,7 +96,10 @@ impl PeerService {
         let needs_no_cluster = is_probe || matches!(request.body, Some(request::Body::Retire(_)));
         let _member = if needs_no_cluster { None } else { Some(self.admit(&request).await?) };
         let body = match request.body.ok_or_else(|| Status::invalid_argument("request without body"))? {
-            request::Body::Probe(wire::ProbeRequest {}) => reply::Body::Probe(self.state()),
+            request::Body::Probe(probe) => {
+                self.peers.hear_of(&request.cluster, &probe.replaced).await;
+                reply::Body::Probe(self.state())
+            }
             request::Body::Append(rpc) => reply::Body::Append(self.append(rpc).await?),
             request::Body::Vote(rpc) => reply::Body::Vote(self.vote(rpc).await?),
             request::Body::Snapshot(part) => reply::Body::Snapshot(self.snapshot(part).await?),
@@ -104,7 +119,7 @@ impl PeerService {
         let staying = self.local.stay_in_cluster().await;
         let (theirs, ours) = (ClusterId::parse(&request.cluster), self.local.cluster());
         if theirs.is_some() && theirs == ours && request.to_node == self.local.id {
-            return Ok(staying);
+            return self.peers.check_store().map(|()| staying);
         }
         // The leader of another cluster has this node as a member. If this node founded its own cluster alone, because
         // its list was too short, it gives that one up.
@@ -112,7 +127,9 @@ impl PeerService {
             if let Some(leader) = &request.from {
                 self.local.addresses.remember(codec::read_member(leader.clone()));
             }
-            if self.local.may_be_claimed() && ours.is_some_and(|ours| ours != theirs) {
+            let lineage = self.store.lineage();
+            let is_replaced = lineage.has(theirs) || lineage.has(ClusterId::UNKNOWN);
+            if self.local.may_be_claimed() && !is_replaced && ours.is_some_and(|ours| ours != theirs) {
                 self.liveness.claimed(theirs);
             }
         }
@@ -121,7 +138,7 @@ impl PeerService {
         Err(Status::not_found(format!("this is member {me} of {ours}, not {to} of {theirs}")))
     }
 
-    fn state(&self) -> wire::ProbeReply {
+    pub(crate) fn state(&self) -> wire::ProbeReply {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = metrics.membership_config.membership();
         let has_log = self.local.had_log() || metrics.last_log_index.is_some() || metrics.snapshot.is_some();
@@ -139,13 +156,55 @@ impl PeerService {
             newest_format: self.local.newest_format,
             damaged: self.store.faults().damage().is_some(),
             had_log: self.store.origin() != Origin::Own && !has_log,
+            replaced: self.store.lineage().bytes(),
+            health: self.store.health().name().into(),
+            abstains: self.store.is_torn(),
+            holdings: self.holdings().map(codec::holdings),
         }
+    }
+
+    fn holdings(&self) -> Option<Holdings> {
+        if self.store.origin() == Origin::StandIn {
+            return self.store.closed_holdings();
+        }
+        let metrics = self.raft.data_metrics();
+        let log = metrics.borrow_watched();
+        // Only the checkpoint has the purged entries, and it may be what is damaged.
+        let missing = log.purged.filter(|_| self.store.health().needs_repair()).map_or(0, |id| id.index + 1);
+        Some(Holdings { cluster: self.local.cluster().filter(|_| log.last_log.is_some()), last: log.last_log, missing })
+    }
+
+    /// Refuses a leader that has other entries in the place of committed ones. It was elected by a member whose volume
+    /// went back in time unnoticed. Raft would take them for equal, and this store may have the only copy of its own.
+    async fn compare_history(&self, vote: Vote, mut theirs: Vec<LogId>) -> Result<(), Status> {
+        let Some(committed) = self.store.committed() else { return Ok(()) };
+        theirs.retain(|id| id.index <= committed.index && id.leader_id != committed.leader_id);
+        if theirs.is_empty() {
+            return Ok(());
+        }
+        let contradicted = self.raft.with_raft_state(move |state| {
+            let differs = |id: &LogId| state.log_ids.get(id.index).map_or(*id > committed, |own| own != *id);
+            theirs.into_iter().find(differs).filter(|_| vote >= *state.vote_ref())
+        });
+        if let Some(LogId { index, .. }) = contradicted.await.map_err(stopped)? {
+            let what = format!(
+                "the leader lacks the acknowledged entries {index} to {}, which this store has",
+                committed.index
+            );
+            self.store.condemn(Health::Replaced, what).await;
+        }
+        self.peers.check_store()
     }
 
     async fn append(&self, rpc: wire::AppendRequest) -> Result<wire::AppendReply, Status> {
         let mut rpc = codec::read_append(rpc).map_err(incomplete)?;
         self.refuse_own_vote(&rpc.vote)?;
         let (committed, previous) = (rpc.leader_commit.map(|id| id.index), rpc.prev_log_id);
+        self.compare_history(
+            rpc.vote,
+            previous.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id)).collect(),
+        )
+        .await?;
         let is_heartbeat = rpc.entries.is_empty();
         let postpones = !is_heartbeat && previous.is_some() && self.backlog() > MAX_BACKLOG;
         if postpones {
@@ -161,8 +220,10 @@ impl PeerService {
             Err(AppendError::HigherVote(vote)) => return Ok(codec::append_reply(&Appended::HigherVote(vote))),
             Err(AppendError::Conflict { log_id, .. }) => {
                 // A heartbeat names the last entry that this member has acknowledged.
-                if is_heartbeat && self.store.is_tracked() {
-                    self.liveness.lost(log_id.index);
+                if is_heartbeat {
+                    let cause = "the volume was restored from an older copy, or lost data";
+                    let what = format!("the log lacks entry {}, which it once had: {cause}", log_id.index);
+                    self.store.condemn(Health::LostEntries, what).await;
                 }
                 Appended::Conflict
             }
@@ -221,6 +282,7 @@ impl PeerService {
         self.refuse_own_vote(&vote)?;
         let meta = part.meta.clone().unwrap_or_default();
         let (id, meta) = (meta.id.clone(), codec::read_meta(meta).map_err(incomplete)?);
+        self.compare_history(vote, Vec::from_iter(meta.last_log_id)).await?;
         let (format, newest) = (part.format, self.local.newest_format);
         let Progress { next, whole } = match &self.checkpoint {
             _ if format <= 1 => self.incoming.add(vote, &id, &part)?,

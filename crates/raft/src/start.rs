@@ -20,7 +20,7 @@ use crate::node::Node;
 use crate::options::Options;
 use crate::service::PeerService;
 use crate::start_error::StartError;
-use crate::store::{Identity, Store};
+use crate::store::{Identity, OpenError, Store};
 use crate::tasks::Tasks;
 use crate::transport::Transport;
 use crate::types::{NodeId, Types};
@@ -38,8 +38,7 @@ impl Node {
         store: Store,
         transport: Arc<dyn Transport>,
     ) -> Result<(Self, Machine<A>, Tasks), StartError> {
-        store.admit(1)?;
-        let identity = store.identify()?;
+        let identity = examine(&store, 1)?;
         let machine = Machine::<A>::open(store.clone())?;
         let start = Start { options, store, transport, machine: machine.for_raft(), newest_format: 1, durable: None };
         let (node, tasks) = start.run(identity).await?;
@@ -57,8 +56,8 @@ impl Node {
         store.flush().await?;
         let opening = store.clone();
         let open = move || -> Result<_, StartError> {
-            opening.admit(D::NEWEST_FORMAT)?;
-            Ok((opening.identify()?, OnDisk::<D>::open(opening, volume)?))
+            let identity = examine(&opening, D::NEWEST_FORMAT)?;
+            Ok((identity, OnDisk::<D>::open(opening, volume, identity.node)?))
         };
         let (identity, state) = store.compute(open).await.map_err(|e| StartError::State(e.into()))??;
         let (machine, durable) = (StateMachine::new(state.clone()), Arc::new(state.clone()));
@@ -67,6 +66,14 @@ impl Node {
         let (node, tasks) = start.run(identity).await?;
         Ok((node, state.machine, tasks))
     }
+}
+
+/// Fails unless the store may take part in Raft.
+fn examine(store: &Store, newest_format: u32) -> Result<Identity, StartError> {
+    store.admit(newest_format)?;
+    store.compare_files()?;
+    store.check_verdict().map_err(OpenError::from)?;
+    Ok(store.identify()?)
 }
 
 /// A member whose state is open.
@@ -90,14 +97,13 @@ impl Start {
         let mut config = config(options.snapshot_after.unwrap_or(SNAPSHOT_AFTER))?;
         config.enable_elect = !store.is_torn();
         if let Some((_, limits)) = durable {
-            store.track(identity.node, limits)?;
+            store.track(limits)?;
             // Only `Compaction` purges.
             config.max_in_snapshot_log_to_keep = u64::MAX;
         }
         let raft = start_raft(identity.node, Arc::new(config), peers.clone(), store.clone(), machine).await?;
         elect_if_alone(&raft, identity.node).await?;
-        let (leadership_task, leadership) =
-            LeadershipTask::new(raft.clone(), peers.liveness.clone(), peers.local.clone());
+        let (leadership_task, leadership) = LeadershipTask::new(raft.clone(), peers.clone());
         let checkpoints = durable.as_ref().map(|(state, _)| state.clone());
         let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), checkpoints.clone());
         let node = Node::new(options, peers, service.clone(), leadership, checkpoints);
@@ -124,6 +130,8 @@ impl Start {
             tracing::warn!("--force-new-cluster has no effect, because the cluster has a majority: remove it");
             return Ok(identity);
         }
+        self.store.check_verdict().map_err(OpenError::from)?;
+        self.store.replaces(identity.cluster.as_slice())?;
         let cluster = self.machine.replace_cluster(identity.node, &self.options.me)?;
         let replaced = identity.cluster.map(tracing::field::display);
         tracing::warn!(%cluster, replaced, "started a new cluster from this member's log");

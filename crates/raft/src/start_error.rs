@@ -35,11 +35,15 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Notes this error, if it means damage or a full volume.
+    /// Notes this error, if it means a fault.
     pub fn note_in(&self, faults: &Faults) {
         match self {
             Self::Storage(error) => faults.note(error),
             Self::Open(error) => error.note_in(faults),
+            // No file has failed, so openraft has found that they do not fit together.
+            Self::Refused(RaftError::Fatal(Fatal::StorageError(error))) if faults.worst().is_none() => {
+                faults.damaged(format!("the log and the state do not fit together: {error}"));
+            }
             Self::State(_) | Self::Config(_) | Self::Refused(_) | Self::Transport(_) | Self::Fatal(_) => {}
         }
     }

@@ -75,6 +75,14 @@ impl Node {
         join_all(answers).await.contains(&true)
     }
 
+    /// Like [`Node::shutdown`]. Also records where the log ends, so that the next start notices a loss.
+    pub async fn close(&self) {
+        self.shutdown().await;
+        if !matches!(tokio::time::timeout(STOP_LIMIT, self.store().close()).await, Ok(Ok(()))) {
+            tracing::debug!("the end of the log is not recorded");
+        }
+    }
+
     /// Stops Raft. Must be the last call.
     pub async fn shutdown(&self) {
         match tokio::time::timeout(STOP_LIMIT, self.raft().shutdown()).await {

@@ -1,25 +1,28 @@
 //! Log, vote and snapshot in an embedded database (redb): in a file, or in memory if there is no path.
 //! From format 2 on, the log of a file is in the folder `<file>.d/log`.
 //!
-//! Everything that Raft relies on is durable when a call returns. Two values need no fsync of their own and become
-//! durable with the next write: a snapshot of entries that are still in the log, and the commit index, which is only a
-//! hint. File I/O runs on blocking threads, so a hanging disk delays only its caller.
+//! Everything that Raft relies on is durable when a call returns, or when the [`writer`] reports it. Two values need no
+//! fsync of their own and become durable with the next write: a snapshot of entries that are still in the log, and the
+//! commit index, which is only a hint. File I/O runs on blocking threads, so a hanging disk delays only its caller.
 
 mod entries;
 mod format;
 mod log;
 mod overlay;
+mod queue;
 mod salvage;
 mod tail;
 mod torn_tail;
+mod verdict;
 mod verify;
 mod wal;
 mod wal_files;
+mod writer;
 
 use std::fmt::{self, Debug};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -33,12 +36,13 @@ use redb::{
 use tokio::task::JoinError;
 
 use self::overlay::Overlay;
+use self::queue::Queue;
 pub use self::salvage::{Remains, Salvaged};
 use self::tail::Tail;
 use self::wal::Wal;
 use self::wal_files::StoppedWal;
 use crate::codec;
-use crate::core::Progress;
+use crate::core::{Fault, Holdings, Lineage, Progress};
 use crate::faults::Faults;
 use crate::random::random_id;
 use crate::types::{ClusterId, LogId, NodeId, StorageError, Work};
@@ -47,6 +51,8 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 /// Cache of redb. The whole state is usually smaller.
 const CACHE_BYTES: usize = 1 << 20;
+/// On a disk that needs longer for a sync, a second one for each vote could make elections fail.
+const SLOW_SYNC: Duration = Duration::from_millis(100);
 
 // Keys of `META`.
 const NODE: &str = "node";
@@ -61,6 +67,13 @@ const SNAPSHOT: &str = "snapshot";
 const FORMAT: &str = "format";
 /// Exists while the log may lack acknowledged entries, because its torn tail was dropped.
 const TORN: &str = "torn";
+/// When a torn tail was last given up that may have been acknowledged, in seconds since 1970.
+const POSSIBLE_LOSS: &str = "possible loss";
+/// The fault for which this store never takes part in Raft again.
+const VERDICT: &str = "verdict";
+const LINEAGE: &str = "lineage";
+/// The write-ahead log was synced up to this byte at least.
+const LOG_END: &str = "log end";
 
 /// Why the database cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -91,6 +104,9 @@ pub enum OpenError {
         /// The file and the place.
         what: String,
     },
+    /// The store must not take part in Raft.
+    #[error(transparent)]
+    Condemned(#[from] Fault),
     /// A later release wrote the store.
     #[error("the store has format {found}, and this release reads only up to format {supported}: use a later release")]
     Format {
@@ -110,10 +126,11 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Notes this error, if it means damage or a full volume.
+    /// Notes this error, if it means a fault.
     pub fn note_in(&self, faults: &Faults) {
         match self {
             Self::Damaged { path, what } => faults.damaged(format!("{path}: {what}")),
+            Self::Condemned(fault) => faults.found(fault.clone()),
             Self::LogMissing { path, .. } => faults.damaged(format!("{path} is missing")),
             Self::Database { path, source } => match &**source {
                 redb::Error::Io(error) => faults.note_at(Path::new(path), error),
@@ -179,9 +196,14 @@ struct Shared {
     wal: OnceLock<Wal>,
     /// Takes the place of `wal` if the store is only read. With the bytes of its torn tail.
     stopped_wal: OnceLock<(StoppedWal, Option<usize>)>,
-    is_torn: AtomicBool,
-    /// Only for a durable state.
-    tail: Mutex<Option<Tail>>,
+    tail: Mutex<Tail>,
+    queue: Mutex<Queue>,
+    /// The last sync took longer than [`SLOW_SYNC`].
+    is_slow: AtomicBool,
+    possible_loss: AtomicU64,
+    lineage: Mutex<Lineage>,
+    /// Those of the store for which this one stands in.
+    holdings: Mutex<Option<Holdings>>,
 }
 
 impl Debug for Store {
@@ -241,12 +263,13 @@ impl Store {
             write.open_table(META)?;
             Ok(write.commit()?)
         };
+        let began = Instant::now();
         tables().map_err(fail)?;
-        let shared = Arc::new(Shared { folder, ..Shared::default() });
+        let shared = Arc::new(Shared { folder, is_slow: (began.elapsed() > SLOW_SYNC).into(), ..Shared::default() });
         let store =
             Self { db: Arc::new(db), medium, shared, faults: Faults::default(), origin: Origin::Own, done: None };
         store.read_format().map_err(fail)?;
-        store.shared.is_torn.store(store.raw(TORN).map_err(fail)?.is_some(), Ordering::Release);
+        store.recall().map_err(fail)?;
         store.open_known_wal()?;
         Ok(store)
     }
@@ -260,6 +283,7 @@ impl Store {
     /// Notes errors in `faults`.
     #[must_use]
     pub fn watched_by(self, faults: Faults) -> Self {
+        faults.take_from(&self.faults);
         Self { faults, ..self }
     }
 
@@ -284,6 +308,9 @@ impl Store {
     }
 
     pub(crate) fn done(&self, work: Work, since: Instant) {
+        if work == Work::Append {
+            self.shared.is_slow.store(since.elapsed() > SLOW_SYNC, Ordering::Relaxed);
+        }
         if let Some(tell) = &self.done {
             tell(work, since.elapsed());
         }
@@ -296,30 +323,27 @@ impl Store {
 
     /// Whether the log belongs to a durable state.
     pub(crate) fn is_tracked(&self) -> bool {
-        self.shared.tail.lock().is_some()
-    }
-
-    fn with_tail<T>(&self, look: impl FnOnce(&mut Tail) -> T) -> Option<T> {
-        self.shared.tail.lock().as_mut().map(look)
+        self.shared.tail.lock().sizes.is_some()
     }
 
     /// How far the log is, for a follower whose last entry is `matched`; `None` unless the log is tracked.
     pub(crate) fn progress(&self, matched: u64) -> Option<Progress> {
-        let last = self.with_tail(|tail| tail.last())??;
+        let last = self.shared.tail.lock().last();
+        let last = last.filter(|_| self.is_tracked())?;
         Some(Progress { last, committed: self.committed()?.index, lacking_bytes: self.log_bytes(Some(matched), last) })
     }
 
     /// Bytes of the entries after `after`, up to `last`; 0 unless the log is tracked.
     pub(crate) fn log_bytes(&self, after: Option<u64>, last: u64) -> u64 {
-        self.with_tail(|tail| tail.sizes.between(after, last)).unwrap_or_default()
+        self.shared.tail.lock().sizes.as_ref().map_or(0, |sizes| sizes.between(after, last))
     }
 
     /// See [`LogSizes::last_to_purge`](crate::core::LogSizes::last_to_purge).
     pub(crate) fn last_to_purge(&self, snapshot: u64, needed: Option<u64>) -> Option<u64> {
-        self.with_tail(|tail| tail.sizes.last_to_purge(snapshot, needed)).flatten()
+        self.shared.tail.lock().sizes.as_ref()?.last_to_purge(snapshot, needed)
     }
 
-    /// The last entry that is known to be committed and is on this disk.
+    /// The last entry that is known to be committed.
     pub(crate) fn committed(&self) -> Option<LogId> {
         *self.shared.committed.lock()
     }
@@ -329,9 +353,8 @@ impl Store {
         let identify = || -> Io<_> {
             *self.shared.committed.lock() = self.stored_commit()?;
             if !self.holds_nothing()? {
-                let number = self.raw(NODE)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
-                let node = number.ok_or_else(|| corrupted("a log without the number of its member"))?;
-                return Ok(Identity { node, cluster: self.raw(CLUSTER)?.and_then(|bytes| ClusterId::parse(&bytes)) });
+                let node = self.number(NODE)?.ok_or_else(|| corrupted("a log without the number of its member"))?;
+                return Ok(Identity { node, cluster: self.cluster()? });
             }
             let node = random_id();
             self.write(Durability::Immediate, |write| {
@@ -370,12 +393,23 @@ impl Store {
         Ok(table.get(key)?.map(|bytes| bytes.value().to_vec()))
     }
 
+    fn number(&self, key: &str) -> Io<Option<u64>> {
+        Ok(self.raw(key)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
+    }
+
+    fn cluster(&self) -> Io<Option<ClusterId>> {
+        Ok(self.raw(CLUSTER)?.and_then(|bytes| ClusterId::parse(&bytes)))
+    }
+
     fn get<T: Message + Default>(&self, key: &str) -> Io<Option<T>> {
         self.raw(key)?.map(|bytes| decode(&bytes)).transpose()
     }
 
+    /// Commits in two phases, unless the disk is slow. Otherwise redb takes a flipped bit in its last commit for a power
+    /// cut, and silently goes back to the commit before.
     fn write(&self, durability: Durability, run: impl FnOnce(&WriteTransaction) -> Io<()>) -> Io<()> {
         let mut write = self.db.begin_write()?;
+        write.set_two_phase_commit(matches!(self.medium, Medium::File) && !self.shared.is_slow.load(Ordering::Relaxed));
         write.set_durability(durability)?;
         run(&write)?;
         Ok(write.commit()?)

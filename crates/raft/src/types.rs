@@ -83,6 +83,9 @@ openraft::declare_raft_types!(
 pub struct ClusterId([u8; 16]);
 
 impl ClusterId {
+    /// Stands for a cluster whose id no readable file has.
+    pub const UNKNOWN: Self = Self([0; 16]);
+
     /// Draws the id of a new cluster.
     pub fn mint() -> Self {
         Self((u128::from(random_id()) << 64 | u128::from(random_id())).to_be_bytes())

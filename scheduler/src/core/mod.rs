@@ -26,6 +26,7 @@ mod orphans;
 mod plan;
 mod point_in_time;
 mod readable_rows;
+pub mod recovery;
 mod request;
 mod reserved_types;
 mod room;

@@ -1,15 +1,21 @@
 //! Metrics of what a replica runs on: its files, its volume and its clock.
 
+use actor_placement::metrics::durations;
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
 use crate::core::{Room, Space};
 use crate::replica::Replica;
 
 /// Clones share the metrics.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Health {
+    state: Family<[(&'static str, &'static str); 1], Gauge>,
     damaged: Gauge,
+    possible_loss: Gauge,
+    pub appends: Histogram,
     pub last_repair: Gauge,
     size: Gauge,
     used: Gauge,
@@ -19,9 +25,16 @@ pub struct Health {
 
 impl Health {
     pub fn register(registry: &mut Registry) -> Self {
-        let health = Self::default();
+        let (state, damaged, possible_loss, last_repair, size, used, short, clock_offset) = Default::default();
+        let health =
+            Self { state, damaged, possible_loss, appends: durations(), last_repair, size, used, short, clock_offset };
         let r = registry.sub_registry_with_prefix("dapr_scheduler");
         r.register("store_damaged", "1 while the store of this replica is damaged", health.damaged.clone());
+        r.register("store_health", "1 for the state that the store of this replica is in", health.state.clone());
+        let help = "When this replica last gave up a torn write that may have been acknowledged; 0 if never";
+        r.register("store_possible_loss_timestamp_seconds", help, health.possible_loss.clone());
+        let help = "Duration of an append to the log of this replica, including fsync";
+        r.register("raft_append_seconds", help, health.appends.clone());
         let help = "When a damaged store of this replica was last replaced; 0 if never";
         r.register("store_last_repair_timestamp_seconds", help, health.last_repair.clone());
         r.register("volume_size_bytes", "What the store takes, and what is free on its volume", health.size.clone());
@@ -29,11 +42,20 @@ impl Health {
         r.register("volume_short", "1 while this volume has no room for new jobs", health.short.clone());
         let help = "How far the clock of this replica is ahead of the time that it schedules by";
         r.register("clock_offset_seconds", help, health.clock_offset.clone());
+        health.set_state(None);
         health
     }
 
+    fn set_state(&self, now: Option<raft::Health>) {
+        for state in raft::Health::ALL {
+            self.state.get_or_create(&[("state", state.name())]).set((Some(state) == now).into());
+        }
+        self.damaged.set(matches!(now, Some(raft::Health::Damaged | raft::Health::LostEntries)).into());
+    }
+
     pub fn report(&self, replica: &Replica, space: Space) {
-        self.damaged.set(replica.faults.damage().is_some().into());
+        self.set_state(Some(replica.node.health()));
+        self.possible_loss.set(replica.node.possible_loss().try_into().unwrap_or_default());
         // Not the whole file system, which may be the disk of a node with many other users.
         self.size.set(space.usable.try_into().unwrap_or_default());
         self.used.set(space.usable.saturating_sub(space.free).try_into().unwrap_or_default());

@@ -16,13 +16,17 @@ const PAUSE: Duration = Duration::from_millis(500);
 const FIRST_LIMIT: Duration = Duration::from_secs(10);
 const RESTART_LIMIT: Duration = Duration::from_mins(5);
 
-/// Verifies the store of a running replica, and repairs it: from the other replicas, or from what is readable.
+/// Shows the state of all replicas, verifies the store of a running one, and repairs it: from the other replicas, or from
+/// what is readable.
 #[derive(Debug, Parser)]
 #[command(name = "scheduler repair")]
 pub struct Repair {
     /// If no replica leads, start a new cluster with the jobs of this one. Jobs that only others have are lost.
     #[arg(long)]
     new_cluster: bool,
+    /// Start the new cluster although another replica has a better store, or leads a second cluster.
+    #[arg(long, requires = "new_cluster")]
+    accept_loss: bool,
     /// The replica's port for `dapr scheduler`.
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2379")]
     address: String,
@@ -33,7 +37,11 @@ impl Repair {
         let mut client = RepairsClient::new(client::channel(&self.address, None)?);
         let (mut new_cluster, mut limit, mut shown) = (self.new_cluster, Instant::now() + FIRST_LIMIT, HashSet::new());
         loop {
-            match client.repair(RepairRequest { new_cluster }).await.map(tonic::Response::into_inner) {
+            match client
+                .repair(RepairRequest { new_cluster, accept_loss: self.accept_loss })
+                .await
+                .map(tonic::Response::into_inner)
+            {
                 Ok(step) => {
                     for line in step.lines.into_iter().filter(|line| shown.insert(line.clone())) {
                         eprintln!("{line}");
@@ -43,7 +51,12 @@ impl Repair {
                     }
                     (new_cluster, limit) = (new_cluster && !step.founds, Instant::now() + RESTART_LIMIT);
                 }
-                Err(status) if status.code() == Code::FailedPrecondition => return Err(status.message().into()),
+                Err(status) if status.code() == Code::FailedPrecondition => {
+                    let mut lines = status.message().lines();
+                    let reason = lines.next_back().unwrap_or_default();
+                    lines.for_each(|line| eprintln!("{line}"));
+                    return Err(reason.into());
+                }
                 Err(status) if status.code() == Code::Unimplemented => {
                     return Err(
                         format!("{} has no repair: it is another port, or an earlier release", self.address).into()

@@ -2,7 +2,8 @@
 //!
 //! | ending | is |
 //! |---|---|
-//! | `.damaged` | the last store that was set aside, with its folder |
+//! | `.damaged` | the last damaged store that was set aside, with its folder |
+//! | `.former` | a store that was set aside with jobs that no other may have; it is never removed |
 //! | `.repairs` | when the last ones were, in seconds since 1970 |
 //! | `.rejoin` | exists until the replica votes again: it must not found a cluster |
 //! | `.new` | a store of salvaged jobs, with its folder |
@@ -16,7 +17,7 @@ use jiff::{SignedDuration, Timestamp};
 use raft::Origin;
 
 use super::Restart;
-use crate::paths::folder_of;
+use crate::paths::{folder_of, former_name};
 use crate::{ballast, clock};
 
 /// So many repairs within an hour are made unasked. A disk that needs more needs a person.
@@ -87,16 +88,20 @@ pub fn commit_salvaged(store: &Path) -> io::Result<()> {
     mark(store, SALVAGED)
 }
 
-fn set_aside(store: &Path) -> io::Result<()> {
+fn rename(store: &Path, copy: &Path) -> io::Result<()> {
     ballast::release(store);
     mark(store, REJOIN)?;
     // The file goes first: a folder without one counts as damage, and is set aside later.
-    if_it_exists(fs::rename(store, damaged_copy(store)))?;
+    if_it_exists(fs::rename(store, copy))?;
     if folder_of(store).try_exists()? {
-        if_it_exists(fs::remove_dir_all(folder_of(&damaged_copy(store))))?;
-        fs::rename(folder_of(store), folder_of(&damaged_copy(store)))?;
+        if_it_exists(fs::remove_dir_all(folder_of(copy)))?;
+        fs::rename(folder_of(store), folder_of(copy))?;
     }
-    sync_folder(store)?;
+    sync_folder(store)
+}
+
+fn set_aside(store: &Path) -> io::Result<()> {
+    rename(store, &damaged_copy(store))?;
     let times = repairs(store).into_iter().chain([clock::now()]).map(|at| at.as_second().to_string());
     let times: Vec<_> = times.collect();
     let text = times[times.len().saturating_sub(MOST_REPAIRS)..].join("\n");
@@ -121,6 +126,10 @@ pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
     } else if *restart == Restart::Replace {
         set_aside(store)?;
         tracing::warn!("the damaged store is set aside, and this replica gets the jobs from the others");
+    } else if *restart == Restart::Rejoin {
+        let former = former_name(store)?;
+        rename(store, &former)?;
+        tracing::warn!(file = %former.display(), "the store is kept, and this replica gets the jobs from the others");
     }
     if new.try_exists()? || folder_of(&new).try_exists()? {
         remove(&new)?;

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::{env, io};
 
-use raft::Faults;
+use raft::{Fault, Faults};
 
 /// Why the process has started again. It only passes this variable to itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
@@ -15,13 +15,16 @@ pub enum Restart {
     /// A leader has removed this replica.
     #[error("the store is set aside")]
     Replace,
-    #[error("the store becomes that of a new cluster")]
+    /// The same for a store with jobs that the leader may lack.
+    #[error("the store is set aside and kept")]
+    Rejoin,
+    #[error("this store becomes that of a new cluster")]
     Force,
-    /// The store stays closed for a while.
-    #[error("the store is damaged: {0}")]
-    Damaged(String),
-    #[error("the volume is full")]
-    Full,
+    /// By `scheduler repair`.
+    #[error("the store is closed: {0}")]
+    Closed(Fault),
+    #[error("the store has failed: {0}")]
+    Failed(Fault),
 }
 
 impl Restart {
@@ -29,26 +32,19 @@ impl Restart {
 
     /// What follows from a task that has failed, if its store is to blame.
     pub fn after(faults: &Faults) -> Option<Self> {
-        faults.damage().map(Self::Damaged).or_else(|| faults.was_full().then_some(Self::Full))
+        faults.worst().map(Self::Failed)
     }
 
+    /// The fault for which the store stays closed.
+    pub fn fault(&self) -> Option<&Fault> {
+        if let Self::Closed(fault) | Self::Failed(fault) = self { Some(fault) } else { None }
+    }
+
+    /// Reads it as it is displayed.
     pub fn parse(text: &str) -> Self {
-        match text {
-            "replace" => Self::Replace,
-            "force" => Self::Force,
-            "full" => Self::Full,
-            _ => text.strip_prefix("damaged:").map_or(Self::Plain, |what| Self::Damaged(what.to_owned())),
-        }
-    }
-
-    fn text(&self) -> String {
-        match self {
-            Self::Plain => String::new(),
-            Self::Replace => "replace".into(),
-            Self::Force => "force".into(),
-            Self::Full => "full".into(),
-            Self::Damaged(what) => format!("damaged:{}", what.replace('\0', "")),
-        }
+        let fault = text.split_once(": ").and_then(|(_, fault)| Fault::parse(fault));
+        let closed = fault.into_iter().flat_map(|fault| [Self::Closed(fault.clone()), Self::Failed(fault)]);
+        closed.chain([Self::Replace, Self::Rejoin, Self::Force]).find(|it| it.to_string() == text).unwrap_or_default()
     }
 
     /// Returns only if that fails.
@@ -58,7 +54,11 @@ impl Restart {
         let mut args = env::args_os();
         let name = args.next().unwrap_or_default();
         match env::current_exe() {
-            Ok(program) => Command::new(program).arg0(name).args(args).env(Self::VARIABLE, self.text()).exec(),
+            Ok(program) => Command::new(program)
+                .arg0(name)
+                .args(args)
+                .env(Self::VARIABLE, self.to_string().replace('\0', ""))
+                .exec(),
             Err(error) => error,
         }
     }

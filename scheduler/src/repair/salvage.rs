@@ -3,22 +3,34 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use raft::{Machine, Member, Remains, Store};
+use raft::core::{Holdings, Lineage};
+use raft::{ClusterId, Machine, Member, Remains, Store};
 use runtime::BoxError;
 
 use super::files;
 use crate::backup::links_to_folder;
 use crate::ballast;
+use crate::core::layout;
 use crate::paths::STORE_FILE;
 use crate::replicated_state::ReplicatedState;
 use crate::volume::{Folder, Volume, has_only_a_checkpoint};
 
-/// Returns the report for the user. The new store is used from the next start on. Waits for the disk.
-pub fn salvage(store: &Path, me: &Member) -> Result<Vec<String>, BoxError> {
+/// What a salvage would find. Reads the whole store.
+pub fn appraise(store: &Path) -> (Holdings, Lineage) {
+    let (remains, links) = (Remains::read(store), links_to_folder(store));
+    let table = links.as_ref().ok().and_then(|links| Folder::guess_checkpoint(&links.path().join(STORE_FILE)).ok()?);
+    let saved = table.as_ref().and_then(|table| Remains::last_in(&table.get(layout::META).ok()??));
+    let is_whole = table.is_some_and(|table| table.range(&[], layout::END).all(|row| row.is_ok()));
+    (remains.holdings(saved, is_whole), remains.lineage)
+}
+
+/// Returns the report for the user. The new store is used from the next start on, and its cluster `replaces` these.
+/// Waits for the disk.
+pub fn salvage(store: &Path, me: &Member, replaces: &[ClusterId]) -> Result<Vec<String>, BoxError> {
     let new = files::salvaged(store);
     files::remove(&new)?;
     ballast::release(store);
-    let report = write(store, &new, me).inspect_err(|_| drop(files::remove(&new)))?;
+    let report = write(store, &new, me, replaces).inspect_err(|_| drop(files::remove(&new)))?;
     files::commit_salvaged(store)?;
     for line in &report {
         tracing::warn!(line, "report of the repair");
@@ -26,7 +38,7 @@ pub fn salvage(store: &Path, me: &Member) -> Result<Vec<String>, BoxError> {
     Ok(report)
 }
 
-fn write(store: &Path, new: &Path, me: &Member) -> Result<Vec<String>, BoxError> {
+fn write(store: &Path, new: &Path, me: &Member, replaces: &[ClusterId]) -> Result<Vec<String>, BoxError> {
     let links = links_to_folder(store)?;
     let linked = links.path().join(STORE_FILE);
     let checkpoint = Folder::guess_checkpoint(&linked);
@@ -36,7 +48,9 @@ fn write(store: &Path, new: &Path, me: &Member) -> Result<Vec<String>, BoxError>
         remains.faults.push("the log, which is missing".into());
     }
     let (state, report) = ReplicatedState::salvage(&volume, checkpoint, &remains)?;
-    Machine::found_stopped(Store::open(Some(new))?, volume, state, me)?;
+    let new = Store::open(Some(new))?;
+    new.replaces(&[remains.lineage.clusters(), remains.cluster.as_slice(), replaces].concat())?;
+    Machine::found_stopped(new, volume, state, me)?;
     let real = |line: String| line.replace(&*linked.to_string_lossy(), &store.to_string_lossy());
     Ok(report.into_iter().map(real).collect())
 }

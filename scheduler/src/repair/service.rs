@@ -6,8 +6,8 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status};
 
 pub struct Call {
-    pub new_cluster: bool,
-    /// An error ends the command.
+    pub request: RepairRequest,
+    /// An error ends the command. Its last line is the reason.
     pub reply: oneshot::Sender<Result<RepairStep, String>>,
 }
 
@@ -27,7 +27,7 @@ impl Repairs for RepairService {
     async fn repair(&self, request: Request<RepairRequest>) -> Result<Response<RepairStep>, Status> {
         let (reply, answer) = oneshot::channel();
         // If the task has ended, so has the reply.
-        drop(self.0.send(Call { new_cluster: request.get_ref().new_cluster, reply }).await);
+        drop(self.0.send(Call { request: request.into_inner(), reply }).await);
         let step = answer.await.map_err(|_| Status::unavailable("the replica starts again"))?;
         step.map(Response::new).map_err(Status::failed_precondition)
     }

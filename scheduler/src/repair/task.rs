@@ -6,15 +6,17 @@
 use std::time::Duration;
 
 use actor_placement::Placement;
-use proto::jobs::v1::RepairStep;
-use raft::{NotRetired, Origin, OtherLeader, Store};
+use proto::jobs::v1::{RepairRequest, RepairStep};
+use raft::core::{Report, Role};
+use raft::{ClusterId, Health, NotRetired, Origin, Store};
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::service::Call;
-use super::{Restart, files, salvage, verify};
+use super::{Restart, disk, files, salvage, verify};
 use crate::core::Room;
+use crate::core::recovery::{Situation, Step};
 use crate::hub::HubHandle;
 use crate::limits::Limits;
 use crate::replica::Replica;
@@ -23,18 +25,15 @@ use crate::stopping::{self, AddressFate};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Each attempt to hand over pauses all jobs for a moment.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(20);
-/// When a store that failed is opened again. The others may need this replica for their majority.
-const REOPEN_DAMAGED: Duration = Duration::from_secs(20);
-const REOPEN_FULL: Duration = Duration::from_secs(3);
+/// When a closed store is opened again: if its fault has passed, if the others may need it for their majority although
+/// it has not, and if a person who closed it has not gone on.
+const REOPEN_SOON: Duration = Duration::from_secs(3);
+const REOPEN_LATER: Duration = Duration::from_secs(20);
+const REOPEN_ABANDONED: Duration = Duration::from_mins(10);
 /// The limit for a last checkpoint. Without one, the log has its changes.
 const CHECKPOINT: Duration = Duration::from_secs(2);
-/// An election takes less. Only afterwards may a new cluster be started.
-const ELECTION: Duration = Duration::from_secs(6);
 /// For how long the command waits for an obstacle to go. After a pause this long, a call is of another command.
 const PATIENCE: Duration = Duration::from_secs(15);
-
-const NO_LEADER: &str = "no replica leads. If the majority cannot return, run `scheduler repair --new-cluster` on the \
-    replica with the best store";
 
 pub struct RepairTask {
     pub replica: Replica,
@@ -50,26 +49,26 @@ pub struct RepairTask {
 }
 
 /// What the task remembers between its steps.
-struct Times {
-    started: Instant,
+struct Memory {
+    /// The start of the process, or the last work on its store.
+    touched: Instant,
     next_hand_over: Instant,
-    /// The first and the last call of the running command.
-    command: Option<(Instant, Instant)>,
-    last_leader: Instant,
+    /// The last reason that was logged.
+    obstacle: Option<String>,
+    command: Option<Command>,
 }
 
-/// The result of one step of the command.
-enum Step {
-    Done(&'static str),
-    /// It is tried again, and becomes the error if it lasts.
-    Hindered(String),
-    Waiting(&'static str),
-    Failed(String),
-    /// The command goes on with the next process, which gets the jobs from the others or reads the closed store.
-    Restart(Restart, Vec<String>),
-    /// The next process is the only voter of a new cluster.
-    Founded(Restart, Vec<String>),
+/// A running `scheduler repair`.
+struct Command {
+    began: Instant,
+    last_call: Instant,
+    last_leader: Instant,
+    /// The last of each replica, which may be starting again just now.
+    reports: Vec<Report>,
 }
+
+/// What the command is told, and how the process goes on.
+type Answer = (Result<RepairStep, String>, Option<Restart>);
 
 impl RepairTask {
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
@@ -85,31 +84,31 @@ impl RepairTask {
 
     async fn until_restart(&mut self) -> Result<Restart, BoxError> {
         let now = Instant::now();
-        let mut times = Times { started: now, next_hand_over: now, command: None, last_leader: now };
-        let (mut is_told, mut obstacle) = (false, None);
+        let mut memory = Memory { touched: now, next_hand_over: now, obstacle: None, command: None };
+        let mut known = None;
         loop {
-            let status = self.replica.node.status();
-            if self.origin == Origin::Replacement && status.votes && status.quorum {
-                files::rejoined(self.limits.store())?;
+            let (status, health) = (self.replica.node.status(), self.replica.node.health());
+            if self.origin == Origin::Replacement
+                && status.votes
+                && status.quorum
+                && files::rejoined(self.limits.store()).is_ok()
+            {
                 self.origin = Origin::Own;
                 tracing::info!("the store is repaired, and this replica votes again");
             }
-            if let Some(damage) = self.replica.faults.damage() {
-                if !std::mem::replace(&mut is_told, true) {
-                    tracing::error!(damage, "the store is damaged");
-                }
-                let Err(reason) = self.repair_unasked(&mut times).await else { return Ok(Restart::Replace) };
-                if obstacle.replace(reason.clone()).as_ref() != Some(&reason) {
-                    tracing::warn!(reason, "the store is not repaired yet");
-                }
+            if known.replace(health) != Some(health) {
+                self.tell(health);
             }
-            if self.may_reopen(&times) {
-                return Ok(Restart::Plain);
+            if let Some(restart) = self.recover(health, &mut memory).await? {
+                return Ok(restart);
             }
             tokio::select! {
                 biased;
-                Some(call) = self.calls.recv() => {
-                    if let Some(restart) = self.answer(call, &mut times).await? {
+                Some(Call { request, reply }) = self.calls.recv() => {
+                    let (step, restart) = self.answer(request, &mut memory).await?;
+                    // The command may have ended.
+                    drop(reply.send(step));
+                    if let Some(restart) = restart {
                         return Ok(restart);
                     }
                 }
@@ -119,110 +118,200 @@ impl RepairTask {
         }
     }
 
-    async fn repair_unasked(&self, times: &mut Times) -> Result<(), String> {
-        let node = &self.replica.node;
-        if node.is_alone() {
-            return Err("there is no other replica: `scheduler repair` saves what is readable".into());
+    fn tell(&self, health: Health) {
+        let what = self.replica.faults.worst().map(|fault| fault.what);
+        match health {
+            Health::Sound | Health::Torn => {}
+            Health::Full => tracing::error!("the volume is full: this replica waits for space"),
+            Health::Unavailable => tracing::error!(error = what, "the disk reports errors: this replica waits for it"),
+            Health::Damaged | Health::LostEntries => tracing::error!(damage = what, "the store is damaged"),
+            Health::Replaced => tracing::error!(reason = what, "the other replicas have gone on without this store"),
         }
-        if !self.is_automatic {
-            return Err("--auto-repair is off: run `scheduler repair`".into());
+    }
+
+    /// What the replica does unasked.
+    async fn recover(&self, health: Health, memory: &mut Memory) -> Result<Option<Restart>, BoxError> {
+        let (file, faults) = (self.limits.store().to_owned(), self.replica.faults.clone());
+        if health.needs_repair() {
+            let Err(reason) = self.repair_unasked(health, memory).await else { return Ok(Some(self.leaving())) };
+            if memory.obstacle.replace(reason.clone()).as_ref() != Some(&reason) {
+                tracing::warn!(reason, "the store is not repaired yet");
+            }
+            self.appraise(memory).await?;
         }
-        if !files::may_repair_unasked(self.limits.store()) {
-            return Err(
-                "it was repaired three times within an hour: replace its disk, or run `scheduler repair`".into()
-            );
+        if self.reopens_after(health).is_none_or(|pause| memory.touched.elapsed() < pause) {
+            return Ok(None);
         }
-        self.retire(times).await.map_err(|error| error.to_string())
+        let may_work =
+            health != Health::Unavailable || self.replica.compute(move || disk::works(&file, &faults)).await?;
+        memory.touched = Instant::now();
+        Ok((may_work && self.replica.node.health() == health).then_some(Restart::Plain))
+    }
+
+    fn reopens_after(&self, health: Health) -> Option<Duration> {
+        match (health, &self.restart) {
+            // Also an open store: its parts stay failed.
+            (Health::Unavailable, _) => Some(REOPEN_SOON),
+            _ if self.origin != Origin::StandIn => None,
+            // What the store frees when it opens may be all that it needs.
+            (Health::Full, _) => {
+                Some(if self.limits.space().room() == Room::Full { REOPEN_LATER } else { REOPEN_SOON })
+            }
+            (Health::Damaged, Restart::Closed(_)) => Some(REOPEN_ABANDONED),
+            (Health::Damaged, Restart::Failed(_)) => Some(REOPEN_LATER),
+            (Health::Damaged, _) if self.replica.faults.has(Health::Unavailable) => Some(REOPEN_LATER),
+            _ => None,
+        }
+    }
+
+    /// Reads a closed store that was not repaired at once, so that the others can compare theirs.
+    async fn appraise(&self, memory: &mut Memory) -> Result<(), BoxError> {
+        let is_due = memory.touched.elapsed() >= REOPEN_SOON || memory.command.is_some();
+        if self.origin == Origin::StandIn
+            && is_due
+            && self.store.closed_holdings().is_none()
+            && !self.replica.node.is_alone()
+        {
+            let file = self.limits.store().to_owned();
+            let (holdings, lineage) = self.replica.compute(move || salvage::appraise(&file)).await?;
+            self.store.stand_in_for(holdings, lineage);
+            memory.touched = Instant::now();
+        }
+        Ok(())
+    }
+
+    async fn repair_unasked(&self, health: Health, memory: &mut Memory) -> Result<(), String> {
+        let obstacle = if self.replica.node.is_alone() {
+            "there is no other replica: `scheduler repair` saves what is readable"
+        } else if health == Health::Replaced {
+            "it may have jobs that the others lack: `scheduler repair` keeps it, and makes this replica rejoin"
+        } else if !self.is_automatic {
+            "--auto-repair is off: run `scheduler repair`"
+        } else if !files::may_repair_unasked(self.limits.store()) {
+            "it was repaired three times within an hour: replace its disk, or run `scheduler repair`"
+        } else {
+            return self.retire(memory).await.map_err(|error| error.to_string());
+        };
+        Err(obstacle.into())
     }
 
     /// Hands over if this replica leads, and asks the leader to remove it.
-    async fn retire(&self, times: &mut Times) -> Result<(), NotRetired> {
-        if self.replica.leads() && Instant::now() >= times.next_hand_over {
-            times.next_hand_over = Instant::now() + HAND_OVER_PAUSE;
+    async fn retire(&self, memory: &mut Memory) -> Result<(), NotRetired> {
+        if self.replica.leads() && Instant::now() >= memory.next_hand_over {
+            memory.next_hand_over = Instant::now() + HAND_OVER_PAUSE;
             self.replica.node.step_aside(|_| true).await;
         }
         self.replica.node.retire().await
     }
 
-    fn may_reopen(&self, times: &Times) -> bool {
-        let closed_for = times.command.map_or(times.started, |(_, last)| last).elapsed();
-        match self.replica.faults.damage() {
-            _ if self.origin != Origin::StandIn => false,
-            Some(_) => matches!(self.restart, Restart::Damaged(_)) && closed_for >= REOPEN_DAMAGED,
-            // What the store frees when it opens may be all that it needs.
-            None => closed_for >= if self.limits.space().room() == Room::Full { REOPEN_DAMAGED } else { REOPEN_FULL },
+    /// How a replica goes on that has retired.
+    fn leaving(&self) -> Restart {
+        if matches!(self.replica.node.health(), Health::Damaged | Health::LostEntries) {
+            Restart::Replace
+        } else {
+            Restart::Rejoin
         }
     }
 
-    async fn answer(&self, Call { new_cluster, reply }: Call, times: &mut Times) -> Result<Option<Restart>, BoxError> {
-        let first = times.command.filter(|(_, last)| last.elapsed() < PATIENCE).map(|(first, _)| first);
-        if first.is_none() {
+    async fn answer(&self, request: RepairRequest, memory: &mut Memory) -> Result<Answer, BoxError> {
+        let running =
+            memory.command.take().filter(|command| command.last_call.max(memory.touched).elapsed() < PATIENCE);
+        let mut command = if let Some(command) = running {
+            command
+        } else {
             let (replica, store) = (self.replica.clone(), self.store.clone());
             self.replica.compute(move || verify::pass(&replica, &store, &mut |_| true)).await?;
-            times.last_leader = Instant::now();
-        }
-        let first = first.unwrap_or_else(Instant::now);
-        let step = self.step(new_cluster, times).await?;
-        let mut lines = Vec::from_iter(self.replica.faults.damage().map(|what| format!("damaged: {what}")));
-        let (mut is_last, mut founds, mut next) = (false, false, None);
-        times.command = Some((first, Instant::now()));
-        match step {
-            Step::Hindered(reason) if first.elapsed() < PATIENCE => lines.push(format!("waiting: {reason}")),
-            Step::Waiting(reason) => lines.push(format!("waiting: {reason}")),
-            Step::Failed(reason) | Step::Hindered(reason) => {
-                times.command = None;
-                drop(reply.send(Err(reason)));
-                return Ok(None);
+            let now = Instant::now();
+            Command { began: now, last_call: now, last_leader: now, reports: Vec::new() }
+        };
+        command.hear(self.replica.node.survey().await);
+        let RepairRequest { new_cluster, accept_loss } = request;
+        let (is_alone, leaderless_for) = (self.replica.node.is_alone(), command.last_leader.elapsed());
+        let step =
+            Situation { reports: &command.reports, is_alone, leaderless_for, new_cluster, accept_loss }.next_step();
+        let (mut told, restart) = self.take(step, &command, memory).await?;
+        if let Ok(step) = &mut told {
+            let damage = self.replica.faults.worst().filter(|fault| fault.health.needs_repair());
+            step.lines.splice(..0, damage.iter().map(ToString::to_string));
+            if damage.is_some() {
+                memory.touched = Instant::now();
             }
-            Step::Done(line) => {
-                lines.push(line.into());
-                (is_last, times.command) = (true, None);
-            }
-            Step::Restart(restart, more) => (lines, next) = ([lines, more].concat(), Some(restart)),
-            Step::Founded(restart, more) => (lines, next, founds) = ([lines, more].concat(), Some(restart), true),
+            memory.command = Some(Command { last_call: Instant::now(), ..command }).filter(|_| !step.is_last);
         }
-        // The command may have ended.
-        drop(reply.send(Ok(RepairStep { lines, is_last, founds })));
-        Ok(next)
+        Ok((told, restart))
     }
 
-    async fn step(&self, new_cluster: bool, times: &mut Times) -> Result<Step, BoxError> {
-        let (node, damage) = (&self.replica.node, self.replica.faults.damage());
-        let (status, other, is_alone) = (node.status(), node.other_leader().await, node.is_alone());
-        let has_leader = other.is_some() || (status.quorum && !is_alone);
-        if has_leader {
-            times.last_leader = Instant::now();
-        }
-        let may_found = !has_leader && new_cluster && times.last_leader.elapsed() >= ELECTION;
-        Ok(match damage {
-            None if self.origin == Origin::StandIn => Step::Failed("the volume is full: free or enlarge it".into()),
-            None if status.quorum && status.votes => Step::Done("the store is sound, and this replica votes"),
-            None if other == Some(OtherLeader::OfThisCluster) => Step::Waiting("this replica gets the jobs"),
-            _ if has_leader => match self.retire(times).await {
-                Ok(()) => Step::Restart(Restart::Replace, vec!["the store is set aside".into()]),
-                Err(NotRetired::NoLeader) => Step::Hindered("no replica with a sound store can lead".into()),
-                Err(refused) => Step::Hindered(refused.to_string()),
+    async fn take(&self, step: Step, command: &Command, memory: &mut Memory) -> Result<Answer, BoxError> {
+        let say = |line: String| RepairStep { lines: vec![line], ..RepairStep::default() };
+        let wait = |reason: String| (Ok(say(format!("waiting: {reason}"))), None);
+        let refuse = |reason: String| (Err(command.after_reports([reason]).join("\n")), None);
+        let hindered = |reason| if command.began.elapsed() < PATIENCE { wait(reason) } else { refuse(reason) };
+        let found =
+            |lines| Ok(RepairStep { lines: command.after_reports::<Vec<_>>(lines), is_last: false, founds: true });
+        Ok(match step {
+            Step::Done => {
+                let lines = command.after_reports(["the store is sound, and this replica votes".into()]);
+                (Ok(RepairStep { lines, is_last: true, founds: false }), None)
+            }
+            Step::Wait(reason) => wait(reason),
+            Step::Hindered(reason) => hindered(reason),
+            Step::Refuse(reason) => refuse(reason),
+            Step::Rejoin => match self.retire(memory).await {
+                Ok(()) => (Ok(say(self.leaving().to_string())), Some(self.leaving())),
+                Err(refused) => hindered(refused.to_string()),
             },
-            Some(damage) if is_alone || may_found => self.salvage(damage).await?,
-            None if may_found && status.voters == 0 => {
-                Step::Failed("this replica has no jobs: run the command on another one".into())
+            Step::Close => {
+                // What only memory still knows is written anew: the last changes, and the list of the tables.
+                drop(timeout(CHECKPOINT, self.replica.node.checkpoint()).await);
+                (Ok(say("the store is closed".into())), self.replica.faults.worst().map(Restart::Closed))
             }
-            None if may_found => Step::Founded(Restart::Force, vec!["this store becomes that of a new cluster".into()]),
-            _ if new_cluster => Step::Waiting("the others may still elect a leader"),
-            _ => Step::Hindered(NO_LEADER.into()),
+            Step::Salvage => {
+                let (store, me, old) =
+                    (self.limits.store().to_owned(), self.replica.node.member().clone(), command.clusters());
+                match self.replica.compute(move || salvage::salvage(&store, &me, &old)).await? {
+                    Ok(lines) => (found(lines), Some(Restart::Plain)),
+                    Err(error) => refuse(format!("nothing was changed: {}", runtime::error_chain(&*error))),
+                }
+            }
+            Step::Found => {
+                self.store.extend_lineage(command.clusters()).await?;
+                (found(vec![Restart::Force.to_string()]), Some(Restart::Force))
+            }
+            Step::Displace(cluster) => {
+                self.store.extend_lineage(vec![cluster]).await?;
+                hindered("the other cluster has not stopped yet".into())
+            }
         })
     }
+}
 
-    async fn salvage(&self, damage: String) -> Result<Step, BoxError> {
-        if self.origin != Origin::StandIn {
-            // What only memory still knows is written anew: the last changes, and the list of the tables.
-            drop(timeout(CHECKPOINT, self.replica.node.checkpoint()).await);
-            return Ok(Step::Restart(Restart::Damaged(damage), vec!["the store is closed".into()]));
+impl Command {
+    fn hear(&mut self, mut reports: Vec<Report>) {
+        for silent in reports.iter_mut().filter(|report| report.role == Role::Silent) {
+            let is_its_last =
+                |last: &&Report| last.name == silent.name && matches!(last.role, Role::Closed | Role::Waits);
+            if let Some(last) =
+                self.reports.iter().find(is_its_last).filter(|last| last.holdings.is_some() || last.health.may_pass())
+            {
+                silent.clone_from(last);
+            }
         }
-        let (store, me) = (self.limits.store().to_owned(), self.replica.node.member().clone());
-        Ok(match self.replica.compute(move || salvage::salvage(&store, &me)).await? {
-            Ok(lines) => Step::Founded(Restart::Plain, lines),
-            Err(error) => Step::Failed(format!("nothing was changed: {}", runtime::error_chain(&*error))),
-        })
+        if reports.iter().any(|report| matches!(report.role, Role::Leads | Role::Follows)) {
+            self.last_leader = Instant::now();
+        }
+        self.reports = reports;
+    }
+
+    fn after_reports<L: IntoIterator<Item = String>>(&self, lines: L) -> Vec<String> {
+        let mut reports: Vec<_> = self.reports.iter().map(ToString::to_string).collect();
+        reports.sort();
+        reports.into_iter().chain(lines).collect()
+    }
+
+    /// Those that a new cluster replaces.
+    fn clusters(&self) -> Vec<ClusterId> {
+        let known: Vec<_> = self.reports.iter().filter_map(|report| report.cluster).collect();
+        let may_return = self.reports.iter().any(|report| report.role == Role::Silent);
+        if known.is_empty() && may_return { vec![ClusterId::UNKNOWN] } else { known }
     }
 }

@@ -44,7 +44,7 @@ impl ReplicatedState {
         let (lost, gaps, versions, last_version) = Default::default();
         let mut salvage = Salvage { jobs, lost, gaps, versions, last_version };
         let saved = match (&remains.snapshot, checkpoint) {
-            (Some((snapshot, last)), _) => salvage.take_snapshot(snapshot).map(|()| *last)?,
+            (Some((snapshot, last)), _) => salvage.take_snapshot(snapshot).map(|()| last.map(|id| id.index))?,
             (None, Ok(Some(table))) => salvage.take_checkpoint(&*table)?,
             (None, Err(DiskError(what))) if remains.has_folder => {
                 salvage.gaps.push(format!("the checkpoint: {what}"));
@@ -117,7 +117,7 @@ impl Salvage {
         }
         let header = table.get(layout::HEADER).ok().flatten().and_then(|header| Header::decode(&*header).ok());
         self.last_version = Version(header.map_or(0, |header| header.last_version));
-        Ok(table.get(layout::META).ok().flatten().and_then(|meta| Remains::last_in(&meta)))
+        Ok(table.get(layout::META).ok().flatten().and_then(|meta| Remains::last_in(&meta)).map(|id| id.index))
     }
 
     fn take_job(&mut self, table: &dyn RowTable, key: &[u8], row: Option<Bytes>) -> Result<(), DiskError> {

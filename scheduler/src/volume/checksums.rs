@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use lsm_tree::AbstractTree as _;
 use lsm_tree::file::CURRENT_VERSION_FILE;
+use raft::uncached;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::failure::damaged;
@@ -19,7 +20,7 @@ type Fault = (PathBuf, io::Error);
 fn read(path: &Path) -> Result<Vec<u8>, Fault> {
     let explained =
         |error: io::Error| if error.kind() == io::ErrorKind::NotFound { damaged("it is missing") } else { error };
-    fs::read(path).map_err(|error| (path.to_owned(), explained(error)))
+    uncached::read(path).map_err(|error| (path.to_owned(), explained(error)))
 }
 
 /// Verifies the list of the tables in a tree that is not open. With a wrong one, `lsm-tree` would remove tables.
@@ -77,7 +78,7 @@ pub fn verify_tables(tree: &Tree, read: &mut dyn FnMut(usize) -> bool) -> Result
 
 /// `None` if `read` says to stop.
 fn checksum(path: &Path, read: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<u128>> {
-    let (mut file, mut hash, mut piece) = (File::open(path)?, Xxh3::new(), vec![0; PIECE]);
+    let (mut file, mut hash, mut piece) = (uncached::open(path)?, Xxh3::new(), vec![0; PIECE]);
     loop {
         let length = file.read(&mut piece)?;
         if length == 0 {

@@ -16,7 +16,7 @@ use crate::program::{PROBE, Replica};
 use crate::sidecar::{DEADLINE, once};
 use crate::volume::files;
 
-const JOBS: usize = 200;
+pub const JOBS: usize = 200;
 /// The type of a row of the log, and its id up to an index below 65,536.
 const ROW: [u8; 18] = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 /// Where a row has the length of its content.
@@ -32,14 +32,14 @@ async fn killed() -> Replica {
     replica
 }
 
-async fn store_jobs(replica: &Replica) {
+pub async fn store_jobs(replica: &Replica) {
     let mut sidecar = replica.sidecar().await;
     for name in 0..JOBS {
         sidecar.schedule(&sidecar.jobs(), &name.to_string(), once("1h")).await.expect("it is stored");
     }
 }
 
-fn change_log(replica: &Replica, change: impl FnOnce(&mut Vec<u8>)) {
+pub fn change_log(replica: &Replica, change: impl FnOnce(&mut Vec<u8>)) {
     let log = files(&Store::log_folder(&replica.store())).into_iter().max().expect("a file");
     let mut bytes = fs::read(&log).expect("a file");
     change(&mut bytes);
@@ -61,7 +61,7 @@ async fn backup(replica: &Replica) -> Result<String, String> {
 }
 
 /// Starts the replica, which must not become ready. Returns what it says is damaged.
-async fn refusal(replica: &mut Replica) -> String {
+pub async fn refusal(replica: &mut Replica) -> String {
     replica.start_again();
     let damage = || async { Some(replica.status().await?["damage"].as_str()?.to_owned()) };
     let damage = wait_until("it tells of damage", DEADLINE, damage).await;
@@ -70,7 +70,7 @@ async fn refusal(replica: &mut Replica) -> String {
     damage
 }
 
-async fn names(replica: &Replica) -> Vec<String> {
+pub async fn names(replica: &Replica) -> Vec<String> {
     let list = || async {
         let mut sidecar = replica.sidecar().await;
         sidecar.try_list(sidecar.jobs()).await.ok()
@@ -79,7 +79,7 @@ async fn names(replica: &Replica) -> Vec<String> {
 }
 
 /// Flips a bit in the length of this row of the log, and returns where the row begins.
-fn flip_row(replica: &Replica, row: usize) -> usize {
+pub fn flip_row(replica: &Replica, row: usize) -> usize {
     let mut offset = 0;
     change_log(replica, |log| {
         offset = (0..log.len()).filter(|at| log[*at..].starts_with(&ROW)).nth(row).expect("each job has a row");
@@ -89,16 +89,18 @@ fn flip_row(replica: &Replica, row: usize) -> usize {
 }
 
 /// Three replicas with all jobs in their logs, and most in their checkpoints.
-async fn cluster(flags: &[&str]) -> [Replica; 3] {
+pub async fn cluster(flags: &[&str]) -> [Replica; 3] {
     let (replicas, _) = Replica::cluster_with(&[flags, &["--etcd-snapshot-count=20"]].concat()).await;
     store_jobs(&replicas[0]).await;
     replicas
 }
 
-async fn until_whole(replicas: &[Replica]) {
+pub async fn until_whole(replicas: &[Replica]) {
     for replica in replicas {
-        let is_whole = |status: &Value| status["voters"] == 3 && status["votes"] == true && status["damage"].is_null();
-        wait_until("three voters", DEADLINE, || async { replica.status().await.filter(is_whole) }).await;
+        let is_whole = |status: &Value| {
+            status["voters"] == replicas.len() && status["votes"] == true && status["damage"].is_null()
+        };
+        wait_until("all vote", DEADLINE, || async { replica.status().await.filter(is_whole) }).await;
         replica.until_answer(PROBE, 200).await;
     }
 }
@@ -117,6 +119,15 @@ async fn a_write_of_which_only_the_first_page_arrived_is_dropped_kept_and_report
     let is_reported =
         || async { replica.process.log().contains("it is lost if it was ever acknowledged").then_some(()) };
     wait_until("the possible loss is reported", DEADLINE, is_reported).await;
+    let is_alerted = || async {
+        let metrics = testkit::http::get(replica.metrics, "/", &[]).await.ok()?.2;
+        metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("dapr_scheduler_store_possible_loss_timestamp_seconds "))
+            .filter(|time| *time != "0")
+            .map(drop)
+    };
+    wait_until("the metric has the time", DEADLINE, is_alerted).await;
     assert!(fs::read(replica.store().with_added_extension("d").join("torn-tail")).expect("a copy") == torn);
 }
 
@@ -267,7 +278,11 @@ async fn a_flipped_bit_that_nothing_reads_is_found_in_the_background() {
 async fn without_the_automatic_repair_a_damaged_replica_waits_for_the_command() {
     let _alone = ONE_CLUSTER.lock().await;
     let mut replicas = cluster(&["--auto-repair=false"]).await;
-    assert_eq!(replicas[1].repair(&[]).await, Ok("the store is sound, and this replica votes\n".into()));
+    let report = replicas[1].repair(&[]).await.expect("it is sound");
+    assert!(
+        report.contains("1: sound, ") && report.ends_with("\nthe store is sound, and this replica votes\n"),
+        "{report}"
+    );
     replicas[1].process.kill();
     flip_row(&replicas[1], 8);
     refusal(&mut replicas[1]).await;
@@ -276,28 +291,4 @@ async fn without_the_automatic_repair_a_damaged_replica_waits_for_the_command() 
     assert!(report.contains("\nthe store is set aside\n"), "{report}");
     until_whole(&replicas).await;
     assert_eq!(names(&replicas[1]).await.len(), JOBS);
-}
-
-#[tokio::test]
-async fn a_damaged_majority_deletes_nothing_and_one_command_brings_all_back() {
-    let _alone = ONE_CLUSTER.lock().await;
-    for damaged in [1..3, 0..3] {
-        let mut replicas = cluster(&[]).await;
-        for replica in &mut replicas {
-            replica.process.kill();
-        }
-        if damaged.start > 0 {
-            replicas[0].start_again();
-        }
-        for replica in &mut replicas[damaged.clone()] {
-            flip_row(replica, 8);
-            refusal(replica).await;
-            replica.until_logged("no other replica leads").await;
-        }
-        assert!(replicas.iter().all(|replica| !replica.store().with_added_extension("damaged").exists()));
-        replicas[0].until_answer("/readyz", 503).await;
-        replicas[0].repair(&["--new-cluster"]).await.expect("a new cluster");
-        until_whole(&replicas).await;
-        assert_eq!(names(&replicas[2]).await.len(), JOBS, "{damaged:?}");
-    }
 }

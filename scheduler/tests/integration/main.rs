@@ -15,6 +15,7 @@ mod process;
 mod program;
 mod purity;
 mod recorded;
+mod recovery;
 mod server;
 mod service;
 mod sidecar;

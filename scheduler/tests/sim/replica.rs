@@ -178,11 +178,11 @@ async fn open(wire: &Wire, template: Template, drive: &Arc<Drive>, restart: &Res
         let (node, machine, tasks) = Box::pin(started).await?;
         Ok((Replica::new(node, machine, volume, faults.clone()), store, origin, tasks))
     };
-    match restart {
-        Restart::Damaged(what) => faults.damaged(what.clone()),
-        Restart::Full => {}
-        _ => match async { start(drive.mount(&faults)?, drive.origin).await }.await {
-            Err(_) if Restart::after(&faults).is_some() || drive.is_full.load(Ordering::Relaxed) => {}
+    match restart.fault() {
+        Some(fault) => faults.found(fault.clone()),
+        None => match async { start(drive.mount(&faults)?, drive.origin).await }.await {
+            Err(_) if drive.is_full.load(Ordering::Relaxed) => faults.note(&std::io::ErrorKind::StorageFull.into()),
+            Err(_) if faults.worst().is_some() => {}
             opened => return opened,
         },
     }

@@ -250,6 +250,31 @@ DaprSchedulerStoreRepaired:
 # The time of a case begins at 0, so these repairs are almost a day old, and a day.
 - {series: {'dapr_scheduler_store_last_repair_timestamp_seconds{pod="a"}': -86399x9}, fires: 0, labels: {pod: a}}
 - series: {dapr_scheduler_store_last_repair_timestamp_seconds: -86400x30}
+DaprSchedulerStoreReplaced:
+- {series: {'dapr_scheduler_store_health{pod="a",state="replaced"}': 0x2 1x9}, fires: 3, labels: {pod: a, state: replaced}}
+- series: {'dapr_scheduler_store_health{state="sound"}': 1x30, 'dapr_scheduler_store_health{state="replaced"}': 0x30}
+DaprSchedulerPossibleLoss:
+- {series: {'dapr_scheduler_store_possible_loss_timestamp_seconds{pod="a"}': 0x2 170x9}, fires: 3, labels: {pod: a}}
+- series: {dapr_scheduler_store_possible_loss_timestamp_seconds: 0x30}
+- series: {dapr_scheduler_store_possible_loss_timestamp_seconds: -86400x30}
+DaprSchedulerHasTwoLeaders:
+- {series: {'dapr_scheduler_leader{pod="a"}': 1x20, 'dapr_scheduler_leader{pod="b"}': 0 1x20}, fires: 4}
+# The two were scraped before and after a hand-over.
+- series: {'dapr_scheduler_leader{pod="a"}': 1 1 0x30, 'dapr_scheduler_leader{pod="b"}': 0 1x30}
+DaprSchedulerDiskFails:
+- {series: {'dapr_scheduler_store_health{pod="a",state="unavailable"}': 0 1x9}, fires: 6, labels: {pod: a, state: unavailable}}
+- series: {'dapr_scheduler_store_health{state="unavailable"}': 0 1x3 0x30}
+DaprSchedulerDiskSlow:
+- series:
+    dapr_scheduler_raft_append_seconds_bucket{pod="a",le="0.256"}: 0+95x20
+    dapr_scheduler_raft_append_seconds_bucket{pod="a",le="0.512"}: 0+100x20
+    dapr_scheduler_raft_append_seconds_bucket{pod="a",le="+Inf"}: 0+100x20
+  fires: 11
+  labels: {pod: a}
+- series:
+    dapr_scheduler_raft_append_seconds_bucket{pod="a",le="0.128"}: 0+995x30
+    dapr_scheduler_raft_append_seconds_bucket{pod="a",le="0.512"}: 0+1000x30
+    dapr_scheduler_raft_append_seconds_bucket{pod="a",le="+Inf"}: 0+1000x30
 DaprSchedulerVolumeAlmostFull:
 - series:
     dapr_scheduler_volume_used_bytes{pod="a"}: 80 85x20

@@ -83,6 +83,8 @@ impl<A: Application> Replicated for Machine<A> {
             let received = wire::Snapshot { meta: Some(codec::meta(&meta)), state };
             let snapshot = received.clone();
             let restored = self.compute(move || restore(snapshot)).await?;
+            // The entries that it replaces must not be written after it.
+            self.store.flush().await?;
             self.store.save_snapshot(received, true).await?;
             self.replace(restored);
             self.store.done(Work::Snapshot, began);

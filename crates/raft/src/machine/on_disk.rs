@@ -124,10 +124,10 @@ fn unwritten(error: BoxError) -> StorageError {
 
 impl<D: Durable> OnDisk<D> {
     /// Starts from the last snapshot. Blocks.
-    pub fn open(store: Store, volume: D::Volume) -> Result<Self, StartError> {
+    pub fn open(store: Store, volume: D::Volume, node: NodeId) -> Result<Self, StartError> {
         let (state, snapshot_bytes) = load(&store, &volume)?;
         if let Some(applied) = state.last_applied {
-            store.catch_up_with(applied)?;
+            store.catch_up_with(applied, state.membership.voter_ids().eq([node]))?;
         }
         Ok(Self::new(Machine::new(state, store), volume, snapshot_bytes))
     }
@@ -254,12 +254,14 @@ impl<D: Durable> Replicated for OnDisk<D> {
     }
 
     fn install_snapshot(&self, meta: Meta, data: SnapshotData) -> BoxFuture<'_, Result<(), StorageError>> {
-        Box::pin(self.in_turn(move |this| {
-            let began = Instant::now();
-            this.install(&meta, data)?;
-            this.machine.store.done(Work::Snapshot, began);
+        Box::pin(async move {
+            let (store, began) = (&self.machine.store, Instant::now());
+            // The entries that it replaces must not be written after it.
+            store.flush().await?;
+            self.in_turn(move |this| this.install(&meta, data)).await?;
+            store.done(Work::Snapshot, began);
             Ok(())
-        }))
+        })
     }
 
     fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot>, StorageError>> {

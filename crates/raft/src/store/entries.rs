@@ -7,12 +7,11 @@ use prost::Message as _;
 use proto::raft::v1 as wire;
 use redb::{Durability, ReadableDatabase, ReadableTable};
 
-use super::tail::Tail;
 use super::wal::{Logged, Row, Wal};
 use super::{COMMITTED, Io, LOG, META, PURGED, Store, corrupted, decode};
 use crate::codec;
 use crate::core::{LogLimits, LogSizes};
-use crate::types::{Entry, LogId, NodeId, StorageError};
+use crate::types::{Entry, LogId, StorageError};
 
 /// Size limit of the entries that are read at once, unless a single record is larger.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
@@ -89,8 +88,8 @@ impl Store {
         }
     }
 
-    /// From now on this is the log of `node`, which has a durable state.
-    pub(crate) fn track(&self, node: NodeId, limits: LogLimits) -> Result<(), StorageError> {
+    /// From now on this is the log of a durable state.
+    pub(crate) fn track(&self, limits: LogLimits) -> Result<(), StorageError> {
         let measure = || -> Io<_> {
             let mut sizes = LogSizes::new(limits);
             for row in self.db.begin_read()?.open_table(LOG)?.iter()? {
@@ -103,34 +102,27 @@ impl Store {
             Ok(sizes)
         };
         let sizes = measure().map_err(|e| self.failed(e))?;
-        *self.shared.tail.lock() = Some(Tail::new(node, sizes));
+        self.shared.tail.lock().sizes = Some(sizes);
         Ok(())
     }
 
-    pub(super) fn rows(&self, entries: &[Entry]) -> Vec<Row> {
-        let committed = self.committed().as_ref().map(codec::log_id);
-        let row = |entry| Logged { entry: Some(codec::entry(entry)), committed }.encode_to_vec();
-        entries.iter().map(|entry| (entry.log_id.index, row(entry))).collect()
-    }
-
-    /// Appends to the log in redb.
-    pub(super) fn append_all(&self, entries: &[Entry]) -> Io<()> {
-        let committed = self.committed();
-        self.write(Durability::Immediate, |write| {
-            let mut table = write.open_table(LOG)?;
-            for entry in entries {
-                table.insert(entry.log_id.index, codec::entry(entry).encode_to_vec().as_slice())?;
-            }
-            if let Some(committed) = committed {
-                write.open_table(META)?.insert(COMMITTED, codec::log_id(&committed).encode_to_vec().as_slice())?;
-            }
-            Ok(())
-        })
+    /// Appends to the log in redb, with one sync.
+    pub(super) fn append_all(&self, entries: &[Entry], committed: Option<LogId>) -> Io<()> {
+        let write = self.db.begin_write()?;
+        let mut table = write.open_table(LOG)?;
+        for entry in entries {
+            table.insert(entry.log_id.index, codec::entry(entry).encode_to_vec().as_slice())?;
+        }
+        drop(table);
+        if let Some(committed) = committed {
+            write.open_table(META)?.insert(COMMITTED, codec::log_id(&committed).encode_to_vec().as_slice())?;
+        }
+        Ok(write.commit()?)
     }
 
     /// The newer entries go first, so that a crash leaves no gap.
     pub(super) fn drop_since(&self, since: u64) -> Io<()> {
-        self.with_tail(|tail| tail.truncate(since));
+        self.shared.tail.lock().truncate(since);
         if let Some(wal) = self.wal() {
             wal.truncate(since)?;
         }
@@ -148,31 +140,14 @@ impl Store {
 
     /// Removes the entries that redb calls purged from the write-ahead log and from memory.
     pub(super) fn finish_purge(&self) -> Io<()> {
-        if self.wal().is_none() && !self.is_tracked() {
-            return Ok(());
-        }
         let Some(last) = self.get::<wire::LogId>(PURGED)? else { return Ok(()) };
-        self.with_tail(|tail| tail.purge(last.index));
+        self.shared.tail.lock().purge(last.index);
         Ok(self.wal().map_or(Ok(()), |wal| wal.purge(last.index))?)
     }
 
     /// Removes the entries that a checkpoint from a leader replaces.
     pub(crate) fn replace_until(&self, last: LogId) -> Result<(), StorageError> {
         self.drop_until(last).map_err(|e| self.failed(e))
-    }
-
-    /// Removes all entries if the state is ahead of them: the process ended while it installed a checkpoint. Fails if
-    /// the log seemed torn, because then it has lost entries that were applied.
-    pub(crate) fn catch_up_with(&self, applied: LogId) -> Result<(), StorageError> {
-        let last = self.last().map_err(|e| self.failed(e))?.map(|last| last.log_id.index);
-        match last.filter(|last| *last < applied.index) {
-            Some(last) if self.is_torn() => {
-                let what = format!("the log ends with entry {last}, but it had entry {} before", applied.index);
-                Err(self.failed(io::Error::new(io::ErrorKind::InvalidData, what).into()))
-            }
-            Some(_) => self.replace_until(applied),
-            None => Ok(()),
-        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! The format of a store. From format 2 on, new entries are in a write-ahead log, and the state has the snapshot.
 
-use std::io::ErrorKind::{InvalidData, UnexpectedEof};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -9,9 +8,12 @@ use proto::raft::v1 as wire;
 use redb::Durability;
 
 use super::torn_tail::TornTail;
+use super::verdict::lost;
 use super::wal::Wal;
-use super::wal_files::StoppedWal;
-use super::{FORMAT, Io, META, Medium, OpenError, SNAPSHOT, Store, corrupted};
+use super::wal_files::{StoppedWal, list};
+use super::{FORMAT, Io, LOG_END, META, Medium, OpenError, SNAPSHOT, Store, corrupted};
+use crate::core::Health;
+use crate::faults::Faults;
 use crate::types::StorageError;
 
 /// The first format with a write-ahead log.
@@ -36,7 +38,7 @@ impl Store {
         let Some(folder) = self.shared.folder.as_ref().filter(|_| is_due) else { return Ok(()) };
         let path = folder.display().to_string();
         let fail = |source: redb::Error| match source {
-            redb::Error::Io(error) if matches!(error.kind(), InvalidData | UnexpectedEof) => {
+            redb::Error::Io(error) if Faults::kind_of(&error) == Some(Health::Damaged) => {
                 OpenError::Damaged { path: path.clone(), what: error.to_string() }
             }
             source => OpenError::Database { path: path.clone(), source: Box::new(source) },
@@ -44,11 +46,22 @@ impl Store {
         if !Wal::exists(folder).map_err(|e| fail(e.into()))? {
             return Err(OpenError::LogMissing { path, format: self.format() });
         }
-        self.open_wal_in(folder).map_err(fail)
+        let tail = TornTail::find(folder).map_err(|e| fail(e.into()))?;
+        let missing = self.missing_bytes(folder, tail.as_ref()).map_err(fail)?;
+        if missing > 0 && !matches!(self.medium, Medium::Overlay) {
+            return Err(lost(format!("{path} lacks its last {missing} bytes, which were synced")).into());
+        }
+        self.open_wal_in(folder, tail).map_err(fail)
     }
 
-    fn open_wal_in(&self, folder: &Path) -> Io<()> {
-        let tail = TornTail::find(folder)?;
+    /// How far the readable log ends before its recorded end.
+    fn missing_bytes(&self, folder: &Path, tail: Option<&TornTail>) -> Io<u64> {
+        let Some(last) = list(folder)?.0.pop() else { return Ok(0) };
+        let end = last.start + last.path.metadata()?.len() - tail.map_or(0, |tail| tail.bytes.len() as u64);
+        Ok(self.number(LOG_END)?.unwrap_or_default().saturating_sub(end))
+    }
+
+    fn open_wal_in(&self, folder: &Path, tail: Option<TornTail>) -> Io<()> {
         let torn = tail.as_ref().map(|tail| tail.bytes.len());
         if matches!(self.medium, Medium::Overlay) {
             let stopped = StoppedWal::read(folder, torn.unwrap_or_default())?;

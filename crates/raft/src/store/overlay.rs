@@ -23,7 +23,7 @@ struct Layers {
 impl Overlay {
     /// Fails if a member uses the file, and keeps members out.
     pub fn open(path: &Path) -> Result<Self, DatabaseError> {
-        let file = File::open(path)?;
+        let file = crate::uncached::open(path)?;
         // Not all file systems have locks.
         if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
             return Err(DatabaseError::DatabaseAlreadyOpen);

@@ -1,36 +1,23 @@
-//! What a member with a [`Durable`](crate::Durable) state knows of its log without asking the disk.
+//! What a member knows of its log without asking the disk.
 
 use std::collections::VecDeque;
-use std::io;
 use std::ops::Range;
 
 use openraft::EntryPayload;
-use tokio::sync::oneshot;
 
 use crate::core::LogSizes;
-use crate::types::{Entry, NodeId};
+use crate::types::Entry;
 
-/// Limits of the entries in memory. Those of the last append are there in any case.
+/// Limits of the entries in memory, for a durable state. Those from the last written batch on are always there.
 const RECENT_BYTES: usize = 4 << 20;
 const RECENT_ENTRIES: usize = 256;
 /// About what an entry needs on the disk beside its record.
 const ENTRY_OVERHEAD: usize = 64;
 
-/// An append that may not be on the disk yet.
-pub enum Flush {
-    /// The thread of the write-ahead log reports the end.
-    Running(oneshot::Receiver<io::Result<()>>),
-    /// A simulated disk writes as late as a real one may: when somebody waits for it.
-    Due(Vec<Entry>),
-}
-
+#[derive(Default)]
 pub struct Tail {
-    pub node: NodeId,
-    /// The last vote is the committed one of this node.
-    pub leads: bool,
-    /// With the index of its first entry.
-    pub unflushed: Option<(u64, Flush)>,
-    pub sizes: LogSizes,
+    /// Only for a durable state.
+    pub sizes: Option<LogSizes>,
     recent: VecDeque<Entry>,
     recent_bytes: usize,
 }
@@ -40,19 +27,20 @@ pub fn size(entry: &Entry) -> usize {
 }
 
 impl Tail {
-    pub fn new(node: NodeId, sizes: LogSizes) -> Self {
-        Self { node, leads: false, unflushed: None, sizes, recent: VecDeque::new(), recent_bytes: 0 }
+    pub fn append(&mut self, entries: &[Entry]) {
+        for entry in entries {
+            if let Some(sizes) = &mut self.sizes {
+                sizes.add(entry.log_id.index, size(entry) as u64);
+            }
+            self.recent_bytes += size(entry);
+            self.recent.push_back(entry.clone());
+        }
     }
 
-    pub fn append(&mut self, entries: Vec<Entry>) {
-        let appended = entries.len();
-        for entry in entries {
-            self.sizes.add(entry.log_id.index, size(&entry) as u64);
-            self.recent_bytes += size(&entry);
-            self.recent.push_back(entry);
-        }
-        while self.recent.len() > appended
-            && (self.recent_bytes > RECENT_BYTES || self.recent.len() > RECENT_ENTRIES)
+    /// Drops entries before this one while there are too many.
+    pub fn trim_before(&mut self, index: u64) {
+        while self.recent.front().is_some_and(|oldest| oldest.log_id.index < index)
+            && (self.sizes.is_none() || self.recent_bytes > RECENT_BYTES || self.recent.len() > RECENT_ENTRIES)
             && let Some(oldest) = self.recent.pop_front()
         {
             self.recent_bytes -= size(&oldest);
@@ -65,12 +53,16 @@ impl Tail {
     }
 
     pub fn truncate(&mut self, since: u64) {
-        self.sizes.truncate(since);
+        if let Some(sizes) = &mut self.sizes {
+            sizes.truncate(since);
+        }
         self.retain(|index| index < since);
     }
 
     pub fn purge(&mut self, last: u64) {
-        self.sizes.purge(last);
+        if let Some(sizes) = &mut self.sizes {
+            sizes.purge(last);
+        }
         self.retain(|index| index > last);
     }
 
@@ -88,6 +80,6 @@ impl Tail {
             bytes += size(entry);
             has_room && entry.log_id.index < range.end
         });
-        wanted.map(|entry| Entry { log_id: entry.log_id, payload: entry.payload.clone() }).collect()
+        wanted.cloned().collect()
     }
 }

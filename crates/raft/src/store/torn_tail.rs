@@ -4,12 +4,12 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 
 use super::wal::FILE_BYTES;
 use super::wal_files::{damaged, list, record_at, rows_after};
-use super::{Io, Store, TORN};
+use super::{Io, Store};
 use crate::core::BrokenRecord;
+use crate::uncached;
 
 /// The last dropped tail, beside the log's folder.
 const KEPT: &str = "torn-tail";
@@ -33,7 +33,7 @@ impl TornTail {
     pub fn find(folder: &Path) -> io::Result<Option<Self>> {
         let (mut files, has_empty_file) = list(folder)?;
         let last = files.pop().ok_or_else(|| damaged("its files are empty"))?;
-        let mut bytes = fs::read(&last.path)?;
+        let mut bytes = uncached::read(&last.path)?;
         last.check_beginning(&bytes)?;
         match end_of(&bytes) {
             // A full file has a successor, whose first record is written at once.
@@ -66,11 +66,6 @@ pub fn end_of(file: &[u8]) -> End {
 }
 
 impl Store {
-    /// Whether the log may lack entries that this member has acknowledged, because its tail was dropped.
-    pub(crate) fn is_torn(&self) -> bool {
-        self.shared.is_torn.load(Ordering::Acquire)
-    }
-
     /// Bytes of the incomplete write that [`Store::open_to_read`] leaves out, if there is one. They are 0 if the newest
     /// file is empty or missing.
     pub fn torn_bytes(&self) -> Option<usize> {
@@ -79,8 +74,7 @@ impl Store {
 
     /// The mark comes first, so that the member abstains after another crash too.
     pub(super) fn drop_tail(&self, tail: &TornTail, folder: &Path) -> Io<()> {
-        self.mark(TORN, true)?;
-        self.shared.is_torn.store(true, Ordering::Release);
+        self.set_torn()?;
         if tail.bytes.is_empty() {
             tracing::warn!(folder = %folder.display(), "the newest file of the log is empty or missing");
             return Ok(());
@@ -97,15 +91,6 @@ impl Store {
         let (file, bytes) = (tail.file.display(), tail.bytes.len());
         tracing::warn!(%file, bytes, copy, "dropped an incomplete write at the end of the log");
         Ok(())
-    }
-
-    /// The log has all acknowledged entries again that any member has. Returns false if that was known.
-    pub(crate) async fn mended(&self) -> bool {
-        let was_torn = self.shared.is_torn.swap(false, Ordering::AcqRel);
-        if was_torn && let Err(error) = self.run(|store| store.mark(TORN, false)).await {
-            tracing::warn!(%error, "cannot store that the log is complete: its next start compares it again");
-        }
-        was_torn
     }
 }
 
@@ -124,19 +109,19 @@ mod tests {
     /// A file, and where each of its rows begins. `appends`: the contents of the rows that are written together. All
     /// earlier ones are committed by then.
     fn written(appends: &[&[&[u8]]]) -> (Vec<u8>, Vec<usize>) {
-        let (store, mut file, mut offsets) = (Store::open(None).expect("memory"), Vec::new(), Vec::new());
+        let (mut committed, mut file, mut offsets) = (None, Vec::new(), Vec::new());
         for contents in appends {
             let entry = |(index, content): (u64, &&[u8])| Entry {
                 log_id: codec::id_of(1, 1, index),
                 payload: EntryPayload::Normal(crate::Record(content.to_vec().into())),
             };
             let entries: Vec<_> = (offsets.len() as u64..).zip(*contents).map(entry).collect();
-            for (index, row) in store.rows(&entries) {
+            for (index, row) in super::super::wal::rows(&entries, committed) {
                 offsets.push(file.len());
                 let record: WalRecord = WALRecord::Action(RaftLogAction::Append((0, index), row));
                 record.encode(&mut file).expect("memory");
             }
-            *store.shared.committed.lock() = entries.last().map(|entry| entry.log_id);
+            committed = entries.last().map(|entry| entry.log_id);
         }
         (file, offsets)
     }

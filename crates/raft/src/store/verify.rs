@@ -1,6 +1,5 @@
 //! Looks for damage that nothing has read yet.
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::panic::catch_unwind;
 use std::path::Path;
@@ -10,9 +9,7 @@ use super::torn_tail::{End, end_of};
 use super::wal::Wal;
 use super::wal_files::{StoppedWal, damaged, list};
 use super::{OpenError, Store, builder};
-
-/// So many files at the end of the log may still be written.
-const OPEN_FILES: usize = 2;
+use crate::uncached;
 
 impl Store {
     /// Verifies the checksums of the database `file`, which redb does not do when it reads. The file must not be open.
@@ -40,33 +37,36 @@ impl Store {
     /// Verifies the files of the write-ahead log, and notes damage. Blocks. `read` gets the size of each file, and
     /// returns whether to go on.
     pub fn verify_log(&self, read: &mut dyn FnMut(usize) -> bool) {
-        let Some(folder) = self.shared.folder.as_ref().filter(|_| self.wal().is_some()) else { return };
-        match verify(folder, read) {
+        let Some((folder, wal)) = self.shared.folder.as_ref().zip(self.wal()) else { return };
+        match wal.end(false).and_then(|end| verify(folder, end, read)) {
             // A file was purged meanwhile.
             Err(error) if error.kind() == ErrorKind::NotFound && folder.exists() => {}
-            Err(error) => self.faults.note(&error),
+            Err(error) => {
+                // Otherwise the next start could take the damage for a torn write. That is all that a failure costs.
+                drop(self.record_end());
+                self.faults.note(&error);
+            }
             Ok(()) => {}
         }
     }
 }
 
-fn verify(folder: &Path, read: &mut dyn FnMut(usize) -> bool) -> io::Result<()> {
+/// All bytes before `end` were written.
+fn verify(folder: &Path, end: u64, read: &mut dyn FnMut(usize) -> bool) -> io::Result<()> {
     let (files, _) = list(folder)?;
-    if files.is_empty() {
-        return Err(damaged("the files of the log are empty or missing"));
-    }
-    for (number, file) in files.iter().enumerate() {
-        let (bytes, is_closed) = (fs::read(&file.path)?, number + OPEN_FILES < files.len());
+    let mut reached = files.first().ok_or_else(|| damaged("the files of the log are empty or missing"))?.start;
+    for file in files.iter().filter(|file| file.start < end) {
+        file.check_start(reached)?;
+        let mut bytes = uncached::read(&file.path)?;
+        bytes.truncate(usize::try_from(end - file.start).unwrap_or(usize::MAX));
         file.check_beginning(&bytes)?;
-        match end_of(&bytes) {
-            End::DamagedAt(offset) => return Err(file.broken_at(offset)),
-            End::TornAt(offset) if is_closed => return Err(file.broken_at(offset)),
-            End::Whole if is_closed => files[number + 1].check_start(file.start + bytes.len() as u64)?,
-            End::Whole | End::TornAt(_) => {}
+        if let End::DamagedAt(offset) | End::TornAt(offset) = end_of(&bytes) {
+            return Err(file.broken_at(offset));
         }
+        reached += bytes.len() as u64;
         if !read(bytes.len()) {
-            break;
+            return Ok(());
         }
     }
-    Ok(())
+    if reached < end { Err(damaged(format!("the log lacks its last {} bytes", end - reached))) } else { Ok(()) }
 }

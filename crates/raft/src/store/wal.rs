@@ -16,6 +16,9 @@ use proto::raft::v1 as wire;
 use raft_log::api::raft_log_writer::RaftLogWriter as _;
 use raft_log::{Callback, Config, RaftLog};
 
+use crate::codec;
+use crate::types::{Entry, LogId};
+
 /// Size of a file. The rows of the last one are also in memory.
 pub const FILE_BYTES: usize = 8 << 20;
 const READ_BUFFER: usize = 256 << 10;
@@ -128,6 +131,19 @@ impl Wal {
         last.map_or(Ok(None), |(_, index)| self.first_in(index..index + 1))
     }
 
+    /// The last row that was removed from the beginning.
+    pub fn purged(&self) -> Option<u64> {
+        self.0.lock().log.log_state().purged().map(|(_, index)| *index)
+    }
+
+    /// Bytes of all files, also of removed ones. Returns when they are written, and synced if that is asked for.
+    pub fn end(&self, syncs: bool) -> io::Result<u64> {
+        let mut files = self.0.lock();
+        let (end, written) = (files.log.stat().open_chunk.global_end, files.begin_flush(syncs)?);
+        drop(files);
+        written.recv().map_err(io::Error::other)?.map(|()| end)
+    }
+
     /// The last index and the size of each file.
     pub fn sizes(&self) -> Vec<(u64, u64)> {
         let stat = self.0.lock().log.stat();
@@ -150,7 +166,7 @@ impl Wal {
         files.sync()
     }
 
-    /// Removes the rows up to `last`. A crash may bring them back.
+    /// Removes the rows up to `last`, durably.
     pub fn purge(&self, last: u64) -> io::Result<()> {
         let mut files = self.0.lock();
         let id = match files.log.log_state().last() {
@@ -160,7 +176,9 @@ impl Wal {
         let Some(id) = id else { return Ok(()) };
         files.room = 0;
         files.log.purge(id)?;
-        files.log.flush(true, None)
+        let synced = files.begin_flush(true)?;
+        drop(files);
+        synced.recv().map_err(io::Error::other)?
     }
 }
 
@@ -181,9 +199,13 @@ impl Files {
 
     fn sync(&mut self) -> io::Result<()> {
         self.room = 0;
+        self.begin_flush(true)?.recv().map_err(io::Error::other)?
+    }
+
+    fn begin_flush(&mut self, syncs: bool) -> io::Result<mpsc::Receiver<io::Result<()>>> {
         let (tell, result) = mpsc::channel();
-        self.log.flush(true, Some(Flushed(Box::new(move |synced| drop(tell.send(synced))))))?;
-        result.recv().map_err(io::Error::other)?
+        self.log.flush(syncs, Some(Flushed(Box::new(move |synced| drop(tell.send(synced))))))?;
+        Ok(result)
     }
 }
 
@@ -192,9 +214,15 @@ impl Files {
 pub(super) struct Logged {
     #[prost(message, optional, tag = "1")]
     pub(super) entry: Option<wire::Entry>,
-    /// The commit index when the entry was appended.
+    /// The commit index when the entry was appended, as far as the log was synced.
     #[prost(message, optional, tag = "2")]
     pub(super) committed: Option<wire::LogId>,
+}
+
+pub(super) fn rows(entries: &[Entry], committed: Option<LogId>) -> Vec<Row> {
+    let committed = committed.as_ref().map(codec::log_id);
+    let row = |entry| Logged { entry: Some(codec::entry(entry)), committed }.encode_to_vec();
+    entries.iter().map(|entry| (entry.log_id.index, row(entry))).collect()
 }
 
 /// The commit index in a row. This member had these entries on its disk before.

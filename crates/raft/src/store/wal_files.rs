@@ -94,6 +94,8 @@ impl WalFile {
 /// The log of a member that does not run.
 #[derive(Default)]
 pub struct StoppedWal {
+    /// Where the files of a damaged log end.
+    pub end: u64,
     files: Mutex<Vec<File>>,
     /// Number of the file and place in it, by index.
     rows: BTreeMap<u64, (usize, Range<usize>)>,
@@ -132,6 +134,7 @@ impl StoppedWal {
             let Ok(bytes) = bytes.map_err(|error| faults.push(damaged(format!("{}: {error}", file.name())))) else {
                 continue;
             };
+            wal.end = file.start + bytes.len() as u64;
             let mut offset = 0;
             while offset < bytes.len() {
                 if let Ok((record, end)) = record_at(&bytes, offset) {

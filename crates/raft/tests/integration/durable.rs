@@ -34,6 +34,17 @@ impl Site {
         Running::start_durable(&self.net, options, store, &self.volumes[at], self.limits).await.expect("it starts")
     }
 
+    /// Starts a member that must stop itself, and must not start again. Returns the reason.
+    async fn final_fault(&self, at: usize) -> String {
+        let mut member = self.start(at).await;
+        let reason = member.ended().await;
+        member.kill().await;
+        let (options, store) = (options(THREE[at], &THREE), stored(&self.disks[at]));
+        let again = Running::<Journal>::start_durable(&self.net, options, store, &self.volumes[at], self.limits).await;
+        assert_eq!(again.err().expect("it remembers").to_string(), reason);
+        reason
+    }
+
     /// The records in the log of a member.
     fn on_disk(&self, at: usize) -> Vec<String> {
         let read = Machine::<Journal>::read_stopped(stored(&self.disks[at].copy()), self.volumes[at].clone());
@@ -111,7 +122,7 @@ async fn an_abandoned_snapshot_is_removed_and_sent_again_from_its_beginning() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_learns_of_a_commit_before_the_leaders_disk_has_the_entry() {
+async fn the_leader_counts_for_a_majority_only_when_its_disk_has_the_entry() {
     let (site, members) = Site::in_format_2(SHORT).await;
     site.net.cut_off("c");
     // After a late answer the commit index gets a message of its own.
@@ -133,11 +144,15 @@ async fn a_leader_that_loses_a_sent_entry_with_the_power_writes_no_other_under_i
         members[0].write("acknowledged").await;
         site.net.cut_off("c");
         site.net.slow_down("b");
-        let _write = members[0].begin_to_write("sent");
+        site.disks[0].harm(Some(Harm::Hangs));
+        let _write = members[0].begin_to_write("being synced");
         until("a follower has it", || site.on_disk(1).len() == 3).await;
+        let _write = members[0].begin_to_write("sent");
+        until("a follower has it", || site.on_disk(1).len() == 4).await;
         site.disks[0].lose_power(|_| chance);
         members.remove(0).kill().await;
-        assert_eq!(site.on_disk(0), [RAISE, "acknowledged"]);
+        site.disks[0].harm(None);
+        assert_eq!(site.on_disk(0), [RAISE, "acknowledged", "being synced"]);
 
         members.insert(0, site.start(0).await);
         // Succeeds only if the member leads without an election.
@@ -208,9 +223,45 @@ async fn a_member_whose_disk_was_restored_from_an_older_copy_stops() {
         if !is_idle {
             members[0].write("2").await;
         }
-        let reason = site.start(2).await.ended().await;
+        let reason = site.final_fault(2).await;
         assert!(reason.contains("restored from an older copy"), "{reason}");
         members[0].write("3").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_keeps_the_committed_entries_that_its_new_leader_lacks() {
+    let (mut site, members) = Site::in_format_2(SHORT).await;
+    let copy = (site.disks[1].copy(), site.volumes[1].copy());
+    site.net.cut_off("c");
+    for record in ["1", "2", "3"] {
+        members[0].write(record).await;
+    }
+    for member in members {
+        member.kill().await;
+    }
+    (site.disks[1], site.volumes[1]) = copy;
+    site.net.mend();
+    let members = [site.start(1).await, site.start(2).await];
+    leader(&members).await.write("other").await;
+    let reason = site.final_fault(0).await;
+    assert!(reason.starts_with("replaced: the leader lacks the acknowledged entries"), "{reason}");
+    assert_eq!(site.on_disk(0), [RAISE, "1", "2", "3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_go_on_under_the_same_leader_while_disks_are_slow() {
+    let sync = Duration::from_millis(1400);
+    for (slow, most) in [(0..1, sync / 10), (1..2, sync / 10), (0..3, 3 * sync)] {
+        let (site, members) = Site::in_format_2(SHORT).await;
+        let mut leadership = members[0].node.leadership();
+        leadership.mark_unchanged();
+        site.disks[slow.clone()].iter().for_each(|disk| disk.harm(Some(Harm::Slow(sync))));
+        for _ in 0..40 {
+            tokio::time::timeout(most, members[0].write("1")).await.unwrap_or_else(|_| panic!("{slow:?} are slow"));
+            let_pass(sync / 4).await;
+        }
+        assert!(!leadership.has_changed().expect("it runs"), "{slow:?} are slow");
     }
 }
 

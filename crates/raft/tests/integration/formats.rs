@@ -134,7 +134,7 @@ async fn the_common_format_is_that_of_the_oldest_member_and_1_while_one_is_silen
 /// The answer of the leader to a member of a release that knows no formats.
 async fn refusal(leader: &Running<Journal>) -> String {
     let to_name = leader.node.member().name.clone();
-    let probe = Some(wire::request::Body::Probe(wire::ProbeRequest {}));
+    let probe = Some(wire::request::Body::Probe(wire::ProbeRequest::default()));
     let state = leader.service.answer(wire::Request { body: probe, ..wire::Request::default() }).await;
     let Some(wire::reply::Body::Probe(state)) = state.expect("an answer").body else {
         unreachable!("a probe gets a state")

@@ -269,8 +269,9 @@ async fn a_member_with_a_copy_of_another_ones_log_stops_itself() {
     let (net, disk) = (Net::default(), Disk::default());
     let original = Running::start(&net, options("a", &["a"]), &stored(&disk)).await;
     until("it leads", || original.leads()).await;
+    original.kill().await;
     let mut copy = Running::start(&net, options("b", &["a", "b"]), &stored(&disk.copy())).await;
     let reason = copy.ended().await;
     assert!(reason.contains("copied from member a"), "{reason}");
-    original.write("goes on").await;
+    assert!(!copy.leads());
 }

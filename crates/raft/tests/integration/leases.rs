@@ -45,12 +45,14 @@ async fn a_leader_that_continues_after_a_failure_first_applies_what_it_wrote_bef
     let term = leads.node.status().term;
     net.delay_large_messages();
     disk.harm(Some(Harm::Hangs));
+    let _hanging = leads.begin_to_write("held up");
+    let_pass(Duration::from_millis(5100)).await;
     // Each needs a message of its own.
     let _proposals = ["first", "second"].map(|text| leads.begin_to_write(text.repeat(300_000)));
     until("it does not lead", || !leads.leads()).await;
     disk.harm(None);
     until("it leads again", || leads.leads()).await;
-    assert_eq!((leads.node.status().term, leads.records().len()), (term, 2));
+    assert_eq!((leads.node.status().term, leads.records().len()), (term, 3));
 }
 
 #[tokio::test(start_paused = true)]

@@ -37,7 +37,7 @@ async fn port(member: &Running, tasks: &mut JoinSet<()>) -> SocketAddr {
 fn probe(name: &str) -> wire::Request {
     wire::Request {
         to_name: name.into(),
-        body: Some(request::Body::Probe(wire::ProbeRequest {})),
+        body: Some(request::Body::Probe(wire::ProbeRequest::default())),
         ..wire::Request::default()
     }
 }

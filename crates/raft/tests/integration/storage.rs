@@ -277,3 +277,22 @@ fn a_damaged_file_is_an_error_that_names_it() {
     let error = Store::open(Some(&file)).expect_err("damaged");
     assert!(error.to_string().contains("raft.redb"), "{error}");
 }
+
+/// The page cache would hide a bit that has flipped on the disk.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_verification_reads_the_disk() {
+    // The usual temporary folder may be in memory.
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let mut store = Store::open(Some(&folder.path().join("raft.redb"))).expect("it opens");
+    store.raise_format(2).expect("raised");
+    let payload = EntryPayload::Normal(Record(vec![7; 2 << 20].into()));
+    store.blocking_append([Entry { payload, ..entry(0) }]).await.expect("written");
+    let from_disk = || -> u64 {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").expect("Linux counts that");
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).expect("a number")
+    };
+    let before = from_disk();
+    store.verify_log(&mut |_| true);
+    assert!(from_disk() - before > 1 << 20);
+}

@@ -1,0 +1,70 @@
+//! Decides which of two clusters has replaced the other.
+
+use bytes::Bytes;
+
+use crate::types::ClusterId;
+
+/// The clusters that a cluster has replaced, directly or not.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lineage(Vec<ClusterId>);
+
+impl Lineage {
+    /// The reverse of [`Lineage::bytes`].
+    pub fn parse(bytes: &[u8]) -> Self {
+        Self(bytes.chunks(size_of::<ClusterId>()).filter_map(ClusterId::parse).collect())
+    }
+
+    /// As it is sent and stored.
+    pub fn bytes(&self) -> Bytes {
+        self.0.iter().flat_map(|cluster| cluster.bytes()).collect()
+    }
+
+    /// Adds those that it lacks.
+    #[must_use]
+    pub fn with(mut self, clusters: impl IntoIterator<Item = ClusterId>) -> Self {
+        for cluster in clusters {
+            if !self.has(cluster) {
+                self.0.push(cluster);
+            }
+        }
+        self
+    }
+
+    /// All of them.
+    pub fn clusters(&self) -> &[ClusterId] {
+        &self.0
+    }
+
+    /// Whether it names this cluster.
+    pub fn has(&self, cluster: ClusterId) -> bool {
+        self.0.contains(&cluster)
+    }
+
+    /// Whether the cluster `own`, which has this lineage, must give way to `other`.
+    pub fn gives_way(&self, own: ClusterId, other: ClusterId, theirs: &Self) -> bool {
+        let is_the_unknown = theirs.has(ClusterId::UNKNOWN) && !self.has(ClusterId::UNKNOWN);
+        own != other && !self.has(other) && (theirs.has(own) || is_the_unknown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_gives_way_to_its_successors_and_never_do_both() {
+        let [old, new, unknown] = [ClusterId::mint(), ClusterId::mint(), ClusterId::UNKNOWN];
+        for (of_old, of_new, expected) in [
+            (vec![], vec![], false),
+            (vec![], vec![old], true),
+            (vec![], vec![unknown], true),
+            (vec![unknown], vec![unknown, old], true),
+            (vec![unknown], vec![unknown], false),
+            (vec![new], vec![old], false),
+        ] {
+            let [of_old, of_new] = [of_old, of_new].map(|clusters| Lineage::parse(&Lineage(clusters).bytes()));
+            assert_eq!(of_old.gives_way(old, new, &of_new), expected, "{of_old:?}, {of_new:?}");
+            assert!(!of_new.gives_way(new, old, &of_old) && !of_new.gives_way(new, new, &of_new));
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Decides the next step of `scheduler repair`, from what all replicas tell of their stores.
+
+use std::time::Duration;
+
+use raft::core::{Report, Role, best_store};
+use raft::{ClusterId, Health};
+
+/// An election takes less. Only afterwards may a new cluster be started.
+const ELECTION: Duration = Duration::from_secs(6);
+
+/// What the replica that runs the command knows.
+pub struct Situation<'a> {
+    /// Of all replicas, this one first.
+    pub reports: &'a [Report],
+    /// Neither its list nor its log names another replica.
+    pub is_alone: bool,
+    pub leaderless_for: Duration,
+    pub new_cluster: bool,
+    pub accept_loss: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    Done,
+    /// For something that ends by itself.
+    Wait(String),
+    /// It is tried again, and becomes the error if it lasts.
+    Hindered(String),
+    Refuse(String),
+    /// Give the store up, and get the jobs from the leader.
+    Rejoin,
+    /// Close the store, so that it can be salvaged.
+    Close,
+    /// Start a new cluster with the readable jobs of the closed store.
+    Salvage,
+    /// Start a new cluster with the store as it is.
+    Found,
+    /// Make the members of this other cluster stop.
+    Displace(ClusterId),
+}
+
+fn start_on(replica: &Report) -> String {
+    format!("run `scheduler repair --new-cluster` on {}", replica.name)
+}
+
+impl Situation<'_> {
+    pub fn next_step(&self) -> Step {
+        let me = &self.reports[0];
+        let leaders = || self.reports.iter().filter(|it| it.role == Role::Leads && !it.is_outdated);
+        let is_foreign = |it: &&Report| me.cluster.is_some() && it.cluster != me.cluster;
+        let is_sound_voter = |it: &Report| !it.health.needs_repair() && matches!(it.role, Role::Leads | Role::Follows);
+        match (me.health, leaders().find(is_foreign), leaders().next()) {
+            (Health::Full, ..) => Step::Refuse("the volume is full: free or enlarge it".into()),
+            (Health::Unavailable, ..) => Step::Hindered("the disk reports errors: mend or replace it".into()),
+            (_, Some(other), _) if is_sound_voter(me) => self.beside(other),
+            _ if is_sound_voter(me) => Step::Done,
+            (health, ..) if self.is_alone && health.needs_repair() => found(me),
+            (_, _, None) => self.without_leader(me),
+            // The damaged replicas are closed one by one, so that none acknowledges a job that the best one lacks.
+            (_, _, Some(leader)) if !self.reports.iter().any(is_sound_voter) => match me.role {
+                Role::Leads if self.new_cluster => Step::Close,
+                _ => Step::Hindered(format!("the stores of all voters are damaged: {}", start_on(leader))),
+            },
+            (health, None, _) if !health.needs_repair() => Step::Wait("this replica gets the jobs".into()),
+            _ => Step::Rejoin,
+        }
+    }
+
+    /// Neither of two clusters knows that it replaces the other.
+    fn beside(&self, other: &Report) -> Step {
+        match other.cluster {
+            Some(cluster) if self.new_cluster && self.accept_loss => Step::Displace(cluster),
+            _ => Step::Hindered(format!(
+                "{} leads a second cluster: on a replica of the one to keep, run `scheduler repair --new-cluster \
+                 --accept-loss`",
+                other.name
+            )),
+        }
+    }
+
+    fn without_leader(&self, me: &Report) -> Step {
+        if self.leaderless_for < ELECTION {
+            return Step::Wait("the others may still elect a leader".into());
+        }
+        if self.new_cluster && self.accept_loss {
+            return found(me);
+        }
+        if let Some(Report { name, health, .. }) = self.reports.iter().find(|it| it.health.may_pass()) {
+            let health = health.name();
+            return Step::Hindered(format!(
+                "no replica leads, and the volume of {name} is {health}: mend it, or give it up with `--new-cluster \
+                 --accept-loss`"
+            ));
+        }
+        if let Some(unread) = self.reports.iter().find(|it| it.role == Role::Closed && it.holdings.is_none()) {
+            return Step::Wait(format!("{} reads its store", unread.name));
+        }
+        let has_silent = self.reports.iter().any(|it| it.role == Role::Silent);
+        match best_store(self.reports) {
+            None if has_silent => Step::Hindered("no replica that answers has jobs: bring the others back".into()),
+            Some(best) if self.new_cluster && best != me => Step::Refuse(format!(
+                "another store is better. Add `--accept-loss` to go on with this one, or {}",
+                start_on(best)
+            )),
+            _ if self.new_cluster => found(me),
+            best => {
+                let first = if has_silent { ". Bring back those that do not answer. If you cannot," } else { ":" };
+                Step::Hindered(format!("no replica leads{first} {}", start_on(best.unwrap_or(me))))
+            }
+        }
+    }
+}
+
+fn found(me: &Report) -> Step {
+    match me.role {
+        Role::Closed => Step::Salvage,
+        _ if me.health.needs_repair() => Step::Close,
+        _ => Step::Found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::LogId;
+    use raft::core::Holdings;
+
+    use super::*;
+
+    fn step(reports: &[Report], on: usize, new_cluster: bool) -> Step {
+        let mut reports = reports.to_vec();
+        reports[..=on].rotate_right(1);
+        Situation { reports: &reports, is_alone: false, leaderless_for: ELECTION, new_cluster, accept_loss: false }
+            .next_step()
+    }
+
+    /// All states of a replica without a leader whose disk works.
+    fn states(name: &str) -> Vec<Report> {
+        let mut all = vec![Report { name: name.into(), ..Report::default() }];
+        for health in Health::ALL.into_iter().filter(|health| !health.may_pass()) {
+            for (last, missing) in [(None, 0), (Some(5), 0), (Some(9), 0), (Some(9), 2)] {
+                let last = last.map(|index| LogId::new(raft::Vote::new(1, 1).leader_id, index));
+                let role = if health.needs_repair() { Role::Closed } else { Role::Waits };
+                let (holdings, is_outdated) =
+                    (Some(Holdings { cluster: None, last, missing }), health == Health::Replaced);
+                all.push(Report { name: name.into(), role, health, cluster: None, holdings, is_outdated });
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn without_a_leader_the_advice_leads_to_a_new_cluster_and_a_worse_store_is_refused() {
+        for a in &states("0")[1..] {
+            for b in &states("1")[1..] {
+                for c in states("2") {
+                    let reports = [a.clone(), b.clone(), c];
+                    let Step::Hindered(advice) = step(&reports, 0, false) else { panic!("{reports:?}") };
+                    let Some((_, named)) = advice.split_once("--new-cluster` on ") else {
+                        assert_eq!((best_store(&reports), reports[2].role), (None, Role::Silent));
+                        continue;
+                    };
+                    let named = named.parse().expect("a replica");
+                    assert!(matches!(step(&reports, named, true), Step::Found | Step::Salvage), "{reports:?}");
+                    assert_eq!(matches!(step(&reports, 0, true), Step::Refuse(_)), named != 0, "{reports:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn nothing_is_salvaged_while_a_damaged_replica_still_acknowledges_jobs() {
+        let damaged =
+            |(name, role): (&str, _)| Report { name: name.into(), role, health: Health::Damaged, ..Report::default() };
+        let mut reports = [("0", Role::Closed), ("1", Role::Leads), ("2", Role::Follows)].map(damaged);
+        assert!(matches!(step(&reports, 0, true), Step::Hindered(advice) if advice.ends_with(" on 1")));
+        assert_eq!(step(&reports, 1, true), Step::Close);
+        reports[2].health = Health::Sound;
+        assert_eq!([0, 1, 2].map(|on| step(&reports, on, true)), [Step::Rejoin, Step::Rejoin, Step::Done]);
+    }
+}
