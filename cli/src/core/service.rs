@@ -40,6 +40,8 @@ pub struct Raft {
     pub complete: Option<bool>,
     /// What is damaged in the scheduler's store.
     pub damage: Option<String>,
+    /// Of that store. Earlier releases do not tell it.
+    pub health: Option<String>,
     /// `None` for placement, and for a scheduler of an earlier release, which does not tell of damage either.
     pub room: Option<Room>,
     /// The replica has dropped a torn write, and does not vote yet.

@@ -31,13 +31,14 @@ fn no_leader(service: &Service) -> Verdict {
     let (effect, port) = if service.role == Role::Placement { ("actors stop", 8201) } else { ("jobs wait", 2380) };
     let abstaining = service.named(|state| state.abstains);
     let damaged = service.named(|state| state.damage.is_some());
-    let hindered = service.named(|state| state.abstains || state.damage.is_some()).len();
+    let is_unavailable = |state: &Raft| state.health.as_deref() == Some("unavailable");
+    let hindered = service.named(|state| state.abstains || state.damage.is_some() || is_unavailable(state)).len();
     let (fix, link) = if running.saturating_sub(hindered) > members / 2 {
         (
             format!("let the replicas reach each other on port {port}; their logs say if most have lost their volumes"),
             LOST,
         )
-    } else if !abstaining.is_empty() {
+    } else if !abstaining.is_empty() && damaged.is_empty() {
         (format!("bring back all replicas, and let them reach each other on port {port} to compare their logs"), DAMAGE)
     } else if running > members / 2 {
         ("follow the line scheduler-store".into(), DAMAGE)
@@ -64,7 +65,11 @@ pub fn quorum(service: &Service) -> Verdict {
     if states.is_empty() {
         return quorum_by_metrics(service);
     }
-    let Some(state) = states.iter().filter(|state| state.quorum).max_by_key(|state| state.missing.len()) else {
+    // A leader that has lost its majority still has followers.
+    let cut_off = service.named(|state| !state.quorum);
+    let has_quorum =
+        |state: &&&Raft| state.quorum && state.leader.as_deref().is_none_or(|name| !cut_off.contains(&name));
+    let Some(state) = states.iter().filter(has_quorum).max_by_key(|state| state.missing.len()) else {
         return no_leader(service);
     };
     let led = format!("{} leads, {}", state.leader.as_deref().unwrap_or("a replica"), count(state.voters, "voter"));
@@ -94,21 +99,33 @@ fn quorum_by_metrics(service: &Service) -> Verdict {
 
 /// `None` if no replica tells, as in upstream's scheduler and earlier releases.
 pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
+    let with = |health: &str| scheduler.named(|state| state.health.as_deref() == Some(health));
+    let repair = |pod: &str| format!("kubectl exec --namespace {} {pod} -- /scheduler repair", facts.namespace);
+    if let Some(message) = listed("stopped with a store that may have jobs which the others lack", &with("replaced")) {
+        return Some(Verdict::failed(message, repair(with("replaced")[0]), "docs/scheduler.md#a-replaced-store"));
+    }
     let damaged: Vec<_> =
         scheduler.states().filter_map(|(pod, state)| Some((&pod.name, state.damage.as_ref()?))).collect();
     let Some((first, _)) = damaged.first() else {
+        if let Some(message) = listed("waiting for a disk that reports errors", &with("unavailable")) {
+            return Some(Verdict::warning(
+                message,
+                "look at their volumes and nodes; they go on by themselves",
+                DAMAGE,
+            ));
+        }
         let telling = scheduler.named(|state| state.room.is_some()).len();
         return (telling > 0).then(|| Verdict::ok(format!("no damage is known in {}", count(telling, "replica"))));
     };
     let each: Vec<_> = damaged.iter().map(|(pod, damage)| format!("the store of {pod} is damaged: {damage}")).collect();
     let message = each.join("; ");
-    let repair = format!("kubectl exec --namespace {} {first} -- /scheduler repair", facts.namespace);
+    let repair = repair(first);
     Some(if scheduler.states().any(|(_, state)| state.quorum && state.damage.is_none()) {
         Verdict::warning(message, format!("unless it is repaired automatically within minutes: {repair}"), DAMAGE)
     } else if scheduler.wanted == Some(1) || scheduler.states().any(|(_, state)| state.quorum) {
         Verdict::failed(message, repair, DAMAGE)
     } else {
-        let fix = format!("bring back a leader, or see the manual if the majority is lost for good; then: {repair}");
+        let fix = format!("bring back a leader, or let this name the best store: {repair}");
         Verdict::failed(message, fix, DAMAGE)
     })
 }

@@ -316,6 +316,19 @@ fn a_damaged_replica_among_sound_ones_is_a_warning_also_if_it_is_not_ready() {
 }
 
 #[test]
+fn a_failing_disk_is_a_warning_and_a_replaced_store_needs_a_person() {
+    let mut facts = healthy();
+    for (health, row) in [
+        ("unavailable", "scheduler-store: Warning: reports errors: scheduler-1"),
+        ("replaced", "scheduler-store: Failed: others lack: scheduler-1"),
+    ] {
+        scheduler_state(&mut facts, 1).health = Some(health.into());
+        assert_rows(&Report::health(&facts), &[row]);
+    }
+    assert!(fix_of(&facts, "scheduler-store").ends_with("scheduler-1 -- /scheduler repair"));
+}
+
+#[test]
 fn damage_of_the_only_replica_fails_and_its_text_cannot_steer_the_terminal() {
     let mut facts = healthy();
     let scheduler = of(&mut facts, Role::Scheduler);
@@ -332,6 +345,11 @@ fn damage_of_the_only_replica_fails_and_its_text_cannot_steer_the_terminal() {
 fn a_missing_leader_is_explained_by_abstentions_and_damage() {
     let mut leaderless = healthy();
     each(&mut leaderless, Role::Scheduler, |one| one.raft.as_mut().unwrap().quorum = false);
+
+    let mut facts = leaderless.clone();
+    let follower = scheduler_state(&mut facts, 1);
+    (follower.quorum, follower.leader) = (true, Some("scheduler-0".into()));
+    assert_rows(&Report::health(&facts), &["scheduler-quorum: Failed: no quorum"]);
 
     let mut facts = leaderless.clone();
     scheduler_state(&mut facts, 0).abstains = true;
