@@ -11,7 +11,7 @@ e2e::tests! {
 }
 
 /// Each story and size with the scheduler, and two seeds with placement. Release e7fe1923 fails most of them.
-const SEEDS: &str = "1,8,13,16,17,21,30,39,44,48,275,302";
+const SEEDS: &str = "1,8,13,16,17,21,26,30,39,44,48,275,302";
 
 fn the_scheduler_and_placement_recover_from_overlapping_faults() -> Result<()> {
     let cache = Cache::of_user()?;

@@ -30,7 +30,9 @@ type Replica struct {
 
 	options Options
 	flags   []string
-	output  *os.File
+	// More flags, for the next start only.
+	once   []string
+	output *os.File
 	// The last metrics, and since when they stand for a sound voter.
 	metrics []byte
 	scraped time.Time
@@ -79,7 +81,8 @@ func (r *Replica) start() *exec.Cmd {
 	}
 	r.starts++
 	log.Printf("%s starts %s", r, r.program())
-	command := r.command(context.Background(), r.flags)
+	command := r.command(context.Background(), append(r.once, r.flags...))
+	r.once = nil
 	command.Stdout, command.Stderr = r.output, r.output
 	Must(command.Start())
 	r.process, r.ended = command.Process, make(chan struct{})
@@ -135,6 +138,22 @@ func (r *Replica) AwaitEnd() {
 func (r *Replica) Release() {
 	defer r.lock()()
 	r.holds--
+}
+
+// RestartWith stops the process in order, and gives the next one this flag too.
+func (r *Replica) RestartWith(flag string) {
+	r.Signal(syscall.SIGTERM)
+	defer r.Release()
+	r.AwaitEnd()
+	defer r.lock()()
+	r.once = []string{flag}
+}
+
+// HasLogged returns whether any of its processes has logged this text.
+func (r *Replica) HasLogged(text string) bool {
+	all, err := os.ReadFile(r.output.Name())
+	Must(err)
+	return strings.Contains(string(all), text)
 }
 
 // Pause suspends the process, and returns whether there was one.

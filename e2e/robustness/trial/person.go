@@ -66,6 +66,20 @@ func (t *trial) followAdvice(reachable []*bed.Replica) (failure error) {
 	return failure
 }
 
+// forcePlacement restarts a replica with the flag that its log asks for, if no replica leads.
+func (t *trial) forcePlacement() {
+	if len(t.those(func(s bed.Status) bool { return s.Leads })) > 0 {
+		return
+	}
+	for _, r := range t.those(func(s bed.Status) bool { return s.Voters > 0 }) {
+		if r.HasLogged("restart one that has its log with --force-new-cluster") {
+			t.update(func() { t.result.NeededPerson = true })
+			r.RestartWith("--force-new-cluster=" + r.Name)
+			return
+		}
+	}
+}
+
 var reportOfLoss = regexp.MustCompile("(?m)^(lost|unreadable): ")
 
 func (t *trial) repair(r *bed.Replica, flags ...string) (string, error) {

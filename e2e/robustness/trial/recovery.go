@@ -51,10 +51,12 @@ func (t *trial) recovers() bool {
 	for _, r := range t.replicas {
 		exits = append(exits, len(r.Exits()))
 	}
-	// Placement has nothing that its hosts cannot report again, so it never needs a person.
 	isPlacement := t.jobs == nil
 	err := await(personsDelay, t.checkWhole)
 	known := t.known()
+	if err != nil && isPlacement && !known.majorityLost.IsZero() {
+		t.forcePlacement()
+	}
 	mustServe := isPlacement || known.mustServeByItself()
 	if err != nil && mustServe {
 		err = await(patience-personsDelay, t.checkWhole)
