@@ -113,6 +113,10 @@ impl Replica {
             ReplicaError::Start(error) => error.note_in(&faults),
             ReplicaError::NotAMember { .. } => {}
         }
+        if options.force_new_cluster {
+            // Without this log, the new cluster would not know which one it replaces.
+            return Err(error);
+        }
         // To the others that is a lost volume, and sidecars report again what only this log had.
         let is_set_aside = |file: &Path| std::fs::rename(file, file.with_added_extension("damaged")).is_ok();
         let Some(damage) = faults.damage().filter(|_| file.as_deref().is_some_and(is_set_aside)) else {

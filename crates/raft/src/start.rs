@@ -57,6 +57,7 @@ impl Node {
         let opening = store.clone();
         let open = move || -> Result<_, StartError> {
             let identity = examine(&opening, D::NEWEST_FORMAT)?;
+            opening.doubt_last_commit()?;
             Ok((identity, OnDisk::<D>::open(opening, volume, identity.node)?))
         };
         let (identity, state) = store.compute(open).await.map_err(|e| StartError::State(e.into()))??;

@@ -31,7 +31,8 @@ use parking_lot::Mutex;
 use prost::Message;
 use proto::raft::v1 as wire;
 use redb::{
-    Builder, Database, Durability, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition, WriteTransaction,
+    Builder, Database, Durability, ReadableDatabase, ReadableTable, RepairSession, StorageBackend, TableDefinition,
+    WriteTransaction,
 };
 use tokio::task::JoinError;
 
@@ -53,6 +54,8 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const CACHE_BYTES: usize = 1 << 20;
 /// On a disk that needs longer for a sync, a second one for each vote could make elections fail.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
+/// redb reports this progress of its recovery only when it drops its last commit.
+const GOES_BACK: std::ops::Range<f64> = 0.2..0.4;
 
 // Keys of `META`.
 const NODE: &str = "node";
@@ -135,6 +138,8 @@ impl OpenError {
             Self::Database { path, source } => match &**source {
                 redb::Error::Io(error) => faults.note_at(Path::new(path), error),
                 redb::Error::Corrupted(what) => faults.damaged(format!("{path}: {what}")),
+                // No release has written an older version of redb's format, so a bit of that number has flipped.
+                error @ redb::Error::UpgradeRequired(_) => faults.damaged(format!("{path}: {error}")),
                 _ => {}
             },
             Self::Folder { source, .. } if source.kind() != io::ErrorKind::NotFound => faults.note(source),
@@ -200,6 +205,8 @@ struct Shared {
     queue: Mutex<Queue>,
     /// The last sync took longer than [`SLOW_SYNC`].
     is_slow: AtomicBool,
+    /// redb has dropped its last commit when it was opened.
+    went_back: AtomicBool,
     possible_loss: AtomicU64,
     lineage: Mutex<Lineage>,
     /// Those of the store for which this one stands in.
@@ -225,7 +232,15 @@ impl Store {
             std::fs::create_dir_all(folder)
                 .map_err(|source| OpenError::Folder { path: folder.display().to_string(), source })?;
         }
-        Self::prepare(&file.display().to_string(), builder().create(file), Medium::File, Some(Self::log_folder(file)))
+        let went_back = Arc::new(AtomicBool::new(false));
+        let note = went_back.clone();
+        let watch = move |repair: &mut RepairSession| {
+            note.fetch_or(GOES_BACK.contains(&repair.progress()), Ordering::Relaxed);
+        };
+        let opened = builder().set_repair_callback(watch).create(file);
+        let store = Self::prepare(&file.display().to_string(), opened, Medium::File, Some(Self::log_folder(file)))?;
+        store.shared.went_back.store(went_back.load(Ordering::Relaxed), Ordering::Relaxed);
+        Ok(store)
     }
 
     /// Opens the store of a member that does not run, for [`Machine::read_stopped`](crate::Machine::read_stopped).
@@ -270,7 +285,8 @@ impl Store {
             Self { db: Arc::new(db), medium, shared, faults: Faults::default(), origin: Origin::Own, done: None };
         store.read_format().map_err(fail)?;
         store.recall().map_err(fail)?;
-        store.open_known_wal()?;
+        // Further damage does not lift a verdict.
+        store.open_known_wal().map_err(|error| store.check_verdict().err().map_or(error, OpenError::from))?;
         Ok(store)
     }
 

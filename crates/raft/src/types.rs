@@ -83,7 +83,7 @@ openraft::declare_raft_types!(
 pub struct ClusterId([u8; 16]);
 
 impl ClusterId {
-    /// Stands for a cluster whose id no readable file has.
+    /// Stands for a cluster whose id no readable file has. None gives way to that: it could be a later one.
     pub const UNKNOWN: Self = Self([0; 16]);
 
     /// Draws the id of a new cluster.

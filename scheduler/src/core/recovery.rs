@@ -51,7 +51,9 @@ impl Situation<'_> {
         let is_sound_voter = |it: &Report| !it.health.needs_repair() && matches!(it.role, Role::Leads | Role::Follows);
         match (me.health, leaders().find(is_foreign), leaders().next()) {
             (Health::Full, ..) => Step::Refuse("the volume is full: free or enlarge it".into()),
-            (Health::Unavailable, ..) => Step::Hindered("the disk reports errors: mend or replace it".into()),
+            (Health::Unavailable, ..) => {
+                Step::Hindered("the disk reports errors: wait for their end, or replace the volume".into())
+            }
             (_, Some(other), _) if is_sound_voter(me) => self.beside(other),
             _ if is_sound_voter(me) => Step::Done,
             (health, ..) if self.is_alone && health.needs_repair() => found(me),
@@ -62,6 +64,10 @@ impl Situation<'_> {
                 _ => Step::Hindered(format!("the stores of all voters are damaged: {}", start_on(leader))),
             },
             (health, None, _) if !health.needs_repair() => Step::Wait("this replica gets the jobs".into()),
+            (_, _, Some(leader)) if self.new_cluster && me.health == Health::Replaced => Step::Refuse(format!(
+                "{} leads: rejoin without `--new-cluster`, and then restore the jobs of this store",
+                leader.name
+            )),
             _ => Step::Rejoin,
         }
     }
@@ -82,7 +88,8 @@ impl Situation<'_> {
         if self.leaderless_for < ELECTION {
             return Step::Wait("the others may still elect a leader".into());
         }
-        if self.new_cluster && self.accept_loss {
+        let is_empty = me.role != Role::Closed && me.holdings.is_none_or(|has| has.last.is_none());
+        if self.new_cluster && self.accept_loss && !is_empty {
             return found(me);
         }
         if let Some(Report { name, health, .. }) = self.reports.iter().find(|it| it.health.may_pass()) {
@@ -95,19 +102,29 @@ impl Situation<'_> {
         if let Some(unread) = self.reports.iter().find(|it| it.role == Role::Closed && it.holdings.is_none()) {
             return Step::Wait(format!("{} reads its store", unread.name));
         }
-        let has_silent = self.reports.iter().any(|it| it.role == Role::Silent);
-        match best_store(self.reports) {
-            None if has_silent => Step::Hindered("no replica that answers has jobs: bring the others back".into()),
-            Some(best) if self.new_cluster && best != me => Step::Refuse(format!(
-                "another store is better. Add `--accept-loss` to go on with this one, or {}",
-                start_on(best)
-            )),
-            _ if self.new_cluster => found(me),
-            best => {
-                let first = if has_silent { ". Bring back those that do not answer. If you cannot," } else { ":" };
-                Step::Hindered(format!("no replica leads{first} {}", start_on(best.unwrap_or(me))))
-            }
+        if let Some(Report { name, .. }) =
+            self.reports.iter().find(|it| it.role != Role::Silent && it.holdings.is_none())
+        {
+            return Step::Refuse(format!(
+                "no replica leads, and {name} runs an earlier release, so its store cannot be compared: upgrade it, or \
+                 give it up with `--new-cluster --accept-loss`"
+            ));
         }
+        let has_silent = self.reports.iter().any(|it| it.role == Role::Silent);
+        let best = best_store(self.reports);
+        if best.is_none() && has_silent && !self.accept_loss {
+            return Step::Refuse("no replica that answers has jobs: bring the others back".into());
+        }
+        // An empty replica founds no cluster beside a closed store.
+        let best = best.or_else(|| self.reports.iter().find(|it| it.role == Role::Closed)).unwrap_or(me);
+        let reason = match (self.new_cluster, has_silent) {
+            (true, _) if best == me => return found(me),
+            (true, _) if is_empty => "this replica has no jobs:",
+            (true, _) => "another store is better. Add `--accept-loss` to go on with this one, or",
+            (false, true) => "no replica leads. Bring back those that do not answer. If you cannot,",
+            (false, false) => "no replica leads:",
+        };
+        Step::Refuse(format!("{reason} {}", start_on(best)))
     }
 }
 
@@ -154,7 +171,7 @@ mod tests {
             for b in &states("1")[1..] {
                 for c in states("2") {
                     let reports = [a.clone(), b.clone(), c];
-                    let Step::Hindered(advice) = step(&reports, 0, false) else { panic!("{reports:?}") };
+                    let Step::Refuse(advice) = step(&reports, 0, false) else { panic!("{reports:?}") };
                     let Some((_, named)) = advice.split_once("--new-cluster` on ") else {
                         assert_eq!((best_store(&reports), reports[2].role), (None, Role::Silent));
                         continue;

@@ -8,7 +8,7 @@ use raft::{Faults, Health, uncached};
 
 use crate::paths::folder_of;
 
-/// Whether the disk of the store works. If it does, notes a file that stays unreadable as damage. Blocks.
+/// Whether the disk of the store works. If it does, notes a file that can still not be read or synced as damage. Blocks.
 pub fn works(store: &Path, faults: &Faults) -> bool {
     let unreadable = || first_unreadable(store).or_else(|| first_unreadable(&folder_of(store)));
     if !takes_a_file(store) {
@@ -38,6 +38,7 @@ fn first_unreadable(path: &Path) -> Option<String> {
     if let Ok(entries) = fs::read_dir(path) {
         return entries.flatten().find_map(|entry| first_unreadable(&entry.path()));
     }
-    let read = uncached::open(path).and_then(|mut file| io::copy(&mut file, &mut io::sink()));
+    let read =
+        uncached::open(path).and_then(|mut file| io::copy(&mut file, &mut io::sink()).and_then(|_| file.sync_data()));
     read.err().filter(is_of_the_disk).map(|error| format!("{}: {error}", path.display()))
 }

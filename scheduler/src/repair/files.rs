@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `.damaged` | the last damaged store that was set aside, with its folder |
 //! | `.former` | a store that was set aside with jobs that no other may have; it is never removed |
+//! | `.keep` | has the name of that store while it is renamed |
 //! | `.repairs` | when the last ones were, in seconds since 1970 |
 //! | `.rejoin` | exists until the replica votes again: it must not found a cluster |
 //! | `.new` | a store of salvaged jobs, with its folder |
@@ -23,6 +24,7 @@ use crate::{ballast, clock};
 /// So many repairs within an hour are made unasked. A disk that needs more needs a person.
 const MOST_REPAIRS: usize = 3;
 const REPAIRS: &str = "repairs";
+const KEEP: &str = "keep";
 const REJOIN: &str = "rejoin";
 const SALVAGED: &str = "salvaged";
 
@@ -111,6 +113,18 @@ fn set_aside(store: &Path) -> io::Result<()> {
     Ok(())
 }
 
+fn keep(store: &Path) -> io::Result<()> {
+    let note = store.with_added_extension(KEEP);
+    if store.try_exists()? || !note.try_exists()? {
+        fs::write(&note, former_name(store)?.file_name().unwrap_or_default().as_encoded_bytes())?;
+        File::open(&note)?.sync_all()?;
+    }
+    let former = store.with_file_name(fs::read_to_string(&note)?);
+    rename(store, &former)?;
+    tracing::warn!(file = %former.display(), "the store is kept, and this replica gets the jobs from the others");
+    fs::remove_file(note).and_then(|()| sync_folder(store))
+}
+
 /// Finishes what the last process has decided, before the store is opened. Returns what came before the store.
 pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
     let (new, is_complete) = (salvaged(store), store.with_added_extension(SALVAGED));
@@ -126,10 +140,8 @@ pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
     } else if *restart == Restart::Replace {
         set_aside(store)?;
         tracing::warn!("the damaged store is set aside, and this replica gets the jobs from the others");
-    } else if *restart == Restart::Rejoin {
-        let former = former_name(store)?;
-        rename(store, &former)?;
-        tracing::warn!(file = %former.display(), "the store is kept, and this replica gets the jobs from the others");
+    } else if *restart == Restart::Rejoin || store.with_added_extension(KEEP).try_exists()? {
+        keep(store)?;
     }
     if new.try_exists()? || folder_of(&new).try_exists()? {
         remove(&new)?;
@@ -166,6 +178,19 @@ mod tests {
         assert_eq!(prepare(&store, &Restart::Plain).expect("files"), Origin::Replacement);
         rejoined(&store).expect("a file");
         assert_eq!(prepare(&store, &Restart::Plain).expect("files"), Origin::Own);
+    }
+
+    #[test]
+    fn a_kept_store_stays_whole_after_a_crash_between_its_two_renames() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let [store, former] = ["jobs.redb", "jobs.redb.former"].map(|name| folder.path().join(name));
+        write(&store, "old");
+        fs::write(store.with_added_extension(KEEP), "jobs.redb.former").expect("a file");
+        fs::rename(&store, &former).expect("a file");
+        assert_eq!(prepare(&store, &Restart::Plain).expect("files"), Origin::Replacement);
+        write(&store, "new");
+        prepare(&store, &Restart::Plain).expect("files");
+        assert_eq!([read(&store), read(&former)], [["new"; 2], ["old"; 2]]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use crate::core::Room;
 use crate::core::recovery::{Situation, Step};
 use crate::hub::HubHandle;
 use crate::limits::Limits;
+use crate::paths::former_name;
 use crate::replica::Replica;
 use crate::stopping::{self, AddressFate};
 
@@ -250,14 +251,26 @@ impl RepairTask {
             |lines| Ok(RepairStep { lines: command.after_reports::<Vec<_>>(lines), is_last: false, founds: true });
         Ok(match step {
             Step::Done => {
-                let lines = command.after_reports(["the store is sound, and this replica votes".into()]);
+                let left = command
+                    .reports
+                    .iter()
+                    .filter(|it| it.is_outdated && (it.role != Role::Closed || it.health == Health::Replaced));
+                let next = left.map(|it| format!("to make {} rejoin, run `scheduler repair` there", it.name));
+                let lines = command
+                    .after_reports(["the store is sound, and this replica votes".into()].into_iter().chain(next));
                 (Ok(RepairStep { lines, is_last: true, founds: false }), None)
             }
             Step::Wait(reason) => wait(reason),
             Step::Hindered(reason) => hindered(reason),
             Step::Refuse(reason) => refuse(reason),
             Step::Rejoin => match self.retire(memory).await {
-                Ok(()) => (Ok(say(self.leaving().to_string())), Some(self.leaving())),
+                Ok(()) if self.leaving() == Restart::Rejoin => {
+                    let former = former_name(self.limits.store())?;
+                    let line =
+                        format!("the store is kept: `scheduler backup --store {}` saves its jobs", former.display());
+                    (Ok(say(line)), Some(Restart::Rejoin))
+                }
+                Ok(()) => (Ok(say(Restart::Replace.to_string())), Some(Restart::Replace)),
                 Err(refused) => hindered(refused.to_string()),
             },
             Step::Close => {

@@ -107,6 +107,10 @@ async fn a_majority_that_returns_after_a_new_cluster_stops_and_keeps_its_stores_
         replica.until_metrics(&[r#"dapr_scheduler_store_health{state="replaced"} 1"#]).await;
         replica.until_logged("it may have jobs that the others lack").await;
     }
+    replicas[2].process.kill();
+    flip_row(&replicas[2], 8);
+    replicas[2].start_again();
+    replicas[2].until_metrics(&[r#"dapr_scheduler_store_health{state="replaced"} 1"#]).await;
     for replica in &replicas[1..] {
         replica.repair(&[]).await.expect("it rejoins");
     }

@@ -42,8 +42,7 @@ impl Lineage {
 
     /// Whether the cluster `own`, which has this lineage, must give way to `other`.
     pub fn gives_way(&self, own: ClusterId, other: ClusterId, theirs: &Self) -> bool {
-        let is_the_unknown = theirs.has(ClusterId::UNKNOWN) && !self.has(ClusterId::UNKNOWN);
-        own != other && !self.has(other) && (theirs.has(own) || is_the_unknown)
+        own != other && !self.has(other) && theirs.has(own)
     }
 }
 
@@ -57,7 +56,7 @@ mod tests {
         for (of_old, of_new, expected) in [
             (vec![], vec![], false),
             (vec![], vec![old], true),
-            (vec![], vec![unknown], true),
+            (vec![], vec![unknown], false),
             (vec![unknown], vec![unknown, old], true),
             (vec![unknown], vec![unknown], false),
             (vec![new], vec![old], false),

@@ -51,7 +51,7 @@ impl Store {
         if missing > 0 && !matches!(self.medium, Medium::Overlay) {
             return Err(lost(format!("{path} lacks its last {missing} bytes, which were synced")).into());
         }
-        self.open_wal_in(folder, tail).map_err(fail)
+        self.open_wal_in(folder, tail, missing).map_err(fail)
     }
 
     /// How far the readable log ends before its recorded end.
@@ -61,11 +61,12 @@ impl Store {
         Ok(self.number(LOG_END)?.unwrap_or_default().saturating_sub(end))
     }
 
-    fn open_wal_in(&self, folder: &Path, tail: Option<TornTail>) -> Io<()> {
+    fn open_wal_in(&self, folder: &Path, tail: Option<TornTail>, missing: u64) -> Io<()> {
         let torn = tail.as_ref().map(|tail| tail.bytes.len());
         if matches!(self.medium, Medium::Overlay) {
             let stopped = StoppedWal::read(folder, torn.unwrap_or_default())?;
-            self.shared.stopped_wal.get_or_init(|| (stopped, torn));
+            let missing = usize::try_from(missing).ok().filter(|missing| *missing > 0);
+            self.shared.stopped_wal.get_or_init(|| (stopped, torn.max(missing)));
             return Ok(());
         }
         if let Some(tail) = tail {

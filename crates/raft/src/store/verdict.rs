@@ -74,6 +74,15 @@ impl Store {
         self.mark(TORN, true).map(|()| self.faults.found(torn()))
     }
 
+    /// Takes a commit that redb has dropped for a torn write. Blocks.
+    pub(crate) fn doubt_last_commit(&self) -> Result<(), StorageError> {
+        if self.shared.went_back.swap(false, Ordering::Relaxed) && !self.holds_nothing().map_err(|e| self.failed(e))? {
+            tracing::warn!("dropped an incomplete write at the end of the database");
+            self.set_torn().map_err(|e| self.failed(e))?;
+        }
+        Ok(())
+    }
+
     /// The log has all acknowledged entries again that any member has. Returns false if that was known.
     pub(crate) async fn mended(&self) -> bool {
         let was_torn = self.faults.forget(Health::Torn);

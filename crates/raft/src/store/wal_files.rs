@@ -130,7 +130,7 @@ impl StoppedWal {
             faults.push(damaged("the end of the log, because its newest file is empty or missing"));
         }
         for file in files {
-            let (number, bytes) = (wal.files.get_mut().len(), fs::read(&file.path));
+            let (number, bytes) = (wal.files.get_mut().len(), crate::uncached::read_remains(&file.path));
             let Ok(bytes) = bytes.map_err(|error| faults.push(damaged(format!("{}: {error}", file.name())))) else {
                 continue;
             };

@@ -122,3 +122,28 @@ async fn a_member_with_a_torn_log_votes_again_once_it_has_followed_a_leader() {
     members.remove(0).kill().await;
     leader(&members).await.write("without the first").await;
 }
+
+/// In format 1 the entries are in redb, which takes a flipped bit in its last commit for a power cut.
+#[tokio::test]
+async fn a_commit_that_redb_drops_is_a_possible_loss() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let start = async |name: &str| {
+        let store = Store::open(Some(&folder.path().join(name))).expect("it opens");
+        let started =
+            Running::<Journal>::start_durable(&Net::default(), options("a", &["a"]), store, &Arc::default(), SHORT)
+                .await;
+        let member = started.expect("it starts");
+        until("it leads", || member.leads() && !member.node.status().abstains).await;
+        member
+    };
+    let running = start("running").await;
+    running.write("the last record").await;
+    for flip in [0, 1] {
+        let mut killed = fs::read(folder.path().join("running")).expect("a file");
+        let at = (0..killed.len()).find(|at| killed[*at..].starts_with(b"the last record")).expect("it is stored");
+        killed[at] ^= flip;
+        fs::write(folder.path().join(flip.to_string()), killed).expect("a file");
+        let member = start(&flip.to_string()).await;
+        assert_eq!([member.journal().is_empty(), member.node.possible_loss() > 0], [flip == 1; 2]);
+    }
+}
