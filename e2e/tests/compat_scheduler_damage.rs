@@ -222,6 +222,8 @@ impl Stage<'_> {
             ensure!(before.is_subset(&after), "{} had the files {before:?}, and has {after:?}", replica.name);
         }
         let exec = ["exec", "--namespace", NAMESPACE, &leader, "--", "/scheduler", "repair", "--new-cluster"];
+        // If the store that led is damaged too, another one may be better.
+        let exec: Vec<_> = exec.into_iter().chain((count == REPLICAS).then_some("--accept-loss")).collect();
         self.trial.cluster.kubectl(&exec)?;
         self.is_whole().await?;
         // What follows the damage is lost if no replica can read it. The older jobs are in a checkpoint.
