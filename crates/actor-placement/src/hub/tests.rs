@@ -543,7 +543,12 @@ async fn a_leader_whose_disk_hangs_ends_its_own_streams() {
     leader.disk.harm(Some(Harm::Hangs));
     let message = acknowledgement(Operation::Lock, 1);
     hub.send(Input::Received { stream, message }).await;
-    assert!(next_frame(&mut orders).await.is_trailers(), "an order");
+    // It still leads, and gives orders, for as long as the disk may only be slow.
+    let mut leadership = leader.consensus.leadership();
+    timeout(DEADLINE, leadership.wait_for(|now| !now.is_leading())).await.unwrap().unwrap();
+    let rest = timeout(STREAMS_GONE_AFTER, BodyExt::collect(orders)).await.unwrap().unwrap();
+    let end = Status::from_header_map(rest.trailers().unwrap()).unwrap();
+    assert_eq!(end.message(), "lost leadership");
 }
 
 #[tokio::test]
