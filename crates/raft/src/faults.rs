@@ -28,12 +28,12 @@ impl Faults {
         }
     }
 
-    /// Notes a fault.
+    /// Notes a fault, unless one of its kind is known.
     pub fn found(&self, Fault { health, what }: Fault) {
         self.0.lock().entry(health).or_insert(what);
     }
 
-    /// Notes damage.
+    /// Notes that a file has wrong content.
     pub fn damaged(&self, what: String) {
         self.found(Fault { health: Health::Damaged, what });
     }

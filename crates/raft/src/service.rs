@@ -29,7 +29,7 @@ use crate::machine::{Checkpoints, Raft};
 use crate::membership_changes::MembershipChanges;
 use crate::network::{Peers, too_new};
 use crate::store::{Origin, Store};
-use crate::types::{ClusterId, LogId, NodeId, Vote};
+use crate::types::{ClusterId, Entry, LogId, NodeId, Vote};
 
 /// Committed bytes that wait in memory to be applied, above which a member takes no more entries.
 const MAX_BACKLOG: u64 = 16 << 20;
@@ -176,9 +176,11 @@ impl PeerService {
 
     /// Refuses a leader that has other entries in the place of committed ones. It was elected by a member whose volume
     /// went back in time unnoticed. Raft would take them for equal, and this store may have the only copy of its own.
-    async fn compare_history(&self, vote: Vote, mut theirs: Vec<LogId>) -> Result<(), Status> {
+    async fn compare_history(&self, vote: Vote, previous: Option<LogId>, entries: &[Entry]) -> Result<(), Status> {
         let Some(committed) = self.store.committed() else { return Ok(()) };
-        theirs.retain(|id| id.index <= committed.index && id.leader_id != committed.leader_id);
+        let may_differ = |id: &LogId| id.index <= committed.index && id.leader_id != committed.leader_id;
+        let theirs: Vec<_> =
+            previous.into_iter().chain(entries.iter().map(|it| it.log_id)).filter(may_differ).collect();
         if theirs.is_empty() {
             return Ok(());
         }
@@ -200,11 +202,7 @@ impl PeerService {
         let mut rpc = codec::read_append(rpc).map_err(incomplete)?;
         self.refuse_own_vote(&rpc.vote)?;
         let (committed, previous) = (rpc.leader_commit.map(|id| id.index), rpc.prev_log_id);
-        self.compare_history(
-            rpc.vote,
-            previous.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id)).collect(),
-        )
-        .await?;
+        self.compare_history(rpc.vote, previous, &rpc.entries).await?;
         let is_heartbeat = rpc.entries.is_empty();
         let postpones = !is_heartbeat && previous.is_some() && self.backlog() > MAX_BACKLOG;
         if postpones {
@@ -282,7 +280,7 @@ impl PeerService {
         self.refuse_own_vote(&vote)?;
         let meta = part.meta.clone().unwrap_or_default();
         let (id, meta) = (meta.id.clone(), codec::read_meta(meta).map_err(incomplete)?);
-        self.compare_history(vote, Vec::from_iter(meta.last_log_id)).await?;
+        self.compare_history(vote, meta.last_log_id, &[]).await?;
         let (format, newest) = (part.format, self.local.newest_format);
         let Progress { next, whole } = match &self.checkpoint {
             _ if format <= 1 => self.incoming.add(vote, &id, &part)?,

@@ -71,7 +71,7 @@ impl Health {
 pub struct Fault {
     /// The health that follows from it.
     pub health: Health,
-    /// For the user.
+    /// What was found and where, in words for the user.
     pub what: String,
 }
 

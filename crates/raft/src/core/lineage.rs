@@ -30,7 +30,7 @@ impl Lineage {
         self
     }
 
-    /// All of them.
+    /// The replaced clusters, in the order in which they became known.
     pub fn clusters(&self) -> &[ClusterId] {
         &self.0
     }

@@ -33,7 +33,7 @@ pub enum Role {
     Closed,
     /// It has no leader, or no vote.
     Waits,
-    /// It has both.
+    /// It votes, and has a leader.
     Follows,
     /// It is proven to lead.
     Leads,
@@ -44,9 +44,9 @@ pub enum Role {
 pub struct Report {
     /// Its `--id`.
     pub name: String,
-    /// What it does.
+    /// Its part in Raft at the time of the report.
     pub role: Role,
-    /// Of its store.
+    /// The worst fault of its store.
     pub health: Health,
     /// The cluster of its store.
     pub cluster: Option<ClusterId>,

@@ -108,9 +108,14 @@ impl Store {
 
     /// The cluster of this store replaces these too. Blocks.
     pub fn replaces(&self, clusters: &[ClusterId]) -> Result<(), StorageError> {
-        let lineage = self.lineage().with(clusters.iter().copied());
-        *self.shared.lineage.lock() = lineage.clone();
-        self.put(LINEAGE, &lineage.bytes(), Immediate).map_err(|e| self.failed(e))
+        // Only one transaction writes at a time, so no other call changes the lineage in between.
+        let stored = self.write(Immediate, |write| {
+            let lineage = self.lineage().with(clusters.iter().copied());
+            write.open_table(META)?.insert(LINEAGE, &*lineage.bytes())?;
+            *self.shared.lineage.lock() = lineage;
+            Ok(())
+        });
+        stored.map_err(|e| self.failed(e))
     }
 
     /// Like [`Store::replaces`], without blocking.
