@@ -12,5 +12,4 @@ mod restore;
 mod service;
 
 pub use command::Command;
-pub(crate) use offline::links_to_folder;
 pub use service::BackupService;

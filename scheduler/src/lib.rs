@@ -41,6 +41,7 @@ mod inspection;
 pub mod job_store;
 pub mod kv;
 pub mod limits;
+mod links;
 pub mod metrics;
 pub mod namespaces;
 mod opening;

@@ -22,5 +22,6 @@ pub mod verify;
 pub use command::Repair;
 pub use files::{damaged_copy, has_damaged_copy, last_repair, prepare, remove_damaged_copy};
 pub use restart::Restart;
+pub use salvage::Readable;
 pub use service::RepairService;
 pub use task::RepairTask;

@@ -43,6 +43,9 @@ pub struct Backup {
     /// Read the file jobs.redb of a replica that does not run, or one that was set aside, instead of asking a scheduler.
     #[arg(long, value_name = "FILE")]
     store: Option<PathBuf>,
+    /// Save the jobs that are readable although that store is damaged, and say what is lost.
+    #[arg(long, requires = "store")]
+    salvage: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -167,8 +170,9 @@ impl Backup {
     }
 
     async fn save(&self, output: File) -> Result<u64, BoxError> {
+        let save = if self.salvage { offline::salvage } else { offline::save };
         match self.store.clone() {
-            Some(store) => spawn_blocking(move || offline::save(&store, output)).await?,
+            Some(store) => spawn_blocking(move || save(&store, output)).await?,
             None => self.connection.with_client(async |client| client.save(output).await).await,
         }
     }

@@ -1,16 +1,17 @@
 //! Makes a backup from the store of a replica that does not run, and changes none of its files.
 
 use std::fs;
-use std::io::{self, Write};
-use std::path::{Path, absolute};
+use std::io::Write;
+use std::path::Path;
 use std::sync::Arc;
 
 use raft::{Durable as _, Machine, Store};
 use runtime::BoxError;
-use tempfile::TempDir;
 
 use super::file;
-use crate::paths::{STORE_FILE, folder_of};
+use crate::links::{links_to_folder, temporary_folder};
+use crate::paths::STORE_FILE;
+use crate::repair::Readable;
 use crate::replicated_state::ReplicatedState;
 use crate::volume::{Folder, Volume};
 
@@ -51,24 +52,14 @@ fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Res
     Ok(file::write(state.jobs(), output)?)
 }
 
-/// Opening a tree removes the files that it does not need. In the returned folder, that removes only links.
-pub fn links_to_folder(store: &Path) -> io::Result<TempDir> {
-    let store = absolute(store)?;
-    // A pod can write only to its volume.
-    let links = tempfile::tempdir().or_else(|error| store.parent().map_or(Err(error), tempfile::tempdir_in))?;
-    if folder_of(&store).try_exists()? {
-        link_all(&folder_of(&store), &folder_of(&links.path().join(STORE_FILE)))?;
+/// Like [`save`], with the readable jobs of a store that may be damaged.
+pub fn salvage(store: &Path, output: impl Write) -> Result<u64, BoxError> {
+    let scratch = temporary_folder(store)?;
+    let volume: Arc<dyn Volume> = Arc::new(Folder::open(&scratch.path().join(STORE_FILE))?);
+    let Readable { state, report, .. } = Readable::of(store, &volume)?;
+    eprintln!("{}", report.join("\n"));
+    match file::write(state.jobs(), output)? {
+        0 => Err(format!("no job can be read from {}", store.display()).into()),
+        jobs => Ok(jobs),
     }
-    Ok(links)
-}
-
-fn link_all(original: &Path, link: &Path) -> io::Result<()> {
-    if !original.is_dir() {
-        return std::os::unix::fs::symlink(original, link);
-    }
-    fs::create_dir(link)?;
-    fs::read_dir(original)?.try_for_each(|entry| {
-        let name = entry?.file_name();
-        link_all(&original.join(&name), &link.join(&name))
-    })
 }

@@ -8,9 +8,9 @@ use raft::{ClusterId, Machine, Member, Remains, Store};
 use runtime::BoxError;
 
 use super::files;
-use crate::backup::links_to_folder;
 use crate::ballast;
 use crate::core::layout;
+use crate::links::links_to_folder;
 use crate::paths::STORE_FILE;
 use crate::replicated_state::ReplicatedState;
 use crate::volume::{Folder, Volume, has_only_a_checkpoint};
@@ -39,18 +39,36 @@ pub fn salvage(store: &Path, me: &Member, replaces: &[ClusterId]) -> Result<Vec<
 }
 
 fn write(store: &Path, new: &Path, me: &Member, replaces: &[ClusterId]) -> Result<Vec<String>, BoxError> {
-    let links = links_to_folder(store)?;
-    let linked = links.path().join(STORE_FILE);
-    let checkpoint = Folder::guess_checkpoint(&linked);
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(new)?);
-    let mut remains = Remains::read(store);
-    if !remains.has_folder && has_only_a_checkpoint(store) {
-        remains.faults.push("the log, which is missing".into());
-    }
-    let (state, report) = ReplicatedState::salvage(&volume, checkpoint, &remains)?;
+    let Readable { state, report, clusters } = Readable::of(store, &volume)?;
     let new = Store::open(Some(new))?;
-    new.replaces(&[remains.lineage.clusters(), remains.cluster.as_slice(), replaces].concat())?;
+    new.replaces(&[&clusters, replaces].concat())?;
     Machine::found_stopped(new, volume, state, me)?;
-    let real = |line: String| line.replace(&*linked.to_string_lossy(), &store.to_string_lossy());
-    Ok(report.into_iter().map(real).collect())
+    Ok(report)
+}
+
+/// What can be read of a damaged store.
+pub struct Readable {
+    pub state: ReplicatedState,
+    /// What is lost, in lines for the user.
+    pub report: Vec<String>,
+    /// That of the store, and those that it has replaced.
+    clusters: Vec<ClusterId>,
+}
+
+impl Readable {
+    /// The jobs that do not fit into memory go to the empty `volume`.
+    pub fn of(store: &Path, volume: &Arc<dyn Volume>) -> Result<Self, BoxError> {
+        let links = links_to_folder(store)?;
+        let linked = links.path().join(STORE_FILE);
+        let checkpoint = Folder::guess_checkpoint(&linked);
+        let mut remains = Remains::read(store);
+        if !remains.has_folder && has_only_a_checkpoint(store) {
+            remains.faults.push("the log, which is missing".into());
+        }
+        let (state, report) = ReplicatedState::salvage(volume, checkpoint, &remains)?;
+        let real = |line: String| line.replace(&*linked.to_string_lossy(), &store.to_string_lossy());
+        let clusters = [remains.lineage.clusters(), remains.cluster.as_slice()].concat();
+        Ok(Self { state, report: report.into_iter().map(real).collect(), clusters })
+    }
 }

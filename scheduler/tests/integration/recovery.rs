@@ -118,6 +118,11 @@ async fn a_majority_that_returns_after_a_new_cluster_stops_and_keeps_its_stores_
     let former = replicas[1].store().with_added_extension("former");
     let (_, saved) = run(&["backup", "--store", former.to_str().expect("UTF-8")], &[]).await.expect("it is whole");
     assert_eq!(saved, format!("jobs saved: {JOBS}\n"));
+    let damaged = replicas[2].store().with_added_extension("former");
+    let backup = ["backup", "--store", damaged.to_str().expect("UTF-8"), "--salvage"];
+    run(&backup[..3], &[]).await.expect_err("it is damaged");
+    let (_, salvaged) = run(&backup, &[]).await.expect("its checkpoint has the job of the flipped row");
+    assert!(salvaged.ends_with(&saved), "{salvaged}");
 }
 
 #[tokio::test]
