@@ -149,6 +149,13 @@ groups:
     annotations:
       summary: "Placement has no leader, so calls of actors hang or fail."
       runbook_url: docs/monitoring.md#daprplacementhasnoleader
+  - alert: DaprPlacementHasTwoLeaders
+    expr: sum(dapr_placement_leader_status) > 1
+    for: 3m
+    labels: {severity: critical}
+    annotations:
+      summary: "The replicas of placement form two clusters, so an actor may run twice."
+      runbook_url: docs/monitoring.md#daprplacementhastwoleaders
   - alert: DaprPlacementReplicaCutOff
     expr: dapr_placement_raft_quorum < 1 or dapr_placement_raft_votes < 1
     for: 5m
@@ -275,7 +282,8 @@ groups:
       summary: "{{ $value }} jobs or reminders of {{ $labels.app_id }}{{ $labels.actor_type }} in the namespace {{ $labels.app_namespace }} are due, but no sidecar is there to take them."
       runbook_url: docs/monitoring.md#daprjobswithoutsidecar
   - alert: DaprSchedulerStoreDamaged
-    expr: dapr_scheduler_store_damaged == 1
+    # A replica opens its closed store again and again, and each time needs a moment to find the damage.
+    expr: max_over_time(dapr_scheduler_store_damaged[2m]) == 1
     for: 10m
     labels: {severity: critical}
     annotations:

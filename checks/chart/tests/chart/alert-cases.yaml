@@ -126,6 +126,9 @@ DaprPlacementHasNoLeader:
 - {series: {'dapr_placement_leader_status{pod="a"}': 1x2 0x9, 'dapr_placement_leader_status{pod="b"}': 0x12}, fires: 4}
 - {series: {dapr_placement_leader_status: 1x2 stale}, fires: 4}
 - series: {'dapr_placement_leader_status{pod="a"}': 1x2 0x30, 'dapr_placement_leader_status{pod="b"}': 0x3 1x30}
+DaprPlacementHasTwoLeaders:
+- {series: {'dapr_placement_leader_status{pod="a"}': 1x20, 'dapr_placement_leader_status{pod="b"}': 0 1x20}, fires: 4}
+- series: {'dapr_placement_leader_status{pod="a"}': 1 1 0x30, 'dapr_placement_leader_status{pod="b"}': 0 1x30}
 DaprPlacementReplicaCutOff:
 - series: {'dapr_placement_raft_quorum{pod="a"}': 1 0x9, 'dapr_placement_raft_votes{pod="a"}': 1x9}
   fires: 6
@@ -243,7 +246,8 @@ DaprSchedulerStoreDamaged:
 - series: {'dapr_scheduler_store_damaged{pod="a"}': 0 1x20, 'dapr_scheduler_store_damaged{pod="b"}': 0x20}
   fires: 11
   labels: {pod: a}
-- series: {dapr_scheduler_store_damaged: 0 1x8 0x20}
+- {series: {dapr_scheduler_store_damaged: 0 1x4 0 1x4 0 1x4}, fires: 11}
+- series: {dapr_scheduler_store_damaged: 0 1x7 0x20}
 DaprSchedulerStoreRepaired:
 - {series: {'dapr_scheduler_store_last_repair_timestamp_seconds{pod="a"}': 0x2 170x9}, fires: 3, labels: {pod: a}}
 - series: {dapr_scheduler_store_last_repair_timestamp_seconds: 0x30}
