@@ -171,6 +171,12 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
+    /// When a CA that the user has stored ends, if that is within 30 days.
+    pub fn near_end_of_users_ca(&self) -> Option<i64> {
+        let is_users = !self.settings.is_external && !self.bundle.is_made_by_sentry();
+        Some(self.bundle.chain_not_after()).filter(|end| is_users && end - self.now <= 30 * 24 * 3600)
+    }
+
     /// The user's command, unless it is for the external authority.
     pub fn command(&self) -> Option<&str> {
         self.snapshot.rotation.command.as_deref().filter(|command| !self.settings.is_external || *command != RENEW)

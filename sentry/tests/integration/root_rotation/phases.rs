@@ -87,6 +87,9 @@ fn only_a_ca_that_sentry_created_is_replaced_before_its_end() {
 
     let users = snapshot(&Ca::new(&rcgen::PKCS_ED25519).stored());
     let end = load(&users, unix_now()).chain_not_after();
+    let theirs = load(&users, unix_now());
+    let near_end = |days| View { bundle: &theirs, now: end - days * DAY, ..view }.near_end_of_users_ca();
+    assert_eq!([near_end(31), near_end(30), view.near_end_of_users_ca()], [None, Some(end), None]);
     let blocked = look(&users, end - DAY, PodCount::Known(0));
     assert_eq!((blocked.step, blocked.blocked), (Step::Stay, Some(Blocked::UserCa)));
 }
