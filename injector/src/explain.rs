@@ -21,7 +21,7 @@ use crate::core::allowed_users::AllowedUsers;
 use crate::core::components::ComponentResource;
 use crate::core::context::{Mtls, TokenVolume};
 use crate::core::defaults::NamespaceDefaults;
-use crate::core::finding::PodFinding;
+use crate::core::finding::{Effect, PodFinding};
 use crate::core::workload::Workload;
 use crate::core::{ClusterState, Outcome, ReviewContext, Reviewed};
 use values::ChartSettings;
@@ -58,7 +58,7 @@ pub struct Explain {
     /// Namespace of the Dapr installation.
     #[arg(long, value_name = "NAME", default_value = "dapr-system")]
     dapr_namespace: String,
-    /// Exit with 1 for every problem, also if the sidecar starts.
+    /// Exit with 1 for every certain problem, also if the sidecar starts.
     #[arg(long)]
     strict: bool,
 }
@@ -150,7 +150,8 @@ impl Explain {
 
     fn explain(&self, workload: &Workload<'_>, context: &ReviewContext<'_>, report: &mut Report) {
         let reviewed = examine(workload, context);
-        let is_fault = |finding: &PodFinding| self.strict || finding.effect.is_fatal();
+        let is_fault =
+            |finding: &PodFinding| self.strict && finding.effect != Effect::MayFail || finding.effect.is_fatal();
         report.is_fine &= !matches!(reviewed.outcome, Outcome::Denied(_)) && !reviewed.findings.iter().any(is_fault);
         let patched = reviewed.answer.patch().map(|patch| manifest::patched(workload, patch));
         report.text += "---\n";

@@ -20,6 +20,7 @@ use crate::report::Report;
 use crate::rule::{BAD_NAME, DEFINED_TWICE, ENDPOINT_HIDES_APP, NO_APPS, REFUSED_UNLESS_SELF_HOSTED, UNKNOWN_SCOPE};
 use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
+use crate::usage::Usage;
 
 pub fn alone(report: &mut Report<'_>) {
     fields::alone(report);
@@ -111,8 +112,9 @@ fn name(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     let meant = name.to_ascii_lowercase().replace(['_', ' '], "-");
     let draft = BAD_NAME.at(&object.json()["metadata"]["name"], format!("{} is not a valid name", quoted(name)));
     let draft = draft.nearest(Some(meant.as_str()).filter(|meant| is_subdomain(meant)));
-    let is_for_cluster =
-        namespace.app_folders.contains(folder) || namespace.inventory.control_plane_namespace().is_some();
+    let is_for_cluster = namespace.app_folders.contains(folder)
+        || namespace.inventory.control_plane_namespace().is_some()
+        || object.usage() == Usage::Applied && namespace.knows_all_apps();
     report.add(if is_for_cluster { draft } else { draft.severity(Severity::Info).effect(REFUSED_UNLESS_SELF_HOSTED) });
 }
 

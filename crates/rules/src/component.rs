@@ -28,7 +28,8 @@ pub fn type_of(component: &Object) -> &str {
     text(&component.spec()["type"])
 }
 
-pub(crate) fn is_address(name: &str) -> bool {
+/// Whether a key of this name says where the server is.
+pub fn is_address(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     ADDRESSES.iter().any(|end| name.ends_with(end))
 }

@@ -53,7 +53,7 @@ pub use usage::Usage;
 
 use std::collections::BTreeSet;
 
-pub use component::is_actor_store;
+pub use component::{is_actor_store, is_address};
 use index::Index;
 use report::Report;
 pub use severity::Severity;

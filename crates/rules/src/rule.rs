@@ -200,7 +200,7 @@ rules! {
         "all secrets of the store that was meant stay readable", "write the name of the secret store";
     4008 UNKNOWN_FEATURE Warning "A feature or API does not exist", "the entry has no effect", "remove the entry";
     4009 MTLS_OF_AN_APP Warning "An app's Configuration sets mTLS",
-        "the settings are ignored", "set the Helm values global.mtls.*, which go to the Configuration daprsystem";
+        "the settings are ignored", "remove spec.mtls; the Helm values global.mtls.* set mTLS for all apps";
 
     5001 MISPLACED_ANNOTATION Error "An annotation is on the workload, not on its pods",
         "no sidecar is injected", "move it to the annotations of the pod template";

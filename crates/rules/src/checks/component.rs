@@ -121,7 +121,14 @@ fn keys(report: &mut Report<'_>, known: &ComponentType) {
             let near = near.or_else(|| longer_key(report, name, &all));
             given.extend(near);
             let problem = format!("{} has no key {}", type_of(object), quoted(name));
-            report.add(UNKNOWN_KEY.at(&entry["name"], problem).nearest(near));
+            let draft = UNKNOWN_KEY.at(&entry["name"], problem).nearest(near);
+            report.add(match name {
+                "deadLetterTopic" | "bulkSubscribe" if type_of(object).starts_with("pubsub.") => {
+                    draft.fix(format!("move it to spec.{name} of the Subscription"))
+                }
+                "initTimeout" | "ignoreErrors" => draft.fix(format!("move it to spec.{name}")),
+                _ => draft,
+            });
         } else if let Some(draft) = values::check(object, entry, &same) {
             report.add(draft);
         }
@@ -132,6 +139,12 @@ fn keys(report: &mut Report<'_>, known: &ComponentType) {
     for names in required.chain(alternatives).filter(|names| list.is_array() && !names.iter().copied().any(is_given)) {
         let draft = MISSING_KEY.at(list, format!("{} needs the key {}", type_of(object), names.join(" or ")));
         report.add(draft.fix(format!("add an entry with the name {}", names[0])));
+    }
+    let has_login = type_of(object).ends_with(".kafka") && setting(object, "authType")["value"] == "password";
+    for name in ["saslUsername", "saslPassword"].into_iter().filter(|name| has_login && !is_given(name)) {
+        let draft = MISSING_KEY.at(list, format!("the authType password needs the key {name}"));
+        let draft = draft.severity(values::severity_of_failure(object)).effect(failure(object));
+        report.add(draft.fix(format!("add an entry with the name {name}")));
     }
     let connection = CONNECTIONS.iter().find(|(part, _)| type_of(object).contains(part));
     if connection.is_some_and(|(_, names)| list.is_array() && !names.split(' ').any(is_given)) {

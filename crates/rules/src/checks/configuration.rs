@@ -18,7 +18,7 @@ use crate::sidecar::annotations::CONFIG;
 use crate::sidecar::finding::quoted;
 
 /// Name of the control plane's own Configuration.
-const SYSTEM: &str = "daprsystem";
+pub const SYSTEM: &str = "daprsystem";
 /// Trust domain of an app whose Configuration names none.
 const DEFAULT_TRUST_DOMAIN: &str = "public";
 /// Those of Dapr 1.16 to 1.19.
@@ -45,7 +45,9 @@ pub fn alone(report: &mut Report<'_>) {
     let mtls = &spec["mtls"];
     let has_effect =
         mtls["enabled"] == false || ["workloadCertTTL", "allowedClockSkew"].iter().any(|name| mtls[name].is_string());
-    if has_effect && object.name() != SYSTEM {
+    // An incomplete one has a finding with the same fix.
+    let is_complete = ["enabled", "sentryAddress", "controlPlaneTrustDomain"].iter().all(|name| !mtls[name].is_null());
+    if has_effect && is_complete && object.name() != SYSTEM {
         report.add(MTLS_OF_AN_APP.at(mtls, format!("only the Configuration {SYSTEM} of the control plane sets mTLS")));
     }
 }
@@ -90,6 +92,11 @@ fn access_control(report: &mut Report<'_>, control: &Value) {
         for field in ["trustDomain", "namespace"].into_iter().filter(|field| text(&policy[field]).is_empty()) {
             let draft = BAD_ACCESS_POLICY.at(policy, format!("the policy for {} has no {field}", quoted(app)));
             report.add(draft.effect(EXITS).fix(format!("add the caller's {field}")));
+        }
+        if app.contains('*') {
+            let draft = BAD_ACCESS_POLICY
+                .at(&policy["appId"], format!("{} matches no app, because an ID has no wildcards", quoted(app)));
+            report.add(draft.severity(Severity::Info).fix("write a policy for each caller, or set defaultAction"));
         }
         if !callers.insert((app, namespace)) {
             let draft = BAD_ACCESS_POLICY.at(&policy["appId"], format!("{} has two policies", quoted(app)));
@@ -184,7 +191,11 @@ fn handler(report: &mut Report<'_>, namespace: &Namespace<'_>, handler: &Value) 
 /// A caller has the trust domain of its own Configuration, not that of the control plane.
 fn caller(report: &mut Report<'_>, index: &Index<'_>, policy: &Value) {
     let (id, wanted) = (&policy["appId"], &policy["trustDomain"]);
-    let Some(namespace) = index.namespace(text(&policy["namespace"])).filter(|_| id.is_string()) else { return };
+    let Some(namespace) =
+        index.namespace(text(&policy["namespace"])).filter(|_| id.is_string() && !text(id).contains('*'))
+    else {
+        return;
+    };
     if let Some(absent) = namespace.absent_app(text(id)) {
         let draft = BAD_ACCESS_POLICY.reference(id).severity(Severity::Warning).fix("write the ID of the calling app");
         return report.add_absent(draft, absent);

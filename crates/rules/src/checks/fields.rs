@@ -2,12 +2,16 @@
 
 use serde_json::Value;
 
+use super::configuration::SYSTEM;
 use crate::budget::Budget;
 use crate::json::{entries, items, text, type_name};
 use crate::kind::{DAPR_GROUP, Kind, group};
 use crate::nearest::nearest;
 use crate::report::{Draft, Report};
-use crate::rule::{MISSING_FIELD, REFUSED_UNLESS_SELF_HOSTED, UNKNOWN_API, UNKNOWN_FIELD, WRONG_TYPE};
+use crate::rule::{
+    MISSING_FIELD, MTLS_OF_AN_APP, REFUSED_UNLESS_SELF_HOSTED, UNKNOWN_ANNOTATION, UNKNOWN_API, UNKNOWN_FIELD,
+    WRONG_TYPE,
+};
 use crate::schema::{self, Field};
 use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
@@ -90,6 +94,13 @@ fn metadata(report: &mut Report<'_>) {
     if needs_name && text(&metadata["name"]).is_empty() && metadata["generateName"].is_null() {
         report.add(MISSING_FIELD.at(metadata, "the object has no name").fix("add metadata.name"));
     }
+    if let Some(at) = metadata["annotations"]
+        .get("dapr.io/scopes")
+        .filter(|_| report.object.kind().has_scopes() && report.object.scopes().is_empty())
+    {
+        let draft = UNKNOWN_ANNOTATION.at(at, "Dapr has no annotation dapr.io/scopes").severity(Severity::Info);
+        report.add(draft.effect("every app of the namespace gets the object").fix("list the apps in the field scopes"));
+    }
     for (name, value) in entries(metadata).filter(|(name, _)| !METADATA.contains(name)) {
         report.add(
             UNKNOWN_FIELD
@@ -122,10 +133,15 @@ fn compare<'v>(value: &'v Value, field: &Field, whole: &Whole<'_>, found: &mut i
                 let near = budget.nearest(name, field.children.iter().map(|child| child.name));
                 meant.extend(near);
                 let draft = UNKNOWN_FIELD.at(child, format!("there is no field {}", quoted(name)));
-                found(match (near.is_none() && budget.spend(SEARCH_STEPS)).then(|| home(root, name)).flatten() {
-                    Some(home) => draft.fix(format!("if it is meant as {home}, move it there")),
-                    None => draft.nearest(near),
-                });
+                found(
+                    match (near.is_none() && budget.spend(SEARCH_STEPS))
+                        .then(|| new_place(root, field, name, child))
+                        .flatten()
+                    {
+                        Some(fix) => draft.fix(fix),
+                        None => draft.nearest(near),
+                    },
+                );
             }
         }
     }
@@ -137,12 +153,18 @@ fn compare<'v>(value: &'v Value, field: &Field, whole: &Whole<'_>, found: &mut i
             _ => "",
         };
         let draft = MISSING_FIELD.at(value, format!("the field {} is missing", quoted(missing.name)));
-        let draft = draft.fix(format!("add {}{example}", missing.name));
+        // Once it was complete, it would be ignored.
+        let is_needless = field.name == "mtls" && whole.json["metadata"]["name"] != SYSTEM;
+        let draft =
+            draft.fix(if is_needless { MTLS_OF_AN_APP.fix.into() } else { format!("add {}{example}", missing.name) });
         found(if whole.usage == Usage::Uncertain && !Usage::SelfHosted.requires(missing) {
             draft.severity(Severity::Info).effect(REFUSED_UNLESS_SELF_HOSTED)
         } else {
             draft
         });
+        if is_needless {
+            return;
+        }
     }
 }
 
@@ -164,6 +186,19 @@ fn wrong_value<'v>(value: &'v Value, field: &Field) -> Option<Draft<'v>> {
         let problem = format!("{} is not one of {}", quoted(text(value)), field.allowed.replace('|', ", "));
         WRONG_TYPE.at(value, problem).nearest(nearest(text(value), allowed))
     })
+}
+
+/// Where an unknown entry of `field` belongs. A level too many or too few is likelier than another part of the object.
+fn new_place(root: &Field, field: &Field, name: &str, value: &Value) -> Option<String> {
+    let has = |field: &Field, name: &str| field.children.iter().any(|child| child.name == name);
+    if entries(value).next().is_some() && entries(value).all(|(inner, _)| has(field, inner)) {
+        return Some("move its fields up one level".into());
+    }
+    let below: Vec<_> = field.children.iter().filter(|child| has(child, name)).map(|child| child.name).collect();
+    if below.len() > 1 {
+        return Some(format!("move it into {}", below.join(" or ")));
+    }
+    home(root, name).map(|home| format!("if it is meant as {home}, move it there"))
 }
 
 /// The path of the only field with this name, or of the one at the top.

@@ -68,8 +68,13 @@ pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'s
             let others = if keys.is_empty() { String::new() } else { format!(", or use one of {}", keys.join(", ")) };
             let draft = no_key.at(at, format!("{} has no key {}", secret.title(), quoted(key)));
             let draft = draft.effect(effect(no_key));
-            report
-                .add(draft.fix(format!("add the key to the Secret{others}")).nearest(report.budget.nearest(key, keys)));
+            // The key of a token's Secret is fixed.
+            let near = report
+                .budget
+                .nearest(key, keys)
+                .filter(|_| at.is_object())
+                .map(|near| format!("write key: {}", quoted(near)));
+            report.add(draft.fix(near.unwrap_or_else(|| format!("add the key to the Secret{others}"))));
         }
     }
 }

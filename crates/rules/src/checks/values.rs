@@ -84,6 +84,18 @@ pub fn check<'v>(component: &Object, entry: &'v Value, keys: &[Key]) -> Option<D
         return empty(component, entry)
             .filter(|_| keys.iter().any(|key| key.is_required) || name == "connectionString");
     }
+    if value.contains("{env:") {
+        let draft = BAD_VALUE
+            .at(at, format!("{name} has {{env:…}}, which daprd does not expand"))
+            .effect("the text itself is the value");
+        let is_needed = is_address(name) || keys.iter().any(|key| key.is_sensitive || !key.value_type.is_empty());
+        let draft = draft.severity(if is_needed { severity_of_failure(component) } else { Severity::Info });
+        return Some(draft.fix("name the variable in envRef instead of value, or use secretKeyRef"));
+    }
+    if name.eq_ignore_ascii_case("redisHost") && value.contains("://") {
+        let draft = BAD_VALUE.at(at, format!("{name} is a URL")).severity(severity_of_failure(component));
+        return Some(draft.effect(failure(component)).fix("write only host:port, and set enableTLS for TLS"));
+    }
     let value_type = keys.iter().map(|key| key.value_type).max().unwrap_or_default();
     if value_type.is_empty() && keys.iter().any(|key| key.is_sensitive) && is_credential(name, &value) {
         return Some(PLAIN_SECRET.at(at, format!("{name} is in plain text")));
@@ -92,6 +104,11 @@ pub fn check<'v>(component: &Object, entry: &'v Value, keys: &[Key]) -> Option<D
         "bool" if ValueType::Flag.check(&value).is_some() => "\"true\" or \"false\"",
         "number" if value.parse::<f64>().is_err() && !value.starts_with("0x") => "a number",
         "duration" if !is_duration(&value) && value.parse::<i64>().is_err() => "a duration such as 5s or 1m30s",
+        _ if is_address(name) && is_credential(name, &value) => {
+            return Some(
+                PLAIN_SECRET.at(at, format!("{name} has a credential in plain text")).severity(Severity::Info),
+            );
+        }
         _ if has_loopback_address(component, entry) => {
             return Some(LOOPBACK_ADDRESS.at(at, format!("{name} is a loopback address, which is the pod itself")));
         }

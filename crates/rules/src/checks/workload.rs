@@ -28,7 +28,7 @@ use crate::sidecar::pod::{Container, Pod, SIDECAR_NAME};
 use crate::sidecar::workload::Workload;
 
 static DEPRECATED: [(&Annotation, &str); 3] = [
-    (&key::APP_SSL, "set dapr.io/app-protocol to https or grpcs"),
+    (&key::APP_SSL, "replace it with dapr.io/app-protocol: https, or grpcs"),
     (&key::HTTP_MAX_REQUEST_SIZE, "use dapr.io/max-body-size"),
     (&key::HTTP_READ_BUFFER_SIZE, "use dapr.io/read-buffer-size"),
 ];
@@ -174,10 +174,15 @@ fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &PodFind
             rule.at(at, format!("{place} {}", found.problem)).fix(format!("add {switch}: \"true\""))
         }
         Problem::Conflict { what } if what.starts_with("is ") => rule.at(at, format!("{place} {what}")),
+        Problem::Conflict { what } if found.effect == Effect::MayFail => {
+            let (problem, fix) = what.rsplit_once("; ").unwrap_or((what, rule.fix));
+            rule.at(at, problem).fix(fix)
+        }
         other => rule.at(at, other.to_string()),
     };
     let severity = match found.problem {
         _ if found.effect.is_fatal() => Severity::Error,
+        _ if found.effect == Effect::MayFail => Severity::Info,
         // It may be the user's own.
         Problem::Unknown { nearest: None } => Severity::Info,
         _ => Severity::Warning,

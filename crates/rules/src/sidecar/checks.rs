@@ -8,7 +8,7 @@ use super::annotations::{self as key, Annotation};
 use super::env_list;
 use super::finding::{Effect, MAX_FINDINGS, PodFinding, Problem, quoted, shortened};
 use super::options::Options;
-use super::pod::Pod;
+use super::pod::{Pod, SIDECAR_NAME};
 use super::reader::Reader;
 use super::{HTTP_PORT, PUBLIC_PORT, SOCKETS_PATH, SOCKETS_VOLUME, TOKEN_PATH};
 
@@ -33,6 +33,8 @@ pub fn check_pod(pod: &Pod, options: &Options<'_>) -> Vec<PodFinding> {
         .chain(component_names(pod, options))
         .chain(limits(options))
         .chain(host_network(pod))
+        .chain(dns_of_node(pod))
+        .chain(declared_metrics_port(pod, options))
         .chain(service_account_token(pod, options));
     each.chain(together).take(MAX_FINDINGS).collect()
 }
@@ -170,6 +172,34 @@ fn host_network(pod: &Pod) -> Option<PodFinding> {
     is_risky.then(|| PodFinding::new("spec.hostNetwork", Problem::Conflict { what }, Effect::Fails))
 }
 
+/// Some nodes can resolve the names of the cluster.
+fn dns_of_node(pod: &Pod) -> Option<PodFinding> {
+    let policy = pod.spec.dns_policy.as_ref().map(|policy| policy.get().trim_matches('"'));
+    (pod.spec.host_network && !matches!(policy, Some("ClusterFirstWithHostNet" | "None"))).then(|| {
+        let what =
+            "the sidecar asks the node's DNS for the control plane; set dnsPolicy: ClusterFirstWithHostNet".into();
+        PodFinding::new("spec.hostNetwork", Problem::Conflict { what }, Effect::MayFail)
+    })
+}
+
+/// Many programs use the same default. A container may also declare the port on behalf of the sidecar.
+fn declared_metrics_port(pod: &Pod, options: &Options<'_>) -> Option<PodFinding> {
+    let port =
+        Some(options.signals.metrics_port).filter(|port| options.signals.metrics && *port != options.app.port)?;
+    let other = pod.spec.containers.iter().filter(|container| container.name != SIDECAR_NAME).find(|container| {
+        container
+            .ports()
+            .iter()
+            .any(|it| it.container_port == port && !it.name.as_ref().is_some_and(|name| name.contains("dapr")))
+    })?;
+    let what = format!(
+        "container {} declares the port {port} too; set {} to another one",
+        quoted(&other.name),
+        key::METRICS_PORT.key
+    );
+    Some(conflict(&key::METRICS_PORT, what, Effect::MayFail))
+}
+
 /// The built-in secret store needs credentials for the API server, which the user may also give to the sidecar alone.
 fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<PodFinding> {
     let container = &options.container;
@@ -264,12 +294,12 @@ mod tests {
 
     #[test]
     fn host_network_is_reported_except_for_a_daemon_set() {
-        assert_eq!(found(&json!({}), &json!({"hostNetwork": true})).len(), 1);
+        assert_eq!(found(&json!({}), &json!({"hostNetwork": true, "dnsPolicy": "ClusterFirstWithHostNet"})).len(), 1);
         let mut pod = Pod::default();
         pod.spec.host_network = true;
         pod.metadata.owner_references =
             vec![super::super::pod::Owner { kind: "DaemonSet".to_owned(), ..Default::default() }];
-        assert_eq!(check_pod(&pod, &Options::of(&pod)), []);
+        assert_eq!(host_network(&pod), None);
     }
 
     #[test]

@@ -68,6 +68,8 @@ pub enum Effect {
     /// The value is interpreted as this one.
     ReadAs(String),
     Ignored,
+    /// It works only in an unusual setup.
+    MayFail,
 }
 
 impl Effect {
@@ -81,6 +83,7 @@ impl Effect {
             Self::Fails => "fails",
             Self::ReadAs(_) => "read_as",
             Self::Ignored => "ignored",
+            Self::MayFail => "may_fail",
         }
     }
 
@@ -100,6 +103,7 @@ impl fmt::Display for Effect {
             Self::Fails => f.write_str("this does not work"),
             Self::ReadAs(value) => write!(f, "it is read as {value}"),
             Self::Ignored => f.write_str("it is ignored"),
+            Self::MayFail => f.write_str("the sidecar may not start"),
         }
     }
 }

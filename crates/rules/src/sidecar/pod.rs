@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::Toleration;
+use k8s_openapi::api::core::v1::{ContainerPort, Toleration};
 use literals::is_truthy;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -69,6 +69,7 @@ pub struct Spec {
     pub node_selector: BTreeMap<String, String>,
     #[serde(deserialize_with = "or_null")]
     pub host_network: bool,
+    pub dns_policy: Option<Box<RawValue>>,
     pub automount_service_account_token: Option<bool>,
     pub security_context: Option<PodSecurity>,
 }
@@ -89,9 +90,15 @@ pub struct Container {
     pub env: Vec<Named>,
     #[serde(deserialize_with = "or_null")]
     pub volume_mounts: Vec<Mount>,
+    ports: Option<Box<RawValue>>,
 }
 
 impl Container {
+    /// Those that it declares; none if they have another form.
+    pub fn ports(&self) -> Vec<ContainerPort> {
+        self.ports.as_ref().and_then(|ports| serde_json::from_str(ports.get()).ok()).unwrap_or_default()
+    }
+
     /// Whether another volume is mounted at `path`, where `volume` belongs.
     pub fn has_other_volume_at(&self, path: &str, volume: &str) -> bool {
         let mounts = &self.volume_mounts;

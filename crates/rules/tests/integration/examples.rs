@@ -41,6 +41,11 @@ pub fn without(example: &str, mark: &str) -> String {
 }
 
 fn findings(yaml: &str) -> Vec<Finding> {
+    findings_in(documents(yaml), yaml)
+}
+
+/// With the directives of the example `yaml`.
+pub fn findings_in(objects: Vec<serde_json::Value>, yaml: &str) -> Vec<Finding> {
     let directive = |name: &str| yaml.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
     let mut inventory = Inventory::default();
     inventory.set_control_plane_namespace("dapr-system");
@@ -51,7 +56,7 @@ fn findings(yaml: &str) -> Vec<Finding> {
         inventory.add_actor_types(NAMESPACE, app, vec![actor_type.to_owned()]);
     }
     let stored = directive("# stored: ").parse().unwrap_or(usize::MAX);
-    for (at, object) in documents(yaml).into_iter().map(object).enumerate() {
+    for (at, object) in objects.into_iter().map(object).enumerate() {
         let origin = Origin { file: "example.yaml".into(), positions: Positions::default() };
         inventory.add(if at < stored { object } else { object.with_origin(origin) });
     }

@@ -499,3 +499,44 @@ fn the_injectors_warnings_about_images_components_and_defaults_are_found_too() {
     );
     assert_one(&lines(&rules::check(&object(declared))), "info: Component shop/it: DAPR5005");
 }
+
+#[test]
+fn mistakes_from_public_repositories_get_one_finding_with_a_fix_that_leads_somewhere() {
+    let redis = |keys| component("pubsub.redis", &keys);
+    let target = |targets| resource("Resiliency", &json!({"policies": {"timeouts": {"t": "5s"}}, "targets": targets}));
+    let wildcard =
+        json!({"accessControl": {"policies": [{"appId": "*", "namespace": "shop", "trustDomain": "public"}]}});
+    let pod = |field: &str, value| with(deployment("a", &json!({})), &format!("spec.template.spec.{field}"), value);
+    let (error, warning, note) = (Severity::Error, Severity::Warning, Severity::Info);
+    for (json, severity, fix) in [
+        (resource("Configuration", &json!({"mtls": {"enabled": false}})), error, "remove spec.mtls"),
+        (target(json!({"apps": {"cart": {"outbound": {"timeout": "t"}}}})), error, "up one level"),
+        (target(json!({"components": {"store": {"timeout": "t"}}})), error, "into inbound or outbound"),
+        (redis(json!({"redisHost": "a:1", "deadLetterTopic": "b"})), warning, "of the Subscription"),
+        (redis(json!({"redisHost": "a:1", "initTimeout": "5s"})), warning, "spec.initTimeout"),
+        (redis(json!({"redisHost": "a:1", "redisPassword": "{env:A}"})), warning, "envRef"),
+        (redis(json!({"redisHost": "redis://:hunter2@a:1"})), warning, "only host:port"),
+        (
+            component("pubsub.kafka", &json!({"brokers": "a:1", "authType": "password", "saslUsername": "a"})),
+            warning,
+            "saslPassword",
+        ),
+        (component("pubsub.rabbitmq", &json!({"host": "amqp://a:hunter2@r:5672"})), note, "secretKeyRef"),
+        (
+            with(redis(json!({"redisHost": "a:1"})), "metadata.annotations", json!({"dapr.io/scopes": "a"})),
+            note,
+            "field scopes",
+        ),
+        (resource("Configuration", &wildcard), note, "defaultAction"),
+        (with(pod("hostNetwork", json!(true)), "kind", json!("DaemonSet")), note, "dnsPolicy: ClusterFirstWithHostNet"),
+        (
+            pod("containers", json!([{"name": "proxy", "ports": [{"containerPort": 9090}]}])),
+            note,
+            "dapr.io/metrics-port",
+        ),
+    ] {
+        let found = rules::analyze(&inventory(&json.to_string()));
+        assert!(matches!(&found[..], [one] if one.severity == severity && one.fix.contains(fix)), "{json}: {found:#?}");
+        assert!(!lines(&found).concat().contains("hunter2"));
+    }
+}

@@ -5,6 +5,7 @@ mod cost;
 mod examples;
 mod facts;
 mod findings;
+mod fixes;
 mod robustness;
 
 use rules::{Inventory, Object};
