@@ -24,8 +24,9 @@ use serde_json::json;
 pub use text::write_findings;
 
 use crate::core::exit_code;
+use crate::core::words::printable_json;
 
-/// Prints the findings and returns the exit code: 2 if something was not rendered, 1 if a finding is as bad as
+/// Prints the findings and returns the exit code: 2 if something was not read or rendered, 1 if a finding is as bad as
 /// `--fail-on`, else 0.
 pub fn report(args: &Args, loaded: &Loaded, out: &mut impl Write) -> io::Result<u8> {
     let inventories = || loaded.self_hosted.values().chain([&loaded.inventory]);
@@ -46,6 +47,7 @@ pub fn report(args: &Args, loaded: &Loaded, out: &mut impl Write) -> io::Result<
 }
 
 fn write(args: &Args, findings: &[Finding], objects: usize, out: &mut impl Write) -> io::Result<()> {
+    let pretty = |json: serde_json::Value| printable_json(&format!("{json:#}"));
     match args.output {
         Format::Text => {
             if args.all_notes || matches!(args.fail_on, Threshold::Info) {
@@ -55,12 +57,12 @@ fn write(args: &Args, findings: &[Finding], objects: usize, out: &mut impl Write
             }
             text::write_summary(findings, objects, out)?;
         }
-        Format::Json => writeln!(out, "{:#}", json!({"objects": objects, "findings": findings}))?,
+        Format::Json => writeln!(out, "{}", pretty(json!({"objects": objects, "findings": findings})))?,
         Format::Yaml => {
             let all = json!({"objects": objects, "findings": findings});
             out.write_all(serde_yaml::to_string(&all).map_err(io::Error::other)?.as_bytes())?;
         }
-        Format::Sarif => writeln!(out, "{:#}", sarif::log(findings))?,
+        Format::Sarif => writeln!(out, "{}", pretty(sarif::log(findings)))?,
     }
     out.flush()
 }

@@ -31,6 +31,9 @@ pub struct Args {
     /// Run helm and kubectl to check what the charts and overlays in the folders produce
     #[arg(long, requires = "files")]
     pub(super) render: bool,
+    /// A file with values for the charts; can be repeated
+    #[arg(long, value_name = "FILE", requires = "render")]
+    pub(super) values: Vec<PathBuf>,
     /// Analyze the files as if they were applied to the cluster
     #[arg(long)]
     pub(super) live: bool,

@@ -21,7 +21,7 @@ const CAUSES: [(&str, &str); 4] = [
     ("```", "remove the lines with ```"),
 ];
 
-/// Ends the command with the exit code 2. Each begins with the name of its file.
+/// Makes the exit code 2. Each begins with the name of its file.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file or folder is missing or forbidden.

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use rules::{Inventory, Kind, Object, Usage};
 
 use super::args::Args;
-use super::files::{Error, name};
+use super::files::{self, Error, name};
 use super::render;
 use super::walk::{self, Found};
 use crate::core::repository::Manifest;
-use crate::core::words::{count, some};
+use crate::core::words::{count, printable, some};
 
 /// The objects of the files.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub struct Loaded {
     pub inventory: Inventory,
     /// Those for `dapr run`, by folder. A daprd sees only its own.
     pub(super) self_hosted: BTreeMap<PathBuf, Inventory>,
-    /// Whether a chart or an overlay could not be rendered.
+    /// Whether a file could not be read, or a chart or an overlay not be rendered.
     pub(super) is_partial: bool,
 }
 
@@ -32,23 +32,28 @@ pub fn read(args: &Args, namespace: &str, time: Duration) -> Result<Loaded, Erro
             found.layout.stated.insert(walk::absolute(path)?, usage);
         }
     }
-    let mut loaded = Loaded::default();
+    let mut loaded = Loaded { is_partial: !found.errors.is_empty(), ..Loaded::default() };
     if args.render {
-        loaded.add_rendered(&mut found, namespace, Instant::now() + time);
+        let values: Vec<_> = args.values.iter().map(|path| files::file_text(path)).collect::<Result<_, _>>()?;
+        loaded.add_rendered(&mut found, &values, namespace, Instant::now() + time);
     }
     let advice = if args.render { "" } else { "; --render checks those of Helm and Kustomize" };
     note("skipped", "template", found.templates.values(), advice);
     note("skipped", "invalid file", &found.invalid, "; they are not YAML, and do not mention dapr.io");
+    note("skipped", "hidden folder", &found.hidden, "; name one to check it");
     let patches = found.layout.patches();
     let (patches, manifests): (Vec<_>, Vec<_>) =
         found.manifests.into_iter().partition(|file| !file.is_named && patches.contains(&*file.path));
     note("skipped", "patch file", patches.iter().map(|file| &file.shown), advice);
-    if args.has_files() && !found.has_objects {
-        return Err(Error::NoObjects);
+    let last = (args.has_files() && !found.has_objects).then(|| found.errors.pop().unwrap_or(Error::NoObjects));
+    for error in &found.errors {
+        eprintln!("error: {}", printable(&error.to_string()));
     }
+    last.map_or(Ok(()), Err)?;
     found.manifests = manifests;
     loaded.add_manifests(found, &patches, !args.live);
-    for kind in Kind::all().filter(|_| args.complete) {
+    // What could not be read may have the missing objects.
+    for kind in Kind::all().filter(|_| args.complete && !loaded.is_partial) {
         loaded.inventory.mark_listed(kind, None);
     }
     Ok(loaded)
@@ -63,7 +68,7 @@ fn note(verb: &str, noun: &str, paths: impl IntoIterator<Item = impl AsRef<Path>
 
 impl Loaded {
     /// What was rendered replaces the files that it was made of.
-    fn add_rendered(&mut self, found: &mut Found, namespace: &str, deadline: Instant) {
+    fn add_rendered(&mut self, found: &mut Found, values: &[String], namespace: &str, deadline: Instant) {
         let mut take = |shown: &Path, rendered: anyhow::Result<String>| {
             match rendered.and_then(|text| render::objects(shown, &text, namespace)) {
                 Ok(objects) => {
@@ -82,7 +87,7 @@ impl Loaded {
             parent.is_some_and(|parent| found.charts.contains_key(parent))
         };
         let mut charts: Vec<&PathBuf> = found.charts.keys().filter(|folder| !is_subchart(folder)).collect();
-        charts.retain(|folder| take(&found.charts[*folder], render::chart(folder, namespace, deadline)));
+        charts.retain(|folder| take(&found.charts[*folder], render::chart(folder, values, namespace, deadline)));
         let mut overlays = found.layout.overlays();
         overlays.retain(|folder| take(&found.kustomizations[*folder], render::overlay(folder, deadline)));
         found.has_objects |= !charts.is_empty() || !overlays.is_empty();

@@ -1,7 +1,7 @@
 //! Runs Helm or kubectl within limits of time, output and memory.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,15 @@ const MAX_MEMORY_MIB: u64 = 1024;
 const POLL: Duration = Duration::from_millis(10);
 /// A template sees no other variable. Version managers and Windows need these to start a program.
 const VARIABLES: [&str; 3] = ["PATH", "HOME", "SystemRoot"];
+/// Parts of errors, and what they mean.
+const FAILURES: [(&str, &str); 6] = [
+    ("missing in charts/", "a dependency is missing; run `helm dependency build`"),
+    ("execution error at", "a template requires or refuses a value; give it with --values"),
+    ("nil pointer evaluating", "a template reads a value that is not set; give it with --values"),
+    ("YAML parse error", "a template produces invalid YAML; run it to see where"),
+    ("parse error", "a template has a syntax error; run it to see where"),
+    ("target for patch", "a patch matches no object; run it to see which"),
+];
 
 pub struct Program {
     pub command: Command,
@@ -37,26 +46,32 @@ impl Program {
         self.folder.path()
     }
 
-    /// The program's errors are not shown, because they can quote a Secret.
+    /// Only the kind of the program's error is shown, because its text can quote a Secret.
     pub fn output(mut self, deadline: Instant) -> Result<String> {
-        let (output, title) = (self.folder().join("output"), &self.title);
-        self.command.stdin(Stdio::null()).stdout(File::create(&output)?).stderr(Stdio::null());
+        let (files, title) = (["output", "errors"].map(|name| self.folder().join(name)), &self.title);
+        let [output, errors] = &files;
+        self.command.stdin(Stdio::null()).stdout(File::create(output)?).stderr(File::create(errors)?);
         let mut child = self.command.spawn().with_context(|| format!("cannot run `{title}`"))?;
-        let status = watch(&mut child, &output, deadline);
+        let status = watch(&mut child, &files, deadline);
         if status.is_err() {
             child.kill()?;
             child.wait()?;
         }
         let status = status.with_context(|| format!("`{title}` was stopped"))?;
-        ensure!(status.success(), "`{title}` fails; run it to see why, or leave the folder out with --exclude");
+        let errors = String::from_utf8_lossy(&fs::read(errors)?).into_owned();
+        let why = FAILURES.iter().find(|(part, _)| errors.contains(part)).map_or("run it to see why", |(_, why)| why);
+        ensure!(status.success(), "`{title}` fails: {why}, or leave the folder out with --exclude");
         Ok(files::text("the output", File::open(output)?)?)
     }
 }
 
-fn watch(child: &mut Child, output: &Path, deadline: Instant) -> Result<ExitStatus> {
+fn watch(child: &mut Child, [output, errors]: &[PathBuf; 2], deadline: Instant) -> Result<ExitStatus> {
     loop {
         let status = child.try_wait()?;
-        ensure!(output.metadata()?.len() <= MAX_MIB << 20, "it printed more than {MAX_MIB} MiB");
+        ensure!(
+            output.metadata()?.len() + errors.metadata()?.len() <= MAX_MIB << 20,
+            "it printed more than {MAX_MIB} MiB"
+        );
         if let Some(status) = status {
             return Ok(status);
         }

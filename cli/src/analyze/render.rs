@@ -12,8 +12,8 @@ use super::files::{self, MAX_MIB, name};
 use super::program::Program;
 use crate::core::repository::kustomization::{self, FILE_NAMES};
 
-/// With the chart's default values.
-pub fn chart(folder: &Path, namespace: &str, deadline: Instant) -> Result<String> {
+/// `values`: the texts of files with values.
+pub fn chart(folder: &Path, values: &[String], namespace: &str, deadline: Instant) -> Result<String> {
     let folder = fs::canonicalize(folder)?;
     refuse_links(&folder, &folder)?;
     let mut helm = Program::new("helm", "template")?;
@@ -21,6 +21,11 @@ pub fn chart(folder: &Path, namespace: &str, deadline: Instant) -> Result<String
     // A schema may refer to others by URL, which Helm would download.
     helm.command.args(["--skip-schema-validation", "--namespace", namespace, "release"]).arg(folder);
     helm.command.env("HELM_PLUGINS", plugins);
+    for (at, text) in values.iter().enumerate() {
+        let file = format!("values-{at}.yaml");
+        fs::write(helm.folder().join(&file), text)?;
+        helm.command.args(["--values", &file]);
+    }
     helm.output(deadline)
 }
 
@@ -97,10 +102,19 @@ impl Mirror {
     }
 }
 
-/// The lines of a rendered text are in no file, so its objects stand at the start of `source`.
+/// The lines of a rendered text are in no file, so its objects stand at the start of their template, or of `source`.
 pub fn objects(source: &Path, text: &str, namespace: &str) -> Result<Vec<Object>> {
-    let origin =
-        Origin { file: name(source).into(), positions: Positions { line: 1, column: 1, children: Vec::new() } };
-    let objects = files::parse("the output", text, namespace)?.objects;
-    Ok(objects.into_iter().map(|object| object.with_origin(origin.clone())).collect())
+    let template = |line: &str| Some(source.with_file_name(line.strip_prefix("# Source: ")?.split_once('/')?.1));
+    let templates: Vec<(u32, PathBuf)> =
+        (1..).zip(text.lines()).filter_map(|(at, line)| Some((at, template(line)?))).collect();
+    let place = |object: Object| {
+        let line = object.origin().map_or(0, |origin| origin.positions.line);
+        let template = templates[..templates.partition_point(|(at, _)| *at < line)].last();
+        let file = template.map(|(_, path)| &**path).filter(|path| path.is_file()).unwrap_or(source);
+        object.with_origin(Origin {
+            file: name(file).into(),
+            positions: Positions { line: 1, column: 1, children: Vec::new() },
+        })
+    };
+    Ok(files::parse("the output", text, namespace)?.objects.into_iter().map(place).collect())
 }

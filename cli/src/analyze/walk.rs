@@ -27,6 +27,10 @@ pub struct Found {
     pub templates: BTreeMap<PathBuf, PathBuf>,
     /// Files that are not YAML and do not mention Dapr.
     pub invalid: Vec<PathBuf>,
+    /// Of the files and folders that cannot be read.
+    pub errors: Vec<Error>,
+    /// Folders `.dapr`, which are read only if they are named.
+    pub hidden: Vec<PathBuf>,
     /// Whether any object was seen, also of a kind without rules.
     pub has_objects: bool,
 }
@@ -45,14 +49,12 @@ pub fn find(paths: &[&PathBuf], excluded: &[Glob], namespace: &str) -> Result<Fo
         if !walk.is_due(shown)? {
             continue;
         }
-        if *shown == Path::new(STDIN) {
-            walk.add_named(Path::new("stdin"), STDIN.into(), &files::text("stdin", io::stdin().lock())?)?;
-        } else if shown.is_dir() {
-            walk.add_folder(shown)?;
-        } else {
-            walk.add_named(shown, absolute(shown)?, &files::file_text(shown)?)?;
-        }
+        let added = walk.add_path(shown);
+        walk.found.errors.extend(added.err());
     }
+    walk.found
+        .hidden
+        .retain(|shown| absolute(shown).is_ok_and(|path| !walk.seen.iter().any(|seen| seen.starts_with(&path))));
     Ok(walk.found)
 }
 
@@ -76,6 +78,16 @@ impl Walk<'_> {
         Ok(!self.excluded.iter().any(|glob| glob.matches(shown)) && self.seen.insert(absolute(shown)?))
     }
 
+    fn add_path(&mut self, shown: &Path) -> Result<(), Error> {
+        if shown == Path::new(STDIN) {
+            self.add_named(Path::new("stdin"), STDIN.into(), &files::text("stdin", io::stdin().lock())?)
+        } else if shown.is_dir() {
+            self.add_folder(shown)
+        } else {
+            self.add_named(shown, absolute(shown)?, &files::file_text(shown)?)
+        }
+    }
+
     fn add_named(&mut self, shown: &Path, path: PathBuf, text: &str) -> Result<(), Error> {
         let parsed = files::parse(&name(shown), text, self.namespace)?;
         self.found.has_objects |= parsed.has_objects;
@@ -87,6 +99,7 @@ impl Walk<'_> {
     fn add_folder(&mut self, folder: &Path) -> Result<(), Error> {
         let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let mut entries = entries.map_err(|error| Error::Unreadable(name(folder), error))?;
+        self.found.hidden.extend(entries.iter().map(fs::DirEntry::path).filter(|path| path.ends_with(".dapr")));
         entries.retain(|entry| {
             !entry.file_name().as_encoded_bytes().starts_with(b".") && entry.file_name() != "node_modules"
         });
@@ -99,10 +112,12 @@ impl Walk<'_> {
                     .is_some_and(|found| EXTENSIONS.iter().any(|known| found.eq_ignore_ascii_case(known)));
             if entry.file_type().is_ok_and(|found| found.is_dir()) {
                 if self.is_due(&shown)? {
-                    self.add_folder(&shown)?;
+                    let added = self.add_folder(&shown);
+                    self.found.errors.extend(added.err());
                 }
             } else if is_data && shown.is_file() && self.is_due(&shown)? {
-                self.add_file(&absolute(folder)?, shown)?;
+                let added = self.add_file(&absolute(folder)?, shown);
+                self.found.errors.extend(added.err());
             } else if dapr_run::is_script(&file_name.to_string_lossy()) && self.is_due(&shown)? {
                 self.add_script(&absolute(folder)?, &shown);
             }

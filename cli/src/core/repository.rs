@@ -107,8 +107,11 @@ impl Layout {
             may_guess(file)
                 && (self.mentioned.contains(file.folder()) || file.objects.iter().any(Object::looks_self_hosted))
         });
+        let patterns: Vec<_> = self.given_to_daprd.iter().filter_map(|path| dapr_run::pattern(path)).collect();
         let is_self_hosted = |file: &Manifest| {
-            let is_given = [&*file.path, file.folder()].iter().any(|path| self.given_to_daprd.contains(*path));
+            let is_given = [&*file.path, file.folder()]
+                .iter()
+                .any(|path| self.given_to_daprd.contains(*path) || patterns.iter().any(|glob| glob.matches(path)));
             let seems = is_given || hinted.contains(file.folder()) || guesses && file.is_below(&SELF_HOSTED_FOLDERS);
             seems && !for_cluster.contains(file.folder())
         };

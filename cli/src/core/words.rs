@@ -64,6 +64,12 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     text.chars().map(|c| if rules::is_active(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
+/// The same for JSON, which keeps its meaning. Only its strings can have such characters, apart from line breaks.
+pub fn printable_json(json: &str) -> String {
+    let escape = |c: char| if c != '\n' && rules::is_active(c) { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+    json.chars().map(escape).collect()
+}
+
 /// Major and minor number of `v1.18.3-rc.1` or `1.34+`.
 pub fn minor_version(version: &str) -> Option<(u32, u32)> {
     let (major, rest) = version.trim_start_matches('v').split_once('.')?;
@@ -88,6 +94,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_shown_and_letters_stay() {
+        assert_eq!(printable_json("[\n\"é\u{9b}\u{202e}\"]"), "[\n\"é\\u009b\\u202e\"]");
         assert_eq!(printable("é\u{1b}[2J\n\u{202e}"), "é\\u{1b}[2J\\n\\u{202e}");
     }
 

@@ -47,7 +47,10 @@ fn what_charts_and_overlays_produce_is_checked_instead_of_their_files() {
         ),
     ]);
     let run = render(&repository, ".");
-    assert_eq!(problems(&run), json!([["./chart/Chart.yaml", "DAPR1003"], ["./prod/kustomization.yml", "DAPR1003"]]));
+    assert_eq!(
+        problems(&run),
+        json!([["./chart/templates/a.yaml", "DAPR1003"], ["./prod/kustomization.yml", "DAPR1003"]])
+    );
     assert_eq!((&run.json()["objects"], run.code, &*run.err), (&json!(3), 1, ""));
 }
 
@@ -122,4 +125,20 @@ fn a_program_is_stopped_at_its_limits_and_runs_only_on_request() {
         assert_refused(&with(" --render"), reason);
         assert_eq!(with("").err, "error: no object with apiVersion and kind was found\n");
     }
+}
+
+#[test]
+#[ignore = "installs Helm and kubectl; `make unit` runs it"]
+fn the_kind_of_a_failure_is_named_and_values_can_be_given() {
+    let repository = Repository::of(&[
+        ("a/Chart.yaml", CHART),
+        ("a/templates/a.yaml", &component("a", "{{ required \"hunter2\" .Values.type }}", "")),
+        ("b/Chart.yaml", &format!("{CHART}dependencies: [{{name: c, version: 1.0.0}}]")),
+        ("prod.yaml", "type: state.in-memory"),
+    ]);
+    let both = render(&repository, ".");
+    assert_refused(&both, "give it with --values");
+    assert_refused(&both, "helm dependency build");
+    assert!(!both.err.contains("hunter2"));
+    assert_eq!(render(&repository, "a --values prod.yaml").code, 0);
 }

@@ -232,11 +232,12 @@ fn for_dapr_run_only_what_daprd_minds_is_a_mistake() {
 }
 
 #[test]
-fn a_name_is_an_error_only_beside_an_app() {
+fn a_name_is_an_error_only_beside_an_app_or_in_complete_files() {
     let store = component("myStore", "state.in-memory", "");
     let repository = Repository::of(&[("a/store.yaml", &store), ("a/app.yaml", &app("cart"))]);
     let found = |args| repository.analyze(args).findings(&["/code", "/severity", "/fix"]);
     assert_eq!(found("a -o json"), json!([["DAPR1030", "error", "write \"mystore\""]]));
+    assert_eq!(found("--kubernetes a/store.yaml --complete --suppress DAPR1013 -o json"), found("a -o json"));
     assert_eq!(found("a/store.yaml -o json"), json!([["DAPR1030", "info", "write \"mystore\""]]));
 }
 
@@ -248,4 +249,29 @@ fn notes_of_one_rule_are_folded() {
     let shown =
         [".", ". --all-notes", ". --fail-on info"].map(|args| repository.analyze(args).out.matches("DAPR1014").count());
     assert_eq!(shown, [1, 3, 3]);
+}
+
+#[test]
+fn a_file_that_cannot_be_read_hides_no_finding_in_others() {
+    let typo = component("a", "state.reddis", "");
+    let repository = Repository::of(&[
+        ("a.yaml", "apiVersion: dapr.io/v1alpha1\nkind: ["),
+        ("z.yaml", &typo),
+        (".dapr/a.yaml", LOOSE),
+    ]);
+    fs::File::create(repository.0.path().join("data.json")).unwrap().set_len(70 << 20).unwrap();
+    let run = repository.analyze("none.yaml . -o json");
+    assert_eq!((run.code, problems(&run)), (2, json!([["./z.yaml", "DAPR1003"]])));
+    assert!(
+        ["none.yaml", "a.yaml:", "data.json", "hidden folder: ./.dapr"].iter().all(|part| run.err.contains(part)),
+        "{}",
+        run.err
+    );
+}
+
+#[test]
+fn a_variable_of_compose_stands_for_any_name() {
+    let compose = "services: {a: {command: 'daprd --config /conf/app_${MODE:-on}.yaml', volumes: ['./conf:/conf']}}";
+    let repository = Repository::of(&[("compose.yaml", compose), ("conf/app_off.yaml", LOOSE)]);
+    assert_eq!(repository.problems("."), json!([]));
 }

@@ -1,9 +1,12 @@
 //! Finds the paths that other files give to a self-hosted daprd, or to a cluster instead.
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
+use regex::Regex;
 use serde_json::Value;
 
+use super::glob::Glob;
 use super::path::clean;
 use crate::core::words::{items, text};
 
@@ -59,6 +62,12 @@ fn of_compose_service(folder: &Path, service: &Value) -> Vec<PathBuf> {
         paths.extend(within.map(|rest| folder.join(source).join(rest)));
     }
     paths
+}
+
+/// The pattern of a path with variables of Compose, which may stand for anything.
+pub fn pattern(path: &Path) -> Option<Glob> {
+    static VARIABLE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{[^}]*\}|\$[[:word:]]+").expect("it is valid"));
+    Glob::new(&VARIABLE.replace_all(path.to_str().filter(|path| path.contains('$'))?, "*")).ok()
 }
 
 fn words(command: &str) -> impl Iterator<Item = &str> {
