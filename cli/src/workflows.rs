@@ -23,7 +23,7 @@ use crate::core::mask::quote;
 use crate::core::pod::Pod;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::words::some;
-use crate::core::workflow::{Filter, Host, Hosts, Instance, Status, Workflows, history, wire};
+use crate::core::workflow::{Filter, GENERATIONS, Host, Hosts, Instance, Status, Workflows, history, wire};
 use crate::failure::root_cause;
 use crate::forward::Port;
 use crate::{apps, jobs};
@@ -245,7 +245,6 @@ async fn read_app<'a>(
         instance.explain(hosts, &logs, Timestamp::now());
         instance.history.take_if(|_| query.id.is_none());
     }
-    reading.instances.retain(|one| !query.filter.is_stuck || one.is_stuck());
     reading
 }
 
@@ -285,6 +284,17 @@ pub async fn read(cluster: &Cluster, query: Query<'_>) -> Result<Workflows> {
         all.instances.extend(reading.instances);
         all.not_known.extend(reading.not_known);
     }
+    let (wanted, filter) = (all.instances.len(), &Filter::default());
+    for _ in 0..GENERATIONS {
+        for [namespace, app_id, id] in all.unread_children() {
+            let Some(host) = hosts.get(&namespace, &app_id).filter(|_| !cluster.is_late()) else { continue };
+            let child = Query { id: Some(&id), filter, ..query };
+            all.instances.extend(Box::pin(read_app(cluster, (&hosts, host), &pods, child)).await.instances);
+        }
+    }
+    all.blame_children();
+    all.instances.truncate(wanted);
+    all.instances.retain(|one| !query.filter.is_stuck || one.is_stuck());
     all.read_at = Timestamp::now();
     all.sort();
     Ok(all)

@@ -20,6 +20,8 @@ pub const JOBS: &str = "dapr/jobs/";
 pub const COUNTERS: &str = "dapr/counters/";
 /// The beginning of the actor types for workflows, which go on with `NAMESPACE.APP.` and their purpose.
 pub const INTERNAL: &str = "dapr.internal.";
+/// With `WorkflowsFastPath`, each unfinished workflow has this recurring reminder. Its ticks may be dropped.
+pub const JANITOR: &str = "new-event-janitor";
 /// A tick stays due while its call runs, and clocks differ.
 const LATE: SignedDuration = SignedDuration::from_secs(5);
 

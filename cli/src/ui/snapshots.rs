@@ -79,7 +79,9 @@ async fn list(State(pages): State<Arc<Snapshots>>, Query(options): Query<Options
         workflows::Query { scope: site.scope(&options), app_id: None, id: None, filter, limit: workflows::LIMIT };
     let read = async { workflows::read(&site.hurried(), query).await };
     let snapshot = pages.get(query.scope.map(Into::into).into_iter().collect(), read, &options).await;
-    pages.show("Workflows", &options, &snapshot, |all| site.blocks(&all.wide_view(), &options))
+    pages.show("Workflows", &options, &snapshot, |all| {
+        site.blocks(&[all.counts_view(), all.wide_view()].concat(), &options)
+    })
 }
 
 async fn one(

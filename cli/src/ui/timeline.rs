@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use super::picture::short;
 use crate::core::words::span;
 use crate::core::workflow::Instance;
+use crate::core::workflow::history::Kind;
 
 const LABELS: f64 = 240.0;
 const BARS: f64 = 700.0;
@@ -30,7 +31,7 @@ pub fn draw(instance: &Instance, now: Timestamp) -> Markup {
             @for (at, step) in steps.iter().enumerate() {
                 @let (from, to) = (x(step.began.unwrap_or(first)), x(step.ended.unwrap_or(last)));
                 text x="0" y=(ROW * (at + 1) + 13) { (short(step.title().trim_start_matches("the "))) }
-                rect.failed[step.error.is_some()].open[step.ended.is_none()]
+                rect.failed[step.error.is_some()].open[step.ended.is_none()].waits[matches!(step.kind, Kind::Timer | Kind::Wait)]
                     x=(format!("{from:.1}")) y=(ROW * (at + 1) + 2) width=(format!("{:.1}", (to - from).max(NARROWEST))) height="14" rx="2" {}
             }
         } }

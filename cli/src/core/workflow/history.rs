@@ -41,6 +41,9 @@ pub struct Step {
     /// Of a timer, and of a wait with a limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub due: Option<Timestamp>,
+    /// Whether it is known to be the timer before another attempt.
+    #[serde(skip)]
+    pub is_retry: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,9 +77,9 @@ impl Reader {
             self.positions.insert(event.id, self.steps.len());
         }
         let app_id = event.router.as_ref().and_then(|router| router.target_app.clone()).filter(|_| lasts);
-        let (instance, due, error, input, output) = Default::default();
+        let (instance, due, is_retry, error, input, output) = Default::default();
         let ended = began.filter(|_| !lasts);
-        self.steps.push(Step { kind, name, app_id, instance, began, ended, due, error, input, output });
+        self.steps.push(Step { kind, name, app_id, instance, began, ended, due, is_retry, error, input, output });
         self.steps.last_mut().expect("it was just added")
     }
 
@@ -109,7 +112,10 @@ impl Reader {
             What::TimerCreated(timer) => {
                 let kind = if timer.event.is_some() { Kind::Wait } else { Kind::Timer };
                 let name = timer.event.map(|awaited| awaited.name).or(timer.name).unwrap_or_default();
-                self.begin(kind, name, event).due = time(timer.fires);
+                let is_retry = timer.activity_retry.or(timer.child_retry).is_some()
+                    || kind == Kind::Timer && name.ends_with("-retry");
+                let step = self.begin(kind, name, event);
+                (step.due, step.is_retry) = (time(timer.fires), is_retry);
             }
             What::TimerFired(fired) => self.end(fired.of, event, (None, None)),
             What::Raised(raised) => {

@@ -31,11 +31,14 @@ pub struct Instance {
     pub updated: Option<Timestamp>,
     /// Of a workflow that has failed.
     pub error: Option<String>,
-    /// `None` if it has ended.
+    /// `None` if it has ended, unless it cannot tell its parent.
     pub standstill: Option<Standstill>,
     /// `None` if it was not read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<Vec<Step>>,
+    /// The app and the ID of each child for which it waits.
+    #[serde(skip)]
+    pub children: Vec<(String, String)>,
 }
 
 impl Instance {
@@ -54,6 +57,7 @@ impl Instance {
             error: (status == Status::Failed).then(|| history::error(state.failure.as_ref())),
             standstill: None,
             history: None,
+            children: Vec::new(),
         }
     }
 

@@ -1,17 +1,21 @@
 //! What an unfinished workflow waits for.
 
-use jiff::Timestamp;
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
 
 use super::history::Kind;
 use super::instance::{Instance, Standstill};
 use super::status::Status;
 use super::{Host, Hosts, Step};
-use crate::core::jobs::Job;
+use crate::core::jobs::{JANITOR, Job};
 use crate::core::log::Log;
 use crate::core::words::{count, span, when};
 
 /// Fewer failures in a row may be an accident.
 const FAILURES: usize = 3;
+/// So may failures for a shorter time: daprd 1.19 retries within 50 ms.
+const PATIENCE: SignedDuration = SignedDuration::from_secs(30);
 
 struct Case<'a> {
     instance: &'a Instance,
@@ -30,6 +34,11 @@ fn waiting(reason: &'static str, message: String, fix: Option<String>) -> Stands
     Standstill { reason, is_stuck: false, message, fix }
 }
 
+fn has_failed(failed: &[&Step]) -> String {
+    let error = failed[0].error.as_deref().unwrap_or_default();
+    format!("{} has failed {}: {error}", failed[0].title(), count(failed.len(), "time"))
+}
+
 /// A word for a shell.
 fn word(text: &str) -> String {
     let is_plain = !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_./:".contains(&c));
@@ -45,21 +54,53 @@ impl Instance {
     }
 
     pub fn explain(&mut self, hosts: &Hosts, logs: &[Log], now: Timestamp) {
-        let host = hosts.get(&self.namespace, &self.app_id).filter(|_| !self.status.has_ended());
-        self.standstill = host.map(|host| Case { instance: self, host, hosts, logs, now }.standstill());
+        let Some(host) = hosts.get(&self.namespace, &self.app_id) else { return };
+        let case = Case { instance: self, host, hosts, logs, now };
+        let child = |step: &Step| Some((step.app_id.as_ref().unwrap_or(&host.app_id).clone(), step.instance.clone()?));
+        (self.standstill, self.children) = if self.status.has_ended() {
+            (case.unheard(), Vec::new())
+        } else {
+            (Some(case.standstill()), case.open(Kind::Child).filter_map(child).collect())
+        };
+    }
+
+    /// Users know the ID of the parent, so it gets the cause of a child that is stuck.
+    pub fn wait_for(&mut self, child: &str, cause: &Standstill) {
+        let message = format!("its child {child} is stuck: {}", cause.message);
+        self.standstill = Some(Standstill { reason: "Child", message, ..cause.clone() });
     }
 }
 
 impl<'a> Case<'a> {
     fn standstill(&self) -> Standstill {
+        let (retried, given_up): (Vec<_>, Vec<_>) =
+            self.failures().into_iter().partition(|failed| self.is_retried(failed));
         let found = self
             .halted()
             .or_else(|| self.no_worker(&self.host.app_id, "NoWorker", "it"))
             .or_else(|| self.failing_turn())
-            .or_else(|| self.failing_activity())
+            .or_else(|| retried.first().map(|failed| self.failing_activity(failed)))
             .or_else(|| self.open_call())
             .or_else(|| self.open_timer());
-        found.unwrap_or_else(|| self.by_reminders())
+        let mut standstill = found.unwrap_or_else(|| self.by_reminders());
+        standstill.message.extend(given_up.first().map(|failed| format!("; before that, {}", has_failed(failed))));
+        standstill
+    }
+
+    fn has_lasted(&self, since: Option<Timestamp>) -> bool {
+        since.is_some_and(|since| self.now.duration_since(since) >= PATIENCE)
+    }
+
+    fn keeps_failing(&self, job: &Job) -> bool {
+        let since = job.due_since().or(self.instance.updated).or(job.due);
+        job.failed_attempts as usize >= FAILURES && self.has_lasted(since)
+    }
+
+    /// daprd 1.19 saves the end of a child first, and then tells its parent.
+    fn unheard(&self) -> Option<Standstill> {
+        let job = self.turns().iter().find(|job| job.name.starts_with("parent-notify") && self.keeps_failing(job))?;
+        let message = format!("it has ended, but has failed {} times to tell its parent", job.failed_attempts);
+        Some(stuck("ParentNotTold", message, "the logs of the sidecars of both workflows tell why"))
     }
 
     fn steps(&self) -> &'a [Step] {
@@ -121,26 +162,50 @@ impl<'a> Case<'a> {
         }
         let error = line.map(|line| format!(": {}", line.quote_after(&format!("{mark} ")))).unwrap_or_default();
         let message = format!("its next turn has failed {}{error}", count(attempts, "time"));
-        (attempts >= FAILURES).then(|| stuck("TurnFails", message, "the logs of the app and its sidecar tell more"))
+        self.turns()
+            .iter()
+            .any(|job| self.keeps_failing(job))
+            .then(|| stuck("TurnFails", message, "the logs of the app and its sidecar tell more"))
     }
 
-    /// The workflow retries an activity or a child as new steps, with timers between them.
-    fn failing_activity(&self) -> Option<Standstill> {
-        let calls = || self.steps().iter().rev().filter(|step| matches!(step.kind, Kind::Activity | Kind::Child));
-        let last = calls().next()?;
-        let results = calls().filter(|step| step.name == last.name && step.ended.is_some());
-        let errors: Vec<_> = results.map_while(|step| step.error.as_ref()).collect();
-        let is_retried = last.ended.is_none() || self.steps().last().is_some_and(|step| step.kind == Kind::Timer);
-        let error = errors.first().filter(|_| is_retried)?;
-        let next = self
-            .open(Kind::Timer)
-            .last()
-            .and_then(|timer| timer.due)
-            .map(|due| format!("; the next attempt is {}", when(due, self.now)));
-        let message =
-            format!("{} has failed {}: {error}{}", last.title(), count(errors.len(), "time"), next.unwrap_or_default());
-        let fix = format!("mend what it needs, or end the workflow: {}", self.instance.command("terminate", ""));
-        Some(Standstill { is_stuck: errors.len() >= FAILURES, ..stuck("ActivityFails", message, fix) })
+    /// For each activity or child whose last attempt has failed, its failures in a row. The most come first, and of each
+    /// the last one.
+    fn failures(&self) -> Vec<Vec<&'a Step>> {
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        let calls = self.steps().iter().rev().filter(|step| matches!(step.kind, Kind::Activity | Kind::Child));
+        calls.filter(|step| step.ended.is_some()).for_each(|step| by_name.entry(&step.name).or_default().push(step));
+        let in_a_row =
+            |steps: Vec<&'a Step>| steps.into_iter().take_while(|step| step.error.is_some()).collect::<Vec<_>>();
+        let mut all: Vec<_> = by_name.into_values().map(in_a_row).filter(|failed| !failed.is_empty()).collect();
+        all.sort_by_key(|failed| std::cmp::Reverse(failed.len()));
+        all
+    }
+
+    /// The timer of a retry policy, which begins with the failure.
+    fn retry_after(&self, failed: &Step) -> Option<&'a Step> {
+        let last = self.steps().iter().filter(|step| step.error.is_some()).map(|step| step.ended).max()?;
+        self.open(Kind::Timer).find(|timer| timer.is_retry && failed.ended == last)
+    }
+
+    /// By a policy or by a loop. A workflow that pauses much longer than between its attempts has gone on.
+    fn is_retried(&self, failed: &[&Step]) -> bool {
+        let pauses = failed.windows(2).filter_map(|pair| Some(pair[0].began?.duration_since(pair[1].ended?)));
+        let timers =
+            self.open(Kind::Timer).chain(self.open(Kind::Wait)).map(|timer| timer.due.unwrap_or(Timestamp::MAX));
+        let pause = failed[0].ended.map(|ended| timers.min().unwrap_or_default().max(self.now).duration_since(ended));
+        self.open(failed[0].kind).any(|step| step.name == failed[0].name)
+            || self.retry_after(failed[0]).is_some()
+            || pause.zip(pauses.max()).is_some_and(|(pause, longest)| pause / 3 < longest)
+    }
+
+    fn failing_activity(&self, failed: &[&Step]) -> Standstill {
+        let due = self.retry_after(failed[0]).and_then(|timer| timer.due);
+        let next = due.map(|due| format!("; the next attempt is {}", when(due, self.now))).unwrap_or_default();
+        let is_stuck = failed.len() >= FAILURES && self.has_lasted(failed[failed.len() - 1].ended);
+        Standstill {
+            is_stuck,
+            ..stuck("ActivityFails", has_failed(failed) + &next, "mend what it needs; the workflow tries it again")
+        }
     }
 
     fn open_call(&self) -> Option<Standstill> {
@@ -189,7 +254,12 @@ impl<'a> Case<'a> {
 
     /// If the history is not known, or has no open step.
     fn by_reminders(&self) -> Standstill {
-        let next = self.turns().iter().filter_map(|job| Some((job.due?, job))).min_by_key(|(due, _)| *due);
+        let next = self
+            .turns()
+            .iter()
+            .filter(|job| job.name != JANITOR)
+            .filter_map(|job| Some((job.due?, job)))
+            .min_by_key(|(due, _)| *due);
         match next {
             _ if self.host.activities.contains_key(&self.instance.id) => {
                 waiting("Activity", "an activity is running".into(), None)

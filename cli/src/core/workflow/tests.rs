@@ -22,7 +22,11 @@ fn failure(of: i32) -> What {
 }
 
 fn timer(event: Option<&str>) -> What {
-    What::TimerCreated(Timer { fires: Some(at(600)), name: None, event: event.map(raised) })
+    What::TimerCreated(Timer { fires: Some(at(600)), event: event.map(raised), ..Timer::default() })
+}
+
+fn named_timer(name: &str, seconds: i64) -> What {
+    What::TimerCreated(Timer { fires: Some(at(seconds)), name: Some(name.into()), ..Timer::default() })
 }
 
 fn raised(name: &str) -> Raised {
@@ -31,7 +35,8 @@ fn raised(name: &str) -> Raised {
 
 fn reminder(actor: &str, failed_attempts: u32) -> Job {
     let (namespace, app_id, name) = ("shop".into(), "cart".into(), "new-event".into());
-    let (actor, due, schedule) = (Some(format!("dapr.internal.shop.cart.{actor}")), Some(now()), None);
+    let (actor, due, schedule) =
+        (Some(format!("dapr.internal.shop.cart.{actor}")), Some(now() - SignedDuration::from_mins(1)), None);
     Job {
         namespace,
         app_id,
@@ -55,6 +60,9 @@ struct Case {
     limits: Value,
     log: &'static str,
     lacks_worker: bool,
+    /// Seconds between two events. The first was five minutes ago.
+    pace: i64,
+    status: i32,
 }
 
 impl Case {
@@ -62,23 +70,36 @@ impl Case {
         Self { events: events.into(), ..Self::default() }
     }
 
-    /// Returns the message and the fix.
-    #[track_caller]
-    fn is(self, reason: &str, is_stuck: bool) -> String {
+    fn explained(self) -> Instance {
         let types = Vec::from_iter((!self.lacks_worker).then(|| json!({"type": "dapr.internal.shop.cart.workflow"})));
         let mut sidecar = sample::sidecar("cart-0", "cart", Ok(json!({"actorRuntime": {"activeActors": types}})));
         sidecar.configuration = Some("limits".into());
         let configuration =
             json!({"metadata": {"namespace": "shop", "name": "limits"}, "spec": {"workflow": self.limits}});
         let hosts = Hosts::new(&[sidecar], self.jobs, &[configuration]);
-        let mut instance = Instance::new(hosts.get("shop", "cart").unwrap(), "o::1", Some(State::default()));
+        let mut instance = Instance::new(
+            hosts.get("shop", "cart").unwrap(),
+            "o::1",
+            Some(State { status: self.status, ..State::default() }),
+        );
         let router = Some(Router { target_app: self.target_app.map(Into::into) });
-        let event = |(id, what)| Event { id, time: Some(at(-300)), router: router.clone(), what: Some(what) };
+        let event = |(id, what)| Event {
+            id,
+            time: Some(at(-300 + self.pace * i64::from(id))),
+            router: router.clone(),
+            what: Some(what),
+        };
         instance.history = Some(history::steps((0..).zip(self.events).map(event).collect()));
         instance.explain(&hosts, &[Log::read(self.log, None)], now());
         instance.drop_payloads();
         assert!(!["private", "hunter2"].iter().any(|secret| json!(instance).to_string().contains(secret)));
-        let standstill = instance.standstill.unwrap();
+        instance
+    }
+
+    /// Returns the message and the fix.
+    #[track_caller]
+    fn is(self, reason: &str, is_stuck: bool) -> String {
+        let standstill = self.explained().standstill.unwrap();
         assert_eq!((standstill.reason, standstill.is_stuck), (reason, is_stuck), "{standstill:?}");
         format!("{}; {}", standstill.message, standstill.fix.unwrap_or_default())
     }
@@ -101,13 +122,19 @@ fn waiting_for_an_event_a_timer_a_child_or_an_activity_is_not_being_stuck() {
 fn an_activity_that_has_failed_three_times_is_stuck_unless_the_workflow_has_gone_on() {
     let failures =
         |times: i32| -> Vec<What> { (0..times).flat_map(|at| [activity("charge"), failure(2 * at)]).collect() };
-    let words = Case::of([failures(3), vec![timer(None)]].concat()).is("ActivityFails", true);
+    let words = Case::of([failures(3), vec![named_timer("charge-retry", 600)]].concat()).is("ActivityFails", true);
     assert!(
         words.contains("charge has failed 3 times: IOError: no bank at https://a:***@bank; the next attempt is in 10m"),
         "{words}"
     );
     Case::of([failures(2), vec![activity("charge")]].concat()).is("ActivityFails", false);
     Case::of([failures(3), vec![timer(Some("decision"))]].concat()).is("Event", false);
+    let words =
+        Case { pace: 5, ..Case::of([failures(3), vec![named_timer("new-card", 86_400)]].concat()) }.is("Timer", false);
+    assert!(
+        words.contains("event new-card; before that, the activity charge has failed 3") && !words.contains("terminate"),
+        "{words}"
+    );
     let done = What::ActivityCompleted(Completed { of: 6, output: Some("private".into()) });
     Case::of([failures(3), vec![activity("charge"), done, timer(None)]].concat()).is("Timer", false);
 }
@@ -132,4 +159,34 @@ fn a_limit_is_named_only_if_more_activities_are_due_than_it_allows() {
     };
     assert!(case(1).is("Limit", false).contains("raise spec.workflow.maxConcurrentActivityInvocations"));
     case(2).is("Activity", false);
+}
+
+#[test]
+fn a_loop_is_stuck_although_other_steps_follow_its_failures() {
+    let done = |of| What::ActivityCompleted(Completed { of, output: None });
+    let round = |at| [activity("charge"), failure(4 * at), activity("log"), done(4 * at + 2)];
+    let events: Vec<_> = (0..5).flat_map(round).chain([named_timer("", 20)]).collect();
+    assert!(Case { pace: 15, ..Case::of(events) }.is("ActivityFails", true).contains("charge has failed 5 times"));
+}
+
+#[test]
+fn quick_retries_and_the_janitor_are_no_cause() {
+    Case { jobs: vec![Job { due: Some(now()), ..reminder("workflow/o::1", 3) }], ..Case::default() }.is("Turn", false);
+    let janitor = Job { name: "new-event-janitor".into(), ..reminder("workflow/o::1", 0) };
+    Case { jobs: vec![janitor], ..Case::default() }.is("Event", false);
+}
+
+#[test]
+fn a_child_that_cannot_tell_its_parent_makes_both_stuck() {
+    let jobs = vec![Job { name: "parent-notify".into(), ..reminder("workflow/o::1", 9) }];
+    let created = What::ChildCreated(Child { instance: "o::1".into(), name: "ship".into(), input: None });
+    let parent = Instance { id: "parent".into(), ..Case::of([created]).explained() };
+    let mut all = Workflows { instances: vec![parent], ..Workflows::default() };
+    assert_eq!(all.unread_children(), [["shop", "cart", "o::1"]]);
+    all.instances.push(Case { jobs, status: 1, ..Case::default() }.explained());
+    all.blame_children();
+    assert!(
+        json!(all.instances[0]).to_string().contains("its child o::1 is stuck: it has ended, but has failed 9 times")
+    );
+    assert!(format!("{:?}", all.counts_view()).contains("1 completed, stuck; 1 running, stuck"));
 }

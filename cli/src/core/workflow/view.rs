@@ -1,5 +1,7 @@
 //! Workflows as tables.
 
+use std::collections::BTreeMap;
+
 use jiff::{SignedDuration, Timestamp};
 
 use super::history::Kind;
@@ -160,6 +162,14 @@ impl Workflows {
             "No workflow is found in what could be read."
         };
         [vec![Block::table(columns, rows, none)], self.gaps_view()].concat()
+    }
+
+    /// "2 completed; 1 running, stuck".
+    pub fn counts_view(&self) -> Vec<Block> {
+        let mut counts = BTreeMap::<_, usize>::new();
+        self.instances.iter().for_each(|one| *counts.entry(one.status().text).or_default() += 1);
+        let parts: Vec<_> = counts.iter().map(|(status, number)| format!("{number} {status}")).collect();
+        Vec::from_iter((!parts.is_empty()).then(|| Block::Note(parts.join("; ").into())))
     }
 
     /// Without the fixes.

@@ -170,6 +170,11 @@ pub struct Timer {
     /// If it limits the wait for an event. Only the SDKs for 1.18 and later tell.
     #[prost(message, optional, tag = "5")]
     pub event: Option<Raised>,
+    /// The same SDKs tell if it is the pause before another attempt at an activity, or at a child.
+    #[prost(message, optional, tag = "6")]
+    pub activity_retry: Option<()>,
+    #[prost(message, optional, tag = "7")]
+    pub child_retry: Option<()>,
 }
 
 #[derive(Clone, Message)]
