@@ -136,10 +136,12 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
 > Warning: {{ $key }} gives new pods the sidecar {{ $version }}, but this control plane
 > supports only 1.16 to 1.19. Remove the value, or name one of these releases.
 {{- end }}
-{{- if semverCompare ">=1.19.0, <1.19.2" $version }}
+{{- range $.Files.Get "files/safe-sidecars.yaml" | fromYamlArray }}
+{{- if semverCompare (printf ">=1.%d.0, <%s" (semver .).Minor .) $version }}
 
-> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which has published vulnerabilities
-> in its access control and API token. Name 1.19.2 or a later patch, and restart the applications.
+> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which has published vulnerabilities.
+> Name {{ . }} or a later patch, and restart the applications.
+{{- end }}
 {{- end }}
 {{- if and $installed (semverCompare (print "<" $installed) $version) }}
 

@@ -98,7 +98,7 @@ fn the_notes_name_the_value_of_a_sidecar_that_is_not_supported_or_older_than_the
         let text = notes(&[&cluster.flags()[..], &["--set", &format!("{key}={value}")]].concat());
         let warnings: Vec<_> = text.split("> Warning: ").filter(|warning| warning.starts_with(key)).collect();
         let says = |part| warnings.iter().any(|warning| warning.contains(part));
-        assert_eq!(says("vulnerabilities"), value.starts_with("1.19.0"), "{text}");
+        assert_eq!(says("vulnerabilities"), value.starts_with("1.19.0") || value.contains("1.18.9"), "{text}");
         assert_eq!((says("only 1.16 to 1.19"), says("older than 1.19.0")), (is_unsupported, is_older), "{text}");
     }
 }

@@ -1,7 +1,6 @@
 //! The pods of the apps, and their resources.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use rules::sidecar::annotations::parse_release;
@@ -14,7 +13,7 @@ use crate::core::pod::Pod;
 use crate::core::role::Role;
 use crate::core::words::{count, minor_version, some, when};
 
-const VULNERABLE: Range<[u32; 3]> = [1, 19, 0]..[1, 19, 2];
+const SAFE_PATCHES: &str = include_str!("../../../../charts/dapr/files/safe-sidecars.yaml");
 const RESTART: &str = "restart them, for example with kubectl rollout restart";
 const RESTART_OUTDATED: &str = "run kubectl dapr restart --all-namespaces";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
@@ -53,6 +52,13 @@ pub fn running(pods: &[Pod]) -> Verdict {
     }
 }
 
+/// The first safe patch of the same release, if this one is older.
+fn mending_patch(version: &str) -> Option<&'static str> {
+    let found = parse_release(version)?;
+    let mut patches = SAFE_PATCHES.lines().filter_map(|line| line.strip_prefix("- "));
+    patches.find(|patch| parse_release(patch).is_some_and(|safe| safe[..2] == found[..2] && found < safe))
+}
+
 pub fn versions(pods: &[Pod], facts: &Facts) -> Verdict {
     let operator = facts.service(Role::Operator).and_then(|operator| operator.replicas.first());
     let newest = operator.and_then(|operator| minor_version(operator.pod.version()?));
@@ -72,13 +78,12 @@ pub fn versions(pods: &[Pod], facts: &Facts) -> Verdict {
         *counts.entry(pod.version().unwrap_or("no tag")).or_default() += 1;
     }
     let parts: Vec<_> = counts.iter().map(|(version, pods)| format!("{version} in {}", count(*pods, "pod"))).collect();
-    let vulnerable: Vec<_> = pods
-        .iter()
-        .filter(|pod| pod.version().and_then(parse_release).is_some_and(|found| VULNERABLE.contains(&found)))
-        .collect();
+    let vulnerable = pods.iter().filter_map(|pod| Some((pod, mending_patch(pod.version()?)?)));
+    let (vulnerable, patches): (Vec<_>, BTreeSet<_>) = vulnerable.unzip();
     // Only a note, because `--strict` must still pass where it did.
     if !vulnerable.is_empty() {
-        let note = format!("daprd has published vulnerabilities that 1.19.2 mends in {}", listed(&vulnerable));
+        let note =
+            format!("daprd has published vulnerabilities in {}; use at least {}", listed(&vulnerable), some(patches));
         return Verdict::ok(format!("{}; note: {note}", parts.join(", ")));
     }
     Verdict::ok(if parts.is_empty() { "there are no sidecars".into() } else { parts.join(", ") })

@@ -483,9 +483,13 @@ fn a_jwt_key_that_the_new_sidecar_refuses_is_named_before_an_upgrade() {
 
 #[test]
 fn a_vulnerable_patch_and_a_downgrade_are_notes() {
-    for (version, is_vulnerable, is_newer) in
-        [("1.19.1", true, false), ("1.19.2", false, false), ("1.19.99", false, true)]
-    {
+    for (version, is_vulnerable, is_newer) in [
+        ("1.17.18", true, false),
+        ("1.18.11", false, false),
+        ("1.19.1", true, false),
+        ("1.19.2", false, false),
+        ("1.19.99", false, true),
+    ] {
         let mut facts = healthy();
         each(&mut facts, Role::Operator, |replica| {
             replica.pod.container.as_mut().unwrap().version = Some(version.into());
