@@ -40,19 +40,26 @@ pub enum Command {
         #[arg(long)]
         strict: bool,
         #[command(flatten)]
+        watch: Watch,
+        #[command(flatten)]
         output: Output,
     },
     /// Find mistakes in manifests, or in the cluster.
     Analyze(analyze::Args),
     /// Explain a rule of analyze with an example, or show a part of the manual.
     Explain {
-        /// A code such as DAPR1003, a reason such as UnknownType, or a page such as apps or apps/health. Without one, all
+        /// A code such as DAPR1003, a reason such as AppPortClosed, or a page such as apps or apps/health. Without one, all
         /// rules are listed.
         #[arg(id = "topic", value_name = "TOPIC", value_parser = crate::core::explain::topic)]
         text: Option<String>,
     },
     /// List the apps with their health, and say why one is broken and what to do.
-    Apps(Output),
+    Apps {
+        #[command(flatten)]
+        watch: Watch,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Show an app or a workflow in detail.
     #[command(subcommand)]
     Describe(Described),
@@ -149,6 +156,8 @@ pub enum Described {
         /// As in the annotation dapr.io/app-id.
         app_id: String,
         #[command(flatten)]
+        watch: Watch,
+        #[command(flatten)]
         output: Output,
     },
     /// Show its history, why it stands still, and the commands that steer it.
@@ -212,6 +221,13 @@ pub struct Restart {
     pub wait: Duration,
     #[command(flatten)]
     pub output: Output,
+}
+
+#[derive(clap::Args, Clone, Copy)]
+pub struct Watch {
+    /// Watch the sidecars that have had failures for this long. Requests that only fail for 1m are a fault.
+    #[arg(long, value_name = "TIME", value_parser = interval)]
+    pub interval: Option<Duration>,
 }
 
 #[derive(clap::Args, Clone, Copy)]

@@ -28,6 +28,8 @@ const LOG_BEGINNING: usize = 64 << 10;
 /// Lines that are read of the end of a longer log, and their limit in bytes.
 const LOG_END_LINES: i64 = 200;
 const LOG_END_BYTES: i64 = 1 << 20;
+/// If those lines are a flood of failures, the lines of so long ago tell whether it has lasted for a minute.
+const LOG_EARLIER: jiff::SignedDuration = jiff::SignedDuration::from_secs(70);
 /// How the kubelet answers, with the status 200, while it removes a container that has exited.
 const LOG_IS_GONE: [&str; 2] = ["unable to retrieve container logs", "failed to try resolving symlinks"];
 
@@ -55,6 +57,8 @@ pub struct Cluster {
     deadline: Instant,
     /// The time for which a list of sidecars begins to ask further ones; `None` if all are asked.
     pub asking_time: Option<Duration>,
+    /// For how long the verdict watches failing requests, beyond the deadline; `None` for a few seconds within it.
+    pub interval: Option<Duration>,
 }
 
 impl Cluster {
@@ -76,6 +80,7 @@ impl Cluster {
             dapr_namespace: flags.dapr_namespace.clone(),
             deadline,
             asking_time: None,
+            interval: None,
         })
     }
 
@@ -86,7 +91,11 @@ impl Cluster {
 
     /// The same for a step after which something remains to be done.
     pub fn within_part(&self, part: f32) -> Self {
-        self.within(self.deadline.saturating_duration_since(Instant::now()).mul_f32(part))
+        self.within(self.time_left().mul_f32(part))
+    }
+
+    pub fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
     }
 
     /// The same, but with no less than `least`, as far as that remains.
@@ -185,9 +194,14 @@ impl Cluster {
             return Err(Unseen::Failed("the container has just been replaced; try again".into()));
         }
         let is_cut = beginning.len() >= LOG_BEGINNING;
-        let end = LogParams { tail_lines: Some(LOG_END_LINES), limit_bytes: Some(LOG_END_BYTES), ..all };
+        let end = LogParams { tail_lines: Some(LOG_END_LINES), limit_bytes: Some(LOG_END_BYTES), ..all.clone() };
         let end = if is_cut { Some(self.read_log(pod, &end).await?) } else { None };
-        Ok(Log::read(&beginning, end.as_deref()))
+        let mut log = Log::read(&beginning, end.as_deref());
+        if log.fails_for_less_than(LOG_EARLIER) {
+            let (since_seconds, limit_bytes) = (Some(LOG_EARLIER.as_secs()), LOG_BEGINNING.try_into().ok());
+            log.fill(&self.read_log(pod, &LogParams { since_seconds, limit_bytes, ..all }).await.unwrap_or_default());
+        }
+        Ok(log)
     }
 
     /// Adds to the trouble of a pod what its container of Dapr said before it exited, if the user may read logs.

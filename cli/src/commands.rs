@@ -6,20 +6,22 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Namespace;
 use rules::{Kind, Object};
 use serde::Serialize;
 use upgrade_hooks::{Release, Step, leftovers};
 
-use crate::args::{Args, Command, Described, Format, Output, Restart, Workflows};
+use crate::args::{Args, Command, Described, Format, Output, Restart, Watch, Workflows};
 use crate::cluster::Cluster;
 use crate::connection::{CHECK_TIME, Connection, TIME};
 use crate::core::check::{Report, Status};
 use crate::core::resource::{Gap, none_unless};
 use crate::core::restart::plan::Action;
 use crate::core::role::Role;
+use crate::core::seen::Unseen;
 use crate::core::version::{Program, Versions};
 use crate::core::view::{self, Block, Colours};
-use crate::core::words::printable;
+use crate::core::words::{printable, printable_json};
 use crate::core::workflow::Filter;
 use crate::core::{self, explain, sidecar};
 use crate::health::Asked;
@@ -34,7 +36,7 @@ fn colours() -> Colours {
 fn print(output: Output, result: &impl Serialize, text: impl FnOnce() -> String) -> Result<()> {
     write(&match output.format {
         Format::Text | Format::Wide => text(),
-        Format::Json => serde_json::to_string_pretty(result)? + "\n",
+        Format::Json => printable_json(&serde_json::to_string_pretty(result)?) + "\n",
         Format::Yaml => serde_yaml::to_string(result)?,
     })
 }
@@ -54,6 +56,11 @@ async fn connect(flags: &Connection) -> Result<Cluster> {
     let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(TIME)).await?;
     cluster.greet().await?;
     Ok(cluster)
+}
+
+fn watching(mut cluster: Cluster, Watch { interval }: Watch) -> Cluster {
+    cluster.interval = interval;
+    cluster
 }
 
 /// The namespace of a list; `None` for all.
@@ -77,8 +84,8 @@ async fn connect_to_namespace(flags: &Connection, what: &str) -> Result<Cluster>
 /// Returns the exit code. `plugin`: its version.
 pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) -> Result<u8> {
     match command {
-        Command::Check { pre, strict, output } => {
-            let report = Box::pin(check(&flags, pre)).await?;
+        Command::Check { pre, strict, watch, output } => {
+            let report = Box::pin(check(&flags, pre, watch)).await?;
             print(output, &report, || report.text(colours()))?;
             ensure!(!report.is_blind(), "the control plane could not be checked");
             let passed = if strict { report.passes_strictly() } else { report.count(Status::Failed) == 0 };
@@ -86,12 +93,12 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
         }
         Command::Analyze(args) => analyze(&flags, &args).await,
         Command::Explain { text } => write(&text.unwrap_or_else(explain::all)).map(|()| 0),
-        Command::Describe(Described::App { app_id, output }) => describe(&flags, &app_id, output).await,
+        Command::Describe(Described::App { app_id, watch, output }) => describe(&flags, &app_id, watch, output).await,
         Command::Describe(Described::Workflow { id, app, payloads, output }) => {
             describe_workflow(&flags, (app.as_deref(), &id), payloads, output).await
         }
         Command::Workflows(args) => list_workflows(&flags, args).await,
-        Command::Apps(output) => list_apps(&flags, output).await,
+        Command::Apps { watch, output } => list_apps(&flags, watch, output).await,
         Command::Sidecars(output) => list_sidecars(&flags, output).await,
         Command::Actors { owner: Some((kind, id)), output } => owner(&flags, (&kind, &id), output).await,
         Command::Actors { owner: None, output } => {
@@ -164,14 +171,14 @@ async fn upgrade(flags: &Connection, step: Step) -> Result<()> {
 }
 
 /// Looks at the apps of all namespaces, unless the flag names one.
-async fn check(flags: &Connection, is_pre: bool) -> Result<Report> {
+async fn check(flags: &Connection, is_pre: bool, watch: Watch) -> Result<Report> {
     let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(CHECK_TIME)).await?;
     let kubernetes = cluster.greet().await?;
     let scope = flags.namespace.as_deref().filter(|_| !flags.all_namespaces);
     if is_pre {
         return Ok(Box::pin(check::readiness(&cluster, kubernetes, scope)).await);
     }
-    Ok(check::health(&cluster, kubernetes, scope, Asked::All).await.0)
+    Ok(check::health(&watching(cluster, watch), kubernetes, scope, Asked::All).await.0)
 }
 
 async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
@@ -204,13 +211,18 @@ async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {
     Ok(analyze::report(args, &loaded, &mut io::stdout().lock())?)
 }
 
-async fn list_apps(flags: &Connection, output: Output) -> Result<u8> {
-    let cluster = connect(flags).await?;
+async fn list_apps(flags: &Connection, watch: Watch, output: Output) -> Result<u8> {
+    let cluster = watching(connect(flags).await?, watch);
     let scope = scope(flags, &cluster);
     let apps =
         health::apps(&cluster, &inventory::survey(&cluster.within_part(0.5), scope).await, scope, Asked::All).await;
     if let Some(reason) = apps.blindness() {
         bail!("cannot list the pods: {reason}");
+    }
+    if let Some(namespace) = scope.filter(|_| apps.apps.is_empty())
+        && cluster.objects::<Namespace>(None).get(namespace).await == Err(Unseen::Absent)
+    {
+        eprintln!("warning: the namespace {} does not exist", printable(namespace));
     }
     explain_emptiness(flags, &cluster, apps.apps.is_empty());
     let now = Timestamp::now();
@@ -239,8 +251,9 @@ async fn version(flags: Option<&Connection>, plugin: String, output: Output) -> 
     show(output, &versions, &versions.view())
 }
 
-async fn describe(flags: &Connection, app_id: &str, output: Output) -> Result<u8> {
-    let cluster = connect_to_namespace(flags, "an app").await?;
+async fn describe(flags: &Connection, app_id: &str, watch: Watch, output: Output) -> Result<u8> {
+    let cluster = watching(connect_to_namespace(flags, "an app").await?, watch);
+    let cluster = cluster.within(cluster.time_left() + watch.interval.unwrap_or_default());
     let (app, survey) = apps::describe(&cluster, (&cluster.namespace, app_id)).await.map_err(anyhow::Error::msg)?;
     let mut findings = Vec::new();
     analyze::write_findings(&app.findings, &mut findings)?;

@@ -9,16 +9,16 @@ use k8s_openapi::api::core::v1 as k8s;
 
 use crate::cluster::{Cluster, Run};
 use crate::core::event::Event;
-use crate::core::health::{Answers, Apps, Evidence, has_failed_deliveries};
+use crate::core::health::{Answers, Apps, Evidence};
 use crate::core::jobs::Jobs;
 use crate::core::object::{name, namespace};
 use crate::core::pod::Pod;
 use crate::core::resource::Survey;
 use crate::core::role::Role;
-use crate::core::seen::Seen;
+use crate::core::seen::{Seen, Unseen};
 use crate::core::service;
 use crate::forward::Port;
-use crate::{control_plane, jobs};
+use crate::{control_plane, jobs, surroundings, traffic};
 
 /// Pods that are asked at a time.
 const CONCURRENT: usize = 32;
@@ -47,10 +47,15 @@ async fn ask(cluster: &Cluster, pod: &Pod) -> Answers {
         if is_needed { Some(cluster.log(pod, Run::Former).await) } else { None }
     };
     let metadata = Port { pod, number: daprd.public_port() }.json(cluster, "/v1.0/metadata");
-    let (reported, log, former_log) = tokio::join!(metadata, cluster.log(pod, Run::Last), former);
-    let needs_metrics = log.as_ref().is_ok_and(has_failed_deliveries);
-    let metrics = if needs_metrics { control_plane::metrics(cluster, pod).await.ok() } else { None };
-    Answers { reported, log, former_log, metrics }
+    let (reported, log, former_log, counters) =
+        tokio::join!(metadata, cluster.log(pod, Run::Last), former, traffic::read(cluster, pod));
+    let reported = reported.map_err(|reason| match reason {
+        Unseen::Failed(text) if text.contains("answers 404") => {
+            Unseen::Failed(format!("{text}; allow the HTTP API metadata in spec.api of the app's Configuration"))
+        }
+        other => other,
+    });
+    Answers { reported, log, former_log, counters }
 }
 
 /// None is asked after the deadline of `turns`. If time runs out,
@@ -77,11 +82,15 @@ async fn ask_in_time(cluster: &Cluster, turns: &Cluster, pod: &Pod) -> Option<(S
     if cluster.is_late() || turns.is_late() { None } else { Some((pod.path(), Box::pin(ask(cluster, pod)).await)) }
 }
 
-/// The same for one app. The others are asked only if they may host one of its actor types.
+/// The same for one app. The others are asked only if they may host one of its actor types, call it in vain, or
+/// explain its failures.
 async fn ask_about(cluster: &Cluster, survey: &Survey, app_id: &str) -> HashMap<String, Answers> {
     let mut answers = ask_all(cluster, cluster, survey, |other| other == app_id).await;
     let reports = answers.values().filter_map(|answers| answers.reported.as_ref().ok());
-    if reports.flat_map(|reported| &reported.actor_runtime.active_actors).any(|actors| !actors.is_internal()) {
+    let has_actors =
+        reports.flat_map(|reported| &reported.actor_runtime.active_actors).any(|actors| !actors.is_internal());
+    let mut sidecars = survey.pods.iter().filter(|pod| answers.contains_key(&pod.path())).filter_map(Pod::running);
+    if has_actors || sidecars.any(|daprd| daprd.app_port().is_none()) || answers.values().any(Answers::has_failures) {
         answers.extend(ask_all(cluster, cluster, survey, |other| other != app_id).await);
     }
     answers
@@ -113,16 +122,20 @@ async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Se
 /// `scope`: the namespace of the survey.
 async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Evidence {
     let answers = async {
-        match asked {
+        let mut answers = match asked {
             Asked::All => ask_all(cluster, cluster, survey, |_| true).await,
             Asked::For(time) => ask_all(cluster, &cluster.within(time), survey, |_| true).await,
             Asked::About(app_id) => ask_about(cluster, survey, app_id).await,
-        }
+        };
+        let (questions, brief) = (surroundings::Questions::new(survey, &answers), cluster.within_part(0.5));
+        let (surroundings, ()) =
+            tokio::join!(questions.ask(&brief, scope), traffic::watch(cluster, survey, &mut answers));
+        (answers, surroundings)
     };
     let (now, brief) = (jiff::Timestamp::now(), cluster.within_part_or(PATIENCE, LEAST));
-    let (answers, events, services, (stopped, jobs)) =
+    let ((answers, surroundings), events, services, (stopped, jobs)) =
         tokio::join!(answers, warnings(cluster, scope), services(cluster, scope), control_plane(&brief, scope));
-    Evidence { now, answers, events, services, jobs, stopped }
+    Evidence { now, answers, events, services, jobs, stopped, surroundings }
 }
 
 pub async fn apps(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Apps {

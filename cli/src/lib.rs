@@ -22,6 +22,7 @@ mod inventory;
 mod jobs;
 mod kubeconfig;
 mod restart;
+mod surroundings;
 mod traffic;
 mod ui;
 mod workflows;

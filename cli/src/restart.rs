@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::Cluster;
 use crate::core::certificate::{self, RetiredRoots};
 use crate::core::health::AppHealth;
+use crate::core::pod::Pod;
 use crate::core::resource::Gap;
 use crate::core::restart::plan::{Action, Entry, Facts, Plan};
 use crate::core::restart::reloads::Reloads;
@@ -26,7 +27,7 @@ use crate::core::restart::sidecar::Sidecar;
 use crate::core::restart::target::{Name, Target};
 use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen};
-use crate::core::words::{count, printable};
+use crate::core::words::{count, printable, some};
 use crate::health::Asked;
 use crate::{args, control_plane, health, inventory};
 
@@ -96,6 +97,14 @@ impl Restarts<'_> {
         self.ensure_one_injector().await?;
         let listed = workloads::targets(&self.step(), self.scope, self.args.selector.as_deref()).await;
         let mut targets = listed.context("cannot list the pods and their ReplicaSets")?;
+        let missed = targets
+            .iter()
+            .flat_map(|target| &target.pods)
+            .filter_map(Pod::of_app)
+            .filter(|pod| pod.container.is_none());
+        if let Some(names) = Some(some(missed.map(|pod| pod.path()))).filter(|names| !names.is_empty()) {
+            say(&format!("note: there is no sidecar in {names}; `kubectl dapr apps` tells why"));
+        }
         targets.retain(|target| target.sidecars().next().is_some());
         if let Some(app_id) = &self.args.app {
             targets.retain(|target| target.app_ids().contains(app_id.as_str()));

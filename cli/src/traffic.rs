@@ -1,27 +1,34 @@
-//! Scrapes the sidecars for `stat` and the map.
+//! Scrapes the sidecars for `stat` and the verdict.
 
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
+use crate::connection::TIME;
 use crate::control_plane;
+use crate::core::health::Answers;
 use crate::core::pod::Pod;
-use crate::core::seen::Seen;
-use crate::core::traffic::{Interval, Scrape, Traffic};
+use crate::core::resource::Survey;
+use crate::core::seen::{Seen, Unseen};
+use crate::core::traffic::{Interval, Kind, Reading, Scrape, Traffic};
 
 /// Pods that are asked at a time. A page may have tens of megabytes.
 const CONCURRENT: usize = 16;
+/// The verdict waits so long between its scrapes, and at most so often.
+const PAUSE: Duration = Duration::from_secs(2);
+const ROUNDS: usize = 4;
 
 async fn scrape(cluster: &Cluster, pod: &Pod) -> (Seen<Scrape>, Instant) {
-    let page = control_plane::metrics(&cluster.within_part(0.5), pod).await;
+    let page = control_plane::metrics(&cluster.within_part_or(0.5, PAUSE), pod).await;
     let time = Instant::now();
     (page.map(|page| Scrape::read(&page)), time)
 }
 
 /// In the order of the pods.
-pub async fn scrape_all(cluster: &Cluster, pods: &[&Pod]) -> Vec<(Seen<Scrape>, Instant)> {
+async fn scrape_all(cluster: &Cluster, pods: &[&Pod]) -> Vec<(Seen<Scrape>, Instant)> {
     let scrapes: Vec<_> = pods.iter().map(|pod| scrape(cluster, pod)).collect();
     futures::stream::iter(scrapes).buffered(CONCURRENT).collect().await
 }
@@ -40,4 +47,46 @@ pub async fn measure(cluster: &Cluster, pods: &[&Pod], interval: Duration, timeo
         counted: before.and_then(|before| Ok(after?.since(&before))),
     });
     Traffic::new(&intervals.collect::<Vec<_>>())
+}
+
+/// The first scrape for the verdict. `None` if the pod is not ready, or has its metrics off.
+pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
+    pod.running().filter(|_| pod.is_ready)?.metrics_port?;
+    match control_plane::metrics(cluster, pod).await {
+        Err(Unseen::Failed(text)) => {
+            let remedy = format!("{text}; see whether another container has the port of dapr.io/metrics-port");
+            pod.has_switch("--enable-metrics").then_some(Err(Unseen::Failed(remedy)))
+        }
+        page => Some(page.map(|page| Reading::new(Scrape::read(&page)))),
+    }
+}
+
+/// The sidecars that have had failures, and those that publish to a topic on which a subscriber has failed.
+fn suspects<'a>(survey: &'a Survey, answers: &HashMap<String, Answers>) -> Vec<&'a Pod> {
+    let flows = answers.values().filter_map(Answers::reading).flat_map(|reading| &reading.total);
+    let failed = flows.filter(|(peer, counts)| peer.kind == Kind::Consume && counts.errors > 0.0);
+    let topics: BTreeSet<_> = failed.map(|(peer, _)| &peer.topic).collect();
+    let publishes =
+        |it: &Reading| it.total.keys().any(|peer| peer.kind == Kind::Publish && topics.contains(&peer.topic));
+    let is_suspect = |answers: &Answers| answers.reading().is_some_and(|it| answers.has_failures() || publishes(it));
+    survey.pods.iter().filter(|pod| answers.get(&pod.path()).is_some_and(is_suspect)).collect()
+}
+
+/// Scrapes the suspects again: once after the user's interval, or else briefly, and on while there is doubt and time.
+pub async fn watch(cluster: &Cluster, survey: &Survey, answers: &mut HashMap<String, Answers>) {
+    let (pods, began) = (suspects(survey, answers), Instant::now());
+    for _ in 0..if pods.is_empty() { 0 } else { ROUNDS } {
+        // Only the difference of two scrapes tells what fails now.
+        sleep(cluster.interval.unwrap_or_else(|| PAUSE.min(cluster.time_left().mul_f32(0.7)))).await;
+        let again = if cluster.interval.is_some() { &cluster.within(TIME) } else { cluster };
+        for (pod, (scrape, time)) in pods.iter().zip(scrape_all(again, &pods).await) {
+            if let Some(Ok(reading)) = answers.get_mut(&pod.path()).and_then(|it| it.counters.as_mut()) {
+                reading.again(scrape, (time - began).as_secs_f64());
+            }
+        }
+        let is_in_doubt = answers.values().filter_map(Answers::reading).any(Reading::is_in_doubt);
+        if !is_in_doubt || cluster.interval.is_some() || cluster.time_left() < 2 * PAUSE {
+            return;
+        }
+    }
 }

@@ -17,6 +17,7 @@ mod compat_crds;
 mod compat_disruption;
 mod compat_documents;
 mod compat_external_issuer;
+mod compat_failing_apps;
 mod compat_gitops;
 mod compat_hardened;
 mod compat_hooks;
@@ -114,6 +115,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_sidecars::TESTS,
     compat_signed_workflows::TESTS,
     compat_standalone::TESTS,
+    compat_failing_apps::TESTS,
     compat_stat::TESTS,
     compat_stuck_workflows::TESTS,
     compat_upgrade::TESTS,

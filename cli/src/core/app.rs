@@ -223,7 +223,7 @@ impl App {
                 sidecar.schedulers(),
             ]
         });
-        let columns = &["pod", "ready", "daprd", "restarts", "certificate", "roots", "placement", "schedulers"];
+        let columns = &["pod", "ready", "daprd", "its restarts", "certificate", "roots", "placement", "schedulers"];
         let identities: BTreeSet<_> =
             self.pods.iter().filter_map(|pod| Some(&pod.certificate.as_ref().ok()?.name)).collect();
         let complaints = self.pods.iter().filter_map(|AppPod { sidecar, .. }| {

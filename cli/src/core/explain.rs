@@ -7,10 +7,17 @@ use super::manual;
 
 /// The text about a rule, a page or a section.
 pub fn topic(topic: &str) -> Result<String, String> {
-    Rule::find(topic.trim()).map(one).or_else(|| manual::find(topic)).ok_or_else(|| {
-        let pages: Vec<_> = manual::PAGES.iter().map(|(name, _)| *name).collect();
-        format!("no rule has this code; a code looks like DAPR1008. The pages of the manual are {}", pages.join(", "))
-    })
+    Rule::find(topic.trim())
+        .map(one)
+        .or_else(|| manual::find(topic))
+        .or_else(|| manual::reason(topic.trim()))
+        .ok_or_else(|| {
+            let pages: Vec<_> = manual::PAGES.iter().map(|(name, _)| *name).collect();
+            format!(
+                "no rule has this code; a code looks like DAPR1008. The pages of the manual are {}",
+                pages.join(", ")
+            )
+        })
 }
 
 /// One line for each rule.

@@ -7,14 +7,14 @@ use rules::Severity;
 
 use super::health::{AppHealth, Health};
 use super::resource::{Resource, Survey};
-use super::traffic::{Kind, Scrape};
+use super::traffic::Kind;
 
 #[derive(Debug, Default)]
 pub struct Graph {
     pub components: Vec<Node>,
     pub apps: Vec<(String, Health)>,
-    /// Requests and errors, by the positions of the caller and the callee.
-    pub calls: BTreeMap<(usize, usize), (f64, f64)>,
+    /// Requests, errors and whether they fail now, by the positions of the caller and the callee.
+    pub calls: BTreeMap<(usize, usize), (f64, f64, bool)>,
     pub topics: Vec<Node>,
     /// Apps that are left out.
     pub more_apps: usize,
@@ -30,8 +30,8 @@ pub struct Node {
     pub is_for_all: bool,
     /// Positions in [`Graph::apps`].
     pub apps: BTreeSet<usize>,
-    /// Those of them that have used it.
-    pub users: BTreeSet<usize>,
+    /// Those of them that have used it, and whether that fails now.
+    pub users: BTreeMap<usize, bool>,
 }
 
 impl Graph {
@@ -71,33 +71,39 @@ impl Graph {
             });
             nodes
         });
-        Self { components, more_apps: wanted.len() - apps.len(), apps, topics, calls: BTreeMap::new() }
+        let mut graph = Self { components, more_apps: wanted.len() - apps.len(), apps, topics, calls: BTreeMap::new() };
+        for app in drawn {
+            graph.add_traffic(app);
+        }
+        graph
     }
 
-    pub fn position(&self, app_id: &str) -> Option<usize> {
+    fn position(&self, app_id: &str) -> Option<usize> {
         self.apps.iter().position(|(other, _)| other == app_id)
     }
 
-    /// `scrape`: of a sidecar of the app.
-    pub fn add_traffic(&mut self, app_id: &str, scrape: &Scrape) {
-        let Some(at) = self.position(app_id) else { return };
-        for (peer, counts) in
-            scrape.peers.iter().filter(|(peer, counts)| counts.requests > 0.0 && peer.kind != Kind::Serve)
-        {
-            if peer.kind != Kind::Call {
-                let is_topic = |node: &&mut Node| {
-                    peer.kind == Kind::Consume && peer.topic.as_ref() == Some(&node.name) && node.detail == peer.name
-                };
-                let used = self
-                    .components
-                    .iter_mut()
-                    .filter(|node| node.name == peer.name)
-                    .chain(self.topics.iter_mut().filter(is_topic));
-                used.for_each(|node| _ = node.users.insert(at));
-            } else if let Some(callee) = self.position(&peer.name).filter(|callee| *callee != at) {
-                let (requests, errors) = self.calls.entry((at, callee)).or_default();
-                (*requests, *errors) = (*requests + counts.requests, *errors + counts.errors);
+    fn add_traffic(&mut self, app: &AppHealth) {
+        let Some(at) = self.position(&app.app_id) else { return };
+        for (peer, counts) in app.flows.iter().flatten() {
+            let fails = app.causes.iter().any(|cause| cause.peers.contains(peer));
+            let is_topic = |node: &&mut Node| peer.kind == Kind::Consume && peer.topic.as_ref() == Some(&node.name);
+            for node in
+                self.topics.iter_mut().filter(is_topic).filter(|it| peer.name.is_empty() || it.detail == peer.name)
+            {
+                *node.users.entry(at).or_default() |= fails;
             }
+            for node in self.components.iter_mut().filter(|node| peer.kind.has_component() && node.name == peer.name) {
+                *node.users.entry(at).or_default() |= fails && peer.kind != Kind::Consume;
+            }
+            if let Some(callee) = self.position(&peer.name).filter(|callee| peer.kind == Kind::Call && *callee != at) {
+                self.calls.insert((at, callee), (counts.requests, counts.errors, fails));
+            }
+        }
+        for name in app.causes.iter().filter(|cause| cause.failing.is_some()).flat_map(|cause| &cause.component) {
+            self.components
+                .iter_mut()
+                .filter(|node| node.name == *name)
+                .for_each(|node| _ = node.users.insert(at, true));
         }
     }
 }
@@ -107,6 +113,7 @@ mod tests {
     use super::*;
     use crate::core::metrics::Metrics;
     use crate::core::sample;
+    use crate::core::traffic::Scrape;
 
     fn edges(nodes: &[Node]) -> Vec<String> {
         nodes
@@ -118,13 +125,18 @@ mod tests {
     #[test]
     fn scopes_are_the_edges_and_a_part_shows_only_what_it_uses() {
         let apps = sample::apps(&sample::shop());
-        let apps = ["billing", "cart"].map(|app_id| apps.get("shop", app_id).unwrap());
-        let mut whole = Graph::new(&sample::shop(), "shop", &apps, 10);
-        assert_eq!(whole.apps, [("billing".into(), Health::Unknown), ("cart".into(), Health::Degraded)]);
+        let [billing, mut cart] = ["billing", "cart"].map(|app_id| apps.get("shop", app_id).unwrap().clone());
         let page = "dapr_runtime_service_invocation_req_sent_total{dst_app_id=\"billing\"} 4\n\
                     dapr_component_state_count{component=\"carts\"} 1\n";
-        whole.add_traffic("cart", &Scrape::read(&Metrics(page.into())));
-        assert_eq!((&whole.calls, &whole.components[2].users), (&[((1, 0), (4.0, 4.0))].into(), &[1].into()));
+        let flows = cart.flows.insert(Scrape::read(&Metrics(page.into())).flows());
+        cart.causes[0].peers.extend(flows.keys().filter(|peer| peer.kind == Kind::State).cloned());
+        let apps = [&billing, &cart];
+        let whole = Graph::new(&sample::shop(), "shop", &apps, 10);
+        assert_eq!(whole.apps, [("billing".into(), Health::Unknown), ("cart".into(), Health::Degraded)]);
+        assert_eq!(
+            (&whole.calls, &whole.components[2].users),
+            (&[((1, 0), (4.0, 0.0, false))].into(), &[(1, true)].into())
+        );
         assert_eq!(edges(&whole.components), ["orders {0}", "events {0, 1}", "carts {1}", "typo! {1}", "near {}"]);
         assert_eq!(edges(&whole.topics), ["paid {0}"]);
         let part = Graph::new(&sample::shop(), "shop", &apps, 1);

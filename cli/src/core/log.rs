@@ -1,6 +1,6 @@
 //! The log of a container, in Dapr's formats text and JSON. Its lines may have credentials until [`Line::quote`].
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::mask;
@@ -19,8 +19,29 @@ pub struct Log {
 pub struct Line {
     pub time: Option<Timestamp>,
     level: String,
+    /// The Component that has written it.
+    pub component: Option<String>,
     /// With the field `error`. The whole line if it has another format.
     pub message: String,
+}
+
+/// Reads a string as Go quotes it, from after its first quote.
+fn unquote(quoted: &str) -> Option<String> {
+    let (mut text, mut rest) = (String::new(), quoted.chars());
+    loop {
+        text.push(match rest.next()? {
+            '"' => return Some(text),
+            '\\' => match rest.next()? {
+                'n' | 'r' | 't' | 'a' | 'b' | 'f' | 'v' => ' ',
+                escape @ ('x' | 'u' | 'U') => {
+                    let digits: String = rest.by_ref().take(2 << "xuU".find(escape)?).collect();
+                    char::from_u32(u32::from_str_radix(&digits, 16).ok()?)?
+                }
+                other => other,
+            },
+            other => other,
+        });
+    }
 }
 
 impl Line {
@@ -34,12 +55,46 @@ impl Line {
                 return json[name].as_str().map(String::from);
             }
             let value = line.split_once(&format!(" {name}="))?.1;
-            let quoted = || serde_json::Deserializer::from_str(value).into_iter::<String>().next()?.ok();
-            if value.starts_with('"') { quoted() } else { value.split(' ').next().map(String::from) }
+            value.strip_prefix('"').map_or_else(|| value.split(' ').next().map(String::from), unquote)
         };
         let parts: Vec<String> = ["msg", "error"].into_iter().filter_map(field).collect();
         let message = if parts.is_empty() { line.to_owned() } else { parts.join(": ") };
-        Self { time, level: field("level").unwrap_or_default(), message }
+        let component = field("component").and_then(|title| title.split(' ').next().map(String::from));
+        Self { time, level: field("level").unwrap_or_default(), component, message }
+    }
+
+    /// Libraries write lines without a level, and daprd logs the errors of most requests at the level `debug`.
+    pub fn tells_of_failure(&self) -> bool {
+        match &*self.level {
+            "error" | "warning" | "fatal" => true,
+            "" | "debug" => self.has_any(&["rror", "fail"]),
+            _ => false,
+        }
+    }
+
+    /// Its first words, without those that may be IDs.
+    pub fn wording(&self) -> Vec<&str> {
+        self.message
+            .split(' ')
+            .filter(|word| word.trim_end_matches(':').chars().all(char::is_alphabetic))
+            .take(10)
+            .collect()
+    }
+
+    pub fn is_debug(&self) -> bool {
+        self.level == "debug"
+    }
+
+    pub fn has_any(&self, parts: &[&str]) -> bool {
+        parts.iter().any(|part| self.has(part))
+    }
+
+    /// Whether it has the name as a whole word.
+    pub fn names(&self, name: &str) -> bool {
+        let goes_on = |c: char| c.is_alphanumeric() || "-_".contains(c);
+        let is_whole =
+            |at: usize| !self.message[..at].ends_with(goes_on) && !self.message[at + name.len()..].starts_with(goes_on);
+        !name.is_empty() && self.message.match_indices(name).any(|(at, _)| is_whole(at))
     }
 
     pub fn has(&self, part: &str) -> bool {
@@ -75,9 +130,32 @@ impl Log {
         Self { lines: lines.split_off(start), gap: gap.saturating_sub(start) }
     }
 
+    /// Whether its end has failures, and was read for less than this time.
+    pub fn fails_for_less_than(&self, time: SignedDuration) -> bool {
+        let end = &self.lines[self.gap..];
+        let length = || Some(end.last()?.time?.duration_since(end.first()?.time?));
+        self.gap > 0 && length().is_some_and(|length| length < time) && end.iter().any(Line::tells_of_failure)
+    }
+
+    /// Adds some of the lines that were left out. The last one of `part` may be cut.
+    pub fn fill(&mut self, part: &str) {
+        let Some([before, after, ..]) = self.gap.checked_sub(1).map(|at| &self.lines[at..]) else { return };
+        let mut lines: Vec<_> = part.lines().map(Line::read).collect();
+        lines.pop();
+        lines.retain(|line| before.time < line.time && line.time < after.time);
+        let at = self.gap;
+        self.gap += lines.len();
+        self.lines.splice(at..at, lines);
+    }
+
+    /// The lines that tell of failures, the last one first.
+    pub fn failures(&self) -> impl Iterator<Item = &Line> {
+        self.lines.iter().rev().filter(|line| line.tells_of_failure())
+    }
+
     /// The lines with one of the parts, the last one first.
     pub fn with<'a>(&'a self, parts: &[&str]) -> impl Iterator<Item = &'a Line> {
-        self.lines.iter().rev().filter(|line| parts.iter().any(|part| line.has(part)))
+        self.lines.iter().rev().filter(|line| line.has_any(parts))
     }
 
     pub fn last(&self, parts: &[&str]) -> Option<&Line> {
@@ -86,9 +164,8 @@ impl Log {
 
     /// The last line with one of `faults`, if certainly none with one of `cures` follows.
     pub fn standing(&self, faults: &[&str], cures: &[&str]) -> Option<&Line> {
-        let has = |line: &Line, parts: &[&str]| parts.iter().any(|part| line.has(part));
-        let last = self.lines[self.gap..].iter().rfind(|line| has(line, faults) || has(line, cures));
-        last.filter(|line| has(line, faults))
+        let last = self.lines[self.gap..].iter().rfind(|line| line.has_any(faults) || line.has_any(cures));
+        last.filter(|line| line.has_any(faults))
     }
 
     /// The last line that tells of the worst failure.
@@ -119,6 +196,18 @@ mod tests {
         assert_eq!(last_words("2026-01-01T12:00:00.1Z {\"level\":\"fatal\",\"msg\":\"a\\nb\"}\n").unwrap(), "a b");
         assert_eq!(last_words("one\npanic: password=two\n\ngoroutine 1\n").unwrap(), "panic: password=***");
         assert_eq!(last_words("\n"), None);
+        assert_eq!(last_words(r#"time="t" level=fatal msg="a\x1b\u00e9\\""#).unwrap(), "a\u{1b}é\\");
+    }
+
+    #[test]
+    fn a_flood_of_failures_is_completed_with_earlier_lines() {
+        let lines = |minutes: &[u8]| {
+            minutes.iter().map(|at| format!("2026-01-01T12:0{at}:00Z error {at}\n")).collect::<Vec<_>>().concat()
+        };
+        let mut log = Log::read(&lines(&[0, 1]), Some(&lines(&[8, 9])));
+        assert_eq!([1, 2].map(|minutes| log.fails_for_less_than(SignedDuration::from_mins(minutes))), [false, true]);
+        log.fill(&lines(&[0, 7, 8, 9]));
+        assert_eq!(log.failures().map(|line| &line.message[6..]).collect::<String>(), "9870");
     }
 
     #[test]

@@ -37,9 +37,34 @@ pub fn find(topic: &str) -> Option<String> {
     level.map(|_| section.trim_end().to_owned() + "\n")
 }
 
+/// The row about a reason that `apps` or `workflows` prints, with a line for each of its columns.
+pub fn reason(name: &str) -> Option<String> {
+    ["apps/causes", "workflows/causes"].into_iter().find_map(|topic| {
+        let section = find(topic)?;
+        let mut rows = section
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix('|')?.split('|').map(str::trim).collect::<Vec<_>>()));
+        let head = rows.next()?;
+        let row = rows.find(|row| row[0].split(", ").any(|one| one.trim_matches('`').eq_ignore_ascii_case(name)))?;
+        let lines = head.into_iter().zip(row).filter(|(_, cell)| !cell.is_empty());
+        Some(
+            lines
+                .flat_map(|(column, cell)| [column, ": ", cell, "\n"])
+                .chain(["see: kubectl dapr explain ", topic, "\n"])
+                .collect(),
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_reasons_of_apps_and_workflows_are_explained() {
+        assert!(reason("appportclosed").unwrap().contains("the cause: Nothing listens"));
+        assert!(reason("NoWorker").unwrap().contains("stuck: yes") && reason("AppPort").is_none());
+    }
 
     #[test]
     fn a_section_ends_before_the_next_one_of_its_level() {

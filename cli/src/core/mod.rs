@@ -2,6 +2,7 @@
 
 pub mod actors;
 pub mod app;
+pub mod backend;
 pub mod backup;
 pub mod certificate;
 pub mod check;

@@ -43,6 +43,17 @@ pub struct Pod {
     pub skipped: Option<String>,
     /// The container of Dapr: the sidecar, or the service of the control plane.
     pub container: Option<Container>,
+    /// The other container that has started again last.
+    pub restarted: Option<Restarted>,
+}
+
+/// A container that runs again after an exit.
+#[derive(Clone, Debug)]
+pub struct Restarted {
+    pub container: String,
+    pub restarts: usize,
+    pub exit: Exit,
+    pub started: Timestamp,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -72,6 +83,7 @@ pub struct Container {
 pub struct Exit {
     pub code: i64,
     pub is_out_of_memory: bool,
+    pub started: Option<Timestamp>,
     pub at: Option<Timestamp>,
     /// Why the runtime could not run the program.
     pub start_error: Option<String>,
@@ -134,6 +146,7 @@ impl Pod {
             obstacle,
             skipped: annotation("sidecar-injector.dapr.io/skipped").map(Into::into),
             container,
+            restarted: status.container_statuses.iter().flatten().filter_map(Restarted::of).max_by_key(|it| it.started),
         })
     }
 
@@ -277,6 +290,18 @@ fn tag(image: &str) -> Option<&str> {
     name.split_once(':').map(|(_, tag)| tag)
 }
 
+impl Restarted {
+    fn of(status: &ContainerStatus) -> Option<Self> {
+        let started = running(status).filter(|_| status.name != SIDECAR)?.started_at.as_ref()?.0;
+        Some(Self {
+            container: status.name.clone(),
+            restarts: status.restart_count.try_into().ok()?,
+            exit: Exit::of(status)?,
+            started,
+        })
+    }
+}
+
 impl Exit {
     fn of(container: &ContainerStatus) -> Option<Self> {
         let end = container.state.iter().chain(&container.last_state).find_map(|state| state.terminated.as_ref())?;
@@ -285,6 +310,7 @@ impl Exit {
             code: end.exit_code.into(),
             // The second is the runtime's message if the limit is too low even for the start.
             is_out_of_memory: reason == "OOMKilled" || message.contains("OOM-killed"),
+            started: end.started_at.as_ref().map(|time| time.0),
             at: end.finished_at.as_ref().map(|time| time.0),
             start_error: (reason == "StartError").then(|| quote(message)),
         })

@@ -6,6 +6,7 @@ use std::fmt;
 use rules::{Finding, Inventory, Object, Severity};
 use serde::Serialize;
 
+use super::backend::Backend;
 use super::object::typed;
 use super::pod::Pod;
 use super::seen::{Seen, Unseen};
@@ -23,6 +24,8 @@ pub struct Resource {
     pub generation: Option<u64>,
     #[serde(skip)]
     pub is_actor_store: bool,
+    #[serde(skip)]
+    pub backends: Vec<Backend>,
     /// Of a Component.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub component_type: Option<String>,
@@ -97,6 +100,7 @@ impl Resource {
             name: object.name().into(),
             generation: json["metadata"]["generation"].as_u64(),
             is_actor_store: rules::is_actor_store(object),
+            backends: Backend::all(object),
             component_type: (kind == "Component").then(|| text(&spec["type"]).into()),
             topic: (kind == "Subscription")
                 .then(|| Topic { pubsub: text(&spec["pubsubname"]).into(), topic: text(&spec["topic"]).into() }),
@@ -107,6 +111,11 @@ impl Resource {
     /// Whether its scopes allow this app of its namespace. A Configuration has none, and is chosen by the pod.
     pub fn allows(&self, app_id: &str) -> bool {
         self.scopes.is_empty() || self.scopes.iter().any(|scope| scope == app_id)
+    }
+
+    /// Whether it is a Component whose type begins like this.
+    pub fn has_type(&self, start: &str) -> bool {
+        self.component_type.as_ref().is_some_and(|name| name.starts_with(start))
     }
 
     pub fn is_subject_of(&self, finding: &Finding) -> bool {

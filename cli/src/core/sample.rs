@@ -71,8 +71,16 @@ pub fn survey(objects: impl IntoIterator<Item = Value>) -> Survey {
 
 /// No sidecar has answered, and there are no Events, Services or jobs.
 pub fn evidence() -> Evidence {
-    let (answers, events, services, stopped) = Default::default();
-    Evidence { now: now(), answers, events: Ok(events), services: Ok(services), jobs: Ok(Jobs::default()), stopped }
+    let (answers, events, services, stopped, surroundings) = Default::default();
+    Evidence {
+        now: now(),
+        answers,
+        events: Ok(events),
+        services: Ok(services),
+        jobs: Ok(Jobs::default()),
+        stopped,
+        surroundings,
+    }
 }
 
 pub fn apps(survey: &Survey) -> Apps {

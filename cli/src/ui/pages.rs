@@ -21,13 +21,11 @@ use crate::core::graph::Graph;
 use crate::core::resource::{findings_table, incomplete};
 use crate::core::view::Block;
 use crate::core::{self, certificate, usage};
-use crate::{apps, check, connection, control_plane, health, inventory, jobs, traffic};
+use crate::{apps, check, connection, control_plane, health, inventory, jobs};
 
 /// Apps in the picture of a namespace, and pictures on a page.
 const DRAWN_APPS: usize = 40;
 const PICTURES: usize = 10;
-/// Sidecars whose traffic the map shows.
-const SCRAPED: usize = 100;
 /// Broken apps on the overview.
 const BROKEN_APPS: usize = 50;
 const OTHER_NAMESPACE: &str = "These pages do not show this namespace.";
@@ -152,24 +150,15 @@ async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
         .iter()
         .take(PICTURES)
         .map(|(namespace, apps)| (*namespace, Graph::new(&survey, namespace, apps, DRAWN_APPS)));
-    let mut graphs: BTreeMap<_, _> = drawn.collect();
-    let position = |pod: &core::pod::Pod| graphs.get(&*pod.namespace)?.position(pod.app_id.as_ref()?);
-    let pods: Vec<_> = survey.pods.iter().filter(|pod| pod.running().is_some() && position(pod).is_some()).collect();
-    let scrapes = traffic::scrape_all(&site.briefly(), &pods[..pods.len().min(SCRAPED)]).await;
-    let mut unread = pods.len();
-    for (pod, (scrape, _)) in pods.iter().zip(scrapes) {
-        if let (Some(graph), Some(app_id), Ok(scrape)) = (graphs.get_mut(&*pod.namespace), &pod.app_id, scrape) {
-            graph.add_traffic(app_id, &scrape);
-            unread -= 1;
-        }
-    }
+    let graphs: BTreeMap<_, _> = drawn.collect();
+    let unread = wanted.values().flatten().filter(|app| app.ready_pods > 0 && app.flows.is_none()).count();
     let content = html! {
         (site.blocks(incomplete(&survey.gaps).as_slice(), &options))
         p.muted {
             "Arrows are calls, and thick lines have had traffic, since the sidecars started. A thin line is only "
-            "declared, and a dashed one by a resource without scopes. Red means that some calls have failed."
+            "declared, and a dashed one by a resource without scopes. Red means that requests fail."
         }
-        @if unread > 0 { p.warning { "The traffic of " (core::words::count(unread, "sidecar")) " is not known." } }
+        @if unread > 0 { p.warning { "The traffic of " (core::words::count(unread, "app")) " is not known." } }
         @for (namespace, graph) in &graphs { h2 { (namespace) } (picture::draw(graph, namespace, &site.base)) }
         @if wanted.is_empty() { p.muted { "No app is found." } }
         @if wanted.len() > PICTURES { p.warning { (wanted.len() - PICTURES) " more namespaces are not drawn: use the filter." } }

@@ -48,7 +48,8 @@ impl Column {
             @let detail = if node.has_error { format!("error · {}", node.detail) } else { node.detail.clone() };
             g.resource.faulty[node.has_error].shared[node.is_for_all] {
                 a href=(page(node)) { (self.node(at, &node.name, &detail)) }
-                @for app in &node.apps { path.used[node.users.contains(app)] d=(line(self.middle(at), apps.middle(*app))) {} }
+                @for app in &node.apps { path.used[node.users.contains_key(app)].fails[node.users.get(app) == Some(&true)]
+                    d=(line(self.middle(at), apps.middle(*app))) {} }
             }
         } }
     }
@@ -87,9 +88,9 @@ pub fn draw(graph: &Graph, namespace: &str, root: &str) -> Markup {
             }
             (components.resources(&graph.components, apps, |node| component(&node.name)))
             (topics.resources(&graph.topics, apps, |node| component(&node.detail)))
-            @for ((from, to), (requests, errors)) in &graph.calls {
+            @for ((from, to), (requests, errors, fails)) in &graph.calls {
                 @let title = format!("{} to {}: {requests} calls, {errors} errors", graph.apps[*from].0, graph.apps[*to].0);
-                (apps.call((*from, *to), &printable(&title), 2.0 * errors > *requests))
+                (apps.call((*from, *to), &printable(&title), *fails))
             }
             @for (at, (app_id, health)) in graph.apps.iter().enumerate() {
                 @let health = health.cell();

@@ -8,7 +8,7 @@ use crate::core::words::{count, some};
 
 /// The row about all apps. That of a broken one is `app/NAMESPACE/ID`.
 pub const ALL: &str = "apps";
-pub const ONE: &str = "app/";
+const ONE: &str = "app/";
 /// Broken apps with a row of their own.
 const ROWS: usize = 20;
 const LIST: &str = "kubectl dapr apps --all-namespaces";
@@ -19,7 +19,8 @@ pub fn all(apps: &Apps) -> Verdict {
     }
     let summary = apps.summary();
     if apps.broken().next().is_some() {
-        return Verdict::warning(summary, format!("`{LIST}` has all causes"), "docs/apps.md");
+        let gap = apps.first_not_known().map(|gap| format!("; not checked: {gap}")).unwrap_or_default();
+        return Verdict::warning(summary + &gap, format!("`{LIST}` has all causes"), "docs/apps.md");
     }
     let noted: Vec<_> = apps.apps.iter().filter(|app| !app.causes.is_empty()).map(AppHealth::path).collect();
     let notes = format!("; note: `{LIST}` has notes on {} ({})", count(noted.len(), "app"), some(&noted));
@@ -37,5 +38,16 @@ pub fn broken(apps: &Apps, now: Timestamp) -> impl Iterator<Item = (String, Verd
         let message = format!("{}: {}{pods}", app.state(now).text, cause.message);
         let verdict = Verdict { status: Status::Warning, message, fix: Some(cause.fix.clone()), link: None };
         Some((format!("{ONE}{}", app.path()), verdict))
+    })
+}
+
+/// A row for each failure that the row of a broken app does not tell as well.
+pub fn failures(apps: &Apps) -> impl Iterator<Item = (String, Verdict)> {
+    apps.failures.iter().filter(|one| !one.cause.is_fault || one.app_ids.len() > 1).take(ROWS).map(|one| {
+        let what =
+            one.cause.failing.as_deref().unwrap_or_default().replace("the ", "").replace("'s", "").replace(' ', "-");
+        let status = if one.cause.is_fault { Status::Warning } else { Status::Ok };
+        let verdict = Verdict { status, message: one.sentence(), fix: Some(one.cause.fix.clone()), link: None };
+        (format!("failing/{}/{what}", one.namespace), verdict)
     })
 }

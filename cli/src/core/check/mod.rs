@@ -27,7 +27,7 @@ use super::role::Role;
 use super::seen::Seen;
 use super::service::Service;
 use super::view::{Block, Cell, Colours, Tone};
-use super::words::printable;
+use super::words::{count, printable};
 pub use cluster::{Prerequisites, RIGHTS, Right};
 pub use differences::Setup;
 pub use facts::{Definition, Facts, Probe};
@@ -81,7 +81,7 @@ impl Report {
     /// Adds a row about all apps, and one for each that is broken.
     pub fn with_apps(mut self, apps: &Apps, now: Timestamp) -> Self {
         self.add(apps::ALL, apps::all(apps));
-        apps::broken(apps, now).for_each(|(id, verdict)| self.add(&id, verdict));
+        apps::failures(apps).chain(apps::broken(apps, now)).for_each(|(id, verdict)| self.add(&id, verdict));
         self
     }
 
@@ -174,7 +174,12 @@ impl Report {
     pub fn text(&self, colours: Colours) -> String {
         let width = self.general().map(|row| row.id.len()).max().unwrap_or_default();
         let mut out = String::new();
-        for Row { id, verdict } in &self.checks {
+        // Whoever may see only a namespace lacks the rights for most rows.
+        let is_folded = |row: &&Row| self.is_blind() && row.verdict.message.starts_with("not checked: you may not");
+        let (folded, rows): (Vec<_>, Vec<_>) = self.checks.iter().partition(is_folded);
+        let folded =
+            folded.first().map(|first| Row { id: count(folded.len(), "check"), verdict: first.verdict.clone() });
+        for Row { id, verdict } in folded.iter().chain(rows) {
             let status = verdict.status.cell();
             let status = colours.paint(&format!("{:4}", status.text), status.tone);
             let _ = writeln!(out, "{status}  {:width$}  {}", printable(id), printable(&verdict.message));
@@ -188,9 +193,9 @@ impl Report {
         out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
     }
 
-    /// The rows that are not about a single app.
+    /// The rows that are not about a single app or failure.
     fn general(&self) -> impl Iterator<Item = &Row> {
-        self.checks.iter().filter(|row| !row.id.starts_with(apps::ONE))
+        self.checks.iter().filter(|row| !row.id.contains('/'))
     }
 
     /// What needs attention comes first. `apps`: the blocks that replace the rows about single apps.

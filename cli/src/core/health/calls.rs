@@ -4,17 +4,47 @@ use rules::Kind;
 
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
+use super::symptom::Extent;
 use crate::core::mask::quote;
 use crate::core::pod::Pod;
 use crate::core::role::Role;
+use crate::core::traffic;
 
-pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
+pub fn causes(app: &Subject<'_>, apps: &[Subject<'_>]) -> Vec<Cause> {
     let of = |sidecar: Running<'_>, cause: Option<Cause>| Some(cause?.of(sidecar.pod));
     let unhealthy: Vec<_> = app.serving().filter_map(|one| of(one, failing_health_check(app, one))).collect();
     // An app may take some of its pods out of service in this way.
     let are_all = unhealthy.len() == app.ready();
     let unhealthy = unhealthy.into_iter().map(|cause| cause.only_if(are_all));
-    unhealthy.chain(app.serving().filter_map(|one| of(one, wrong_protocol(one)))).chain(service(app)).collect()
+    unhealthy
+        .chain(app.serving().filter_map(|one| of(one, wrong_protocol(one))))
+        .chain([service(app), no_port(app, apps), closed_api(app)].into_iter().flatten())
+        .collect()
+}
+
+/// Only its callers count these calls.
+fn no_port(app: &Subject<'_>, apps: &[Subject<'_>]) -> Option<Cause> {
+    app.lacks_port().then_some(())?;
+    let neighbours = apps.iter().filter(|other| other.namespace == app.namespace);
+    let calls = neighbours.flat_map(|other| other.serving().flat_map(Running::symptoms).map(|it| (other.id, it)));
+    let calls = calls.filter(|(_, it)| it.peer.kind == traffic::Kind::Call && it.peer.name == app.id);
+    let (caller, symptom) = calls.max_by_key(|(_, it)| it.extent == Extent::All)?;
+    let message = format!("the calls of {caller} fail, because it has no dapr.io/app-port");
+    Some(
+        Cause::fault("NoAppPort", message, "add dapr.io/app-port to the app's pods")
+            .only_if(symptom.extent == Extent::All),
+    )
+}
+
+/// It works if a proxy in the pod passes the requests on.
+fn closed_api(app: &Subject<'_>) -> Option<Cause> {
+    let ingress = app.evidence.surroundings.ingress(app.namespace, &format!("{}-dapr", app.id))?;
+    let mut addresses = app.serving().next()?.daprd.flag("--dapr-listen-addresses")?.split(',');
+    let message = format!("the Ingress {ingress} leads to the sidecar's API, which listens only on loopback");
+    let fix = "set dapr.io/sidecar-listen-addresses: 0.0.0.0, and protect the API with dapr.io/api-token-secret";
+    addresses
+        .all(|it| ["127.0.0.1", "[::1]", "localhost"].contains(&it))
+        .then(|| Cause::note("ApiOnLoopback", message, fix))
 }
 
 /// daprd logs no failure of a check that has never succeeded.

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::core::pod::Pod;
+use crate::core::traffic::Peer;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -20,12 +21,19 @@ pub struct Cause {
     /// The Component that has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub component: Option<String>,
+    /// What fails now, such as "the Component store". Other apps may have the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing: Option<String>,
+    /// The requests that fail.
+    #[serde(skip)]
+    pub peers: Vec<Peer>,
 }
 
 impl Cause {
     pub(super) fn fault(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
         let (message, fix) = (message.into(), fix.into());
-        Self { reason, is_fault: true, message, fix, since: None, pods: Vec::new(), component: None }
+        let (since, pods, component, failing, peers) = Default::default();
+        Self { reason, is_fault: true, message, fix, since, pods, component, failing, peers }
     }
 
     pub(super) fn note(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -51,14 +59,17 @@ impl Cause {
         for cause in causes {
             let is_same = |other: &&mut Self| {
                 let are_of_pods = !other.pods.is_empty() && !cause.pods.is_empty();
-                (other.reason, other.is_fault) == (cause.reason, cause.is_fault)
-                    && (other.message == cause.message || (are_of_pods && !other.pods.contains(&cause.pods[0])))
+                (other.reason, other.is_fault, &other.failing) == (cause.reason, cause.is_fault, &cause.failing)
+                    && (other.message == cause.message
+                        || cause.failing.is_some()
+                        || (are_of_pods && !other.pods.contains(&cause.pods[0])))
             };
             match merged.iter_mut().find(is_same) {
                 Some(same) => {
                     same.since = same.since.into_iter().chain(cause.since).min();
                     same.pods.extend(cause.pods);
                     same.pods.dedup();
+                    same.peers.extend(cause.peers);
                 }
                 None => merged.push(cause),
             }

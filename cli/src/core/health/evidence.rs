@@ -5,14 +5,15 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ServiceSpec;
 
+use super::surroundings::Surroundings;
 use crate::core::event::Event;
 use crate::core::jobs::Jobs;
 use crate::core::log::Log;
-use crate::core::metrics::Metrics;
 use crate::core::resource::Gap;
 use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::sidecar::Metadata;
+use crate::core::traffic::Reading;
 
 #[derive(Debug)]
 pub struct Evidence {
@@ -26,6 +27,7 @@ pub struct Evidence {
     pub jobs: Seen<Jobs>,
     /// The services of the control plane that are known to have no ready replica.
     pub stopped: Vec<Role>,
+    pub surroundings: Surroundings,
 }
 
 /// What a sidecar tells.
@@ -35,8 +37,24 @@ pub struct Answers {
     pub log: Seen<Log>,
     /// That of the run before, if it runs again after an exit and is not ready.
     pub former_log: Option<Seen<Log>>,
-    /// Read only if its log tells of messages that have failed.
-    pub metrics: Option<Metrics>,
+    /// `None` if it has no metrics, or is not ready.
+    pub counters: Option<Seen<Reading>>,
+}
+
+impl Answers {
+    pub fn reading(&self) -> Option<&Reading> {
+        self.counters.as_ref()?.as_ref().ok()
+    }
+
+    /// The Components that have logged failures.
+    pub fn complaining(&self) -> impl Iterator<Item = &str> {
+        self.log.iter().flat_map(Log::failures).filter_map(|line| line.component.as_deref())
+    }
+
+    /// Whether anything has failed since the sidecar started.
+    pub fn has_failures(&self) -> bool {
+        self.reading().is_some_and(Reading::has_failures) || self.complaining().next().is_some()
+    }
 }
 
 impl Evidence {

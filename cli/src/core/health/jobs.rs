@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
 use crate::core::given_up::GivenUp;
-use crate::core::jobs::{Job, title};
+use crate::core::jobs::{JANITOR, Job, title};
 use crate::core::role::Role;
 use crate::core::words::{count, some};
 
@@ -76,7 +76,8 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
             && app.jobs.iter().find(is_it).is_some_and(has_no_later_tick)
     };
     let is_noted = |lost: &&GivenUp| keeps_failing(lost) || !app.has_lasted(Some(lost.last_failure), NOTED_FOR);
-    let noted: Vec<&GivenUp> = app.given_up.iter().copied().filter(is_noted).collect();
+    let noted: Vec<&GivenUp> =
+        app.given_up.iter().copied().filter(|lost| lost.name != JANITOR).filter(is_noted).collect();
     let lost = *noted.iter().find(|lost| keeps_failing(lost)).or(noted.first())?;
     let title = title(&lost.name, lost.actor.as_deref());
     let what = if lost.is_gone { title } else { format!("{} of {title}", count(lost.ticks_in_a_row as usize, "tick")) };

@@ -2,29 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use literals::prometheus::label;
 use rules::{nearest, rule};
 
 use super::cause::Cause;
-use super::subject::{GRACE, Running, Subject};
-use super::{calls, sidecar};
-use crate::core::log::Log;
+use super::subject::{Running, Subject};
+use super::{calls, deliveries, sidecar};
 use crate::core::sidecar::Metadata;
 use crate::core::words::some;
 
-const DELIVERY_FAILED: &str = "error returned from app while processing pub/sub event";
-const RECEIVED: &str = "dapr_component_pubsub_ingress_count";
-/// So many failures without any success are no accident.
-const FAILURES: f64 = 3.0;
-
-/// Whether the sidecar's metrics are needed to tell if all messages fail.
-pub fn has_failed_deliveries(log: &Log) -> bool {
-    log.last(&[DELIVERY_FAILED]).is_some()
-}
-
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     let of_pods = app.serving().flat_map(|sidecar| {
-        let single = [no_port(app, sidecar), not_subscribed(app, sidecar), failing(app, sidecar)];
+        let single = [
+            no_port(app, sidecar),
+            not_subscribed(app, sidecar),
+            deliveries::uncounted(app, sidecar),
+            unstarted_bindings(app, sidecar),
+        ];
         let all = missing_components(app, sidecar).into_iter().chain(single.into_iter().flatten());
         all.map(move |cause| cause.of(sidecar.pod))
     });
@@ -115,37 +108,15 @@ fn not_subscribed(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     Some(Cause::note("SubscriptionsUnreadable", message, fix).since(line.time))
 }
 
-/// The lines also have the app's answer, which may be private. Only its status is shown.
-fn failing(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
-    let line = sidecar.logged(&[DELIVERY_FAILED]).filter(|line| app.is_recent(line))?;
-    let status =
-        line.message.rsplit_once("status code returned: ").and_then(|(_, code)| code.get(..3)?.parse::<u16>().ok());
-    let mut topics = BTreeMap::<_, (f64, f64)>::new();
-    for (labels, count) in sidecar.answers?.metrics.iter().flat_map(|metrics| metrics.series(RECEIVED)) {
-        let (good, bad) = topics.entry(label(labels, "topic").unwrap_or_default()).or_default();
-        *(if label(labels, "status") == Some("success") { good } else { bad }) += count;
-    }
-    let lost: Vec<_> =
-        topics.iter().filter(|(_, (good, bad))| *good == 0.0 && *bad >= FAILURES).map(|(topic, _)| topic).collect();
-    let which = if lost.is_empty() { "some messages".into() } else { format!("every message of {}", some(&lost)) };
-    let answer = status.map_or_else(|| "an error".into(), |status| status.to_string());
-    let (effect, fix) = match status {
-        Some(404) => (", so daprd drops them", "correct the route of the subscription, or add it to the app"),
-        Some(300..=403 | 405 | 415) => {
-            ("", "let the route accept a POST of a CloudEvent, without a login or a redirect")
-        }
-        _ => ("", "the app's log tells why"),
-    };
-    let message = format!("the app answers {which} with {answer}{effect}");
-    // A Subscription without scopes also reaches apps that lack its route.
-    let is_for_all = |topic: &str| {
-        app.resources().any(|one| one.scopes.is_empty() && one.topic.as_ref().is_some_and(|one| one.topic == topic))
-    };
-    let is_missed = lost.iter().any(|topic| status != Some(404) || !is_for_all(topic));
-    let first = sidecar.log()?.with(&[DELIVERY_FAILED]).last().and_then(|line| line.time);
-    Some(
-        Cause::fault("MessagesRefused", message, fix)
-            .since(first)
-            .only_if(is_missed && (status == Some(404) || app.has_lasted(first, GRACE))),
-    )
+/// daprd asks the app once whether it wants the events of a binding. Many bindings are meant only for output.
+fn unstarted_bindings(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
+    let is_used = |name: &String| sidecar.reading().is_some_and(|it| it.total.keys().any(|peer| peer.name == *name));
+    let is_refused = |name: &String| sidecar.logged(&[&format!("app has not subscribed to binding {name}.")]).is_some();
+    let named = app.components().filter(|one| one.has_type("bindings.") && !one.scopes.is_empty()).map(|one| &one.name);
+    let names: Vec<_> = named.filter(|name| is_refused(name) && !is_used(name)).collect();
+    let fix = format!(
+        "let the app answer OPTIONS and POST /{}, and restart it; if the binding is only for output, give it direction: output",
+        names.first()?
+    );
+    Some(Cause::note("BindingNotStarted", format!("the app gets no events of the binding {}", some(names)), fix))
 }

@@ -1,20 +1,28 @@
 //! Whether each app works, and if not, why. `check`, `apps`, `describe app` and the pages all show this one verdict.
 //!
-//! A cause is a *fault* only if the app certainly cannot start, be called, or get its messages or jobs. What a working
+//! `requests` asks whether its requests succeed now, and the other modules look for known causes. A cause is a *fault*
+//! only if the app certainly cannot start, be called, reach what it needs, or get its messages or jobs. What a working
 //! app may also show is a *note*, because a fault changes the exit code of `check --strict`.
 
 mod actors;
 mod calls;
 mod cause;
+mod deliveries;
 mod evidence;
 mod jobs;
 mod messages;
+mod peers;
 mod pods;
+mod requests;
 mod sidecar;
 mod subject;
+mod surroundings;
+mod symptom;
 #[cfg(test)]
 mod tests;
 mod view;
+
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use rules::{Severity, rule};
@@ -22,10 +30,11 @@ use serde::Serialize;
 
 use super::resource::{Gap, Survey};
 use super::seen::Unseen;
+use super::traffic::{Flows, Kind};
 pub use cause::Cause;
 pub use evidence::{Answers, Evidence};
-pub use messages::has_failed_deliveries;
-use subject::Subject;
+use subject::{Running, Subject};
+pub use surroundings::Surroundings;
 
 /// Ordered from the worst to the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -61,14 +70,52 @@ pub struct AppHealth {
     pub causes: Vec<Cause>,
     /// What could not be read about its pods.
     pub not_known: Vec<String>,
+    /// Without any, its health says nothing about its requests.
+    pub has_counted_requests: bool,
+    /// What its sidecars have counted since they started; `None` if none has told.
+    #[serde(skip)]
+    pub flows: Option<Flows>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Apps {
     /// The worst come first.
     pub apps: Vec<AppHealth>,
+    /// The faults come first.
+    pub failures: Vec<Failure>,
     /// What could not be read about any of them.
     pub gaps: Vec<Gap>,
+}
+
+/// One thing that fails now, for all apps of a namespace that it affects.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Failure {
+    pub namespace: String,
+    pub app_ids: Vec<String>,
+    /// That of the app which tells most.
+    #[serde(flatten)]
+    pub cause: Cause,
+}
+
+impl Failure {
+    fn all(apps: &[AppHealth]) -> Vec<Self> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for app in apps {
+            for cause in app.causes.iter().filter(|cause| cause.failing.is_some()) {
+                groups.entry((&app.namespace, &cause.failing)).or_default().push((app.app_id.clone(), cause));
+            }
+        }
+        let all = groups.into_iter().filter_map(|((namespace, _), group)| {
+            let (mut app_ids, causes): (Vec<_>, Vec<_>) = group.into_iter().unzip();
+            app_ids.dedup();
+            let cause = causes.into_iter().min_by_key(|it| (!it.is_fault, it.since.is_none(), it.since))?.clone();
+            Some(Self { namespace: namespace.clone(), app_ids, cause })
+        });
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|one| (!one.cause.is_fault, std::cmp::Reverse(one.app_ids.len())));
+        all
+    }
 }
 
 impl Health {
@@ -86,9 +133,22 @@ impl AppHealth {
             "deploy it, or correct the resource that names it",
         );
         let (namespace, app_id) = (namespace.into(), app_id.into());
-        let (since, ready_pods, pods, workloads, sidecar_versions, not_known) = Default::default();
+        let (since, ready_pods, pods, workloads, sidecar_versions, not_known, flows) = Default::default();
         let (health, causes) = (Health::Idle, vec![cause]);
-        Self { namespace, app_id, health, since, ready_pods, pods, workloads, sidecar_versions, causes, not_known }
+        Self {
+            namespace,
+            app_id,
+            health,
+            since,
+            ready_pods,
+            pods,
+            workloads,
+            sidecar_versions,
+            causes,
+            not_known,
+            has_counted_requests: false,
+            flows,
+        }
     }
 }
 
@@ -96,11 +156,15 @@ impl Apps {
     pub fn judge(survey: &Survey, evidence: &Evidence) -> Self {
         let subjects = Subject::all(survey, evidence);
         let hosts = actors::Hosts::of(&subjects);
-        let mut apps: Vec<_> = subjects.iter().map(|app| judge(app, &hosts)).collect();
+        let mut apps: Vec<_> = subjects.iter().map(|app| judge(app, &subjects, &hosts)).collect();
         apps.sort_by_key(|app| (app.health, app.causes.is_empty()));
         // The rules alone need the other kinds, and `analyze` tells of them.
         let matters = |gap: &&Gap| !["secrets", "serviceaccounts", "horizontalpodautoscalers"].contains(&gap.plural);
-        Self { apps, gaps: survey.gaps.iter().filter(matters).cloned().chain(evidence.gaps()).collect() }
+        Self {
+            failures: Failure::all(&apps),
+            apps,
+            gaps: survey.gaps.iter().filter(matters).cloned().chain(evidence.gaps()).collect(),
+        }
     }
 
     pub fn get(&self, namespace: &str, app_id: &str) -> Option<&AppHealth> {
@@ -117,14 +181,18 @@ impl Apps {
     }
 }
 
-fn judge(app: &Subject<'_>, hosts: &actors::Hosts<'_>) -> AppHealth {
+fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>) -> AppHealth {
+    let (mut requests, jobs) = (requests::causes(app, apps), jobs::causes(app));
+    // The scheduler knows more of jobs than their counters do.
+    requests.retain(|cause| jobs.is_empty() || cause.peers.iter().all(|peer| peer.kind != Kind::Job));
     let found = [
         pods::causes(app),
-        calls::causes(app),
+        calls::causes(app, apps),
         messages::causes(app),
         actors::causes(app, hosts),
-        jobs::causes(app),
+        jobs,
         mistakes(app),
+        requests,
     ];
     let mut causes = Cause::merged(found.into_iter().flatten());
     let (ready, not_known) = (app.ready(), app.not_known());
@@ -133,7 +201,7 @@ fn judge(app: &Subject<'_>, hosts: &actors::Hosts<'_>) -> AppHealth {
     for cause in causes.iter_mut().filter(|_| is_idle) {
         cause.is_fault = false;
     }
-    causes.sort_by_key(|cause| !cause.is_fault);
+    causes.sort_by_key(|cause| (!cause.is_fault, !cause.is_fault && cause.failing.is_none()));
     let faults = || causes.iter().filter(|cause| cause.is_fault);
     let health = match (faults().next(), ready) {
         (Some(_), 0) => Health::Down,
@@ -147,6 +215,12 @@ fn judge(app: &Subject<'_>, hosts: &actors::Hosts<'_>) -> AppHealth {
     let mut versions: Vec<String> = app.pods.iter().filter_map(|pod| Some(pod.version()?.into())).collect();
     versions.sort();
     versions.dedup();
+    let flows = app.serving().filter_map(Running::reading).map(|it| it.total.clone()).reduce(|mut all, more| {
+        for (peer, counts) in more {
+            all.entry(peer).or_default().add(&counts, 1.0);
+        }
+        all
+    });
     AppHealth {
         namespace: app.namespace.into(),
         app_id: app.id.into(),
@@ -158,6 +232,8 @@ fn judge(app: &Subject<'_>, hosts: &actors::Hosts<'_>) -> AppHealth {
         sidecar_versions: versions,
         causes,
         not_known,
+        has_counted_requests: flows.iter().flatten().any(|(peer, _)| peer.kind != Kind::Api),
+        flows,
     }
 }
 

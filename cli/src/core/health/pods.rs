@@ -7,15 +7,26 @@ use super::cause::Cause;
 use super::sidecar;
 use super::subject::{GRACE, RECENT, Subject};
 use crate::core::mask::quote;
-use crate::core::pod::{Obstacle, Pod, SIDECAR};
-use crate::core::words::count;
+use crate::core::pod::{Obstacle, Pod, Restarted, SIDECAR};
+use crate::core::words::{count, span};
 use crate::core::workload::Workload;
 
 /// The time that a sidecar gets for its start while other pods serve. It is the default deadline of a rollout.
 const ROLLOUT: SignedDuration = SignedDuration::from_mins(10);
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
-    let of_pods = app.pods.iter().filter_map(|pod| Some(of_pod(app, pod)?.of(pod).since(pod.since)));
+    let of_pods = app.pods.iter().filter_map(|pod| {
+        // The port of an app that keeps exiting is closed too.
+        let cause = match (restarts(app, pod), of_pod(app, pod)) {
+            (Some(restarts), Some(other))
+                if restarts.is_fault && (!other.is_fault || other.reason == "AppPortClosed") =>
+            {
+                restarts
+            }
+            (restarts, other) => other.or(restarts)?,
+        };
+        Some(cause.of(pod).since(pod.since))
+    });
     app.workloads.iter().filter_map(|workload| of_workload(app, workload)).chain(of_pods).collect()
 }
 
@@ -113,6 +124,28 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
             Some(Cause::fault("PodNotReady", format!("{obstacle}{told}"), describe).only_if(is_missed))
         }),
     }
+}
+
+/// Between its exits a container may be ready. It has recovered once it runs clearly longer than the last time.
+fn restarts(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
+    let Restarted { container, restarts, exit, started } =
+        pod.restarted.as_ref().filter(|it| !app.has_lasted(Some(it.started), RECENT))?;
+    let probe = app.event(&pod.name, |it| it.message.starts_with("Liveness probe failed"));
+    let ran = exit.at?.duration_since(exit.started?);
+    let ended = if exit.is_out_of_memory { "ran out of memory".into() } else { format!("exited with {}", exit.code) };
+    let told = probe.map(|event| format!(": {}", quote(&event.message))).unwrap_or_default();
+    let message = format!(
+        "the container {container} has had {}, and last {ended} after {}{told}",
+        count(*restarts, "restart"),
+        span(ran)
+    );
+    let fix = match probe {
+        _ if exit.is_out_of_memory => "raise its memory limit".into(),
+        Some(_) => "correct its livenessProbe, or let the app answer it in time".into(),
+        None => format!("its log tells why: {} --previous", app.logs(pod, container)),
+    };
+    let goes_on = *restarts > 2 && ran < RECENT && !app.has_lasted(Some(*started), ran + GRACE / 2);
+    Some(Cause::fault("AppExited", message, fix).only_if(goes_on && (exit.code != 0 || probe.is_some())))
 }
 
 fn cannot_run(obstacle: &Obstacle, is_sidecar: bool, describe: &str) -> Cause {

@@ -19,7 +19,7 @@ const SERVICES: [(Role, &[&str]); 4] = [
     (Role::Scheduler, &["scheduler", "Scheduler"]),
     (Role::Placement, &["placement"]),
 ];
-const UNREACHABLE: [&str; 7] = [
+pub const UNREACHABLE: [&str; 7] = [
     "connection refused",
     "no such host",
     "i/o timeout",
@@ -28,12 +28,8 @@ const UNREACHABLE: [&str; 7] = [
     "available brokers",
     "produced zero addresses",
 ];
-const UNAUTHORIZED: [&str; 7] =
+pub const UNAUTHORIZED: [&str; 7] =
     ["WRONGPASS", "NOAUTH", "uthenticat", "nauthorized", "denied", "orbidden", "credential"];
-
-fn has_any(line: &Line, parts: &[&str]) -> bool {
-    parts.iter().any(|part| line.has(part))
-}
 
 pub fn exit(app: &Subject<'_>, pod: &Pod, exit: &Exit) -> Cause {
     let daprd = pod.container.as_ref();
@@ -60,6 +56,9 @@ pub fn exit(app: &Subject<'_>, pod: &Pod, exit: &Exit) -> Cause {
         }
         None => return Cause::fault("SidecarExited", exited, read),
     };
+    if log.last(&["Shutdown requested via API"]).is_some() {
+        return Cause::fault("SidecarExited", "daprd was told to shut down", "call /v1.0/shutdown only at a Job's end");
+    }
     let is_killed = app.event(&pod.name, |event| event.message.starts_with("Liveness probe failed")).is_some();
     let fatal = log.last(&["Fatal error from runtime: process component ", "daprd will exit gracefully"]);
     if let Some(line) = fatal.and(log.last(&[COMPONENT_FAILED])) {
@@ -84,18 +83,18 @@ fn known(app: &Subject<'_>, line: &Line) -> Option<(&'static str, String)> {
         ("PortInUse", fix)
     } else if line.has("unknown flag: --listen") {
         ("UnknownFlag", "remove dapr.io/enable-debug, which needs an image with a debugger")
-    } else if has_any(line, &["unknown flag", "flag provided but not defined"]) {
+    } else if line.has_any(&["unknown flag", "flag provided but not defined"]) {
         ("UnknownFlag", "remove the annotation that sets this flag, or use a newer sidecar")
     } else if line.has("unknown authority") {
         ("ForeignRoot", "restart the workload, so that its sidecars get the current trust anchors")
     } else if line.has("onfiguration")
-        && has_any(line, &["not found", "does not exist", "not assigned", "failed to get"])
+        && line.has_any(&["not found", "does not exist", "not assigned", "failed to get"])
     {
         ("NoConfiguration", "create the Configuration in the pod's namespace, or correct dapr.io/config")
     } else if line.has("PermissionDenied") {
         ("SidecarRefused", "the log of sentry or of the operator tells why")
     } else {
-        let (role, _) = SERVICES.iter().find(|(_, names)| has_any(line, names))?;
+        let (role, _) = SERVICES.iter().find(|(_, names)| line.has_any(names))?;
         return Some(("ControlPlaneUnreachable", app.way_to(*role)));
     };
     Some((reason, fix.into()))
@@ -116,11 +115,11 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
         &finding.fix
     } else if name == "kubernetes" {
         rule::NO_TOKEN.fix
-    } else if has_any(line, &["couldn't find", "has not been registered"]) {
+    } else if line.has_any(&["couldn't find", "has not been registered"]) {
         "correct its type and version, or use a sidecar that has this component"
-    } else if has_any(line, &UNREACHABLE) {
+    } else if line.has_any(&UNREACHABLE) {
         "start its server, or correct the address in the Component"
-    } else if has_any(line, &UNAUTHORIZED) {
+    } else if line.has_any(&UNAUTHORIZED) {
         "correct the credentials in the Component or its Secret"
     } else {
         "correct the Component"

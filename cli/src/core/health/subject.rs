@@ -6,6 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use rules::Finding;
 
 use super::evidence::{Answers, Evidence};
+use super::symptom::Symptom;
 use crate::core::event::Event;
 use crate::core::given_up::GivenUp;
 use crate::core::jobs::Job;
@@ -15,6 +16,7 @@ use crate::core::resource::{Resource, Survey};
 use crate::core::role::Role;
 use crate::core::seen::Unseen;
 use crate::core::sidecar::Metadata;
+use crate::core::traffic::Reading;
 use crate::core::words::some;
 use crate::core::workload::Workload;
 
@@ -22,6 +24,7 @@ use crate::core::workload::Workload;
 pub const GRACE: SignedDuration = SignedDuration::from_mins(1);
 /// A failure in a log counts for this long.
 pub const RECENT: SignedDuration = SignedDuration::from_mins(5);
+pub const WATCH: &str = "`--interval 1m` watches for a minute";
 
 pub struct Subject<'a> {
     pub namespace: &'a str,
@@ -53,6 +56,14 @@ impl<'a> Running<'a> {
 
     pub fn log(self) -> Option<&'a Log> {
         self.answers?.log.as_ref().ok()
+    }
+
+    pub fn reading(self) -> Option<&'a Reading> {
+        self.answers?.reading()
+    }
+
+    pub fn symptoms(self) -> impl Iterator<Item = Symptom<'a>> {
+        self.reading().into_iter().flat_map(Symptom::all)
     }
 
     /// The last line with one of the parts.
@@ -155,6 +166,19 @@ impl<'a> Subject<'a> {
         self.survey.resources.iter().filter(|resource| resource.namespace == self.namespace && resource.allows(self.id))
     }
 
+    pub fn components(&self) -> impl Iterator<Item = &'a Resource> {
+        self.resources().filter(|resource| resource.kind == "Component")
+    }
+
+    /// Whether it has ready pods, and none of them can be called.
+    pub fn lacks_port(&self) -> bool {
+        self.ready() > 0 && self.serving().all(|sidecar| sidecar.daprd.app_port().is_none())
+    }
+
+    pub fn describe(&self) -> String {
+        format!("`kubectl dapr describe app {} --namespace {}` tells more", self.id, self.namespace)
+    }
+
     pub fn findings(&self) -> impl Iterator<Item = &'a Finding> {
         self.survey.findings.iter().filter(|finding| {
             finding.concerns(self.namespace, self.id) || self.workloads.iter().any(|one| one.has_error(finding))
@@ -186,7 +210,7 @@ impl<'a> Subject<'a> {
         format!("kubectl logs --namespace {} {} --container {container}", self.namespace, pod.name)
     }
 
-    /// One sentence for what the sidecars did not report, and one for their logs.
+    /// One sentence for what the sidecars did not report, one for their logs, and one for their metrics.
     pub fn not_known(&self) -> Vec<String> {
         let sentence = |what: &str, reason: fn(&Answers) -> Option<&Unseen>| {
             let silent = self.running().filter(|sidecar| sidecar.daprd.is_ready);
@@ -197,7 +221,12 @@ impl<'a> Subject<'a> {
         };
         let report = sentence("the sidecar's report", |answers| answers.reported.as_ref().err());
         let log = sentence("the sidecar's log", |answers| answers.log.as_ref().err());
-        [report, log, self.fate_of_jobs()].into_iter().flatten().collect()
+        let metrics = sentence("the sidecar's metrics", |answers| match answers.counters.as_ref()? {
+            Ok(reading) => reading.missed.as_ref(),
+            Err(reason) => Some(reason),
+        });
+        let metrics = metrics.filter(|_| report.is_none());
+        [report, log, metrics, self.fate_of_jobs()].into_iter().flatten().collect()
     }
 
     /// Whether jobs that fail are a fault is known only to the scheduler.

@@ -1,6 +1,8 @@
 //! Mostly what separates a fault from a note. The lines are from logs of daprd 1.18.3, and
 //! `e2e/tests/compat_broken_apps.rs` causes the faults on a cluster.
 
+mod requests;
+
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 
@@ -9,15 +11,12 @@ use crate::core::check::{Report, Status};
 use crate::core::given_up::GivenUp;
 use crate::core::jobs::{Job, Jobs};
 use crate::core::log::Log;
-use crate::core::metrics::Metrics;
 use crate::core::role::Role;
 use crate::core::sample::{self, now};
 
 const REDIS: &str = "Failed to init component ledger (state.redis/v1): [INIT_COMPONENT_FAILURE]: initialization error \
                      occurred for ledger (state.redis/v1): redis store: error connecting to redis at \
                      redis://:hunter2@cache: dial tcp 127.0.0.1:21998: connect: connection refused";
-const DROPPED: &str = "non-retriable error returned from app while processing pub/sub event 1b1a: private body. \
-                       status code returned: 404";
 
 fn ago(seconds: i64) -> Timestamp {
     now() - SignedDuration::from_secs(seconds)
@@ -41,7 +40,7 @@ impl Shop {
         pod["spec"]["containers"][0]["args"] = json!(["--app-port", "8080"]);
         pod["status"]["conditions"][0]["lastTransitionTime"] = json!(ago(3600));
         self.objects.push(pod);
-        let answers = Answers { reported: Ok(default()), log: Ok(default()), former_log: None, metrics: None };
+        let answers = Answers { reported: Ok(default()), log: Ok(default()), former_log: None, counters: None };
         self.evidence.answers.insert(format!("shop/{name}"), answers);
         self.evidence.services.as_mut().unwrap().insert(format!("shop/{app_id}-dapr"), default());
     }
@@ -231,6 +230,25 @@ fn a_pod_that_stands_by_and_an_app_that_exits_once_at_its_start_are_no_fault() {
 }
 
 #[test]
+fn an_app_that_is_ready_between_its_exits_is_broken_until_it_outlasts_its_last_run() {
+    let restarted = |restarts: u8, code: u8, seconds| {
+        let last =
+            json!({"terminated": {"exitCode": code, "startedAt": ago(seconds + 30), "finishedAt": ago(seconds)}});
+        let state = json!({"running": {"startedAt": ago(seconds)}});
+        let app = json!({"name": "app", "ready": true, "restartCount": restarts, "state": state, "lastState": last});
+        Shop::new().with(|shop| shop.objects[0]["status"]["containerStatuses"].as_array_mut().unwrap().push(app))
+    };
+    assert!(
+        restarted(7, 2, 20).is(Health::Degraded, "AppExited").contains("7 restarts, and last exited with 2 after 30s")
+    );
+    restarted(7, 2, 1).unready(90, running("daprd")).logs(1, &["waiting on port 8080"]).is(Health::Down, "AppExited");
+    for working in [restarted(2, 2, 20), restarted(7, 0, 20), restarted(7, 2, 60)] {
+        working.is(Health::Healthy, "(AppExited)");
+    }
+    restarted(7, 2, 300).is(Health::Healthy, "");
+}
+
+#[test]
 fn a_job_is_said_not_to_end_only_when_all_its_own_containers_have_succeeded() {
     let done = |name| json!({"name": name, "ready": false, "state": {"terminated": {"exitCode": 0}}});
     let job = |upload| {
@@ -287,22 +305,6 @@ fn an_unreadable_list_of_subscriptions_is_a_fault_only_if_a_subscription_names_t
     let own =
         json!({"subscriptions": [{"pubsubname": "event", "type": "PROGRAMMATIC"}], "components": [{"name": "events"}]});
     assert!(Shop::new().reports(own).is(Health::Degraded, "NoPubSub").contains("let the app name events"));
-}
-
-#[test]
-fn failed_messages_are_a_fault_only_if_none_has_succeeded_and_the_answer_stays_private() {
-    let counted = |scopes: &[&str], good: u8, seconds_ago| {
-        let series = |status, count| {
-            format!("dapr_component_pubsub_ingress_count{{status=\"{status}\",topic=\"paid\"}} {count}\n")
-        };
-        let metrics = Metrics(series("drop", 3) + &series("success", good));
-        subscriber(scopes).logs(seconds_ago, &[DROPPED]).with(|shop| shop.answers().metrics = Some(metrics))
-    };
-    let words = counted(&["cart"], 0, 5).is(Health::Degraded, "MessagesRefused");
-    assert!(words.contains("every message of paid with 404") && !words.contains("private"), "{words}");
-    counted(&["cart"], 1, 5).is(Health::Healthy, "(MessagesRefused)");
-    counted(&[], 0, 5).is(Health::Healthy, "(MessagesRefused)");
-    counted(&["cart"], 0, 300).is(Health::Healthy, "");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{AppHealth, Apps, Cause, Health};
+use super::{AppHealth, Apps, Cause, Failure, Health};
 use crate::core::resource::incomplete;
 use crate::core::view::{Block, Cell, Tone};
 use crate::core::words::{count, some, span};
@@ -32,7 +32,19 @@ impl Cause {
     }
 }
 
+impl Failure {
+    pub fn sentence(&self) -> String {
+        let note = if self.cause.is_fault { "" } else { "note: " };
+        format!("{note}{}; it affects {} in {}", self.cause.message, some(&self.app_ids), self.namespace)
+    }
+}
+
 impl AppHealth {
+    /// Whether it is called healthy without the evidence of any request.
+    fn is_untried(&self) -> bool {
+        self.health == Health::Healthy && !self.has_counted_requests
+    }
+
     /// "namespace/ID".
     pub fn path(&self) -> String {
         format!("{}/{}", self.namespace, self.app_id)
@@ -68,8 +80,19 @@ impl AppHealth {
         let mut blocks = vec![Block::Heading("Health".into()), Block::Note(Cell::toned(state, tone))];
         blocks.extend(self.causes.iter().flat_map(Cause::blocks));
         blocks.extend(self.not_known.iter().map(|gap| Block::warning(format!("Not known: {gap}."))));
+        let why = if self.flows.is_some() { "have counted no request" } else { "have no metrics" };
+        blocks.extend(self.is_untried().then(|| Block::note(format!("Its sidecars {why}."))));
         blocks
     }
+}
+
+fn failures_view<'a>(failures: impl Iterator<Item = &'a Failure>) -> Vec<Block> {
+    let lines = failures.flat_map(|one| {
+        let tone = if one.cause.is_fault { Tone::Bad } else { Tone::Warning };
+        [Block::Note(Cell::toned(one.sentence(), tone)), Block::Note(format!("fix: {}", one.cause.fix).into())]
+    });
+    let mut lines = lines.peekable();
+    lines.peek().map(|_| Block::Heading("What fails".into())).into_iter().chain(lines).collect()
 }
 
 impl Apps {
@@ -91,16 +114,26 @@ impl Apps {
         let mut blocks = Vec::from_iter(incomplete(&self.gaps));
         blocks.extend(self.first_not_known().map(|gap| Block::warning(format!("Not known: {gap}."))));
         blocks.push(Block::table(columns, self.apps.iter().map(row), empty));
+        let untried: Vec<_> = self.apps.iter().filter(|app| app.is_untried()).map(|app| &app.app_id).collect();
+        blocks.extend(
+            (!untried.is_empty()).then(|| Block::note(format!("Without traffic or metrics: {}.", some(&untried)))),
+        );
         blocks
     }
 
     /// A narrow table, and below it all causes of each app.
     pub fn view(&self, now: Timestamp) -> Vec<Block> {
         let mut blocks = self.table(&["namespace", "app", "health", "ready", "reason"], |app| {
-            let reason =
-                |cause: &Cause| Cell::toned(cause.reason, if cause.is_fault { Tone::Plain } else { Tone::Muted });
+            let reason = |cause: &Cause| {
+                if cause.is_fault {
+                    cause.reason.into()
+                } else {
+                    Cell::toned(format!("note: {}", cause.reason), Tone::Muted)
+                }
+            };
             [app.cells(now), vec![app.causes.first().map_or_else(Cell::none, reason)]].concat()
         });
+        blocks.extend(failures_view(self.failures.iter().filter(|one| one.app_ids.len() > 1)));
         for app in self.apps.iter().filter(|app| !app.causes.is_empty()) {
             blocks.push(Block::Heading(app.path()));
             blocks.extend(app.causes.iter().flat_map(Cause::blocks));
@@ -124,6 +157,7 @@ impl Apps {
         let table = Block::table(&["namespace", "app", "health", "ready", "cause", "fix"], rows, empty);
         let more = self.broken().count().checked_sub(most).filter(|more| *more > 0);
         let more = more.map(|more| Block::warning(format!("The page Apps has {more} more.")));
-        [Block::Heading("Broken apps".into()), table].into_iter().chain(more).collect()
+        let broken = [Block::Heading("Broken apps".into()), table].into_iter().chain(more);
+        failures_view(self.failures.iter().take(most)).into_iter().chain(broken).collect()
     }
 }

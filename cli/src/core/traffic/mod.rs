@@ -1,5 +1,8 @@
-//! `stat`: the traffic of the apps, from two scrapes of their sidecars.
+//! The traffic of the apps, from two scrapes of their sidecars: for `stat`, and for the verdict.
 
+mod api;
+mod counts;
+mod reading;
 mod scrape;
 #[cfg(test)]
 mod tests;
@@ -11,8 +14,9 @@ use serde::Serialize;
 
 use super::pod::Pod;
 use super::seen::{Seen, Unseen};
-use scrape::Counts;
-pub use scrape::{Kind, Peer, Scrape};
+pub use counts::{Counts, Flows, Kind, Peer};
+pub use reading::Reading;
+pub use scrape::Scrape;
 
 /// An API with so many paths has IDs in them.
 const PATHS: usize = 200;
@@ -39,7 +43,8 @@ pub struct Traffic {
 pub struct AppTraffic {
     pub namespace: String,
     pub app_id: String,
-    /// Calls, messages and events of bindings. The latency of calls is the one that the callers have measured.
+    /// Calls, messages, events of bindings, jobs, reminders and activities.
+    /// The latency of calls is the one that the callers have measured.
     pub inbound: Figures,
     pub outbound: Figures,
 }
@@ -84,7 +89,7 @@ impl Figures {
     /// `rates`: the counts for each second.
     fn of(rates: &Counts) -> Self {
         let [p50_ms, p95_ms, p99_ms] = [0.5, 0.95, 0.99].map(|part| rates.quantile(part));
-        let error_ratio = (rates.requests > 0.0).then(|| rates.errors / rates.requests);
+        let error_ratio = (rates.requests > 0.0).then(|| (rates.errors / rates.requests).min(1.0));
         Self { requests_per_second: rates.requests, error_ratio, p50_ms, p95_ms, p99_ms }
     }
 }
@@ -120,8 +125,8 @@ impl Traffic {
                 Ok(scrape) => {
                     traffic.sidecars.push(Sidecar::new(pod, scrape));
                     let sums = apps.entry(app).or_default();
-                    for (peer, counts) in scrape.peers.iter().filter(|(_, counts)| counts.requests > 0.0) {
-                        flows.entry((app, peer)).or_default().add(counts, seconds.recip());
+                    for (peer, counts) in scrape.flows().iter().filter(|(_, counts)| counts.requests > 0.0) {
+                        flows.entry((app, peer.clone())).or_default().add(counts, seconds.recip());
                         sums[usize::from(!peer.kind.is_inbound())].add(counts, seconds.recip());
                     }
                 }
@@ -141,7 +146,7 @@ impl Traffic {
         traffic.flows.extend(flows.iter().map(|(((namespace, app_id), peer), rates)| Flow {
             namespace: (*namespace).into(),
             app_id: (*app_id).into(),
-            peer: (*peer).clone(),
+            peer: peer.clone(),
             figures: Figures::of(rates),
         }));
         traffic

@@ -24,8 +24,13 @@ fn calls(sent: u8, answers: &[(u16, u8)]) -> String {
 }
 
 #[test]
-fn errors_of_the_server_and_calls_without_an_answer_count_as_errors() {
-    let page = between(&calls(10, &[(200, 10)]), &calls(20, &[(200, 14), (404, 1), (0, 1), (503, 1), (14, 1)]));
+fn calls_without_an_answer_are_errors_only_if_the_app_has_got_errors() {
+    let (before, after) = (calls(10, &[(200, 10)]), calls(20, &[(200, 14), (404, 1), (0, 1), (503, 1), (14, 1)]));
+    assert!(between(&before, &after).contains("calls bank - 5.0 20.0%"));
+    let page = between(
+        &before,
+        &(after + "dapr_http_server_request_count{path=\"/v1.0/invoke/bank.shop/method/a\",status=\"500\"} 4\n"),
+    );
     assert!(page.contains("shop cart calls bank - 5.0 40.0% - - -\n"), "{page}");
     assert!(page.contains("shop cart 0.0 - - 5.0 40.0% -\n"), "{page}");
     let late = between(&calls(10, &[(200, 5)]), &calls(12, &[(200, 12)]));

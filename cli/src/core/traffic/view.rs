@@ -7,7 +7,7 @@ use crate::core::view::{Block, Cell, Tone};
 use crate::core::words::{count, size, some};
 
 impl Kind {
-    fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Self::Serve => "called by",
             Self::Consume => "consumes",
@@ -19,6 +19,15 @@ impl Kind {
             Self::Secret => "secrets",
             Self::Configuration => "configuration",
             Self::Conversation => "conversation",
+            Self::Crypto => "cryptography",
+            Self::Lock => "locks",
+            Self::Job => "runs jobs",
+            Self::Reminder => "runs reminders",
+            Self::Activity => "runs activity",
+            Self::Actor => "actors",
+            Self::Workflow => "workflows",
+            Self::Schedule => "jobs",
+            Self::Api => "HTTP",
         }
     }
 }
@@ -61,8 +70,8 @@ impl Traffic {
             [name(&app.namespace, &app.app_id), inbound, outbound].concat()
         });
         let flows = self.flows.iter().map(|flow| {
-            let peer =
-                vec![flow.peer.kind.word().into(), (&flow.peer.name).into(), Cell::or_none(flow.peer.topic.as_ref())];
+            let other = Cell::or_none(Some(&flow.peer.name).filter(|name| !name.is_empty()));
+            let peer = vec![flow.peer.kind.word().into(), other, Cell::or_none(flow.peer.topic.as_ref())];
             let latencies = [flow.figures.p50_ms, flow.figures.p95_ms, flow.figures.p99_ms].map(latency).into();
             [name(&flow.namespace, &flow.app_id), peer, flow.figures.cells(), latencies].concat()
         });

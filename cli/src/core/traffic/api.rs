@@ -1,0 +1,141 @@
+//! The app's requests to its sidecar, by HTTP and gRPC. They show what no counter of a Component or a callee has: locks,
+//! actors, workflows, and requests that fail before they reach their peer.
+
+use literals::prometheus::label;
+
+use super::counts::{Counts, Flows, Kind, Outcome, Peer};
+use crate::core::mask::quote;
+use crate::core::metrics::Metrics;
+
+/// The first part of the paths of each API, and parts of the names of its gRPC methods. The first match counts.
+const APIS: [(Kind, &str, &str); 12] = [
+    (Kind::Actor, "actors", "Actor"),
+    (Kind::Workflow, "workflows", "Workflow StartInstance RaiseEvent"),
+    (Kind::Schedule, "jobs", "Job"),
+    (Kind::Call, "invoke", "InvokeService"),
+    (Kind::Publish, "publish", "Publish"),
+    (Kind::OutputBinding, "bindings", "Binding"),
+    (Kind::State, "state", "State"),
+    (Kind::Secret, "secrets", "Secret"),
+    (Kind::Configuration, "configuration", "Configuration"),
+    (Kind::Conversation, "conversation", "Converse"),
+    (Kind::Crypto, "crypto subtlecrypto", "crypt Subtle"),
+    (Kind::Lock, "lock unlock", "Lock Unlock"),
+];
+
+/// `None` for probes and metadata, which others than the app ask for.
+fn of_path(path: &str) -> Option<Peer> {
+    let mut parts = path.split('/').filter(|part| !["", "bulk", "http:", "https:"].contains(part));
+    let (kind, name) = match (parts.next(), parts.next().unwrap_or_default()) {
+        (None | Some("_"), _) => (Kind::Api, None),
+        (Some(version), "healthz" | "metadata" | "shutdown") if version.starts_with("v1.0") => return None,
+        (Some(version), api) if version.starts_with("v1.0") => {
+            let known = APIS.iter().find(|(_, paths, _)| paths.split(' ').any(|path| path == api));
+            (known.map_or(Kind::Api, |(kind, ..)| *kind), parts.next())
+        }
+        // The callee is in a header.
+        _ => (Kind::Call, None),
+    };
+    let is_named = kind.has_component() || matches!(kind, Kind::Call | Kind::Actor);
+    let name = name.filter(|name| is_named && !name.starts_with('{')).unwrap_or_default();
+    Some(Peer { kind, name: name.into(), topic: None })
+}
+
+/// `None` for the requests of other sidecars, of workflow workers, and of this plugin.
+fn of_method(method: &str) -> Option<Peer> {
+    let kind = match method.trim_start_matches('/').split_once('/')? {
+        ("TaskHubSidecarService", name) if !["StartInstance", "RaiseEvent"].contains(&name) => return None,
+        ("dapr.proto.runtime.v1.Dapr" | "TaskHubSidecarService", name) => {
+            APIS.iter().find(|(.., parts)| parts.split(' ').any(|part| name.contains(part)))?.0
+        }
+        (service, _) if service.starts_with("dapr.proto.") => return None,
+        _ => Kind::Call,
+    };
+    Some(Peer { kind, name: String::new(), topic: None })
+}
+
+/// The sidecar answers with a 400 or a 404 if it lacks a Component, but passes on those of an app.
+fn outcome(kind: Kind, status: &str) -> Outcome {
+    match status {
+        _ if status == "OK" || status.starts_with(['1', '2', '3']) => Outcome::Success,
+        "409" | "Aborted" | "AlreadyExists" | "Canceled" => Outcome::Refusal,
+        "401" | "403" | "PermissionDenied" => kind.failure(),
+        "Unknown" | "DeadlineExceeded" | "Unimplemented" | "Internal" | "Unavailable" | "DataLoss" => kind.failure(),
+        _ if status.starts_with('5') || kind.has_component() => kind.failure(),
+        _ => Outcome::Refusal,
+    }
+}
+
+pub fn read(page: &Metrics) -> Flows {
+    let mut flows = Flows::new();
+    for (labels, count) in
+        page.series("dapr_http_server_request_count").chain(page.series("dapr_grpc_io_server_completed_rpcs"))
+    {
+        let [path, verb, method] =
+            ["path", "method", "grpc_server_method"].map(|it| label(labels, it).unwrap_or_default());
+        let peer = if method.is_empty() { of_path(path) } else { of_method(method) };
+        let Some((peer, status)) = peer.zip(label(labels, "status").or(label(labels, "grpc_server_status"))) else {
+            continue;
+        };
+        let (outcome, counts) = (outcome(peer.kind, status), flows.entry(peer).or_default());
+        counts.count(count, outcome, Some(status));
+        if verb == "GET" && path.ends_with("}/state") || method.ends_with("/GetActorState") {
+            counts.were_reads(count, outcome);
+        }
+    }
+    flows
+}
+
+/// Whether requests that the API has counted for `asked` may be those of `peer`. A path may add the callee's namespace.
+fn may_be(asked: &Peer, peer: &Peer) -> bool {
+    let name = if asked.kind == Kind::Call { asked.name.split('.').next().unwrap_or_default() } else { &asked.name };
+    asked.kind == Kind::Api && !peer.kind.is_inbound()
+        || asked.kind == peer.kind && (name.is_empty() || name == peer.name)
+}
+
+fn sum(flows: &Flows, is_wanted: impl Fn(&Peer) -> bool) -> Counts {
+    let mut sum = Counts::default();
+    flows.iter().filter(|(peer, _)| is_wanted(peer)).for_each(|(_, counts)| sum.add(counts, 1.0));
+    sum
+}
+
+/// Completes the counters of Components and callees with what the app was answered. Each request counts once.
+pub fn join(mut flows: Flows, api: &Flows) -> Flows {
+    flows.retain(|_, counts| counts.requests > 0.0 || counts.successes + counts.failures() > 0.0);
+    for (peer, counts) in &mut flows {
+        let answered = sum(api, |asked| may_be(asked, peer));
+        // Calls that were under way at the first scrape have been answered since.
+        let unanswered = (counts.requests - counts.successes - counts.failures()).max(0.0);
+        if answered.errors > 0.0 {
+            // Otherwise they are still under way, as long polls are.
+            counts.errors += unanswered;
+        } else if answered.refusals > 0.0 && peer.kind.has_component() {
+            (counts.refusals, counts.errors, counts.ambiguous) = (counts.errors, 0.0, 0.0);
+        }
+        if counts.status().is_none() {
+            let named = api.get(&Peer { topic: None, ..peer.clone() }).filter(|named| named.status().is_some());
+            counts.statuses.clone_from(&named.unwrap_or(&answered).statuses);
+        }
+    }
+    let rest = api.iter().filter(|(_, counts)| counts.requests > 0.0).filter_map(|(asked, counts)| {
+        let (known, mut rest) = (sum(&flows, |peer| may_be(asked, peer)), Counts::default());
+        // Without paths, probes look like successes. A scrape may come between the two counts of one request.
+        if known.requests + known.successes + known.failures() > 0.0 || asked.kind == Kind::Api {
+            let more = Some(counts.failures() - known.failures()).filter(|more| *more > 1.0)?;
+            rest.count(
+                more,
+                if counts.errors > known.errors { Outcome::Ambiguous } else { Outcome::Refusal },
+                counts.status(),
+            );
+        } else {
+            rest.add(counts, 1.0);
+            rest.is_of_api = true;
+        }
+        // A callee may be a URL with a password.
+        Some((Peer { name: quote(&asked.name), ..asked.clone() }, rest))
+    });
+    for (peer, counts) in rest.collect::<Vec<_>>() {
+        flows.entry(peer).and_modify(|known| known.add(&counts, 1.0)).or_insert(counts);
+    }
+    flows
+}
