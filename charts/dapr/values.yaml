@@ -64,6 +64,8 @@ global:
     alerts:
       enabled: false
       labels: {}
+      # Also alert when the requests of an app only fail.
+      apps: false
       # Where the files of the repository can be read, for the links to runbooks.
       runbookBaseUrl: ""
     # added: ConfigMaps with dashboards, which Grafana's sidecar finds by their label.

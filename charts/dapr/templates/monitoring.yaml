@@ -26,8 +26,9 @@ spec:
 {{- $base := "" }}
 {{- with $global.prometheus.alerts.runbookBaseUrl }}{{ $base = print (trimSuffix "/" .) "/" }}{{ end }}
 {{- $groups := list }}
-{{- range (.Files.Get "files/alerts.yaml" | fromYaml).groups }}
+{{- range concat (.Files.Get "files/alerts.yaml" | fromYaml).groups (.Files.Get "files/app-alerts.yaml" | fromYaml).groups }}
 {{- $absent := or
+  (and (eq .name "dapr-apps") (not $global.prometheus.alerts.apps))
   (and (eq .name "dapr-placement") (not (include "dapr.placementEnabled" $global)))
   (and (eq .name "dapr-scheduler") (not (include "dapr.ownScheduler" $.V)))
   (and (eq .name "dapr-injector") (not $.V.dapr_sidecar_injector.enabled)) }}

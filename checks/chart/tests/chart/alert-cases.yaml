@@ -246,7 +246,7 @@ DaprSchedulerStoreDamaged:
 - series: {'dapr_scheduler_store_damaged{pod="a"}': 0 1x20, 'dapr_scheduler_store_damaged{pod="b"}': 0x20}
   fires: 11
   labels: {pod: a}
-- {series: {dapr_scheduler_store_damaged: 0 1x4 0 1x4 0 1x4}, fires: 11}
+- {series: {'dapr_scheduler_store_damaged{pod="a"}': 0 1x4 0 1x4 0 1x4}, fires: 11, labels: {pod: a}}
 - series: {dapr_scheduler_store_damaged: 0 1x7 0x20}
 DaprSchedulerStoreRepaired:
 - {series: {'dapr_scheduler_store_last_repair_timestamp_seconds{pod="a"}': 0x2 170x9}, fires: 3, labels: {pod: a}}
@@ -299,3 +299,41 @@ DaprSchedulerClockWrong:
 - {series: {'dapr_scheduler_clock_offset_seconds{pod="a"}': 0 90x9}, fires: 3, labels: {pod: a}, value: '90'}
 - {series: {'dapr_scheduler_clock_offset_seconds{pod="a"}': 0 -90x9}, fires: 3, labels: {pod: a}, value: '90'}
 - series: {dapr_scheduler_clock_offset_seconds: 0 86400 0x30}
+DaprComponentFails:
+- series:
+    dapr_component_state_count{namespace="shop",app_id="cart",component="store",success="false"}: 0+60x20
+    dapr_component_state_count{namespace="shop",app_id="cart",component="store",success="true"}: 9x20
+  fires: 6
+  labels: {namespace: shop, component: store}
+- series:
+    dapr_component_state_count{component="store",success="false"}: 0+60x30
+    dapr_component_state_count{component="store",success="true"}: 0+1x30
+- series: {'dapr_component_state_count{operation="transaction",success="false"}': 0+60x30}
+DaprMessagesFail:
+- series: {'dapr_component_pubsub_ingress_count{namespace="shop",app_id="cart",topic="paid",status="retry"}': 0+60x20}
+  fires: 6
+  labels: {namespace: shop, app_id: cart, topic: paid}
+# One message goes to the dead letter topic.
+- series: {'dapr_component_pubsub_ingress_count{status="retry"}': 0 4x30}
+- series: {'dapr_component_pubsub_ingress_count{status="retry"}': 0+9x30, 'dapr_component_pubsub_ingress_count{status="success"}': 0+1x30}
+DaprCallsFail:
+- series:
+    dapr_runtime_service_invocation_req_sent_total{namespace="shop",app_id="cart",dst_app_id="bank"}: 0+60x20
+    dapr_runtime_service_invocation_res_recv_total{namespace="shop",app_id="cart",src_app_id="bank",status="503"}: 0+60x20
+  fires: 6
+  labels: {namespace: shop, dst_app_id: bank}
+# Long polls, which end with a 404.
+- series:
+    dapr_runtime_service_invocation_req_sent_total{dst_app_id="bank"}: 0+1x30
+    dapr_runtime_service_invocation_res_recv_total{src_app_id="bank",status="404"}: 0x3 1+1x30
+DaprRequestsFail:
+- series:
+    dapr_http_server_request_count{namespace="shop",app_id="cart",path="/v1.0/actors/Cart/{id}/method",status="500"}: 0+60x20
+    dapr_http_server_request_count{namespace="shop",app_id="cart",path="/v1.0/healthz",status="204"}: 0+10x20
+  fires: 6
+  labels: {namespace: shop, app_id: cart, api: actors/Cart}
+- series:
+    dapr_grpc_io_server_completed_rpcs{namespace="shop",app_id="cart",grpc_server_method="/dapr.proto.runtime.v1.Dapr/InvokeActor",grpc_server_status="Internal"}: 0+60x20
+  fires: 6
+  labels: {namespace: shop, app_id: cart, api: InvokeActor}
+- series: {'dapr_http_server_request_count{path="/v1.0/state/store",status="409"}': 0+60x30}

@@ -53,13 +53,18 @@ fn services_that_are_off_have_no_alerts() {
     let all = ["dapr-operator", "dapr-sentry", "dapr-injector", "dapr-placement", "dapr-scheduler"];
     assert_eq!(groups("global.tag=x"), all);
     assert_eq!(groups("dapr_scheduler.implementation=upstream"), all[..4]);
+    assert_eq!(groups("global.prometheus.alerts.apps=true")[5..], ["dapr-apps"]);
     let off = "global.actors.enabled=false,dapr_sidecar_injector.enabled=false,global.scheduler.enabled=false";
     assert_eq!(groups(off), ["dapr-operator", "dapr-sentry"]);
 }
 
 /// Returns the rules of all alerts.
 pub fn alert_rules() -> Vec<Value> {
-    let file = fs::read_to_string(chart_folder().join("files/alerts.yaml")).unwrap();
+    ["files/alerts.yaml", "files/app-alerts.yaml"].map(rules_in).concat()
+}
+
+fn rules_in(path: &str) -> Vec<Value> {
+    let file = fs::read_to_string(chart_folder().join(path)).unwrap();
     let file: Value = serde_yaml::from_str(&file).unwrap();
     let groups = file["groups"].as_array().unwrap();
     groups.iter().flat_map(|group| group["rules"].as_array().unwrap().clone()).collect()
@@ -97,7 +102,7 @@ pub fn assert_metrics_exist<'a>(queries: impl Iterator<Item = &'a str>) {
 
 #[test]
 fn alerts_ask_for_metrics_that_the_services_have() {
-    assert_metrics_exist(alert_rules().iter().map(|rule| rule["expr"].as_str().unwrap()));
+    assert_metrics_exist(rules_in("files/alerts.yaml").iter().map(|rule| rule["expr"].as_str().unwrap()));
 }
 
 #[test]
