@@ -77,7 +77,7 @@ pub async fn watch(cluster: &Cluster, survey: &Survey, answers: &mut HashMap<Str
     let (pods, began) = (suspects(survey, answers), Instant::now());
     for _ in 0..if pods.is_empty() { 0 } else { ROUNDS } {
         // Only the difference of two scrapes tells what fails now.
-        sleep(cluster.interval.unwrap_or_else(|| PAUSE.min(cluster.time_left().mul_f32(0.7)))).await;
+        sleep(cluster.interval.unwrap_or_else(|| PAUSE.min(cluster.time_left().mul_f32(0.6)))).await;
         let again = if cluster.interval.is_some() { &cluster.within(TIME) } else { cluster };
         for (pod, (scrape, time)) in pods.iter().zip(scrape_all(again, &pods).await) {
             if let Some(Ok(reading)) = answers.get_mut(&pod.path()).and_then(|it| it.counters.as_mut()) {

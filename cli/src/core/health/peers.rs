@@ -27,6 +27,7 @@ impl<'s, 'a> Target<'s, 'a> {
         let (peer, mut all) = (self.symptom.peer, self.app.components());
         let is_dead = |one: &&Resource| self.app.evidence.surroundings.outage(one).is_some();
         match peer.kind {
+            Kind::Actor if !peer.name.is_empty() && self.no_host().is_some() => None,
             Kind::Actor | Kind::Workflow | Kind::Reminder => all.find(|one| one.is_actor_store).filter(is_dead),
             Kind::Lock if peer.name.is_empty() => {
                 let mut locks = all.filter(|one| one.has_type("lock."));
@@ -58,7 +59,10 @@ impl<'s, 'a> Target<'s, 'a> {
             _ if peer.name.is_empty() => outage(),
             Kind::Call => self.of_callee(),
             Kind::Actor => self.no_host().or_else(outage),
-            kind if kind.has_component() && counts.is_of_api => self.not_loaded().or_else(outage),
+            // daprd also counts the requests to a binding that it lacks.
+            kind if kind.has_component() && counts.is_of_api || kind == Kind::OutputBinding => {
+                self.not_loaded().or_else(outage)
+            }
             _ => outage(),
         }
     }

@@ -39,9 +39,9 @@ pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
             if it.symptom.peer.kind == Kind::Consume { deliveries::cause(&it) } else { counted(&it) }
         };
         let mut causes: Vec<_> = targets.filter_map(judge).collect();
-        let is_told = |one: &&Resource| causes.iter().any(|cause| cause.component.as_ref() == Some(&one.name));
-        let logged: Vec<_> =
-            app.components().filter(|one| !is_told(one)).filter_map(|one| logged(app, sidecar, one)).collect();
+        let mut logged: Vec<_> = app.components().filter_map(|one| logged(app, sidecar, one)).collect();
+        logged
+            .retain(|new| !causes.iter().any(|told| told.component == new.component && told.is_fault >= new.is_fault));
         causes.extend(logged);
         causes.extend(repeated(app, sidecar, &causes));
         causes.into_iter().map(move |cause| cause.of(sidecar.pod))
@@ -148,7 +148,10 @@ fn counted(target: &Target<'_, '_>) -> Option<Cause> {
 fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Option<Cause> {
     let name = &component.name;
     let lines = failures(sidecar).filter(|line| line.component.as_ref() == Some(name) && !line.is_debug());
-    let (streak, outage) = (Streak::of(lines, app.evidence.now, PAUSE), app.evidence.surroundings.outage(component));
+    let outage = app.evidence.surroundings.outage(component);
+    // Its warnings may be from before the outage.
+    let streak =
+        Streak::of(lines.filter(|it| outage.is_none() || it.has_any(&["rror", "ail"])), app.evidence.now, PAUSE);
     let mut recent = sidecar.reading().into_iter().flat_map(|reading| &reading.recent);
     let works = recent.any(|(peer, counts)| peer.name == *name && counts.successes > 0.0);
     let is_used = sidecar.reading().is_some_and(|it| it.total.keys().any(|peer| peer.name == *name));

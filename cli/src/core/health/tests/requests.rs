@@ -101,6 +101,15 @@ fn requests_that_reach_nobody_are_explained_by_what_the_cluster_has() {
         let words = shop.counts(2, &[&http(path, status)], &[]).is(Health::Degraded, reason);
         assert!(words.contains(why), "{words}");
     }
+    let both = store().with(|shop| {
+        shop.objects[1]["spec"]["metadata"]
+            .as_array_mut()
+            .unwrap()
+            .push(json!({"name": "actorStateStore", "value": "true"}));
+    });
+    both.without_endpoints()
+        .counts(2, &[&http("/v1.0/actors/Locker/{id}/method", 500)], &[])
+        .is(Health::Degraded, "CallsFail");
     let grpc = r#"dapr_grpc_io_server_completed_rpcs{grpc_server_method="/dapr.proto.runtime.v1.Dapr/GetActorState",grpc_server_status="Internal"}"#;
     assert!(store().counts(60, &[grpc], &[]).is(Health::Degraded, "RequestsFail").contains("API for actors fails"));
     let caller = store().and(sample::pod("bank-0", "bank")).counts(2, &[SENT, &http("/prices", 500)], &[]);
