@@ -78,6 +78,7 @@ pub struct AppHealth {
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
+#[expect(clippy::struct_field_names, reason = "the name is that of a JSON field")]
 pub struct Apps {
     /// The worst come first.
     pub apps: Vec<AppHealth>,

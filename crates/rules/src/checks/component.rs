@@ -140,7 +140,7 @@ fn keys(report: &mut Report<'_>, known: &ComponentType) {
         let draft = MISSING_KEY.at(list, format!("{} needs the key {}", type_of(object), names.join(" or ")));
         report.add(draft.fix(format!("add an entry with the name {}", names[0])));
     }
-    let has_login = type_of(object).ends_with(".kafka") && setting(object, "authType")["value"] == "password";
+    let has_login = type_of(object).contains(".kafka") && setting(object, "authType")["value"] == "password";
     for name in ["saslUsername", "saslPassword"].into_iter().filter(|name| has_login && !is_given(name)) {
         let draft = MISSING_KEY.at(list, format!("the authType password needs the key {name}"));
         let draft = draft.severity(values::severity_of_failure(object)).effect(failure(object));
