@@ -10,8 +10,8 @@ e2e::tests! {
     PROCESSES.with(&[Robustness]).timed() => [the_scheduler_and_placement_recover_from_overlapping_faults],
 }
 
-/// Each story and size with the scheduler, and two seeds with placement. Release e7fe1923 fails most of them.
-const SEEDS: &str = "1,8,13,16,17,21,26,30,39,44,48,275,302";
+/// Each story and size with the scheduler, and three seeds with placement. Release e7fe1923 fails most of them.
+const SEEDS: &str = "1,8,13,16,17,21,26,30,39,44,48,275,302,105128025";
 
 fn the_scheduler_and_placement_recover_from_overlapping_faults() -> Result<()> {
     let cache = Cache::of_user()?;

@@ -78,6 +78,24 @@ fn a_table_that_is_committed_after_the_loss_of_a_replica_is_not_sent() {
     world.heal();
 }
 
+/// Its disk may have time for only one record in a round.
+#[test]
+fn after_a_late_commit_the_next_table_waits_for_no_other_record() {
+    let mut world = second_table_is_being_replicated();
+    while world.machine.phase() == Phase::Commit {
+        world.pass_time();
+    }
+    for _ in 0..2 {
+        for sidecar in [0, 1].repeat(5) {
+            world.deliver(sidecar + 1);
+            world.act(sidecar);
+        }
+        world.commit();
+    }
+    assert_eq!(world.machine.table().hosts.len(), 2);
+    world.heal();
+}
+
 #[test]
 fn an_isolated_replica_ends_its_streams_before_their_actors_move() {
     let mut world = second_table_is_being_replicated();

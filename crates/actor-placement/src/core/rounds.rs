@@ -293,7 +293,10 @@ impl Dissemination {
 
     fn unlock(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
         self.tables.settle();
-        out.push(Command::Propose(LedgerRecord::Settled { version: self.version }));
+        // Any other record would be ignored, and on a slow disk it would make the next table late again.
+        if self.tables.is_replicated() {
+            out.push(Command::Propose(LedgerRecord::Settled { version: self.version }));
+        }
         self.round.enter(Phase::Unlock, now);
         self.expect_acks();
         let (deferred, locked) = self.members().into_iter().partition(|id| self.unlocks.is_too_early(now, *id));

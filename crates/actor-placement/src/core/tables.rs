@@ -86,7 +86,12 @@ impl Tables {
     pub fn settle(&mut self) {
         self.settled = Settled::Yes;
         self.before = None;
-        self.is_relied_on |= self.replicated == self.version();
+        self.is_relied_on |= self.is_replicated();
+    }
+
+    /// Whether the current table is the replicated one, and no interim table.
+    pub fn is_replicated(&self) -> bool {
+        self.replicated == self.version()
     }
 
     /// Whether hosts may act by an older table that this leader does not know.
