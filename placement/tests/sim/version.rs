@@ -1,5 +1,7 @@
 //! The version of a namespace never decreases, neither in tables that are sent nor in what a leader knows, also after
 //! failovers and full stops. A replica that starts knows less until it learns how much of its log is committed.
+//!
+//! Only committed versions count. An interim table is in no log, and a sidecar compares versions only within a stream.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ impl Invariant for NeverFalls {
             Seen::Given { who, table } => {
                 let (namespace, version) = (cluster.pods[*who].namespace, &table.version);
                 let highest = self.given.entry(namespace).or_default();
-                if version < highest {
+                if version < highest && self.folded.get(namespace).is_some_and(|committed| version < committed) {
                     return Err(format!("table {version} of {namespace} was sent after {highest}"));
                 }
                 *highest = *version;

@@ -200,6 +200,8 @@ pub struct Cluster {
     harmed: BTreeSet<usize>,
     /// See [`Self::last_trouble`].
     troubled: Duration,
+    /// The end of the last hold of a host that answered too late.
+    held_until: Duration,
     /// When the clock of a leader leapt, and how far.
     leaps: Vec<(Duration, Duration)>,
     lines: BTreeMap<StreamId, Line>,
@@ -245,6 +247,7 @@ impl Cluster {
             leading: BTreeSet::new(),
             harmed: BTreeSet::new(),
             troubled: Duration::ZERO,
+            held_until: Duration::ZERO,
             leaps: Vec::new(),
             lines: BTreeMap::new(),
             pumps: JoinSet::new(),

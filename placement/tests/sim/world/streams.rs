@@ -124,7 +124,11 @@ impl Cluster {
         let who = line.who;
         self.schedule(at, Happening::EndSeen(who, stream, why.contains(" leader")));
         let is_current = self.pods[who].sidecar.stream == Some(stream);
-        if is_current && why.starts_with("dissemination timeout") { Seen::TimedOut(who) } else { Seen::Nothing }
+        let is_late = why.starts_with("dissemination timeout");
+        if is_late && self.leases && self.pods[who].sidecar.version == SidecarVersion::V118 {
+            self.note_late_lease();
+        }
+        if is_current && is_late { Seen::TimedOut(who) } else { Seen::Nothing }
     }
 
     pub(super) fn hear(&mut self, stream: StreamId, message: WireHost) {

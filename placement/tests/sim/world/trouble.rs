@@ -61,9 +61,15 @@ impl Cluster {
         if self.leases { LEASED_HOLD } else { HOLD }
     }
 
-    /// Whether tables may name hosts of a lost replica. None is lost before the first election.
+    /// A leased host that answers too late is held until it must have noticed that.
+    pub(super) fn note_late_lease(&mut self) {
+        self.held_until = self.now() + LEASED_HOLD;
+        self.pods.iter_mut().for_each(|pod| pod.sidecar.as_introduced = false);
+    }
+
+    /// Whether tables may name a late host, or those of a lost replica. None is lost before the first election.
     pub(super) fn may_hold_hosts(&self) -> bool {
         let held = if self.troubled < ms(plan::CALM) { Duration::ZERO } else { KEEPALIVE + self.longest_hold() };
-        !self.is_steady_since(self.now().saturating_sub(held))
+        self.now() < self.held_until || !self.is_steady_since(self.now().saturating_sub(held))
     }
 }
