@@ -90,6 +90,10 @@ impl Drive {
         self.log.harm(is_full.then_some(Harm::Full));
     }
 
+    pub fn is_idle(&self) -> bool {
+        *self.busy_until.lock() < Instant::now()
+    }
+
     /// Returns when the disk will have written these bytes.
     fn occupy(&self, bytes: u64) -> Instant {
         let mut until = self.busy_until.lock();

@@ -349,7 +349,9 @@ impl Operator {
             let what = format!("job {number}: {:?}", world.ledger.lock().jobs[number]);
             self.until(NONE_LOST, &what, || !is_owed() || stored().contains(&number)).await;
         }
-        self.until(EQUAL, "equal rows", || all_rows().windows(2).all(|pair| pair[0] == pair[1])).await;
+        // A replica applies what a majority has synced, also while its own disk still writes it.
+        let are_idle = || world.set.lock().drives.values().all(|drive| drive.is_idle());
+        self.until(EQUAL, "equal rows", || are_idle() && all_rows().windows(2).all(|pair| pair[0] == pair[1])).await;
         let (expected, mut set) = (all_rows(), world.set.lock());
         for (ordinal, expected) in expected.into_iter().enumerate() {
             set.kill(world, ordinal, State::Lost);
