@@ -1,6 +1,6 @@
 //! Makes a backup from the store of a replica that does not run, and changes none of its files.
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -54,6 +54,11 @@ fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Res
 
 /// Like [`save`], with the readable jobs of a store that may be damaged.
 pub fn salvage(store: &Path, output: impl Write) -> Result<u64, BoxError> {
+    // No replica can start while this is locked. The file may be lost, and not all file systems have locks.
+    let lock = File::open(store);
+    if let Ok(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
+        return Err(format!("{} is already open in a running replica: leave out --store", store.display()).into());
+    }
     let scratch = temporary_folder(store)?;
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(&scratch.path().join(STORE_FILE))?);
     let Readable { state, report, .. } = Readable::of(store, &volume)?;

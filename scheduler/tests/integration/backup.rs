@@ -293,8 +293,10 @@ async fn a_store_of_format_2_is_read_only_after_its_replica_has_stopped() {
     schedule_large(&sidecar, &job_of(5 << 20)).await;
     schedule(&sidecar, "small", job_of(9)).await.expect("it is stored");
     let (running, arguments) = (source.backup().await, ["backup", "--store", text(&store)]);
-    let refusal = run(&arguments, &[]).await.expect_err("it is in use");
-    assert!(refusal.contains("already open"), "{refusal}");
+    for flags in [&[][..], &["--salvage"]] {
+        let refusal = run(&[&arguments, flags].concat(), &[]).await.map(drop).expect_err("it is in use");
+        assert!(refusal.contains("already open"), "{refusal}");
+    }
     drop((sidecar, source.server.stop().await));
     // The store is closed a moment after its scheduler stopped.
     let (stopped, _) = testkit::wait_until("it is read", DEADLINE, || async { run(&arguments, &[]).await.ok() }).await;
