@@ -72,6 +72,7 @@ pub struct Rotation {
     pods: Option<AnchorWatch>,
     metrics: Metrics,
     warned_at: Option<Instant>,
+    warned_of_users_ca_at: Option<Instant>,
 }
 
 /// Result of a check.
@@ -85,7 +86,7 @@ pub enum Checked {
 
 impl Rotation {
     pub fn new(options: RotationOptions, metrics: Metrics) -> Self {
-        Self { options, pods: None, metrics, warned_at: None }
+        Self { options, pods: None, metrics, warned_at: None, warned_of_users_ca_at: None }
     }
 
     /// Interval of checks during a rotation.
@@ -131,8 +132,13 @@ impl Rotation {
         self.show_earliest_end(view, &plan);
         self.update_metrics(&plan);
         self.metrics.leaving.set(moves::is_leaving(view).into());
-        if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) && self.reporter(events).warn(&plan, view) {
-            self.warned_at = Some(Instant::now());
+        let is_due = |last: Option<Instant>| last.is_none_or(|at| at.elapsed() >= WARN_EVERY);
+        if is_due(self.warned_at) {
+            if self.reporter(events).warn(&plan, view) {
+                self.warned_at = Some(Instant::now());
+            } else if is_due(self.warned_of_users_ca_at) && plan.phase.is_none() && report::warn_of_users_ca(view) {
+                self.warned_of_users_ca_at = Some(Instant::now());
+            }
         }
         let (next, change) = match plan.step {
             Step::Stay if plan.phase.is_none() => return Ok(Checked::NoRotation),

@@ -22,7 +22,7 @@ pub(super) fn count_cached_pods(pods: Option<&AnchorWatch>, root: NewRoot) -> Po
 }
 
 /// Only the log tells of it, because a user may issue short-lived CAs on purpose.
-fn warn_of_users_ca(view: View<'_>) -> bool {
+pub(super) fn warn_of_users_ca(view: View<'_>) -> bool {
     let warn = |end: &i64| tracing::warn!(end = %date(*end), "your CA expires within 30 days: store a new one");
     view.near_end_of_users_ca().inspect(warn).is_some()
 }
@@ -49,7 +49,7 @@ impl Reporter<'_> {
         } else if moves::is_leaving(view) {
             LEAVING.into()
         } else {
-            return plan.phase.is_none() && warn_of_users_ca(view);
+            return false;
         };
         let reason = "RootRotationNeedsAction";
         tracing::warn!(reason, note, "root rotation needs an action");
