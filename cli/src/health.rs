@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1 as k8s;
 
 use crate::cluster::{Cluster, Run};
 use crate::core::event::Event;
-use crate::core::health::{Answers, Apps, Evidence};
+use crate::core::health::{Answers, Apps, Evidence, Questions};
 use crate::core::jobs::Jobs;
 use crate::core::object::{name, namespace};
 use crate::core::pod::Pod;
@@ -127,9 +127,11 @@ async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked
             Asked::For(time) => ask_all(cluster, &cluster.within(time), survey, |_| true).await,
             Asked::About(app_id) => ask_about(cluster, survey, app_id).await,
         };
-        let (questions, brief) = (surroundings::Questions::new(survey, &answers), cluster.within_part(0.5));
-        let (surroundings, ()) =
-            tokio::join!(questions.ask(&brief, scope), traffic::watch(cluster, survey, &mut answers));
+        let (questions, brief) = (Questions::new(survey, &answers), cluster.within_part(0.5));
+        let (surroundings, ()) = tokio::join!(
+            surroundings::ask(&brief, scope, &questions),
+            traffic::watch(cluster, &questions.suspects, &mut answers)
+        );
         (answers, surroundings)
     };
     let (now, brief) = (jiff::Timestamp::now(), cluster.within_part_or(PATIENCE, LEAST));

@@ -1,61 +1,28 @@
 //! Asks the cluster about the backends of Components, and about the peers that requests have not reached.
 
-use std::collections::{BTreeSet, HashMap};
-
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use literals::names::is_subdomain;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
 use crate::core::backend::Backend;
-use crate::core::health::{Answers, Surroundings};
-use crate::core::resource::Survey;
+use crate::core::health::{Questions, Surroundings};
 use crate::core::seen::optional;
-use crate::core::traffic::Kind;
 
-/// Backends that are looked up, and as many peers.
-const MOST: usize = 50;
-
-#[derive(Default)]
-pub struct Questions {
-    backends: BTreeSet<Backend>,
-    /// Peers that requests have not reached, and whether each is a Component.
-    unreached: BTreeSet<(String, bool)>,
-}
-
-impl Questions {
-    pub fn new(survey: &Survey, answers: &HashMap<String, Answers>) -> Self {
-        let mut questions = Self::default();
-        for (pod, answers) in survey.pods.iter().filter_map(|pod| Some((pod, answers.get(&pod.path())?))) {
-            let failing = answers.reading().into_iter().flat_map(|it| &it.total).filter(|(_, it)| it.errors > 0.0);
-            let unreached =
-                failing.filter(|(peer, it)| it.is_of_api && peer.kind != Kind::Actor && is_subdomain(&peer.name));
-            questions.unreached.extend(unreached.map(|(peer, _)| (peer.name.clone(), peer.kind.has_component())));
-            let app_id = pod.app_id.as_deref().unwrap_or_default();
-            let own = survey.resources.iter().filter(|one| one.namespace == pod.namespace && one.allows(app_id));
-            questions.backends.extend(own.flat_map(|one| one.backends.clone()));
-        }
-        questions
-    }
-
-    pub async fn ask(self, cluster: &Cluster, scope: Option<&str>) -> Surroundings {
-        let dead: Vec<_> = self.backends.into_iter().take(MOST).map(|backend| dead(cluster, backend)).collect();
-        let homes: Vec<_> = self.unreached.into_iter().take(MOST).map(|peer| homes(cluster, peer)).collect();
-        let (dead, homes, policies, ingresses) = tokio::join!(
-            join_all(dead),
-            join_all(homes),
-            cluster.objects(scope).list(Some),
-            cluster.objects(scope).list(Some)
-        );
-        Surroundings {
-            dead: dead.into_iter().flatten().collect(),
-            homes: homes.into_iter().collect(),
-            policies: policies.unwrap_or_default(),
-            ingresses: ingresses.unwrap_or_default(),
-        }
+pub async fn ask(cluster: &Cluster, scope: Option<&str>, questions: &Questions<'_>) -> Surroundings {
+    let dead: Vec<_> = questions.backends.iter().map(|backend| dead(cluster, backend.clone())).collect();
+    let homes: Vec<_> = questions.unreached.iter().map(|peer| homes(cluster, peer.clone())).collect();
+    let policies =
+        async { if questions.suspects.is_empty() { Ok(Vec::new()) } else { cluster.objects(scope).list(Some).await } };
+    let (dead, homes, policies, ingresses) =
+        tokio::join!(join_all(dead), join_all(homes), policies, cluster.objects(scope).list(Some));
+    Surroundings {
+        dead: dead.into_iter().flatten().collect(),
+        homes: homes.into_iter().collect(),
+        policies: policies.unwrap_or_default(),
+        ingresses: ingresses.unwrap_or_default(),
     }
 }
 

@@ -1,19 +1,17 @@
 //! Scrapes the sidecars for `stat` and the verdict.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
-use crate::connection::TIME;
 use crate::control_plane;
 use crate::core::health::Answers;
 use crate::core::pod::Pod;
-use crate::core::resource::Survey;
 use crate::core::seen::{Seen, Unseen};
-use crate::core::traffic::{Interval, Kind, Reading, Scrape, Traffic};
+use crate::core::traffic::{Interval, Reading, Scrape, Traffic};
 
 /// Pods that are asked at a time. A page may have tens of megabytes.
 const CONCURRENT: usize = 16;
@@ -61,25 +59,14 @@ pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
     }
 }
 
-/// The sidecars that have had failures, and those that publish to a topic on which a subscriber has failed.
-fn suspects<'a>(survey: &'a Survey, answers: &HashMap<String, Answers>) -> Vec<&'a Pod> {
-    let flows = answers.values().filter_map(Answers::reading).flat_map(|reading| &reading.total);
-    let failed = flows.filter(|(peer, counts)| peer.kind == Kind::Consume && counts.errors > 0.0);
-    let topics: BTreeSet<_> = failed.map(|(peer, _)| &peer.topic).collect();
-    let publishes =
-        |it: &Reading| it.total.keys().any(|peer| peer.kind == Kind::Publish && topics.contains(&peer.topic));
-    let is_suspect = |answers: &Answers| answers.reading().is_some_and(|it| answers.has_failures() || publishes(it));
-    survey.pods.iter().filter(|pod| answers.get(&pod.path()).is_some_and(is_suspect)).collect()
-}
-
 /// Scrapes the suspects again: once after the user's interval, or else briefly, and on while there is doubt and time.
-pub async fn watch(cluster: &Cluster, survey: &Survey, answers: &mut HashMap<String, Answers>) {
-    let (pods, began) = (suspects(survey, answers), Instant::now());
+pub async fn watch(cluster: &Cluster, pods: &[&Pod], answers: &mut HashMap<String, Answers>) {
+    let (began, timeout) = (Instant::now(), cluster.time_left().max(PAUSE));
     for _ in 0..if pods.is_empty() { 0 } else { ROUNDS } {
         // Only the difference of two scrapes tells what fails now.
         sleep(cluster.interval.unwrap_or_else(|| PAUSE.min(cluster.time_left().mul_f32(0.6)))).await;
-        let again = if cluster.interval.is_some() { &cluster.within(TIME) } else { cluster };
-        for (pod, (scrape, time)) in pods.iter().zip(scrape_all(again, &pods).await) {
+        let again = if cluster.interval.is_some() { &cluster.within(timeout) } else { cluster };
+        for (pod, (scrape, time)) in pods.iter().zip(scrape_all(again, pods).await) {
             if let Some(Ok(reading)) = answers.get_mut(&pod.path()).and_then(|it| it.counters.as_mut()) {
                 reading.again(scrape, (time - began).as_secs_f64());
             }

@@ -289,7 +289,10 @@ pub async fn read(cluster: &Cluster, query: Query<'_>) -> Result<Workflows> {
         for [namespace, app_id, id] in all.unread_children() {
             let Some(host) = hosts.get(&namespace, &app_id).filter(|_| !cluster.is_late()) else { continue };
             let child = Query { id: Some(&id), filter, ..query };
-            all.instances.extend(Box::pin(read_app(cluster, (&hosts, host), &pods, child)).await.instances);
+            let mut child = Box::pin(read_app(cluster, (&hosts, host), &pods, child)).await;
+            child.not_known.retain(|gap| !all.not_known.contains(gap));
+            all.instances.extend(child.instances);
+            all.not_known.extend(child.not_known);
         }
     }
     all.blame_children();

@@ -13,7 +13,7 @@ use crate::core::resource::Gap;
 use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen};
 use crate::core::sidecar::Metadata;
-use crate::core::traffic::Reading;
+use crate::core::traffic::{Counts, Peer, Reading};
 
 #[derive(Debug)]
 pub struct Evidence {
@@ -46,8 +46,18 @@ impl Answers {
         self.counters.as_ref()?.as_ref().ok()
     }
 
+    /// What it has counted since it started.
+    pub fn flows(&self) -> impl Iterator<Item = (&Peer, &Counts)> {
+        self.reading().into_iter().flat_map(|reading| &reading.total)
+    }
+
+    /// Whether it has counted or logged a failure of this Component.
+    pub fn blames(&self, name: &str) -> bool {
+        self.flows().any(|(peer, it)| peer.name == name && it.errors > 0.0) || self.complaining().any(|it| it == name)
+    }
+
     /// The Components that have logged failures.
-    pub fn complaining(&self) -> impl Iterator<Item = &str> {
+    fn complaining(&self) -> impl Iterator<Item = &str> {
         self.log.iter().flat_map(Log::failures).filter_map(|line| line.component.as_deref())
     }
 

@@ -110,10 +110,9 @@ fn not_subscribed(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
 
 /// daprd asks the app once whether it wants the events of a binding. Many bindings are meant only for output.
 fn unstarted_bindings(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
-    let is_used = |name: &String| sidecar.reading().is_some_and(|it| it.total.keys().any(|peer| peer.name == *name));
     let is_refused = |name: &String| sidecar.logged(&[&format!("app has not subscribed to binding {name}.")]).is_some();
     let named = app.components().filter(|one| one.has_type("bindings.") && !one.scopes.is_empty()).map(|one| &one.name);
-    let names: Vec<_> = named.filter(|name| is_refused(name) && !is_used(name)).collect();
+    let names: Vec<_> = named.filter(|name| is_refused(name) && !sidecar.has_used(name)).collect();
     let fix = format!(
         "let the app answer OPTIONS and POST /{}, and restart it; if the binding is only for output, give it direction: output",
         names.first()?

@@ -13,6 +13,7 @@ mod jobs;
 mod messages;
 mod peers;
 mod pods;
+mod questions;
 mod requests;
 mod sidecar;
 mod subject;
@@ -33,6 +34,7 @@ use super::seen::Unseen;
 use super::traffic::{Flows, Kind};
 pub use cause::Cause;
 pub use evidence::{Answers, Evidence};
+pub use questions::Questions;
 use subject::{Running, Subject};
 pub use surroundings::Surroundings;
 

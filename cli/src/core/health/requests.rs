@@ -154,8 +154,7 @@ fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Opti
         Streak::of(lines.filter(|it| outage.is_none() || it.has_any(&["rror", "ail"])), app.evidence.now, PAUSE);
     let mut recent = sidecar.reading().into_iter().flat_map(|reading| &reading.recent);
     let works = recent.any(|(peer, counts)| peer.name == *name && counts.successes > 0.0);
-    let is_used = sidecar.reading().is_some_and(|it| it.total.keys().any(|peer| peer.name == *name));
-    let words = streak.words().or_else(|| is_used.then(|| "requests that hang are not counted".into()));
+    let words = streak.words().or_else(|| sidecar.has_used(name).then(|| "requests that hang are not counted".into()));
     let words = words.filter(|_| !works && (outage.is_some() || streak.repeats_for(REPEATS)))?;
     let is_needed = sidecar.reported().is_some_and(|it| it.subscriptions.iter().any(|one| one.pubsubname == *name));
     let is_unreachable = outage.is_some() || streak.has_any(&UNREACHABLE);

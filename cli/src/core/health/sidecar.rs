@@ -4,6 +4,7 @@ use rules::{Severity, rule};
 
 use super::calls;
 use super::cause::Cause;
+use super::peers::START_SERVER;
 use super::subject::{Running, Subject};
 use crate::core::log::{Line, Log};
 use crate::core::pod::{Exit, Pod, SIDECAR};
@@ -118,7 +119,7 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
     } else if line.has_any(&["couldn't find", "has not been registered"]) {
         "correct its type and version, or use a sidecar that has this component"
     } else if line.has_any(&UNREACHABLE) {
-        "start its server, or correct the address in the Component"
+        START_SERVER
     } else if line.has_any(&UNAUTHORIZED) {
         "correct the credentials in the Component or its Secret"
     } else {

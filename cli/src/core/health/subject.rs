@@ -62,6 +62,10 @@ impl<'a> Running<'a> {
         self.answers?.reading()
     }
 
+    pub fn has_used(self, component: &str) -> bool {
+        self.answers.into_iter().flat_map(Answers::flows).any(|(peer, _)| peer.name == component)
+    }
+
     pub fn symptoms(self) -> impl Iterator<Item = Symptom<'a>> {
         self.reading().into_iter().flat_map(Symptom::all)
     }

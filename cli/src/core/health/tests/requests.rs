@@ -168,3 +168,14 @@ fn reads_do_not_hide_writes_that_fail_and_a_line_that_has_stopped_is_no_cause() 
     assert!(words.contains("store fails, except for reads") && !words.contains("no such key"), "{words}");
     store().counts(60, &[&read, &unread], &[]).is(Health::Healthy, "(ComponentFails)");
 }
+
+#[test]
+fn the_backend_of_a_failing_component_is_looked_up_among_many() {
+    let shop = (0..60).fold(store().counts(2, &[FAILS], &[]), |shop, number| {
+        let mut other = sample::component(&format!("other-{number}"), "state.redis", &[]);
+        other["spec"]["metadata"] = json!([{"name": "redisHost", "value": format!("a-{number}:6379")}]);
+        shop.and(other)
+    });
+    let backends = Questions::new(&sample::survey(shop.objects), &shop.evidence.answers).backends;
+    assert_eq!((backends.len(), &*backends[0].name), (50, "cache"));
+}

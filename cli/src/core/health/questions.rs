@@ -1,0 +1,51 @@
+//! What is worth asking after the first answers of the sidecars.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use literals::names::is_subdomain;
+
+use super::evidence::Answers;
+use crate::core::backend::Backend;
+use crate::core::pod::Pod;
+use crate::core::resource::Survey;
+use crate::core::traffic::{Kind, Peer};
+
+/// Backends that are looked up, and as many peers.
+const MOST: usize = 50;
+
+pub struct Questions<'a> {
+    /// The sidecars that have had failures, and those that publish to a topic on which a subscriber has failed.
+    pub suspects: Vec<&'a Pod>,
+    /// Those of Components that have failed come first.
+    pub backends: Vec<Backend>,
+    /// Peers that requests have not reached, and whether each is a Component.
+    pub unreached: Vec<(String, bool)>,
+}
+
+impl<'a> Questions<'a> {
+    pub fn new(survey: &'a Survey, answers: &HashMap<String, Answers>) -> Self {
+        let failed = || answers.values().flat_map(Answers::flows).filter(|(_, counts)| counts.errors > 0.0);
+        let topics: BTreeSet<_> =
+            failed().filter(|(it, _)| it.kind == Kind::Consume).map(|(it, _)| &it.topic).collect();
+        let publishes = |(peer, _): (&Peer, _)| peer.kind == Kind::Publish && topics.contains(&peer.topic);
+        let unreached =
+            failed().filter(|(peer, it)| it.is_of_api && peer.kind != Kind::Actor && is_subdomain(&peer.name));
+        let unreached: BTreeSet<_> =
+            unreached.map(|(peer, _)| (peer.name.clone(), peer.kind.has_component())).collect();
+        let (mut suspects, mut urgencies) = (Vec::new(), BTreeMap::<_, (bool, bool)>::new());
+        for (pod, answers) in survey.pods.iter().filter_map(|pod| Some((pod, answers.get(&pod.path())?))) {
+            let (app_id, has_failures) = (pod.app_id.as_deref().unwrap_or_default(), answers.has_failures());
+            suspects.extend(answers.reading().filter(|_| has_failures || answers.flows().any(publishes)).map(|_| pod));
+            for one in survey.resources.iter().filter(|one| one.namespace == pod.namespace && one.allows(app_id)) {
+                for backend in &one.backends {
+                    let urgency = urgencies.entry(backend).or_default();
+                    *urgency = (answers.blames(&one.name), has_failures).max(*urgency);
+                }
+            }
+        }
+        let mut backends: Vec<_> = urgencies.keys().copied().cloned().collect();
+        backends.sort_by_key(|backend| std::cmp::Reverse(urgencies[backend]));
+        backends.truncate(MOST);
+        Self { suspects, backends, unreached: unreached.into_iter().take(MOST).collect() }
+    }
+}
