@@ -164,6 +164,8 @@ impl BundleReconciler {
                     }
                     interval = match read {
                         Some(read) => self.rotate(read, &issuer).await,
+                        // A replica of another release may undo the repair before each poll, and so stop a rotation.
+                        None if !interval.is_zero() => Duration::ZERO,
                         None => self.store.poll_interval(),
                     };
                 }

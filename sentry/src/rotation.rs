@@ -94,6 +94,17 @@ impl Rotation {
         Duration::from_secs(self.options.settings.settle.unsigned_abs()) / 2
     }
 
+    fn warn(&mut self, plan: &Plan, view: View<'_>, events: &Events) {
+        let is_due = |last: Option<Instant>| last.is_none_or(|at| at.elapsed() >= WARN_EVERY);
+        if is_due(self.warned_at) {
+            if self.reporter(events).warn(plan, view) {
+                self.warned_at = Some(Instant::now());
+            } else if is_due(self.warned_of_users_ca_at) && plan.phase.is_none() && report::warn_of_users_ca(view) {
+                self.warned_of_users_ca_at = Some(Instant::now());
+            }
+        }
+    }
+
     /// Takes at most one step. `read`: a valid bundle whose public copy is up to date. `bundle`: the loaded bundle of
     /// `read`.
     pub async fn check(
@@ -132,14 +143,7 @@ impl Rotation {
         self.show_earliest_end(view, &plan);
         self.update_metrics(&plan);
         self.metrics.leaving.set(moves::is_leaving(view).into());
-        let is_due = |last: Option<Instant>| last.is_none_or(|at| at.elapsed() >= WARN_EVERY);
-        if is_due(self.warned_at) {
-            if self.reporter(events).warn(&plan, view) {
-                self.warned_at = Some(Instant::now());
-            } else if is_due(self.warned_of_users_ca_at) && plan.phase.is_none() && report::warn_of_users_ca(view) {
-                self.warned_of_users_ca_at = Some(Instant::now());
-            }
-        }
+        self.warn(&plan, view, events);
         let (next, change) = match plan.step {
             Step::Stay if plan.phase.is_none() => return Ok(Checked::NoRotation),
             Step::Stay => return Ok(Checked::InProgress),

@@ -3,6 +3,7 @@
 mod cert_manager;
 mod installation;
 mod openbao;
+mod rollback;
 mod sidecars;
 
 use std::time::Duration;

@@ -34,6 +34,7 @@ pub struct Sentry {
 
 /// Flags, files and environment of a sentry.
 pub struct Start {
+    pub program: std::path::PathBuf,
     pub dir: TempDir,
     pub flags: Vec<String>,
     pub environment: Vec<(String, String)>,
@@ -44,7 +45,8 @@ pub struct Start {
 impl Start {
     /// Standalone mode with an empty configuration file and an empty credentials directory.
     pub fn standalone() -> Self {
-        let start = Self { dir: tempfile::tempdir().unwrap(), flags: Vec::new(), environment: Vec::new(), oidc: None };
+        let (program, dir) = (env!("CARGO_BIN_EXE_sentry").into(), tempfile::tempdir().unwrap());
+        let start = Self { program, dir, flags: Vec::new(), environment: Vec::new(), oidc: None };
         std::fs::write(start.dir.path().join("config.yaml"), "").unwrap();
         std::fs::create_dir(start.dir.path().join("creds")).unwrap();
         let path = |name: &str| start.dir.path().join(name).display().to_string();
@@ -80,7 +82,7 @@ impl Start {
     pub fn spawn(self) -> Sentry {
         let [grpc, health, metrics, free] = [(); 4].map(|()| free_port());
         let oidc = self.oidc.unwrap_or(free);
-        let mut sentry = Command::new(env!("CARGO_BIN_EXE_sentry"));
+        let mut sentry = Command::new(&self.program);
         sentry
             .args(&self.flags)
             // Go's spelling of flags.
