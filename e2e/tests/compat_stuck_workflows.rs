@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use cluster::wait_for;
 use e2e::trial::objects::component;
-use e2e::trial::{App, Trial, with_namespace};
+use e2e::trial::{App, Sidecar, Trial, with_namespace};
+use programs::progress::say;
 use serde_json::{Value, json};
 
 use crate::compat_check::{item, json};
@@ -23,6 +24,23 @@ async fn listed(trial: &Trial, id: &str, is_it: impl Fn(&Value) -> bool) -> Resu
         Ok(Some(()))
     })
     .await
+}
+
+async fn only_those_that_keep_failing_are_stuck(trial: &Trial, sidecar: &Sidecar) -> Result<()> {
+    // The SDK of the sample records the wait for an event as a timer.
+    let expected = [("loops", "ActivityFails", true), ("delegates", "Child", true), ("gives-up", "Timer", false)];
+    for (name, ..) in expected {
+        sidecar.ask("POST", &format!("/v1.0/workflows/dapr/{name}/start?instanceID={name}"), None).await?;
+    }
+    for (id, reason, is_stuck) in expected {
+        let is_it = |one: &Value| one["standstill"]["reason"] == reason && one["standstill"]["isStuck"] == is_stuck;
+        listed(trial, id, is_it).await?;
+        let described = json(trial, &["describe", "workflow", id, "--namespace", trial.namespace]).await?;
+        let words = described["standstill"].to_string();
+        ensure!(is_it(&described) && words.contains("card is declined") && !words.contains("terminate"), "{words}");
+        say(words);
+    }
+    Ok(())
 }
 
 async fn explain(trial: &Trial) -> Result<()> {
@@ -47,6 +65,8 @@ async fn explain(trial: &Trial) -> Result<()> {
         (json(trial, &describe).await?, json(trial, &[&describe[..], &["--payloads"]].concat()).await?);
     ensure!(item(&plain["history"], "name", "charge")?["ended"].is_string(), "{plain:#}");
     ensure!(!plain.to_string().contains("private") && whole.to_string().contains("private"), "{whole:#}");
+
+    only_those_that_keep_failing_are_stuck(trial, &sidecar).await?;
 
     trial.apply(app.replicas(0).deployment()).await?;
     listed(trial, "waits", |one| one["status"] == "unfinished" && one["standstill"]["reason"] == "NoWorker").await
