@@ -116,6 +116,15 @@ global:
   # may read Secrets in dapr_operator.secretNamespaces only. Check before whether your
   # applications work with that.
   hardened: false
+  # added: annotations of the Deployments and StatefulSets themselves, for tools that read
+  # them there. deploymentAnnotations and statefulsetAnnotations go to the pods.
+  workloadAnnotations: {}
+  # added: sizeLimit of the emptyDirs that the chart and the injector add, such as 1Gi.
+  # One in place of a volume claim gets the size of that claim. Empty: no limits.
+  emptyDirSizeLimit: ""
+  # added: true: the pods of the control plane that need the token of their service account
+  # have automountServiceAccountToken: true, for policies that turn it off where it is unset.
+  explicitTokenMounts: false
   # Each value is a template.
   k8sLabels:
     app.kubernetes.io/name: "{{ .Release.Name }}"
@@ -161,6 +170,9 @@ global:
     # true: a CiliumNetworkPolicy allows connections to the API server by its identity,
     # instead of ports and addresses.
     cilium: false
+    # true: CiliumNetworkPolicies let the API server and all nodes call the webhooks, in
+    # addition to webhookFrom. On Cilium, no peer of a NetworkPolicy matches a node.
+    ciliumWebhooks: false
 
 dapr_rbac:
   # added: true: Kubernetes' roles edit and admin may read Dapr's resources, as
@@ -528,6 +540,8 @@ dapr_scheduler:
     # Size in a new installation. An upgrade keeps that of the installed StatefulSet.
     storageSize: 16Gi
     inMemoryStorage: false
+    # added: as in a StatefulSet. With Delete, the jobs are deleted with their claims.
+    persistentVolumeClaimRetentionPolicy: {}
   etcdSpaceQuota: 9.2E
   etcdCompactionMode: revision
   etcdCompactionRetention: "10000"

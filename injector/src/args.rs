@@ -18,7 +18,7 @@ use crate::core::installation::{Actors, Installation, NativeSidecars, PullPolicy
 use crate::core::parse::is_truthy_or_empty;
 use crate::core::value_type::ValueType;
 use crate::sidecar_defaults::{
-    AnnotationsError, ResourcesError, cluster_domain, parse_annotations, parse_resources, parse_tolerations,
+    AnnotationsError, ResourcesError, cluster_domain, parse_annotations, parse_resources, parse_size, parse_tolerations,
 };
 
 /// Adds the Dapr sidecar to new pods.
@@ -52,6 +52,9 @@ pub struct Args {
     /// Set GOMEMLIMIT of a sidecar to 90 % of its memory limit, unless the pod sets that variable.
     #[arg(long)]
     pub go_mem_limit: bool,
+    /// The sizeLimit of each emptyDir that a pod gets, such as 1Gi; empty means none.
+    #[arg(long, value_name = "SIZE", default_value = "")]
+    pub empty_dir_size_limit: String,
     /// Default resources of sidecars as JSON: {"requests":{"cpu":"100m"},"limits":{"memory":"256Mi"}}; empty means
     /// none.
     #[arg(long, value_name = "JSON", default_value = "")]
@@ -126,6 +129,8 @@ pub enum ConfigError {
     Pattern { name: &'static str, source: PatternError },
     #[error("--sidecar-resources: {0}")]
     Resources(#[from] ResourcesError),
+    #[error("--empty-dir-size-limit: {0:?} is not {1}")]
+    SizeLimit(String, literals::quantity::NotAQuantity),
     #[error("--annotation-defaults: {0}")]
     Annotations(#[from] AnnotationsError),
     #[error(transparent)]
@@ -185,6 +190,8 @@ fn installation(
         native_sidecar_first: args.native_sidecar_first,
         tcp_keepalive: args.tcp_keepalive,
         go_mem_limit: args.go_mem_limit,
+        empty_dir_size_limit: parse_size(&args.empty_dir_size_limit)
+            .map_err(|why| ConfigError::SizeLimit(args.empty_dir_size_limit.clone(), why))?,
         entrypoint_tolerations: parse_tolerations(
             &environment.get("IGNORE_ENTRYPOINT_TOLERATIONS").unwrap_or_default(),
             warnings,

@@ -39,6 +39,11 @@ pub fn cluster_domain(
     }
 }
 
+/// Returns `None` for empty text.
+pub fn parse_size(text: &str) -> Result<Option<Quantity>, NotAQuantity> {
+    (!text.is_empty()).then(|| quantity::parse(text).map(|_| Quantity(text.to_owned()))).transpose()
+}
+
 /// Parses a JSON list of tolerations. Invalid text is ignored with a warning.
 ///
 /// The default in the chart's documentation has backslashes before its quotes, which are accepted too.

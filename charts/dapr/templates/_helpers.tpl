@@ -39,6 +39,31 @@ tags. It is left out if the image is a complete reference, which may be upstream
 {{ include "dapr.merged" (list (include "dapr.prometheusAnnotations" .scope | fromYaml) .extra (dict "dapr.io/control-plane" .name)) }}
 {{- end -}}
 
+{{- define "dapr.workloadAnnotations" -}}
+{{- with .Values.global.workloadAnnotations }}
+annotations:
+  {{- include "dapr.merged" (list .) | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* Annotations with which Argo CD neither prunes an object that the chart no longer renders, nor reports it as drift. */}}
+{{- define "dapr.neverPruned" -}}
+argocd.argoproj.io/sync-options: Prune=false
+argocd.argoproj.io/compare-options: IgnoreExtraneous
+{{- end -}}
+
+{{/* For a pod that needs the token of its service account. */}}
+{{- define "dapr.tokenMount" -}}
+{{- if .Values.global.explicitTokenMounts }}automountServiceAccountToken: true{{ end -}}
+{{- end -}}
+
+{{/* dict "scope" ., and optionally "medium", and "size" in place of global.emptyDirSizeLimit if that is set. */}}
+{{- define "dapr.emptyDir" -}}
+{{- $source := pick . "medium" -}}
+{{- with .scope.Values.global.emptyDirSizeLimit }}{{ $_ := set $source "sizeLimit" (include "dapr.text" (default . $.size)) }}{{ end -}}
+emptyDir: {{ toJson $source }}
+{{- end -}}
+
 {{- define "dapr.prometheusAnnotations" -}}
 {{- if .Values.global.prometheus.enabled }}
 prometheus.io/scrape: "true"

@@ -64,7 +64,10 @@ a pod, so the values have its addresses. With Cilium the list is empty, because 
 {{ ternary list (list (dict "ports" .apiServerPorts "peers" $peers)) (eq .cilium true) | toJson }}
 {{- end -}}
 
-{{/* dict "scope" . "name" name "apps" list: a CiliumNetworkPolicy that lets these pods connect to the API server. */}}
+{{/*
+dict "scope" . "name" name "apps" list: a CiliumNetworkPolicy that lets these pods connect to the API server. With "port",
+it lets the API server call that port instead. Such a call has the identity of the node that it comes from.
+*/}}
 {{- define "dapr.ciliumPolicy" -}}
 apiVersion: cilium.io/v2
 kind: CiliumNetworkPolicy
@@ -79,6 +82,13 @@ spec:
     - key: app
       operator: In
       values: {{ toJson .apps }}
+  {{- if .port }}
+  ingress:
+  - fromEntities: [kube-apiserver, remote-node, host]
+    toPorts:
+    - ports: [{protocol: TCP, port: {{ quote .port }}}]
+  {{- else }}
   egress:
   - toEntities: [kube-apiserver]
+  {{- end }}
 {{- end -}}

@@ -1,10 +1,5 @@
 {{/* The text that Helm prints after an installation. It is a template, so that a test can render it. */}}
-{{- define "dapr.notes" -}}
-{{- $index := .Files.Get "files/values-index.json" | fromJson }}
-{{- $unknown := include "dapr.unknownKeys" (dict "values" (omit .Values "dapr") "known" $index.known "path" "") }}
-{{- with .Values.dapr }}
-{{- $unknown = print $unknown (include "dapr.unknownKeys" (dict "values" . "known" $index.known "path" "dapr.")) }}
-{{- end }}
+{{- define "dapr.notes" }}
 Dapr {{ .Chart.AppVersion }} is installed as release {{ .Release.Name }} in namespace {{ .Release.Namespace }}, with these images:
 {{- include "dapr.imageNotes" . }}
 
@@ -13,21 +8,12 @@ To see its state:
   dapr status -k
 
 Documentation: https://docs.dapr.io
-{{- if $unknown }}
-
-> Warning: this chart does not know these values, so they have no effect:
-{{ trim $unknown | indent 4 }}
-{{- end }}
+{{- include "dapr.valueWarnings" . }}
 {{- include "dapr.sidecarNotes" . }}
-{{- include "dapr.pinnedImageNotes" . }}
 {{- include "dapr.hookNotes" . }}
 {{- if include "dapr.schedulerServesPlacement" .V }}
 
 The scheduler places actors, also for sidecars before 1.19. Placement is not installed.
-{{- else if .V.global.scheduler.placement.enabled }}
-
-> Warning: upstream's scheduler places actors, and placement is not installed. Sidecars
-> before 1.19 have no actors and no workflows.
 {{- end }}
 {{- if include "dapr.localImages" (dict "root" . "v" .V) }}
 
@@ -45,40 +31,10 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
   kubectl logs --namespace {{ .Release.Namespace }} --selector app=dapr-scheduler-server --tail=-1 | grep 'taken over'
 {{- end }}
 {{- include "dapr.storageNotes" . }}
-{{- if .V.dapr_sentry.tls.issuer.keyPEM }}
-
-> Warning: Helm stores dapr_sentry.tls, including the key of the certificate authority, in the
-> Secrets of its releases. To avoid that, write the Secret dapr-trust-bundle yourself, and
-> set dapr_sentry.tls.external.
-{{- end }}
-{{- if .V.global.allowDisruptiveUpgrade }}
-
-> Warning: global.allowDisruptiveUpgrade is set, so the next upgrade may cut running
-> sidecars off from the control plane. Remove it from the values now.
-{{- end }}
 {{- if and .Installed.hasAuthority (not .V.dapr_sentry.externalIssuer.trustAnchors) }}
 
 > Warning: this upgrade removes dapr_sentry.externalIssuer. Sentry now leaves your root for
 > one of its own, and all applications must restart. To undo that, restore the values.
-{{- end }}
-{{- if .V.dapr_sentry.externalIssuer.allowOutage }}
-
-> Warning: dapr_sentry.externalIssuer.allowOutage is set, so a move to another root may cut
-> running sidecars off. Remove it from the values when the new issuer signs.
-{{- end }}
-{{- if eq .V.global.daprControlPlaneOs "windows" }}
-
-> Warning: global.daprControlPlaneOs is windows, but this control plane has no
-> images for Windows.
-{{- end }}
-{{- $ours := list "dapr_operator" "dapr_sentry" "dapr_sidecar_injector" "dapr_placement" }}
-{{- if include "dapr.ownScheduler" .V }}{{ $ours = append $ours "dapr_scheduler" }}{{ end }}
-{{- range $name := $ours }}
-{{- if (index $.V $name).debug.enabled }}
-
-> Warning: {{ $name }}.debug.enabled runs the debugger /dlv, which the images of this
-> chart do not contain. Set an image that contains it.
-{{- end }}
 {{- end }}
 {{- end -}}
 
@@ -107,21 +63,6 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
 {{- define "dapr.imageNotes" -}}
 {{- range include "dapr.images" . | fromYamlArray }}
   {{ printf "%-10s" .program }} {{ .reference }}{{ if contains "/" .name }} (from {{ .key }}){{ end }}
-{{- end }}
-{{- end -}}
-
-{{- define "dapr.pinnedImageNotes" -}}
-{{- $keys := list }}
-{{- range include "dapr.images" . | fromYamlArray }}
-{{- $isChosen := or (eq .program "daprd") (and (eq .program "scheduler") (not (include "dapr.ownScheduler" $.V))) }}
-{{- if and (not $isChosen) (include "dapr.mayBeUpstreams" (dict "global" $.V.global "name" .name)) }}{{ $keys = append $keys .key }}{{ end }}
-{{- end }}
-{{- if $keys }}
-
-> Warning: these values name images outside of global.controlPlane.registry. If these are
-> upstream's, its services run, and the added values have no effect on them. Remove the
-> values, or set global.controlPlane.registry if the images are of this control plane:
-{{ join "\n" $keys | indent 4 }}
 {{- end }}
 {{- end -}}
 
@@ -171,10 +112,5 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 > Warning: 1Gi of storage for the scheduler may not be enough for production, and
 > an upgrade cannot change it. For a new installation consider at least 16Gi:
 >   --set dapr_scheduler.cluster.storageSize=16Gi
-{{- end }}
-{{- if eq (mod (int .V.dapr_placement.peers) 2) 0 }}
-
-> Warning: dapr_placement.replicas is {{ .V.dapr_placement.peers }}. An even number tolerates
-> no more failures than the odd number below it.
 {{- end }}
 {{- end -}}

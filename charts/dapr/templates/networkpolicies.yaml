@@ -66,6 +66,12 @@ operator asks placement for stranded sidecars. */}}
   "ingress" list
   "egress" (list $toSentry (dict "ports" (list 2380) "peers" (index $pods "dapr-scheduler-server")))) }}
 {{- end }}
+{{- if $policy.ciliumWebhooks }}
+{{- range $app, $port := dict "dapr-operator" 19443 "dapr-sidecar-injector" 4000 }}
+---
+{{ include "dapr.ciliumPolicy" (dict "scope" $.Scope.dapr_config "name" (print $app "-webhook") "apps" (list $app) "port" $port) }}
+{{- end }}
+{{- end }}
 {{- if $policy.cilium }}
 ---
 {{ include "dapr.ciliumPolicy" (dict "scope" .Scope.dapr_config "name" "dapr-to-api-server"

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
@@ -33,6 +34,7 @@ pub struct Installation {
     pub tcp_keepalive: bool,
     /// Whether `GOMEMLIMIT` follows from a sidecar's memory limit.
     pub go_mem_limit: bool,
+    pub empty_dir_size_limit: Option<Quantity>,
     /// If a pod has one of these tolerations, the sidecar's `command` is set.
     pub entrypoint_tolerations: Vec<Toleration>,
     pub default_resources: Option<ResourceRequirements>,

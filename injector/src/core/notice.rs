@@ -47,7 +47,8 @@ impl Notice {
                 ("SidecarInjectionSkipped", findings.first()?.to_string())
             }
             Outcome::Denied(denial) => ("SidecarInjectionFailed", format!("no pod is created: {denial}")),
-            Outcome::Injected | Outcome::HasSidecar | Outcome::NotAPod | Outcome::NotAsked => return None,
+            Outcome::HasSidecar => ("SidecarCannotStart", findings.first()?.to_string()),
+            Outcome::Injected | Outcome::NotAPod | Outcome::NotAsked => return None,
         };
         // The pod may have been refused for its size, and its list of owners can take 30 times the memory of its text.
         let pod = request.object.filter(|pod| !request.dry_run && size::check_json(pod.get()).is_ok())?;

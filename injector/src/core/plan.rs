@@ -68,7 +68,7 @@ pub fn plan(
 ) -> Injection {
     findings.extend(unknown_flags(pod, options.container.image.unwrap_or(&context.installation.image)));
     let place = place(pod, options, context.installation);
-    let components = plan_components(pod, &app_id, options, context, findings);
+    let mut components = plan_components(pod, &app_id, options, context, findings);
     let mut volumes = Vec::new();
     let mut mounts = volumes::annotated_mounts(pod, &options.container);
     if options.api.socket_path.is_some() {
@@ -78,6 +78,10 @@ pub fn plan(
     if context.token_volume == TokenVolume::Project {
         volumes.push(volumes::token_volume(&context.installation.sentry_id));
         mounts.push(volumes::token_mount());
+    }
+    let of_components = components.iter_mut().flat_map(|it| it.additions.volumes.iter_mut().chain([&mut it.volume]));
+    for empty_dir in volumes.iter_mut().chain(of_components).filter_map(|volume| volume.empty_dir.as_mut()) {
+        empty_dir.size_limit.clone_from(&context.installation.empty_dir_size_limit);
     }
     let component_mount = components.as_ref().map(|components| &components.mount);
     findings.extend(component_mount.and_then(|mount| second_volume(pod, options, &mount.mount_path)));

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use super::annotations::{CONFIG, ENABLED, SKIPPED};
 use super::answer::{Answer, Response};
 use super::app_id::{self, SidecarAppId};
-use super::checks::check_pod;
+use super::checks::{check_pod, token_of_sidecar};
 use super::context::{PodContext, ReviewContext};
 use super::defaults::Defaults;
 use super::finding::{Effect, PodFinding, Problem, cut, quoted};
@@ -121,7 +121,7 @@ fn skip(request: &Request<'_>, outcome: Outcome, finding: PodFinding) -> Decisio
 fn inject(mut pod: Pod, namespace: &str, context: &ReviewContext<'_>) -> Result<Decision, Denial> {
     let trust_anchors = context.trust_anchors.ok_or(Denial::NoTrustAnchors)?;
     if pod.has_sidecar() {
-        return Ok(Outcome::HasSidecar.into());
+        return Ok(Decision { findings: Vec::from_iter(token_of_sidecar(&pod)), ..Outcome::HasSidecar.into() });
     }
     let app_id = SidecarAppId::of(&pod)?;
     let defaults = Defaults::new(context.cluster.defaults_of(namespace), &context.installation.annotation_defaults);

@@ -140,7 +140,8 @@ fn environment(options: &Options<'_>, context: &PodContext<'_>) -> Vec<EnvVar> {
         env.push(from_field("DAPR_HOST_IP", "status.podIP"));
     }
     let plain_entries = env_list::entries(options.container.env);
-    let secret_entries = env_list::entries(options.container.env_from_secret);
+    let mut secret_entries = env_list::entries(options.container.env_from_secret);
+    secret_entries.retain(|entry| !entry.lacks_a_part());
     for entry in &plain_entries {
         env.push(plain(entry.name, entry.value));
     }

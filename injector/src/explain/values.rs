@@ -47,6 +47,7 @@ pub struct ChartSettings {
     native_sidecar_first: bool,
     tcp_keepalive: bool,
     go_mem_limit: bool,
+    empty_dir_size_limit: String,
     annotations: String,
     resources: String,
 }
@@ -98,6 +99,7 @@ impl ChartSettings {
             native_sidecar_first: text("/dapr_sidecar_injector/nativeSidecarFirst") == "true",
             tcp_keepalive: text("/dapr_sidecar_injector/tcpKeepalive") == "true",
             go_mem_limit: text("/dapr_sidecar_injector/sidecarGoMemLimit") == "true",
+            empty_dir_size_limit: text("/global/emptyDirSizeLimit"),
             annotations: text("/dapr_sidecar_injector/annotationDefaults"),
             resources: text("/dapr_sidecar_injector/resources/sidecarContainer"),
         }
@@ -110,6 +112,7 @@ impl ChartSettings {
             native_sidecar_first: self.native_sidecar_first,
             tcp_keepalive: self.tcp_keepalive,
             go_mem_limit: self.go_mem_limit,
+            empty_dir_size_limit: self.empty_dir_size_limit.clone(),
             annotation_defaults: self.annotations.clone(),
             sidecar_resources: self.resources.clone(),
             ..args
@@ -137,7 +140,7 @@ mod tests {
     use super::*;
 
     /// Variables of the injector itself, and those that combine several values.
-    const OTHERS: [&str; 12] = [
+    const OTHERS: [&str; 13] = [
         "DAPR_TRUST_ANCHORS_FILE",
         "DAPR_SENTRY_ADDRESS",
         "DAPRCP_INJECTOR_ADVICE",
@@ -146,6 +149,7 @@ mod tests {
         "DAPRCP_INJECTOR_NATIVE_SIDECAR_FIRST",
         "DAPRCP_INJECTOR_TCP_KEEPALIVE",
         "DAPRCP_INJECTOR_GO_MEM_LIMIT",
+        "DAPRCP_INJECTOR_EMPTY_DIR_SIZE_LIMIT",
         "DAPRCP_INJECTOR_SIDECAR_RESOURCES",
         "DAPRCP_INJECTOR_ANNOTATION_DEFAULTS",
         "ACTORS_SERVICE_ADDRESS",

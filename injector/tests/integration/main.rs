@@ -16,5 +16,6 @@ mod native;
 mod properties;
 mod repairs;
 mod serving;
+mod strict;
 mod support;
 mod webhook;

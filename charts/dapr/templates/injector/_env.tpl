@@ -47,6 +47,10 @@ upstream's image would refuse unknown flags. */}}
 - name: DAPRCP_INJECTOR_GO_MEM_LIMIT
   value: "true"
 {{- end }}
+{{- with $values.global.emptyDirSizeLimit }}
+- name: DAPRCP_INJECTOR_EMPTY_DIR_SIZE_LIMIT
+  value: {{ include "dapr.text" . | quote }}
+{{- end }}
 {{- with $values.resources.sidecarContainer }}
 - name: DAPRCP_INJECTOR_SIDECAR_RESOURCES
   value: {{ toJson . | quote }}

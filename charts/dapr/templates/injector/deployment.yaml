@@ -9,6 +9,7 @@ metadata:
   labels:
     app: dapr-sidecar-injector
     {{- include "dapr.labels" . | nindent 4 }}
+  {{- include "dapr.workloadAnnotations" . | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
@@ -26,6 +27,7 @@ spec:
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
       serviceAccountName: dapr-injector
+      {{- include "dapr.tokenMount" . | nindent 6 }}
       enableServiceLinks: false
       {{- with .Values.global.initContainers.injector }}
       initContainers:

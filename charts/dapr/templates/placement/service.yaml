@@ -48,6 +48,7 @@ metadata:
   annotations:
     # Running sidecars still need it after a rollback to a chart without it.
     helm.sh/resource-policy: keep
+    {{- include "dapr.neverPruned" . | nindent 4 }}
 spec:
   selector:
     {{- toYaml $selector | nindent 4 }}

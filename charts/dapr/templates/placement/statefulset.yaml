@@ -15,6 +15,7 @@ metadata:
   labels:
     app: dapr-placement-server
     {{- include "dapr.labels" . | nindent 4 }}
+  {{- include "dapr.workloadAnnotations" . | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: dapr-placement-server
@@ -35,6 +36,8 @@ spec:
       terminationGracePeriodSeconds: 60
       {{- if include "dapr.needsNoToken" .Values.global }}
       automountServiceAccountToken: false
+      {{- else }}
+      {{- include "dapr.tokenMount" . | nindent 6 }}
       {{- end }}
       {{- if ne (toString .Values.fsGroup) "" }}
       securityContext:
@@ -103,7 +106,7 @@ spec:
       volumes:
       {{- if and $keepsLog (not $claims) }}
       - name: raft-log
-        emptyDir: {}
+        {{ include "dapr.emptyDir" (dict "scope" . "size" .Values.volumeclaims.storageSize) }}
       {{- end }}
       {{- include "dapr.identityVolumes" . | nindent 6 }}
       {{- with .Values.global.extraVolumes.placement }}

@@ -1,6 +1,7 @@
 {{- include "dapr.prepare" . }}
 {{- with .Scope.dapr_rbac }}
 {{ include "dapr.serviceAccount" (dict "scope" . "name" "injector") }}
+{{- if $.V.dapr_sidecar_injector.enabled }}
 ---
 {{ include "dapr.roleHead" (dict "scope" . "kind" "ClusterRole" "name" "dapr-injector") }}
 rules:
@@ -24,6 +25,7 @@ rules:
 {{- end }}
 ---
 {{ include "dapr.binding" (dict "scope" . "kind" "ClusterRole" "name" "dapr-injector" "account" "dapr-injector") }}
+{{- end }}
 ---
 {{ include "dapr.roleHead" (dict "scope" . "kind" "Role" "name" "dapr-injector") }}
 rules:

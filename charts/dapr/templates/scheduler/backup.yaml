@@ -30,6 +30,8 @@ spec:
           serviceAccountName: dapr-scheduler
           {{- if .Values.global.mtls.mountSentryVolume }}
           automountServiceAccountToken: false
+          {{- else }}
+          {{- include "dapr.tokenMount" . | nindent 10 }}
           {{- end }}
           enableServiceLinks: false
           {{- if int .Values.securityContext.fsGroup }}

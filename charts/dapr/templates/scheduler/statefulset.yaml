@@ -14,6 +14,7 @@ metadata:
   labels:
     app: dapr-scheduler-server
     {{- include "dapr.labels" . | nindent 4 }}
+  {{- include "dapr.workloadAnnotations" . | nindent 2 }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: dapr-scheduler-server
@@ -24,6 +25,9 @@ spec:
   {{- with $claims }}
   volumeClaimTemplates:
   {{- . | nindent 2 }}
+  {{- end }}
+  {{- with and $claims .Values.cluster.persistentVolumeClaimRetentionPolicy }}
+  persistentVolumeClaimRetentionPolicy: {{ toJson . }}
   {{- end }}
   template:
     metadata:
@@ -36,6 +40,7 @@ spec:
         {{- include "dapr.podAnnotations" (dict "scope" . "name" "scheduler" "extra" .Values.statefulsetAnnotations) | nindent 8 }}
     spec:
       serviceAccountName: dapr-scheduler
+      {{- include "dapr.tokenMount" . | nindent 6 }}
       enableServiceLinks: false
       {{- if eq .Values.implementation "rust" }}
       # A replica may wait 40 s until those that leave for good have given up their votes.
@@ -103,11 +108,10 @@ spec:
       volumes:
       {{- if not $claims }}
       - name: dapr-scheduler-data-dir
-        emptyDir:
-          medium: Memory
+        {{ include "dapr.emptyDir" (dict "scope" . "medium" "Memory" "size" .Values.cluster.storageSize) }}
       {{- end }}
       - name: dapr-scheduler-writeable-identity
-        emptyDir: {}
+        {{ include "dapr.emptyDir" (dict "scope" .) }}
       {{- include "dapr.identityVolumes" . | nindent 6 }}
       {{- with .Values.global.extraVolumes.scheduler }}
       {{- toYaml . | nindent 6 }}

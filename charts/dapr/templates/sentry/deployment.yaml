@@ -8,6 +8,7 @@ metadata:
   labels:
     app: dapr-sentry
     {{- include "dapr.labels" . | nindent 4 }}
+  {{- include "dapr.workloadAnnotations" . | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
@@ -21,6 +22,7 @@ spec:
         {{- include "dapr.podAnnotations" (dict "scope" . "name" "sentry" "extra" .Values.deploymentAnnotations) | nindent 8 }}
     spec:
       serviceAccountName: dapr-sentry
+      {{- include "dapr.tokenMount" . | nindent 6 }}
       enableServiceLinks: false
       {{- with .Values.global.initContainers.sentry }}
       initContainers:

@@ -13,8 +13,9 @@ metadata:
   labels:
     app: dapr-sentry
     {{- include "dapr.labels" . | nindent 4 }}
-{{- if and $tls.issuer.certPEM $tls.issuer.keyPEM $tls.root.certPEM }}
   annotations:
+    {{- include "dapr.neverPruned" . | nindent 4 }}
+{{- if and $tls.issuer.certPEM $tls.issuer.keyPEM $tls.root.certPEM }}
     # Sentry does not rotate it unasked, because the next upgrade or rollback would restore it.
     dapr.io/ca-in-values: "true"
 data:

@@ -98,6 +98,7 @@ spec:
     spec:
       restartPolicy: Never
       serviceAccountName: dapr-upgrade{{ if eq $command "finish" }}-finish{{ end }}
+      {{- include "dapr.tokenMount" . | nindent 6 }}
       enableServiceLinks: false
       containers:
       - name: dapr-upgrade

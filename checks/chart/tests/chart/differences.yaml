@@ -284,3 +284,12 @@
 - object: Secret/dapr-trust-bundle
   path: /metadata/annotations/dapr.io/ca-in-values
   why: keeps sentry from rotating a CA that the next upgrade would restore
+
+# GitOps.
+- object: Secret/dapr-trust-bundle
+  path: /metadata/annotations*
+  why: Argo CD must not prune the certificate authority
+- object: ConfigMap/dapr-chart-warnings
+  why: Helm prints no notes of a subchart, so `kubectl dapr check` shows their warnings
+- object: ClusterRole*/dapr-injector
+  why: a disabled injector gets no rights in the cluster

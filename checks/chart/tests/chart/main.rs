@@ -20,6 +20,7 @@ mod monitoring;
 mod network;
 mod notes;
 mod objects;
+mod platforms;
 mod render;
 mod scheduler_placement;
 mod upgrades;

@@ -207,7 +207,21 @@ fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<PodFinding>
     let has_own = mounts.any(|(_, path)| API_TOKEN_PATH.starts_with(path.trim_end_matches('/')))
         || env_list::entries(container.env).iter().any(|variable| variable.name == "KUBECONFIG");
     let is_needed = !options.control.disable_builtin_secret_store && !has_own;
-    (is_needed && pod.spec.automount_service_account_token == Some(false)).then(|| {
+    missing_token(pod).filter(|_| is_needed)
+}
+
+/// The same for a pod that has its sidecar. A later webhook may have turned the token off.
+pub fn token_of_sidecar(pod: &Pod) -> Option<PodFinding> {
+    let sidecar = pod.all_containers().find(|container| container.name == super::pod::SIDECAR_NAME)?;
+    let has_own =
+        sidecar.volume_mounts.iter().any(|it| API_TOKEN_PATH.starts_with(it.mount_path.trim_end_matches('/')))
+            || sidecar.env.iter().any(|variable| variable.name == "KUBECONFIG");
+    let is_injected = sidecar.volume_mounts.iter().any(|mount| mount.mount_path == super::TOKEN_PATH);
+    missing_token(pod).filter(|_| is_injected && !has_own && !sidecar.mentions("disable-builtin-k8s-secret-store"))
+}
+
+fn missing_token(pod: &Pod) -> Option<PodFinding> {
+    (pod.spec.automount_service_account_token == Some(false)).then(|| {
         let what = format!("is false, but {} is not \"true\"", key::DISABLE_SECRET_STORE.key);
         PodFinding::new(AUTOMOUNT, Problem::Conflict { what }, Effect::Exits)
     })

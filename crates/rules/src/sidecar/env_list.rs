@@ -10,6 +10,13 @@ pub struct Entry<'a> {
     pub value: &'a str,
 }
 
+impl Entry<'_> {
+    /// Whether a part of `NAME=secret:key` is empty, as after a template whose value is unset.
+    pub fn lacks_a_part(&self) -> bool {
+        self.name.is_empty() || secret_source(self.value).is_some_and(|it| it.secret.is_empty() || it.key.is_empty())
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SecretSource<'a> {
     pub secret: &'a str,

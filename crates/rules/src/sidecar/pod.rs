@@ -91,12 +91,18 @@ pub struct Container {
     #[serde(deserialize_with = "or_null")]
     pub volume_mounts: Vec<Mount>,
     ports: Option<Box<RawValue>>,
+    args: Option<Box<RawValue>>,
 }
 
 impl Container {
     /// Those that it declares; none if they have another form.
     pub fn ports(&self) -> Vec<ContainerPort> {
         self.ports.as_ref().and_then(|ports| serde_json::from_str(ports.get()).ok()).unwrap_or_default()
+    }
+
+    /// Whether any of its arguments contains this word, which needs no escapes in JSON.
+    pub fn mentions(&self, word: &str) -> bool {
+        self.args.as_ref().is_some_and(|args| args.get().contains(word))
     }
 
     /// Whether another volume is mounted at `path`, where `volume` belongs.

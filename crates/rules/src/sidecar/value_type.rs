@@ -206,7 +206,8 @@ fn secrets(list: &str) -> Option<(Problem, Effect)> {
     env_list::entries(list).into_iter().find_map(|entry| {
         let effect = match env_list::secret_source(entry.value) {
             None => Effect::Ignored,
-            Some(source) if !is_subdomain(source.secret) || source.key.is_empty() => Effect::Refused,
+            Some(_) if entry.lacks_a_part() => Effect::Ignored,
+            Some(source) if !is_subdomain(source.secret) => Effect::Refused,
             Some(_) => return None,
         };
         Some((Problem::malformed(entry.value, format!("secret:key, the value of {}", quoted(entry.name))), effect))
@@ -283,8 +284,8 @@ mod tests {
             (ValueType::Variables, "nothing", "ignored"),
             (ValueType::Variables, "A = b", "fails"),
             (ValueType::SecretVariables, "X=a:b:c", "ignored"),
-            (ValueType::SecretVariables, "X=", "refused"),
-            (ValueType::SecretVariables, "X=a:", "refused"),
+            (ValueType::SecretVariables, "X=", "ignored"),
+            (ValueType::SecretVariables, "X=a:", "ignored"),
             (ValueType::SecretVariables, "X=My_Secret:k", "refused"),
             (ValueType::Secret, "My_Secret", "refused"),
             (ValueType::Mounts, "slips:/tmp/slips:rw", "ignored"),
