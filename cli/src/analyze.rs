@@ -17,7 +17,7 @@ use std::io::{self, Write};
 
 pub use args::Args;
 use args::{Format, Threshold};
-pub use files::Error;
+pub use files::{Error, all_documents};
 pub use load::{Loaded, read};
 use rules::{Finding, Inventory, Severity};
 use serde_json::json;

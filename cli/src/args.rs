@@ -36,6 +36,9 @@ pub enum Command {
         /// Check whether this release can be installed, or replace the installed one.
         #[arg(long)]
         pre: bool,
+        /// With --pre: name the changes in these rendered manifests that would cut off running pods; - is standard input.
+        #[arg(long, short, value_name = "FILE", requires = "pre")]
+        filename: Option<std::path::PathBuf>,
         /// Also exit with 1 after a warning, and if something could not be checked.
         #[arg(long)]
         strict: bool,

@@ -19,7 +19,9 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
 use crate::core::certificate::{self, RetiredRoots};
-use crate::core::check::{Definition, Facts, Prerequisites, Probe, RIGHTS, Report, Right, Setup, is_settling};
+use crate::core::check::{
+    Definition, Facts, Manifests, Prerequisites, Probe, RIGHTS, Report, Right, Setup, is_settling,
+};
 use crate::core::health::Apps;
 use crate::core::pod::Pod;
 use crate::core::resource::Survey;
@@ -130,10 +132,15 @@ pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>, 
     (Report::health(&facts).with_apps(&apps, facts.now), apps)
 }
 
-pub async fn readiness(cluster: &Cluster, kubernetes: String, scope: Option<&str>) -> Report {
+pub async fn readiness(
+    cluster: &Cluster,
+    kubernetes: String,
+    scope: Option<&str>,
+    manifests: Option<&Manifests>,
+) -> Report {
     let facts = facts(cluster, kubernetes, inventory::survey(cluster, scope).map(Arc::new));
     let (facts, prerequisites) = tokio::join!(facts, prerequisites(cluster));
-    Report::readiness(&facts, &prerequisites)
+    Report::readiness(&facts, &prerequisites).with_changes(manifests, &facts)
 }
 
 /// Asks again while a webhook is settling. Only another request shows that it is reached.
@@ -168,6 +175,8 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         published,
         issuer_chain,
         backups,
+        budgets,
+        warnings,
         survey,
     ) = tokio::join!(
         join_all(CRDS.map(|yaml| definition(cluster, yaml))),
@@ -179,6 +188,8 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         control_plane::published(cluster),
         control_plane::issuer_chain(cluster),
         cluster.own_objects::<CronJob>().get("dapr-scheduler-backup"),
+        cluster.own_objects().list(Some),
+        cluster.own_objects::<k8s::ConfigMap>().get("dapr-chart-warnings"),
         survey,
     );
     Facts {
@@ -195,6 +206,8 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         anchors: published.map(|config_map| certificate::published(&config_map)),
         issuer_chain,
         backups,
+        budgets: budgets.unwrap_or_default(),
+        chart_warnings: warnings.ok().and_then(|it| it.data?.remove("warnings")).unwrap_or_default(),
         faulty_objects: survey.faulty(),
         pods: survey.listed_pods(),
     }

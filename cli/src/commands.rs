@@ -14,7 +14,7 @@ use upgrade_hooks::{Release, Step, leftovers};
 use crate::args::{Args, Command, Described, Format, Output, Restart, Watch, Workflows};
 use crate::cluster::Cluster;
 use crate::connection::{CHECK_TIME, Connection, TIME};
-use crate::core::check::{Report, Status};
+use crate::core::check::{Manifests, Report, Status};
 use crate::core::resource::{Gap, none_unless};
 use crate::core::restart::plan::Action;
 use crate::core::role::Role;
@@ -84,8 +84,9 @@ async fn connect_to_namespace(flags: &Connection, what: &str) -> Result<Cluster>
 /// Returns the exit code. `plugin`: its version.
 pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) -> Result<u8> {
     match command {
-        Command::Check { pre, strict, watch, output } => {
-            let report = Box::pin(check(&flags, pre, watch)).await?;
+        Command::Check { pre, filename, strict, watch, output } => {
+            let manifests = filename.as_deref().map(manifests).transpose()?;
+            let report = Box::pin(check(&flags, pre, manifests.as_ref(), watch)).await?;
             print(output, &report, || report.text(colours()))?;
             ensure!(!report.is_blind(), "the control plane could not be checked");
             let passed = if strict { report.passes_strictly() } else { report.count(Status::Failed) == 0 };
@@ -171,12 +172,18 @@ async fn upgrade(flags: &Connection, step: Step) -> Result<()> {
 }
 
 /// Looks at the apps of all namespaces, unless the flag names one.
-async fn check(flags: &Connection, is_pre: bool, watch: Watch) -> Result<Report> {
+fn manifests(file: &std::path::Path) -> Result<Manifests> {
+    Manifests::new(analyze::all_documents(file).map_err(|error| anyhow!("{error}"))?).with_context(|| {
+        format!("{} has no Deployment dapr-sentry; give the output of `helm template`, not values", file.display())
+    })
+}
+
+async fn check(flags: &Connection, is_pre: bool, manifests: Option<&Manifests>, watch: Watch) -> Result<Report> {
     let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(CHECK_TIME)).await?;
     let kubernetes = cluster.greet().await?;
     let scope = flags.namespace.as_deref().filter(|_| !flags.all_namespaces);
     if is_pre {
-        return Ok(Box::pin(check::readiness(&cluster, kubernetes, scope)).await);
+        return Ok(Box::pin(check::readiness(&cluster, kubernetes, scope, manifests)).await);
     }
     Ok(check::health(&watching(cluster, watch), kubernetes, scope, Asked::All).await.0)
 }

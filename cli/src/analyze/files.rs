@@ -81,6 +81,13 @@ pub fn first_document(name: &str, text: &str) -> Result<Value, Error> {
     Ok(first)
 }
 
+/// Those of a file, or of standard input for `-`.
+pub fn all_documents(path: &Path) -> Result<Vec<Value>, Error> {
+    let (name, mut all) = (name(path), Vec::new());
+    let text = if name == "-" { text(&name, io::stdin()) } else { file_text(path) }?;
+    documents(&name, &text, &mut |value, _| all.push(value)).map(|()| all)
+}
+
 fn documents(name: &str, text: &str, found: &mut impl FnMut(Value, Positions)) -> Result<(), Error> {
     yaml::documents(text, found).map_err(|error| {
         // The parser may notice a mistake only in the next line.

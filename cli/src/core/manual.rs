@@ -5,9 +5,9 @@ macro_rules! pages {
 }
 
 pub const PAGES: &[(&str, &str)] = pages! {
-    "analyze" "apps" "backup" "differences" "external-issuer" "injector" "install" "kubectl-dapr" "limits" "operator"
-    "placement" "production" "restart" "scheduler" "security" "sentry" "support" "troubleshooting" "tutorial" "upgrade"
-    "workflows"
+    "analyze" "apps" "backup" "differences" "external-issuer" "gitops" "injector" "install" "kubectl-dapr" "limits"
+    "operator" "placement" "platforms" "production" "restart" "scheduler" "security" "sentry" "support"
+    "troubleshooting" "tutorial" "upgrade" "workflows"
 };
 
 /// The command that shows what a link such as `docs/apps.md#health` leads to.

@@ -63,6 +63,8 @@ pub struct Container {
     pub version: Option<String>,
     arguments: Vec<String>,
     pub anchors: Vec<Certificate>,
+    /// The one in which a sidecar expects the control plane.
+    pub trust_domain: Option<String>,
     pub is_running: bool,
     pub is_ready: bool,
     /// The beginning of the current run.
@@ -193,6 +195,7 @@ impl Container {
             version: container.image.as_deref().and_then(tag).map(Into::into),
             arguments: container.command.iter().chain(&container.args).flatten().cloned().collect(),
             anchors: Certificate::from_pem(anchors.unwrap_or_default().as_bytes()),
+            trust_domain: variable("DAPR_CONTROLPLANE_TRUST_DOMAIN").and_then(|variable| variable.value.clone()),
             is_running: running.is_some(),
             restarts: status.and_then(|status| status.restart_count.try_into().ok()).unwrap_or_default(),
             is_ready,

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde_json::Value;
 
 use crate::core::certificate::{Certificate, RetiredRoots};
@@ -35,6 +36,10 @@ pub struct Facts {
     pub issuer_chain: Seen<Vec<Certificate>>,
     /// The CronJob that the chart has if backups are scheduled.
     pub backups: Seen<CronJob>,
+    /// Those beside the control plane; none if they cannot be read.
+    pub budgets: Vec<PodDisruptionBudget>,
+    /// The warnings about the values in Helm's notes; empty if they cannot be read.
+    pub chart_warnings: String,
     /// The pods of all apps.
     pub pods: Seen<Vec<Pod>>,
     /// The objects for which `analyze` finds an error.

@@ -8,6 +8,8 @@ mod crds;
 mod differences;
 mod facts;
 mod hooks;
+mod manifests;
+mod platform;
 mod services;
 mod sidecars;
 mod stores;
@@ -31,6 +33,7 @@ use super::words::{count, printable};
 pub use cluster::{Prerequisites, RIGHTS, Right};
 pub use differences::Setup;
 pub use facts::{Definition, Facts, Probe};
+pub use manifests::Manifests;
 pub use verdict::{Status, Verdict};
 pub use webhooks::is_settling;
 
@@ -105,6 +108,15 @@ impl Report {
         report
     }
 
+    /// Adds what these manifests would do to the running pods.
+    pub fn with_changes(mut self, manifests: Option<&Manifests>, facts: &Facts) -> Self {
+        for (id, verdict) in manifests.filter(|_| !facts.lacks_control_plane()).iter().flat_map(|it| it.changes(facts))
+        {
+            self.add(id, verdict);
+        }
+        self
+    }
+
     fn add_differences(&mut self, facts: &Facts, setup: &Seen<Setup>) {
         match setup {
             _ if facts.service(Role::Operator).is_none_or(Service::is_ours) => {}
@@ -119,6 +131,10 @@ impl Report {
         }
         self.add("versions", services::versions(facts));
         self.add("unfinished-upgrade", hooks::unfinished_upgrade(facts));
+        for (number, verdict) in (1..).zip(platform::chart_warnings(facts)) {
+            self.add(&format!("chart-warning-{number}"), verdict);
+        }
+        self.add("disruption-budgets", platform::overlapping_budgets(facts));
         self.add("watches", facts.of_service(Role::Operator, services::watches));
         self.add("injector-webhook", facts.of_service(Role::Injector, |_| Some(webhooks::injection(facts))));
         self.add("conversion-webhook", webhooks::conversion(facts));

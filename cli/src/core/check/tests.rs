@@ -2,6 +2,7 @@
 
 mod actors;
 mod hooks;
+mod platforms;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -58,6 +59,8 @@ fn healthy() -> Facts {
         retired_roots: crate::core::certificate::RetiredRoots::default(),
         issuer_chain: Ok(certificates(300)),
         backups: Err(Unseen::Absent),
+        budgets: Vec::new(),
+        chart_warnings: String::new(),
         pods: Ok(vec![pod]),
         faulty_objects: Ok(Vec::new()),
     }

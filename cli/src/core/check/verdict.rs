@@ -39,6 +39,11 @@ impl Verdict {
         Self { status: Status::Warning, message: message.into(), fix: Some(fix.into()), link: Some(link) }
     }
 
+    /// For what a setup can live with, so that it passes `--strict`.
+    pub(super) fn note(message: &str, fix: &str, link: &'static str) -> Self {
+        Self { status: Status::Ok, ..Self::warning(format!("note: {message}"), fix, link) }
+    }
+
     pub(super) fn failed(message: impl Into<String>, fix: impl Into<String>, link: &'static str) -> Self {
         Self { status: Status::Failed, ..Self::warning(message, fix, link) }
     }

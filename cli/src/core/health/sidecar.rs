@@ -20,8 +20,11 @@ const SERVICES: [(Role, &[&str]); 4] = [
     (Role::Scheduler, &["scheduler", "Scheduler"]),
     (Role::Placement, &["placement"]),
 ];
-pub const UNREACHABLE: [&str; 7] = [
+pub const UNREACHABLE: [&str; 9] = [
     "connection refused",
+    // Cilium's answers for a Service without endpoints.
+    "connect: operation not permitted",
+    "no route to host",
     "no such host",
     "i/o timeout",
     "deadline exceeded",
@@ -118,6 +121,8 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
         rule::NO_TOKEN.fix
     } else if line.has_any(&["couldn't find", "has not been registered"]) {
         "correct its type and version, or use a sidecar that has this component"
+    } else if line.has_any(&["i/o timeout", "deadline exceeded", "init timeout"]) {
+        &format!("{START_SERVER}; a network policy may also drop the connection")
     } else if line.has_any(&UNREACHABLE) {
         START_SERVER
     } else if line.has_any(&UNAUTHORIZED) {

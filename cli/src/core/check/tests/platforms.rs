@@ -1,0 +1,69 @@
+//! Rendered manifests, generated budgets and hidden warnings. `e2e/tests/compat_gitops.rs` has them from the chart.
+
+use super::*;
+
+fn workload(role: Role, argument: &str) -> Value {
+    let (name, metadata) = (role.workload(), json!({"name": role.workload(), "namespace": "dapr-system"}));
+    let labels = json!({"app": name, "dapr.io/implementation": "rust"});
+    let pod = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": name, "args": [argument]}]}});
+    json!({"kind": "Deployment", "metadata": metadata, "spec": {"replicas": 1, "template": pod}})
+}
+
+fn object(kind: &str, name: &str, (key, value): (&str, Value)) -> Value {
+    json!({"kind": kind, "metadata": {"name": name}, key: value})
+}
+
+#[test]
+fn each_change_of_what_running_sidecars_rely_on_is_named() {
+    let mut facts = healthy();
+    let flags = ["--enable-mtls", "--sentry-address", "dapr-sentry.dapr-system.svc.cluster.local:443"];
+    let mut daprd = sample::pod_with("cart-0", "1.18.11", &flags).container.unwrap();
+    (daprd.trust_domain, daprd.anchors) = (Some("cluster.local".into()), facts.anchors.clone().unwrap());
+    app(&mut facts).container = Some(daprd);
+    let slice = json!({"metadata": {"labels": {"kubernetes.io/service-name": "dapr-sentry"}}});
+    facts.endpoint_slices = Ok(vec![typed(&slice)]);
+    each(&mut facts, Role::Scheduler, |replica| replica.pod.is_ours = false);
+
+    let sentry = workload(Role::Sentry, "--trust-domain=cluster.local");
+    let service = |port: u16| object("Service", "dapr-sentry", ("spec", json!({"ports": [{"port": port}]})));
+    let mtls = |is_on: bool| object("Configuration", "daprsystem", ("spec", json!({"mtls": {"enabled": is_on}})));
+    let mut moved = sentry.clone();
+    moved["metadata"]["namespace"] = "default".into();
+    let other_ca = object("ConfigMap", "dapr-trust-bundle", ("data", json!({"ca.crt": root(300)})));
+    for (changed, expected) in [
+        (mtls(true), None),
+        (workload(Role::Operator, "--watch-namespace=dapr-system,shop"), None),
+        (moved, Some("manifests-namespace: Failed: namespace default")),
+        (workload(Role::Sentry, "--trust-domain=a.b"), Some("manifests-trust-domain: Failed: cluster.local to a.b")),
+        (mtls(false), Some("manifests-mtls: Failed: off, so 1 pod (shop/cart-0)")),
+        (other_ca, Some("manifests-ca: Failed: another CA")),
+        (service(80), Some("manifests-services: Warning: dapr-sentry:443")),
+        (workload(Role::Operator, "--watch-namespace=dapr-system"), Some("manifests-namespaces: Failed: shop/cart-0")),
+        (workload(Role::Scheduler, ""), Some("manifests-jobs: Failed: 3 schedulers are replaced by 1")),
+    ] {
+        let manifests = Manifests::new(vec![json!({"items": [sentry, service(443)]}), Value::Null, changed]);
+        assert_rows(&Report::default().with_changes(manifests.as_ref(), &facts), expected.as_slice());
+    }
+    assert!(Manifests::new(vec![json!({"global": {}})]).is_none());
+}
+
+#[test]
+fn overlapping_budgets_and_the_warnings_of_the_chart_are_notes() {
+    let budget = |name, selector| typed(&object("PodDisruptionBudget", name, ("spec", json!({"selector": selector}))));
+    let mut facts = healthy();
+    each(&mut facts, Role::Sentry, |replica| _ = replica.pod.labels.insert("app".into(), "dapr-sentry".into()));
+    facts.budgets =
+        vec![budget("dapr-sentry-budget", json!({"matchLabels": {"app": "dapr-sentry"}})), budget("none", Value::Null)];
+    let before = Report::health(&facts).checks;
+    facts.budgets.push(budget("generated", json!({})));
+    facts.chart_warnings = "> Warning: unknown:\n    a.b\n\n> Warning: two\n> lines.".into();
+    let report = Report::health(&facts);
+    let new: Vec<_> = report.checks.iter().filter(|row| !before.contains(row)).map(|row| &row.verdict).collect();
+    let overlap = "note: no drain can evict sentry, because these budgets overlap: generated, dapr-sentry-budget";
+    assert_eq!(
+        new.iter().map(|it| &it.message).collect::<Vec<_>>(),
+        ["note: unknown: a.b", "note: two lines.", overlap]
+    );
+    assert_link_exists(new[2].link.unwrap());
+    assert!(report.passes_strictly() && report.checks.len() == before.len() + 3);
+}
