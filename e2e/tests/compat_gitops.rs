@@ -1,6 +1,10 @@
 //! Several writers change the objects of the chart: a GitOps controller, which applies the rendered chart repeatedly,
 //! Helm 4, which uses server-side apply, and the services.
 
+mod examples;
+mod rendered;
+mod umbrella;
+
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -13,8 +17,15 @@ use programs::conda::HELM_4;
 use programs::ours::chart_folder;
 use serde_json::json;
 
+use self::examples::examples_and_ciliums_policies_pass_their_schemas;
+use self::rendered::rendered_manifests_take_over_upgrade_and_install;
+use self::umbrella::umbrella_chart_with_the_strict_values_passes_the_policies_and_is_rolled_back;
+
 e2e::tests! {
     NEW_INSTALLATION.with(&[Helm4]) => [the_chart_and_its_crds_are_applied_by_anybody_without_harm],
+    OWN_NAMESPACE.with(&[PlatformCrds]) => [examples_and_ciliums_policies_pass_their_schemas],
+    EMPTY_CLUSTER.with(&[Upstream118]) => [rendered_manifests_take_over_upgrade_and_install],
+    EMPTY_CLUSTER => [umbrella_chart_with_the_strict_values_passes_the_policies_and_is_rolled_back],
 }
 
 /// Applies a Resiliency with a target that has neither `inbound` nor `outbound`. The API server drops policies beside

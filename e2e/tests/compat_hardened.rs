@@ -31,7 +31,7 @@ const TRIAL: &str = "compat-hardened";
 const RANDOM_ID: u32 = 1_000_730_000;
 const LEVEL: &str = "pod-security.kubernetes.io/enforce";
 
-fn enforce(cluster: &Cluster, namespace: &str) -> Result<()> {
+pub fn enforce(cluster: &Cluster, namespace: &str) -> Result<()> {
     cluster.kubectl(&["label", "namespace", namespace, "--overwrite", &format!("{LEVEL}=restricted")]).map(drop)
 }
 
@@ -56,15 +56,19 @@ fn upgrade(cluster: &Cluster, values: &str) -> Result<()> {
 /// Deploys an application that itself meets the level `restricted`, and uses its state store.
 async fn serves(trial: &Trial, id: &str) -> Result<()> {
     let app = App::new(id);
+    trial.apply(restricted(&app)).await?;
+    let sidecars = trial.ready(&app).await?;
+    ensure!(!sidecars.is_empty(), "{} has no sidecar", app.id);
+    sidecars[0].keeps_state("store").await
+}
+
+pub fn restricted(app: &App) -> Value {
     let mut deployment = app.deployment();
     deployment["spec"]["template"]["spec"]["containers"][0]["securityContext"] = json!({
         "runAsNonRoot": true, "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] },
         "seccompProfile": { "type": "RuntimeDefault" },
     });
-    trial.apply(deployment).await?;
-    let sidecars = trial.ready(&app).await?;
-    ensure!(!sidecars.is_empty(), "{} has no sidecar", app.id);
-    sidecars[0].keeps_state("store").await
+    deployment
 }
 
 fn install_as_on_openshift(cluster: &Cluster) -> Result<()> {

@@ -167,7 +167,7 @@ fn placement_has_noticed_the_diversion(cluster: &Cluster) -> Result<()> {
 }
 
 /// Upstream's CRD does not know the short forms.
-fn long_form(mut object: Value) -> Value {
+pub fn long_form(mut object: Value) -> Value {
     if object["kind"] == "Subscription"
         && let Some(spec) = object["spec"].as_object_mut()
     {

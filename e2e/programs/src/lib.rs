@@ -25,6 +25,7 @@ pub mod modules;
 pub mod node_image;
 pub mod ours;
 pub mod parts;
+pub mod platforms;
 pub mod registry;
 pub mod robustness;
 pub mod samples;

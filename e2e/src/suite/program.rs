@@ -13,7 +13,7 @@ use programs::progress::side_by_side;
 use programs::registry::Registries;
 use programs::sidecar::sidecar;
 use programs::upstream::{Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_POLICY, V1_18_SQLITE, V1_19};
-use programs::{backend_images, former, modules, ours, packages, robustness, samples};
+use programs::{backend_images, former, modules, ours, packages, platforms, robustness, samples};
 
 use super::unit::{self, TestProgram};
 
@@ -46,9 +46,11 @@ pub enum Program {
     SlowSync,
     /// The checker of `make robustness`.
     Robustness,
-    /// OpenBao, cert-manager and an API server as plain programs.
+    /// OpenBao, cert-manager, a released sentry and an API server as plain programs.
     ExternalAuthorities,
     Helm4,
+    /// Those of Flux, Argo CD and Cilium.
+    PlatformCrds,
     /// The library by which Flux decides whether a resource is ready.
     Kstatus,
     Crane,
@@ -94,9 +96,11 @@ impl Program {
                 ApiArtifacts::install(cache)?;
                 HELM.install(cache)?;
                 modules::cert_manager(cache)?;
+                former::build_only(cache, former::THIRD, &["sentry"])?;
                 backend_images::bao(cache).map(drop)
             }
             Self::Helm4 => HELM_4.install(cache).map(drop),
+            Self::PlatformCrds => platforms::crds().map(drop),
             Self::Kstatus => modules::kstatus(cache).map(drop),
             Self::Crane => CRANE.install(cache).map(drop),
             Self::Cosign => COSIGN.install(cache).map(drop),
