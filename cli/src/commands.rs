@@ -171,13 +171,13 @@ async fn upgrade(flags: &Connection, step: Step) -> Result<()> {
     write("Kubernetes updates the pods, and no Service is diverted.\n")
 }
 
-/// Looks at the apps of all namespaces, unless the flag names one.
 fn manifests(file: &std::path::Path) -> Result<Manifests> {
     Manifests::new(analyze::all_documents(file).map_err(|error| anyhow!("{error}"))?).with_context(|| {
         format!("{} has no Deployment dapr-sentry; give the output of `helm template`, not values", file.display())
     })
 }
 
+/// Looks at the apps of all namespaces, unless the flag names one.
 async fn check(flags: &Connection, is_pre: bool, manifests: Option<&Manifests>, watch: Watch) -> Result<Report> {
     let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(CHECK_TIME)).await?;
     let kubernetes = cluster.greet().await?;

@@ -39,7 +39,7 @@ impl<'a> Questions<'a> {
             for one in survey.resources.iter().filter(|one| one.namespace == pod.namespace && one.allows(app_id)) {
                 for backend in &one.backends {
                     let urgency = urgencies.entry(backend).or_default();
-                    *urgency = (answers.blames(&one.name), has_failures).max(*urgency);
+                    *urgency = (has_failures && answers.blames(&one.name), has_failures).max(*urgency);
                 }
             }
         }
