@@ -6,7 +6,7 @@ global:
   # If a policy generates disruption budgets or VerticalPodAutoscalers, put its opt-out here.
   workloadAnnotations: {}
 
-# The limits are for up to 1,000 sidecars. The hooks of an upgrade get those of the operator.
+# The limits are estimates for 1,000 sidecars. The hooks of an upgrade get those of the operator.
 dapr_operator:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
@@ -31,6 +31,7 @@ dapr_scheduler:
       requests: {cpu: 25m, memory: 32Mi}
       limits: {memory: 512Mi}
   # This volume has no jobs, so it need not keep a node from being removed.
+  # Leave this out with cluster.inMemoryStorage, where the jobs end with the pods.
   statefulsetAnnotations:
     cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: dapr-scheduler-writeable-identity
 
