@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use parking_lot::Mutex;
+use tokio::sync::RwLock;
 use tokio::time::Instant;
 
 use crate::core::{Acknowledgements, Answer, Leaderless, Moment};
@@ -53,11 +54,18 @@ struct Signs {
 pub struct Liveness {
     origin: Instant,
     signs: Arc<Mutex<Signs>>,
+    ballot: Arc<RwLock<()>>,
 }
 
 impl Liveness {
     pub fn start() -> Self {
-        Self { origin: Instant::now(), signs: Arc::default() }
+        Self { origin: Instant::now(), signs: Arc::default(), ballot: Arc::default() }
+    }
+
+    /// Read while this node answers a candidate, and written while it decides to stand itself. A node that stood just
+    /// after it had voted would depose the leader that it has elected.
+    pub fn ballot(&self) -> &RwLock<()> {
+        &self.ballot
     }
 
     pub fn now(&self) -> Moment {

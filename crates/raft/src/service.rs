@@ -241,6 +241,7 @@ impl PeerService {
 
     async fn vote(&self, rpc: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
         let mut rpc = codec::read_vote_request(rpc).map_err(incomplete)?;
+        let _voting = self.liveness.ballot().read().await;
         self.refuse_own_vote(&rpc.vote)?;
         self.refuse_while_leading()?;
         if self.store.is_torn() {

@@ -52,6 +52,7 @@ impl SuccessionTask {
                 && self.has_turn(&metrics).await?
                 && self.node.majority_lacks_leader().await
                 // Comes last, because this node may vote while the others answer.
+                && let Ok(_standing) = self.node.liveness().ballot().try_write()
                 && self.may_vote().await?
                 && self.node.is_eligible()
             {
