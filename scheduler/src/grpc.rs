@@ -84,8 +84,8 @@ impl grpc_server::Connection for Connection {
         let reservation = Arc::new(Reservation::new(self.budget.clone()));
         let is_stream = request.uri().path().ends_with("/WatchJobs");
         let longest = if is_stream { MAX_STREAM_MESSAGE } else { self.longest };
-        let body = |body| if is_stream { body } else { MeteredBody::request(body, reservation.clone()) };
-        let mut request = request.map(body);
+        let metered = if is_stream { MeteredBody::results } else { MeteredBody::request };
+        let mut request = request.map(|body| metered(body, reservation.clone()));
         request.extensions_mut().insert(self.peer.clone());
         request.extensions_mut().insert(reservation.clone());
         let Ok(response) = self.service.clone().max_decoding_message_size(longest).call(request).await;

@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash};
 use std::mem;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -86,6 +86,8 @@ impl Budgets {
 /// The memory that a request uses of its budget. It is released when the request and its answer are dropped.
 #[derive(Debug)]
 pub struct Reservation {
+    /// Of the first message of the request, as it was sent.
+    first_length: OnceLock<usize>,
     budget: Arc<Budget>,
     for_requests: AtomicUsize,
     for_lists: AtomicUsize,
@@ -93,8 +95,19 @@ pub struct Reservation {
 }
 
 impl Reservation {
+    /// Whether the first message was sent with fields that decoding has dropped.
+    pub fn has_lost_fields(&self, decoded: &impl prost::Message) -> bool {
+        self.first_length.get().is_some_and(|sent| *sent > decoded.encoded_len())
+    }
+
     pub fn new(budget: Arc<Budget>) -> Self {
-        Self { budget, for_requests: AtomicUsize::new(0), for_lists: AtomicUsize::new(0), names: Mutex::default() }
+        Self {
+            first_length: OnceLock::new(),
+            budget,
+            for_requests: AtomicUsize::new(0),
+            for_lists: AtomicUsize::new(0),
+            names: Mutex::default(),
+        }
     }
 
     /// The reservation of a request that came from a sidecar.
@@ -166,6 +179,8 @@ fn permits(bytes: usize) -> u32 {
 /// The part of a body for which memory is reserved.
 #[derive(Debug)]
 enum Metered {
+    /// None, but the length of the first message is noted.
+    FirstLength,
     /// Like `All`, before the first bytes, which tell the size of the message.
     Begin,
     /// All bytes, until the reservation is dropped.
@@ -187,6 +202,11 @@ impl MeteredBody {
     /// The body of a request. Its message is in memory until the answer.
     pub fn request(body: Body, reservation: Arc<Reservation>) -> Body {
         Body::new(Self { body, reservation, metered: Metered::Begin })
+    }
+
+    /// The messages of a sidecar on a stream. They are small, and none is kept.
+    pub fn results(body: Body, reservation: Arc<Reservation>) -> Body {
+        Body::new(Self { body, reservation, metered: Metered::FirstLength })
     }
 
     /// The body of an answer for which memory was reserved before.
@@ -218,6 +238,9 @@ impl hyper::body::Body for MeteredBody {
         let frame = ready!(Pin::new(body).poll_frame(cx));
         let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
         let size = data.map_or(0, Bytes::len);
+        if matches!(metered, Metered::Begin | Metered::FirstLength) {
+            reservation.first_length.get_or_init(|| data.and_then(|bytes| announced_length(bytes)).unwrap_or(0));
+        }
         let reserved = match metered {
             Metered::All => reservation.reserve(size),
             Metered::Begin => {
@@ -229,7 +252,7 @@ impl hyper::body::Body for MeteredBody {
                 let size = size.min(reservation.budget.size / 2);
                 reservation.reserve(size).map(|()| *bytes = size)
             }
-            Metered::None => Ok(()),
+            Metered::None | Metered::FirstLength => Ok(()),
         };
         Poll::Ready(reserved.map_or_else(|refusal| Some(Err(refusal.into())), |()| frame))
     }

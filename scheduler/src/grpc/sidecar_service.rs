@@ -110,6 +110,9 @@ impl Scheduler for SidecarService {
     ) -> Result<Response<ScheduleJobResponse>, Status> {
         let metadata = wire::metadata(&request.get_ref().metadata)?;
         let if_exists = self.authorize_new_job(&request, &metadata)?.filter(|_| request.get_ref().overwrite);
+        if Reservation::of(&request).is_some_and(|sent| sent.has_lost_fields(request.get_ref())) {
+            self.metrics.unknown.ignore("a field of a job", &metadata.namespace, &metadata.app_id);
+        }
         let mut request = request.into_inner();
         if request.job.as_ref().is_some_and(wire::has_unknown_policy) {
             let what = "a failure policy, so the job has the default one";
@@ -182,13 +185,19 @@ impl Scheduler for SidecarService {
         &self,
         mut request: Request<Streaming<WatchJobsRequest>>,
     ) -> Result<Response<Self::WatchJobsStream>, Status> {
-        let first = request.get_mut().message().await?.and_then(|first| first.watch_job_request_type);
-        let Some(WatchJobRequestType::Initial(initial)) = first else { return Err(Refusal::NoInitial.into()) };
+        let first = request.get_mut().message().await?.unwrap_or_default();
+        let has_lost_fields = Reservation::of(&request).is_some_and(|sent| sent.has_lost_fields(&first));
+        let Some(WatchJobRequestType::Initial(initial)) = first.watch_job_request_type else {
+            return Err(Refusal::NoInitial.into());
+        };
         self.authorize(&request, &initial.namespace, &initial.app_id)?;
         for actor_type in wire::actor_types(&initial) {
             ForeignType::check(actor_type, &initial.namespace, &initial.app_id).map_err(|e| self.refuse(e))?;
         }
         let watch = wire::watch(&initial)?;
+        if has_lost_fields {
+            self.metrics.unknown.ignore("a setting or a limit of a job stream", &initial.namespace, &initial.app_id);
+        }
         if let Some(memory) = Reservation::of(&request) {
             memory.reserve(STREAM_SIZE + initial.encoded_len())?;
             watch.audiences.iter().try_for_each(|audience| memory.reserve_name(audience))?;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use proto::scheduler::v1::Job;
+use prost::Message as _;
+use proto::scheduler::v1::{Job, WatchJobsRequestInitial};
 use testkit::free_port;
 use testkit::process::Process;
 use tokio::sync::mpsc;
@@ -54,6 +55,37 @@ async fn what_only_a_newer_sidecar_knows_is_counted_and_ends_no_stream() {
     }
     scheduler.until_metrics(&["dapr_scheduler_unknown_messages_total 2"]).await;
     assert_eq!(scheduler.process.log().matches("ignored what a newer sidecar sent").count(), 2);
+}
+
+/// Has the encoding of a request to schedule a job, and with only its first field that of a stream's first message.
+#[derive(prost::Message)]
+struct Encoded {
+    #[prost(bytes = "vec", tag = "1")]
+    first: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    job: Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    metadata: Vec<u8>,
+}
+
+#[tokio::test]
+async fn newer_fields_of_a_job_and_of_a_stream_are_counted() {
+    let scheduler = Replica::alone();
+    let metadata = scheduler.sidecar().await.jobs().encode_to_vec();
+    let with_field_15 = |known: Vec<u8>| [known, vec![0x78, 1]].concat();
+    let initial = WatchJobsRequestInitial { app_id: "app".into(), namespace: "ns".into(), ..Default::default() };
+    let channel = identity::client::channel(&format!("127.0.0.1:{}", scheduler.port), None).unwrap();
+    let mut client = tonic::client::Grpc::new(channel);
+    for (method, request) in [
+        ("ScheduleJob", Encoded { first: b"new".into(), job: with_field_15(once("0s").encode_to_vec()), metadata }),
+        ("WatchJobs", Encoded { first: with_field_15(initial.encode_to_vec()), ..Encoded::default() }),
+    ] {
+        let path = format!("/dapr.proto.scheduler.v1.Scheduler/{method}").parse().unwrap();
+        let codec = tonic_prost::ProstCodec::<Encoded, ()>::default();
+        client.ready().await.unwrap();
+        client.server_streaming(tonic::Request::new(request), path, codec).await.expect(method);
+    }
+    scheduler.until_metrics(&["dapr_scheduler_unknown_messages_total 2"]).await;
 }
 
 #[tokio::test]

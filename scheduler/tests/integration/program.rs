@@ -20,7 +20,7 @@ pub fn run(flags: &[String], folder: &Path) -> Process {
 
 pub struct Replica {
     pub process: Process,
-    port: u16,
+    pub port: u16,
     pub health: u16,
     pub metrics: u16,
     /// The port for `dapr scheduler`.
