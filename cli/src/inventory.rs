@@ -18,7 +18,7 @@ fn object(kind: Kind, mut json: Value) -> Option<Object> {
     json.get_mut("metadata")?.as_object_mut()?.retain(|field, _| field != "managedFields" || kind.is_dapr());
     json["apiVersion"] = kind.api_version().into();
     json["kind"] = kind.name().into();
-    Object::new(json, "")
+    Object::accepted(json, "")
 }
 
 async fn list(cluster: &Cluster, kind: Kind, namespace: Option<&str>) -> Seen<Vec<Object>> {

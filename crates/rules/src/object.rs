@@ -62,6 +62,11 @@ impl Object {
         Some(Self { kind, namespace, json, origin: None, usage: Usage::Applied })
     }
 
+    /// The same for an object that comes from an API server.
+    pub fn accepted(json: Value, default_namespace: &str) -> Option<Self> {
+        Some(Self::new(json, default_namespace)?.with_usage(Usage::Accepted))
+    }
+
     /// Marks the object as read from a file.
     #[must_use]
     pub fn with_origin(self, origin: Origin) -> Self {

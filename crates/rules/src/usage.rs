@@ -12,6 +12,8 @@ pub enum Usage {
     /// It is applied to a cluster as it is.
     #[default]
     Applied,
+    /// An API server has accepted it. So its CRD has all its fields, also those of a later release.
+    Accepted,
     /// Kustomize patches it first, which may add what it lacks.
     Patched,
     /// daprd reads the file itself, as with `dapr run`. No API server judges it.

@@ -81,7 +81,7 @@ pub fn examine(workload: &Workload<'_>, context: &ReviewContext<'_>) -> Reviewed
 /// Empty for other objects, and for updates of metadata or status, which come from controllers.
 fn resource_warnings(new: Value, old: &Value, namespace: &str) -> Vec<String> {
     let is_changed = ["spec", "scopes", "auth"].iter().any(|field| new[field] != old[field]);
-    let resource = Object::new(new, namespace).filter(|object| is_changed && object.kind().is_dapr());
+    let resource = Object::accepted(new, namespace).filter(|object| is_changed && object.kind().is_dapr());
     let findings = resource.iter().flat_map(rules::check);
     findings.filter(|finding| finding.severity >= Severity::Warning).map(|finding| finding.summary()).collect()
 }

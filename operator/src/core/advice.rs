@@ -47,7 +47,8 @@ pub fn read(body: &[u8]) -> Option<Applied> {
     let [new, old] =
         [request.object, request.old_object].map(|object| rules::parse_checkable(object.map(RawValue::get)));
     let is_changed = ["spec", "scopes", "auth"].iter().any(|field| new[field] != old[field]);
-    let object = rules::Object::new(new, &request.namespace).filter(|object| is_changed && object.kind().is_dapr())?;
+    let object =
+        rules::Object::accepted(new, &request.namespace).filter(|object| is_changed && object.kind().is_dapr())?;
     Some(Applied { namespace: Namespace::parse(object.namespace()).ok()?, object: object.into() })
 }
 

@@ -64,7 +64,7 @@ pub struct Verdict {
 pub fn review(snapshot: Snapshot, mode: StatusMode) -> Vec<Verdict> {
     let Snapshot { namespace, apps, resources } = snapshot;
     let parse = |resource: &Resource| {
-        rules::Object::new(serde_json::from_str(&resource.manifest.json).ok()?, namespace.as_str())
+        rules::Object::accepted(serde_json::from_str(&resource.manifest.json).ok()?, namespace.as_str())
     };
     let size: usize = resources.iter().map(|resource| resource.manifest.json.len()).sum();
     let is_small = |resource: &Resource| rules::is_checkable(&resource.manifest.json);

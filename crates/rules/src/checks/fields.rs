@@ -63,13 +63,14 @@ pub fn alone(report: &mut Report<'_>) {
     metadata(report);
     let budget = report.budget.clone();
     let whole = Whole { json, schema, usage: object.usage(), budget: &budget };
-    compare(json, schema, &whole, &mut |draft| report.add(draft));
+    let accepted = if object.usage() == Usage::Accepted { json } else { &Value::Null };
+    compare(json, accepted, schema, &whole, &mut |draft| report.add(draft));
 
     let applied =
         crate::parse_checkable(object.annotation(LAST_APPLIED).as_str().filter(|_| object.origin().is_none()));
     if let Some(schema) = schema::of(&applied) {
         let whole = Whole { json: &applied, schema, usage: Usage::Applied, budget: &budget };
-        compare(&applied, schema, &whole, &mut |draft| {
+        compare(&applied, accepted, schema, &whole, &mut |draft| {
             if draft.is_of(&UNKNOWN_FIELD) {
                 report.add_within(&applied, draft.effect("the field of the last `kubectl apply` was dropped"));
             }
@@ -110,8 +111,14 @@ fn metadata(report: &mut Report<'_>) {
     }
 }
 
-/// As for the API server, null is the same as a missing field.
-fn compare<'v>(value: &'v Value, field: &Field, whole: &Whole<'_>, found: &mut impl FnMut(Draft<'v>)) {
+/// As for the API server, null is the same as a missing field. `accepted`: what an API server has in this place.
+fn compare<'v>(
+    value: &'v Value,
+    accepted: &Value,
+    field: &Field,
+    whole: &Whole<'_>,
+    found: &mut impl FnMut(Draft<'v>),
+) {
     let (root, budget) = (whole.schema, whole.budget);
     if let Some(draft) = wrong_value(value, field) {
         return found(draft);
@@ -121,13 +128,16 @@ fn compare<'v>(value: &'v Value, field: &Field, whole: &Whole<'_>, found: &mut i
         return;
     }
     if let Some(item) = field.child("*") {
-        items(value).iter().filter(|item| !item.is_null()).for_each(|value| compare(value, item, whole, found));
+        for (place, value) in items(value).iter().enumerate().filter(|(_, item)| !item.is_null()) {
+            compare(value, &accepted[place], item, whole, found);
+        }
     }
     let mut meant = Vec::new();
     for (name, child) in entries(value) {
         match field.child(name) {
             Some(_) if child.is_null() => {}
-            Some(field) => compare(child, field, whole, found),
+            Some(field) => compare(child, &accepted[name], field, whole, found),
+            None if accepted.get(name).is_some() => {}
             None if name == "status" && std::ptr::eq(field, root) => {}
             None => {
                 let near = budget.nearest(name, field.children.iter().map(|child| child.name));

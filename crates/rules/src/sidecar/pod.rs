@@ -91,6 +91,7 @@ pub struct Container {
     #[serde(deserialize_with = "or_null")]
     pub volume_mounts: Vec<Mount>,
     ports: Option<Box<RawValue>>,
+    command: Option<Box<RawValue>>,
     args: Option<Box<RawValue>>,
 }
 
@@ -100,9 +101,9 @@ impl Container {
         self.ports.as_ref().and_then(|ports| serde_json::from_str(ports.get()).ok()).unwrap_or_default()
     }
 
-    /// Whether any of its arguments contains this word, which needs no escapes in JSON.
+    /// Whether its command line contains this word, which needs no escapes in JSON.
     pub fn mentions(&self, word: &str) -> bool {
-        self.args.as_ref().is_some_and(|args| args.get().contains(word))
+        self.command.iter().chain(&self.args).any(|words| words.get().contains(word))
     }
 
     /// Whether another volume is mounted at `path`, where `volume` belongs.

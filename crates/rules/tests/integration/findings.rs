@@ -540,3 +540,12 @@ fn mistakes_from_public_repositories_get_one_finding_with_a_fix_that_leads_somew
         assert!(!lines(&found).concat().contains("hunter2"));
     }
 }
+
+#[test]
+fn a_field_that_the_api_server_has_kept_exists() {
+    let newer = with(component("state.in-memory", &json!({})), "spec.priority", json!(3));
+    let applied = with(newer.clone(), "scope", json!(["a"])).to_string();
+    let live =
+        with(newer, "metadata.annotations", json!({"kubectl.kubernetes.io/last-applied-configuration": applied}));
+    assert_one(&lines(&rules::check(&rules::Object::accepted(live, NAMESPACE).unwrap())), "no field \"scope\"");
+}
