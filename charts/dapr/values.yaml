@@ -397,6 +397,9 @@ dapr_sidecar_injector:
   # added: defaults for annotations that a pod lacks, for example
   # dapr.io/log-level: debug
   annotationDefaults: {}
+  # added: flags of daprd for annotations that the injector does not know, for example
+  # dapr.io/job-streams: --scheduler-job-streams
+  annotationFlags: {}
   kubeClusterDomain: cluster.local
   ignoreEntrypointTolerations: '[{"effect":"NoSchedule","key":"alibabacloud.com/eci"},{"effect":"NoSchedule","key":"azure.com/aci"},{"effect":"NoSchedule","key":"aws"},{"effect":"NoSchedule","key":"huawei.com/cci"}]'
   # true: sidecars are native ones, which are init containers that keep running. added:

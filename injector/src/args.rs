@@ -18,7 +18,8 @@ use crate::core::installation::{Actors, Installation, NativeSidecars, PullPolicy
 use crate::core::parse::is_truthy_or_empty;
 use crate::core::value_type::ValueType;
 use crate::sidecar_defaults::{
-    AnnotationsError, ResourcesError, cluster_domain, parse_annotations, parse_resources, parse_size, parse_tolerations,
+    AnnotationsError, FlagsError, ResourcesError, cluster_domain, parse_annotations, parse_flags, parse_resources,
+    parse_size, parse_tolerations,
 };
 
 /// Adds the Dapr sidecar to new pods.
@@ -62,6 +63,9 @@ pub struct Args {
     /// Default values of annotations as JSON: {"dapr.io/log-level":"debug"}; empty means those of upstream.
     #[arg(long, value_name = "JSON", default_value = "")]
     pub annotation_defaults: String,
+    /// Flags of daprd for further annotations as JSON: {"dapr.io/job-streams":"--scheduler-job-streams"}.
+    #[arg(long, value_name = "JSON", default_value = "")]
+    pub annotation_flags: String,
     /// How to handle workloads whose pods would start without a working sidecar.
     #[arg(long, value_name = "MODE", default_value = "none")]
     pub advice: Advice,
@@ -133,6 +137,8 @@ pub enum ConfigError {
     SizeLimit(String, literals::quantity::NotAQuantity),
     #[error("--annotation-defaults: {0}")]
     Annotations(#[from] AnnotationsError),
+    #[error("--annotation-flags: {0}")]
+    Flags(#[from] FlagsError),
     #[error(transparent)]
     Token(#[from] TokenError),
 }
@@ -174,6 +180,7 @@ fn installation(
 ) -> Result<Installation, ConfigError> {
     let flag = |name: &str| is_truthy(&environment.get(name).unwrap_or_default());
     let pull_policy = environment.get("SIDECAR_IMAGE_PULL_POLICY");
+    let annotation_flags = parse_flags(&args.annotation_flags, warnings)?;
     let mut installation = Installation {
         namespace: namespace.to_string(),
         trust_domain: trust_domain.to_string(),
@@ -197,7 +204,8 @@ fn installation(
             warnings,
         ),
         default_resources: parse_resources(&args.sidecar_resources)?,
-        annotation_defaults: parse_annotations(&args.annotation_defaults)?,
+        annotation_defaults: parse_annotations(&args.annotation_defaults, &annotation_flags)?,
+        annotation_flags,
         sockets_folder: environment
             .get("DAPR_COMPONENT_SOCKETS_FOLDER")
             .filter(|folder| !folder.is_empty())

@@ -10,6 +10,7 @@ use literals::quantity::{self, NotAQuantity};
 use runtime::resolv_conf;
 use serde_json::{Map, Value};
 
+use crate::core::annotations;
 use crate::core::defaults::default_problem;
 use crate::core::finding::Problem;
 use crate::core::parse::canonical_names;
@@ -89,22 +90,52 @@ pub enum AnnotationsError {
     Invalid { key: String, problem: Problem },
 }
 
-/// Parses a JSON object. Numbers and booleans become text.
-pub fn parse_annotations(json: &str) -> Result<BTreeMap<String, String>, AnnotationsError> {
+/// Parses a JSON object. Numbers and booleans become text. The annotations in `flags` may have any value.
+pub fn parse_annotations(
+    json: &str,
+    flags: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, AnnotationsError> {
     if json.trim().is_empty() {
         return Ok(BTreeMap::new());
     }
     let not_an_object = |source| AnnotationsError::NotAnObject { found: json.to_owned(), source };
     let given: BTreeMap<String, Value> = serde_json::from_str(json).map_err(not_an_object)?;
-    given.into_iter().map(annotation_default).collect()
+    given.into_iter().map(|(key, value)| annotation_default(key, value, flags)).collect()
 }
 
-fn annotation_default((key, value): (String, Value)) -> Result<(String, String), AnnotationsError> {
+fn annotation_default(
+    key: String,
+    value: Value,
+    flags: &BTreeMap<String, String>,
+) -> Result<(String, String), AnnotationsError> {
     let text = if let Value::String(text) = value { text } else { value.to_string() };
-    match default_problem(&key, &text) {
+    match default_problem(&key, &text).filter(|_| !flags.contains_key(&key)) {
         Some(problem) => Err(AnnotationsError::Invalid { key, problem }),
         None => Ok((key, text)),
     }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum FlagsError {
+    #[error("{found:?} is not a JSON object such as {{\"dapr.io/job-streams\":\"--scheduler-job-streams\"}}")]
+    NotAnObject { found: String, source: serde_json::Error },
+    #[error("{key}: {found:?} is not a flag without a value, such as \"--scheduler-job-streams\"")]
+    NotAFlag { key: String, found: String },
+}
+
+/// Parses a JSON object of annotations and flags. One that the injector knows is left out with a warning, so that the
+/// values still work after the upgrade that brings it.
+pub fn parse_flags(json: &str, warnings: &mut Vec<String>) -> Result<BTreeMap<String, String>, FlagsError> {
+    let given = serde_json::from_str(if json.trim().is_empty() { "{}" } else { json });
+    let mut flags: BTreeMap<String, String> =
+        given.map_err(|source| FlagsError::NotAnObject { found: json.to_owned(), source })?;
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
+    if let Some((key, found)) = flags.iter().find(|(_, flag)| !flag.strip_prefix("--").is_some_and(is_name)) {
+        return Err(FlagsError::NotAFlag { key: key.clone(), found: found.clone() });
+    }
+    let known = flags.extract_if(.., |key, _| annotations::find(key).is_some());
+    warnings.extend(known.map(|(key, _)| format!("--annotation-flags: {key} is built in; remove its entry")));
+    Ok(flags)
 }
 
 #[derive(serde::Deserialize)]

@@ -9,6 +9,7 @@ use super::app_id::SidecarAppId;
 use super::context::{Mtls, PodContext};
 use super::installation::Actors;
 use super::options::Options;
+use super::pod::Pod;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandLine {
@@ -17,7 +18,7 @@ pub struct CommandLine {
     pub flags: Vec<String>,
 }
 
-pub fn command_line(app_id: &SidecarAppId, options: &Options<'_>, context: &PodContext<'_>) -> CommandLine {
+pub fn command_line(pod: &Pod, app_id: &SidecarAppId, options: &Options<'_>, context: &PodContext<'_>) -> CommandLine {
     let mut flags = Flags::default();
     let binary = debugger(&mut flags, options);
     basics(&mut flags, app_id, options);
@@ -26,6 +27,10 @@ pub fn command_line(app_id: &SidecarAppId, options: &Options<'_>, context: &PodC
     switches(&mut flags, options, context);
     sizes(&mut flags, options);
     shutdown_and_scheduler(&mut flags, options, context);
+    for (key, flag) in &context.installation.annotation_flags {
+        // One word, which also suits a boolean, and in which a value cannot become another flag.
+        flags.0.extend(pod.annotation(key).filter(|value| !value.is_empty()).map(|value| format!("{flag}={value}")));
+    }
     CommandLine { binary, flags: flags.0 }
 }
 

@@ -40,6 +40,8 @@ pub struct Installation {
     pub default_resources: Option<ResourceRequirements>,
     /// Values for pods without the annotation. Keys include `dapr.io/`.
     pub annotation_defaults: BTreeMap<String, String>,
+    /// Annotations that this release does not know, and the flags of daprd that get their values.
+    pub annotation_flags: BTreeMap<String, String>,
     /// Default mount path of the sockets of components.
     pub sockets_folder: String,
 }

@@ -143,6 +143,7 @@ fn inject(mut pod: Pod, namespace: &str, context: &ReviewContext<'_>) -> Result<
     let mut findings = check_pod(&pod, &options);
     // A default annotation may have no effect until a pod enables it, which is not a problem.
     findings.retain(|found| !matches!(found.problem, Problem::Unused { .. }) || !defaults.has(&found.place));
+    findings.retain(|found| !context.installation.annotation_flags.contains_key(&found.place));
     findings.extend_from_slice(defaults.findings());
     let injection = plan(&pod, app_id, &options, &pod_context, &mut findings);
     let mut patch = patch(&pod, &injection);

@@ -84,7 +84,7 @@ fn command_and_args(
     context: &PodContext<'_>,
     parts: &PlanParts<'_>,
 ) -> (Option<Vec<String>>, Vec<String>) {
-    let CommandLine { binary, flags } = flags::command_line(parts.app_id, options, context);
+    let CommandLine { binary, flags } = flags::command_line(parts.pod, parts.app_id, options, context);
     let binary = binary.to_owned();
     if tolerates_any(&context.installation.entrypoint_tolerations, &parts.pod.spec.tolerations) {
         (Some(vec![binary]), flags)

@@ -49,6 +49,7 @@ pub struct ChartSettings {
     go_mem_limit: bool,
     empty_dir_size_limit: String,
     annotations: String,
+    flags: String,
     resources: String,
 }
 
@@ -101,6 +102,7 @@ impl ChartSettings {
             go_mem_limit: text("/dapr_sidecar_injector/sidecarGoMemLimit") == "true",
             empty_dir_size_limit: text("/global/emptyDirSizeLimit"),
             annotations: text("/dapr_sidecar_injector/annotationDefaults"),
+            flags: text("/dapr_sidecar_injector/annotationFlags"),
             resources: text("/dapr_sidecar_injector/resources/sidecarContainer"),
         }
     }
@@ -114,6 +116,7 @@ impl ChartSettings {
             go_mem_limit: self.go_mem_limit,
             empty_dir_size_limit: self.empty_dir_size_limit.clone(),
             annotation_defaults: self.annotations.clone(),
+            annotation_flags: self.flags.clone(),
             sidecar_resources: self.resources.clone(),
             ..args
         }
@@ -140,7 +143,7 @@ mod tests {
     use super::*;
 
     /// Variables of the injector itself, and those that combine several values.
-    const OTHERS: [&str; 13] = [
+    const OTHERS: [&str; 14] = [
         "DAPR_TRUST_ANCHORS_FILE",
         "DAPR_SENTRY_ADDRESS",
         "DAPRCP_INJECTOR_ADVICE",
@@ -152,6 +155,7 @@ mod tests {
         "DAPRCP_INJECTOR_EMPTY_DIR_SIZE_LIMIT",
         "DAPRCP_INJECTOR_SIDECAR_RESOURCES",
         "DAPRCP_INJECTOR_ANNOTATION_DEFAULTS",
+        "DAPRCP_INJECTOR_ANNOTATION_FLAGS",
         "ACTORS_SERVICE_ADDRESS",
         "REMINDERS_SERVICE_ADDRESS",
     ];

@@ -164,3 +164,23 @@ proptest! {
         prop_assert_eq!(&levels.patched()["spec"], &said.patched()["spec"]);
     }
 }
+
+#[test]
+fn an_annotation_of_a_later_release_becomes_the_flag_that_the_installation_names() {
+    let flags = r#"--annotation-flags={"dapr.io/slots":"--pull-slots","dapr.io/log-level":"--other"}"#;
+    let configured = config(&chart_env(), &[flags, r#"--annotation-defaults={"dapr.io/slots":1}"#]).unwrap();
+    assert!(configured.warnings.concat().contains("dapr.io/log-level is built in"));
+    for (own, added) in [
+        (("log-level", "warn"), &["--pull-slots=1"][..]),
+        (("slots", "2 --x"), &["--pull-slots=2 --x"]),
+        (("slots", ""), &[]),
+    ] {
+        let pod = Levels { pod: annotations(&[own]), ..Levels::default() }.pod();
+        let answer = reviewed(&configured.installation, &ClusterState::default(), &pod);
+        let args = patched(&pod, &answer)["spec"]["containers"][1]["args"].take();
+        let joined = args.as_array().unwrap().iter().filter_map(Value::as_str).filter(|word| word.contains('='));
+        assert_eq!((joined.collect::<Vec<_>>(), answer.findings), (added.to_vec(), Vec::new()));
+    }
+    let error = config(&chart_env(), &[r#"--annotation-flags={"dapr.io/slots":"--a=b"}"#]).unwrap_err().to_string();
+    assert!(error.contains("dapr.io/slots: \"--a=b\" is not a flag"), "{error}");
+}

@@ -59,6 +59,10 @@ upstream's image would refuse unknown flags. */}}
 - name: DAPRCP_INJECTOR_ANNOTATION_DEFAULTS
   value: {{ toJson . | quote }}
 {{- end }}
+{{- with $values.annotationFlags }}
+- name: DAPRCP_INJECTOR_ANNOTATION_FLAGS
+  value: {{ toJson . | quote }}
+{{- end }}
 - name: DAPRCP_INJECTOR_ADVICE
   value: {{ $values.advice | quote }}
 {{- with rest $values.global.rbac.namespaces }}
