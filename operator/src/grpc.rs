@@ -158,6 +158,10 @@ impl Connection {
         _opening: Option<TaskTrackerToken>,
     ) -> Result<Reply, Refusal> {
         let Some(method) = method else {
+            if let Ok(id) = &self.identity {
+                let what = "a call for a kind of resource, so the sidecar gets none of them";
+                self.store.metrics.unknown.ignore(what, id.namespace().as_str(), id.app_id().as_str());
+            }
             return Err(Refusal::UnknownMethod(request.uri().path().to_owned()));
         };
         let (parts, body) = request.into_parts();

@@ -6,6 +6,7 @@ pub mod root_evictions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use grpc_server::UnknownMessages;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -61,6 +62,7 @@ pub struct Metrics {
     pub uninjected_pods: UninjectedPods,
     pub stranded_pods: StrandedPods,
     pub root_evictions: EvictionMetrics,
+    pub unknown: UnknownMessages,
 }
 
 /// Buckets in seconds, from a list in memory to a stalled sidecar.
@@ -90,6 +92,7 @@ impl Default for Metrics {
             uninjected_pods: UninjectedPods::default(),
             stranded_pods: StrandedPods::default(),
             root_evictions: EvictionMetrics::default(),
+            unknown: UnknownMessages::default(),
         }
     }
 }
@@ -128,6 +131,7 @@ impl Metrics {
         registry.register("dapr_operator_event_delivery_seconds", delivery, metrics.event_delivery.clone());
         registry.register("dapr_operator_list_seconds", "Seconds that lists took", metrics.list.clone());
         metrics.webhook.register(registry);
+        metrics.unknown.register(registry.sub_registry_with_prefix("dapr_operator"));
         registry.register(
             "dapr_operator_secret_fetches",
             "Requests for Secrets that ended",

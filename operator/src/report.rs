@@ -41,7 +41,10 @@ fn count(report: &ProblemReport, metrics: &Metrics) {
     match report.problem {
         Some(ObjectProblem::Unreadable(_)) => metrics.object_refused(report.kind),
         Some(ObjectProblem::Unresolved(_)) => metrics.secret_unresolved(report.kind),
-        Some(ObjectProblem::InvalidPolicy(_) | ObjectProblem::Withheld { .. }) | None => {}
+        Some(
+            ObjectProblem::InvalidPolicy(_) | ObjectProblem::SecretInNewerField(_) | ObjectProblem::Withheld { .. },
+        )
+        | None => {}
     }
 }
 
@@ -72,6 +75,9 @@ fn write(report: &ProblemReport, left_out: u64) {
                 %namespace, name, %app_id, ?version, %reason, left_out,
                 "grant of a WorkflowAccessPolicy withheld: the sidecar cannot enforce it"
             );
+        }
+        Some(ObjectProblem::SecretInNewerField(field)) => {
+            tracing::warn!(%namespace, name, kind = kind_name, %field, left_out, "a newer field refers to a Secret");
         }
         None => tracing::info!(%namespace, name, kind = kind_name, left_out, "resource has no more problems"),
     }

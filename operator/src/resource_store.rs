@@ -111,7 +111,7 @@ pub struct ResourceStore {
     next_stream: AtomicU64,
     secret_work: SecretWorkQueue,
     reports: mpsc::Sender<ProblemReport>,
-    metrics: Metrics,
+    pub metrics: Metrics,
     /// Limits log lines about requests, by namespace of the caller. Callers without identity share the key "".
     pub request_log: LogLimiter<String>,
     pub manifests: Manifests,

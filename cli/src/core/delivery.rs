@@ -92,6 +92,7 @@ impl Held {
             "SecretKeyMissing" => "a Secret lacks a key that it refers to",
             "SecretRefused" => "the operator may not read a Secret that it refers to",
             "SecretNameInvalid" => "it refers to a name that no Secret can have",
+            "SecretInNewerField" => "a field that is newer than the control plane refers to a Secret",
             "SecretTooLarge" => "a value of a Secret is too large",
             "SecretAwaited" => "the operator still waits for a Secret",
             "Unreadable" => "the operator cannot read it; its Events tell why",

@@ -11,7 +11,6 @@ use super::object::{Object, Unreadable};
 use super::object_problem::{ObjectProblem, ProblemReport};
 use super::object_version::ObjectVersion;
 use super::old_versions::{self, Memory};
-use super::sidecar_version::SidecarVersion;
 use super::template::{MissingValue, Rendered};
 
 /// Whether the references to Secrets are resolved.
@@ -254,8 +253,9 @@ impl Entry {
 
     pub fn problem(&self) -> Option<ObjectProblem> {
         let unreadable = self.unreadable.as_ref().map(|reason| ObjectProblem::Unreadable(Arc::clone(reason)));
-        let invalid = || self.object.form(SidecarVersion::V1_19)?.withheld.clone().map(ObjectProblem::InvalidPolicy);
-        unreadable.or_else(|| self.missing_value.clone().map(ObjectProblem::Unresolved)).or_else(invalid)
+        let invalid = || self.object.invalid.clone().map(ObjectProblem::InvalidPolicy);
+        let newer = || self.object.unresolved_field.clone().map(ObjectProblem::SecretInNewerField);
+        unreadable.or_else(|| self.missing_value.clone().map(ObjectProblem::Unresolved)).or_else(invalid).or_else(newer)
     }
 
     /// The current problem if it differs from the last reported one. Reports nothing while a Secret is being looked

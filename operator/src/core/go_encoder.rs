@@ -49,7 +49,16 @@ pub struct Encoder {
     resolve: Option<ResolveRule>,
     bad_duration: BadDuration,
     left_out: Vec<LeftOut>,
-    has_references: bool,
+    references: References,
+}
+
+/// What an object refers to.
+#[derive(Debug, Default)]
+pub struct References {
+    /// Whether any pair or document refers to a Secret or to a variable of the sidecar, whatever the secret store.
+    pub exist: bool,
+    /// The first field of a newer CRD that refers to a Secret which the operator would have to resolve.
+    pub in_newer_field: Option<String>,
 }
 
 impl Encoder {
@@ -68,9 +77,8 @@ impl Encoder {
         self
     }
 
-    /// Whether any pair or document refers to a Secret or to a variable of the sidecar, whatever the secret store.
-    pub fn has_references(&self) -> bool {
-        self.has_references
+    pub fn take_references(&mut self) -> References {
+        std::mem::take(&mut self.references)
     }
 
     pub fn finish(self) -> Template {
@@ -148,7 +156,10 @@ impl Encoder {
         let is_unknown = |key: &str| !fields.iter().any(|field| field.key.eq_ignore_ascii_case(key));
         for (key, raw) in members.iter().filter(|(key, _)| is_unknown(key)) {
             let mentions = |word: &str| key == word || raw.get().contains(&format!("\"{word}\""));
-            self.has_references |= mentions("secretKeyRef") || mentions("envRef");
+            self.references.exist |= mentions("secretKeyRef") || mentions("envRef");
+            if self.resolve.is_some() && mentions("secretKeyRef") {
+                self.references.in_newer_field.get_or_insert_with(|| format!("{}.{key}", self.path).split_off(1));
+            }
             self.key(separator, key);
             go_json::push_compact(raw.get(), self.draft.text());
             separator = ",";
@@ -288,7 +299,7 @@ impl Encoder {
 
     /// `None` if there is no reference to a Secret, or if the operator does not resolve it.
     fn reference(&mut self, members: &RawMap<'_>) -> Result<Option<Reference>, FieldError> {
-        self.has_references |= present(members.get("envRef").copied()).is_some_and(|name| name.get() != "\"\"");
+        self.references.exist |= present(members.get("envRef").copied()).is_some_and(|name| name.get() != "\"\"");
         let path = format!("{}.secretKeyRef", self.path);
         let Some(reference) = present(members.get("secretKeyRef").copied()) else {
             return Ok(None);
@@ -299,7 +310,7 @@ impl Encoder {
         if name.is_empty() {
             return Ok(None);
         }
-        self.has_references = true;
+        self.references.exist = true;
         let rule = self.resolve.filter(|rule| self.path.starts_with(rule.within));
         Ok(rule.map(|rule| Reference { rule, secret: name, key }))
     }

@@ -16,7 +16,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use self::long_forms::LongForms;
 use self::references::resolve_rule;
 use super::api_kind::{ApiKind, Served as _};
-use super::go_encoder::{BadDuration, Encoder, LeftOut};
+use super::go_encoder::{BadDuration, Encoder, LeftOut, References};
 use super::policy;
 use super::raw_json::{self, FieldError, RawMap, read_map, read_text, read_texts};
 use super::sidecar_version::SidecarVersion;
@@ -105,6 +105,10 @@ pub struct Object {
     /// object, it takes every repetition for a change and restarts
     /// (docs/compatibility/operator.md#repeating-an-object).
     pub is_repeatable: bool,
+    /// Why sidecars of 1.19 would skip this WorkflowAccessPolicy.
+    pub invalid: Option<Arc<str>>,
+    /// A field of a newer CRD whose reference to a Secret is not resolved.
+    pub unresolved_field: Option<Arc<str>>,
 }
 
 /// An object as the sidecars of one version get it.
@@ -182,7 +186,10 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
     let scopes =
         if kind == ApiKind::Configuration { Vec::new() } else { read_texts(members.get("scopes").copied(), "scopes")? };
     let encoder = Encoder::new(resolve_rule(kind, &members)?).bad_duration(bad_duration);
-    let (template, has_references) = encode(kind, members.clone(), encoder)?;
+    let (template, references) = encode(kind, members.clone(), encoder)?;
+    let spec = members.get("spec").copied().filter(|_| kind == ApiKind::WorkflowAccessPolicy);
+    let invalid = spec.map(read_policy).transpose()?.and_then(policy::invalid).map(Into::into);
+    let unresolved_field = references.in_newer_field.map(Into::into);
     let forms = match kind {
         ApiKind::Configuration => {
             let encoder = Encoder::new(None).bad_duration(bad_duration).leave_out(&UNREADABLE_FOR_1_16);
@@ -195,13 +202,28 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
     };
     let is_repeatable = match kind {
         ApiKind::Resiliency => true,
-        ApiKind::Configuration | ApiKind::HttpEndpoint => !has_references,
+        ApiKind::Configuration | ApiKind::HttpEndpoint => !references.exist,
         // Sidecars of 1.16 and 1.17 reopen a Subscription at every event. The other kinds are listed after a
         // reconnect.
         ApiKind::Component | ApiKind::McpServer | ApiKind::Subscription | ApiKind::WorkflowAccessPolicy => false,
     };
     let (key, scopes) = (ObjectKey { namespace, name }, Scopes::new(scopes));
-    Ok(Object { key, resource_version, uid, generation, scopes, template, forms, is_repeatable })
+    Ok(Object {
+        key,
+        resource_version,
+        uid,
+        generation,
+        scopes,
+        template,
+        forms,
+        is_repeatable,
+        invalid,
+        unresolved_field,
+    })
+}
+
+fn read_policy(spec: &RawValue) -> Result<serde_json::Value, FieldError> {
+    raw_json::read(spec, "spec", "an object with at most 128 levels")
 }
 
 fn policy_forms(members: &RawMap<'_>) -> Result<Vec<Form>, FieldError> {
@@ -210,7 +232,7 @@ fn policy_forms(members: &RawMap<'_>) -> Result<Vec<Form>, FieldError> {
         return Ok(forms);
     };
     for version in policy::RESTRICTED {
-        let mut spec = raw_json::read(stored, "spec", "an object with at most 128 levels")?;
+        let mut spec = read_policy(stored)?;
         let Some(reason) = policy::restrict(&mut spec, version) else {
             continue;
         };
@@ -256,8 +278,7 @@ const fn left_out(kind: ApiKind) -> &'static [LeftOut] {
     }
 }
 
-/// Also returns whether the object refers to Secrets or to variables of the sidecar.
-fn encode(kind: ApiKind, mut members: RawMap<'_>, encoder: Encoder) -> Result<(Template, bool), FieldError> {
+fn encode(kind: ApiKind, mut members: RawMap<'_>, encoder: Encoder) -> Result<(Template, References), FieldError> {
     let mut encoder = encoder.leave_out(&UNREAD).leave_out(left_out(kind));
     members.retain(|key, _| !["kind", "apiVersion", "status"].contains(&key.as_str()));
     encoder.literal(&kind.type_prefix());
@@ -265,8 +286,8 @@ fn encode(kind: ApiKind, mut members: RawMap<'_>, encoder: Encoder) -> Result<(T
     encoder.begin_body();
     encoder.members(",", &members, kind.root().fields)?;
     encoder.literal("}");
-    let has_references = encoder.has_references();
-    Ok((encoder.finish(), has_references))
+    let references = encoder.take_references();
+    Ok((encoder.finish(), references))
 }
 
 #[cfg(test)]

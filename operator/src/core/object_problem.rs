@@ -20,6 +20,8 @@ pub enum ObjectProblem {
     Unreadable(Arc<str>),
     /// A reference to a Secret has no current value.
     Unresolved(MissingValue),
+    /// This field of a newer CRD refers to a Secret.
+    SecretInNewerField(Arc<str>),
     /// Sidecars of 1.19 would skip this WorkflowAccessPolicy. Names the field, what was found and what is allowed.
     InvalidPolicy(Arc<str>),
     /// A sidecar was sent a WorkflowAccessPolicy without some grants. `reason` concerns the first of them.
@@ -38,6 +40,7 @@ impl ObjectProblem {
                 Absence::Name => "SecretNameInvalid",
                 Absence::TooLarge => "SecretTooLarge",
             },
+            Self::SecretInNewerField(_) => "SecretInNewerField",
             Self::InvalidPolicy(_) => "InvalidPolicy",
             Self::Withheld { .. } => "GrantWithheld",
         }
@@ -67,6 +70,10 @@ impl ObjectProblem {
                 };
                 format!("{missing_value}{fix}. The last known value, if any, is served")
             }
+            Self::SecretInNewerField(field) => format!(
+                "{field} is newer than this control plane, so sidecars get its secretKeyRef without the value. Upgrade \
+                 the control plane, unless the sidecar reads that Secret itself"
+            ),
             Self::InvalidPolicy(reason) => format!(
                 "{reason}. daprd 1.19 would skip the whole policy, so it gets only the valid grants within the limits \
                  and denies other calls. Correct or split the policy"
@@ -80,7 +87,8 @@ impl ObjectProblem {
                 format!("{reason}. A sidecar of {app_id} does not get such grants and denies their calls. {cause}")
             }
         };
-        Problem { is_error: true, reason: self.reason(), note: note.chars().take(LONGEST_NOTE).collect() }
+        let is_error = !matches!(self, Self::SecretInNewerField(_));
+        Problem { is_error, reason: self.reason(), note: note.chars().take(LONGEST_NOTE).collect() }
     }
 }
 

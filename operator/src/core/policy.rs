@@ -1,13 +1,16 @@
 //! The grants of a WorkflowAccessPolicy that a release of daprd can enforce.
 //!
-//! A sidecar grants too much in two cases. Before 1.19 it ignores `requires`. And it skips a whole policy that its own
-//! copy of the CRD refuses; without any policy it allows every call. So such grants are removed, and the policy is sent
-//! even if no rule is left: then it denies everything (docs/compatibility/operator.md#workflow-access-policies).
+//! A sidecar grants too much in two cases. It ignores conditions of later releases, such as `requires` before 1.19.
+//! And it skips a whole policy that its own copy of the CRD refuses; without any policy it allows every call. So such
+//! grants are removed, and the policy is sent even if no rule is left: then it denies everything
+//! (docs/compatibility/operator.md#workflow-access-policies).
 
+use crds::go::{Field, GoType};
 use crds::workflow_access_policy::{EventType, MAX_ENTRIES, MAX_NAME, MAX_REQUIRED_EVENTS, Operation};
 use runtime::log_limiter::cut;
 use serde_json::Value;
 
+use super::api_kind::{ApiKind, Served as _};
 use super::sidecar_version::SidecarVersion;
 
 /// The versions that may get fewer grants than a policy has. The CRD of later ones may allow more than we know.
@@ -18,9 +21,17 @@ pub fn restrict(spec: &mut Value, version: SidecarVersion) -> Option<String> {
     let mut filter = Filter {
         knows_requires: version == SidecarVersion::V1_19,
         has_limits: version != SidecarVersion::V1_18,
+        lacks_newer_fields: version != SidecarVersion::Unknown,
         reason: None,
     };
     filter.retain(spec, "spec", "rules", Filter::rule);
+    filter.reason
+}
+
+/// Why sidecars of 1.19 would skip a policy with this `spec`.
+pub fn invalid(mut spec: Value) -> Option<String> {
+    let mut filter = Filter { knows_requires: true, has_limits: true, lacks_newer_fields: false, reason: None };
+    filter.retain(&mut spec, "spec", "rules", Filter::rule);
     filter.reason
 }
 
@@ -31,6 +42,8 @@ struct Filter {
     knows_requires: bool,
     /// Whether lists and names have a largest size.
     has_limits: bool,
+    /// Whether the sidecar is known to have no field that this release lacks.
+    lacks_newer_fields: bool,
     reason: Option<String>,
 }
 
@@ -48,7 +61,8 @@ impl Filter {
         };
         let (found, mut place) = (entries.len(), 0);
         entries.retain_mut(|entry| {
-            let checked = check(self, entry, &format!("{path}.{key}[{place}]"));
+            let path = format!("{path}.{key}[{place}]");
+            let checked = self.known_fields(entry, &path, key).and_then(|()| check(self, entry, &path));
             place += 1;
             checked.map_err(|reason| self.note(reason)).is_ok()
         });
@@ -57,6 +71,17 @@ impl Filter {
             entries.truncate(MAX_ENTRIES);
         }
         entries.len()
+    }
+
+    /// Any field of a newer CRD may be a condition, unless it is empty. `key`: the list that has the entry.
+    fn known_fields(&self, entry: &Value, path: &str, key: &str) -> Checked {
+        let known = fields_of_entries(ApiKind::WorkflowAccessPolicy.root().fields, key).unwrap_or_default();
+        let is_set = |value: &Value| !["null", "false", "0", "\"\"", "[]", "{}"].contains(&&*value.to_string());
+        let mut members = entry.as_object().filter(|_| self.lacks_newer_fields).into_iter().flatten();
+        match members.find(|(name, value)| known.iter().all(|field| field.key != *name) && is_set(value)) {
+            Some((name, _)) => Err(format!("{path} has {:?}, which daprd ignores up to 1.19", cut(name))),
+            None => Ok(()),
+        }
     }
 
     fn note(&mut self, reason: String) {
@@ -98,6 +123,7 @@ impl Filter {
         }
         events.iter().enumerate().try_for_each(|(place, event)| {
             let path = format!("{path}.requires[{place}]");
+            self.known_fields(event, &path, "requires")?;
             one_of(&event["eventType"], &format!("{path}.eventType"), EventType::TEXTS)?;
             self.name(event, &path, "name")?;
             self.name(event, &path, "appID")
@@ -111,6 +137,14 @@ impl Filter {
         }
         Ok(())
     }
+}
+
+fn fields_of_entries(fields: &'static [Field], key: &str) -> Option<&'static [Field]> {
+    fields.iter().find_map(|field| match field.go_type {
+        GoType::List(&GoType::Struct(below)) if field.key == key => Some(below),
+        GoType::List(&GoType::Struct(below)) | GoType::Struct(below) => fields_of_entries(below, key),
+        _ => None,
+    })
 }
 
 fn list<'a>(parent: &'a Value, key: &str) -> &'a [Value] {

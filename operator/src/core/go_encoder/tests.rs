@@ -87,7 +87,7 @@ fn references_of_any_store_and_to_the_environment_are_noted() {
         let raw: &RawValue = serde_json::from_str(pair).unwrap();
         let mut encoder = Encoder::new(None);
         encoder.value(Some(raw), &NameValuePair::GO_TYPE).unwrap();
-        assert_eq!(encoder.has_references(), expected, "{pair}");
+        assert_eq!(encoder.take_references().exist, expected, "{pair}");
     }
 }
 

@@ -200,3 +200,14 @@ fn a_hundred_thousand_scopes_are_compared_in_little_time() {
     assert_eq!(both.and(&old), both);
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
 }
+
+#[test]
+fn a_secret_in_a_field_of_a_newer_crd_is_reported_unless_the_sidecar_resolves_it() {
+    let problem = |store: &str| {
+        let spec = r#"{"type":"state.redis","tls":{"key":{"secretKeyRef":{"name":"s"}}}}"#;
+        let json = format!(r#"{{{META},"auth":{{"secretStore":"{store}"}},"spec":{spec}}}"#);
+        read(ApiKind::Component, &json).unwrap().unresolved_field
+    };
+    assert_eq!(problem("kubernetes"), Some("spec.tls".into()));
+    assert_eq!(problem("vault"), None);
+}

@@ -75,3 +75,22 @@ fn an_operation_of_a_later_release_is_removed_and_the_others_stay() {
         assert_eq!(restricted(&rules, version).0, json!([rule("workflows", &[workflow(&["get"])])]));
     }
 }
+
+#[test]
+fn a_grant_with_a_field_of_a_newer_crd_is_valid_and_withheld_only_from_sidecars_known_to_lack_it() {
+    let (plain, gated) = (json!({ "name": "Pay" }), json!({ "name": "Pay", "requires": [event()] }));
+    for (grant, place) in
+        [(&plain, ""), (&plain, "/callers/0"), (&plain, "/activities/0"), (&gated, "/activities/0/requires/0")]
+    {
+        let with = |value: Value| {
+            let mut rule = rule("activities", std::slice::from_ref(grant));
+            rule.pointer_mut(place).unwrap()["during"] = value;
+            [rule]
+        };
+        let (left, reason) = restricted(&with(json!("day")), V1_19);
+        assert!(left == json!([]) && reason.contains("has \"during\""), "{place}: {left} {reason}");
+        assert_eq!(restricted(&with(json!([])), V1_19).1, "");
+        assert!(!restricted(&with(json!("day")), Unknown).1.contains("during"));
+        assert_eq!(invalid(json!({ "rules": with(json!("day")) })), None);
+    }
+}

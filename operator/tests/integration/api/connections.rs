@@ -189,3 +189,12 @@ async fn a_caller_that_is_refused_again_and_again_does_not_fill_the_log() {
     }
     assert_eq!(logged.count(), 10);
 }
+
+#[tokio::test]
+async fn a_call_for_a_kind_of_a_later_release_is_counted() {
+    let (rig, mut registry) = (Rig::synced().await, runtime::metrics::Registry::default());
+    rig.store.metrics.unknown.register(&mut registry);
+    let call = rig.channel("spiffe://public/ns/fuse/app").oneshot(raw("ListAgents", async { framed(&fuse()) }));
+    assert_eq!(tonic::Status::from_header_map(call.await.unwrap().headers()).unwrap().code(), Code::Unimplemented);
+    assert!(runtime::metrics::exposition(&registry).unwrap().contains("unknown_messages_total 1"));
+}
