@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::collection::resource_of;
 use crate::core::certificate::{self, RetiredRoots};
 use crate::core::check::{
-    Definition, Facts, Manifests, Prerequisites, Probe, RIGHTS, Report, Right, Setup, is_settling,
+    Definition, Facts, Manifests, Prerequisites, Probe, RIGHTS, Report, Right, Setup, WARNINGS, is_settling,
 };
 use crate::core::health::Apps;
 use crate::core::pod::Pod;
@@ -176,6 +176,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         issuer_chain,
         backups,
         budgets,
+        hooks,
         warnings,
         survey,
     ) = tokio::join!(
@@ -189,7 +190,8 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         control_plane::issuer_chain(cluster),
         cluster.own_objects::<CronJob>().get("dapr-scheduler-backup"),
         cluster.own_objects().list(Some),
-        cluster.own_objects::<k8s::ConfigMap>().get("dapr-chart-warnings"),
+        cluster.own_objects().with_labels("app=dapr-upgrade").list(Some),
+        cluster.own_objects::<k8s::ConfigMap>().get(WARNINGS),
         survey,
     );
     Facts {
@@ -207,6 +209,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         issuer_chain,
         backups,
         budgets: budgets.unwrap_or_default(),
+        hooks: hooks.unwrap_or_default(),
         chart_warnings: warnings.ok().and_then(|it| it.data?.remove("warnings")).unwrap_or_default(),
         faulty_objects: survey.faulty(),
         pods: survey.listed_pods(),

@@ -172,9 +172,8 @@ async fn upgrade(flags: &Connection, step: Step) -> Result<()> {
 }
 
 fn manifests(file: &std::path::Path) -> Result<Manifests> {
-    Manifests::new(analyze::all_documents(file).map_err(|error| anyhow!("{error}"))?).with_context(|| {
-        format!("{} has no Deployment dapr-sentry; give the output of `helm template`, not values", file.display())
-    })
+    let documents = analyze::all_documents(file).map_err(|error| anyhow!("{error}"))?;
+    Manifests::new(documents).map_err(|problem| anyhow!("{} {problem}", file.display()))
 }
 
 /// Looks at the apps of all namespaces, unless the flag names one.

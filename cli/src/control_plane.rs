@@ -2,7 +2,7 @@
 
 use futures::future::{join_all, try_join_all};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::api::ObjectMeta;
 
 use crate::cluster::Cluster;
@@ -43,25 +43,27 @@ async fn replica(cluster: &Cluster, role: Role, mut pod: Pod) -> ServicePod {
     ServicePod { pod, metrics, raft }
 }
 
-/// The metadata of the service's workload, and the replicas that it asks for.
-async fn workload(cluster: &Cluster, role: Role) -> Seen<(ObjectMeta, Option<i32>)> {
+/// The metadata of the service's workload, the replicas that it asks for, and the templates of its claims.
+async fn workload(cluster: &Cluster, role: Role) -> Seen<(ObjectMeta, Option<i32>, Vec<PersistentVolumeClaim>)> {
     if role.has_raft() {
         let StatefulSet { metadata, spec, .. } = cluster.own_objects().get(role.workload()).await?;
-        Ok((metadata, spec.and_then(|spec| spec.replicas)))
+        let spec = spec.unwrap_or_default();
+        Ok((metadata, spec.replicas, spec.volume_claim_templates.unwrap_or_default()))
     } else {
         let Deployment { metadata, spec, .. } = cluster.own_objects().get(role.workload()).await?;
-        Ok((metadata, spec.and_then(|spec| spec.replicas)))
+        Ok((metadata, spec.and_then(|spec| spec.replicas), Vec::new()))
     }
 }
 
 async fn service(cluster: &Cluster, role: Role) -> Seen<Service> {
     let (workload, pods) = tokio::join!(workload(cluster, role), pods(cluster, role));
     let workload = optional(workload)?;
-    let backed_up = workload.as_ref().and_then(|(metadata, _)| annotation(metadata, LAST_BACKUP).parse().ok());
-    let is_held = workload.as_ref().is_some_and(|(metadata, _)| !annotation(metadata, HELD).is_empty());
-    let wanted = workload.and_then(|(_, replicas)| replicas.unwrap_or(1).try_into().ok());
+    let backed_up = workload.as_ref().and_then(|(metadata, ..)| annotation(metadata, LAST_BACKUP).parse().ok());
+    let is_held = workload.as_ref().is_some_and(|(metadata, ..)| !annotation(metadata, HELD).is_empty());
+    let wanted = workload.as_ref().and_then(|(_, replicas, _)| replicas.unwrap_or(1).try_into().ok());
+    let claims = workload.map(|(.., claims)| claims).unwrap_or_default();
     let replicas = join_all(pods?.into_iter().map(|pod| replica(cluster, role, pod))).await;
-    Ok(Service { role, wanted, replicas, is_held, backed_up })
+    Ok(Service { role, wanted, replicas, claims, is_held, backed_up })
 }
 
 pub async fn services(cluster: &Cluster) -> Seen<Vec<Service>> {

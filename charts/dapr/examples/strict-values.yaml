@@ -1,5 +1,6 @@
 # For clusters that enforce the Pod Security level `restricted`, and whose policies demand
 # memory limits, limits for emptyDirs and explicit tokens. docs/platforms.md explains each part.
+# In an umbrella chart, all of this goes below the key `dapr`.
 global:
   emptyDirSizeLimit: 1Gi
   explicitTokenMounts: true

@@ -1,6 +1,7 @@
 //! The services of the control plane, and what their replicas report.
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde::Deserialize;
 
 use super::metrics::Metrics;
@@ -14,6 +15,8 @@ pub struct Service {
     /// Replicas that its workload asks for; `None` without a workload.
     pub wanted: Option<usize>,
     pub replicas: Vec<ServicePod>,
+    /// The templates of its volume claims.
+    pub claims: Vec<PersistentVolumeClaim>,
     /// Whether the first hook of an upgrade keeps Kubernetes from replacing its pods.
     pub is_held: bool,
     /// When `kubectl dapr backup` last saved its store.

@@ -21,7 +21,8 @@ pub async fn persist(limit: Duration, work: impl AsyncFn() -> Result<()>) -> Res
         loop {
             match Box::pin(work()).await {
                 Err(error) if error.downcast_ref().is_some_and(passes) => {
-                    println!("trying again: {error}: {}", error.root_cause());
+                    let hint = "the API server is busy or down, or a network policy drops the connection";
+                    println!("trying again: {error}: {}; {hint}", error.root_cause());
                 }
                 outcome => return outcome,
             }

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
-use k8s_openapi::api::batch::v1::CronJob;
+use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde_json::Value;
@@ -38,6 +38,8 @@ pub struct Facts {
     pub backups: Seen<CronJob>,
     /// Those beside the control plane; none if they cannot be read.
     pub budgets: Vec<PodDisruptionBudget>,
+    /// The Jobs of the chart's hooks, as far as they can be listed.
+    pub hooks: Vec<Job>,
     /// The warnings about the values in Helm's notes; empty if they cannot be read.
     pub chart_warnings: String,
     /// The pods of all apps.

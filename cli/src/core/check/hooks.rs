@@ -32,6 +32,14 @@ pub fn unfinished_upgrade(facts: &Facts) -> Option<Verdict> {
     (!left.is_empty()).then(|| Verdict::warning(message, FIX, LINK))
 }
 
+/// Helm only says that a hook has timed out.
+pub fn unfinished_job(facts: &Facts) -> Option<Verdict> {
+    let job = facts.hooks.iter().find(|job| job.status.as_ref().is_none_or(|it| it.completion_time.is_none()))?;
+    let (job, namespace) = (name(&job.metadata), &facts.namespace);
+    let fix = format!("if Helm has given up, its log tells why: kubectl logs -n {namespace} job/{job}");
+    Some(Verdict::note(&format!("the hook {job} has not finished"), &fix, LINK))
+}
+
 /// A slice also lists the pods that are not ready, and a Service without pods has an empty one.
 fn selects_no_pod(slices: &[EndpointSlice]) -> bool {
     let mut own =

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{self as k8s, ConfigMap, PodTemplateSpec};
-use serde_json::Value;
+use literals::quantity;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
 
 use super::facts::Facts;
+use super::platform::WARNINGS;
 use super::verdict::Verdict;
 use crate::core::certificate::{self, Trust};
 use crate::core::object::{label, typed};
 use crate::core::pod::{Container, Pod};
 use crate::core::role::Role;
-use crate::core::words::{count, items, some};
+use crate::core::words::{count, items, some, text};
 
 const LINK: &str = "docs/gitops.md#before-a-sync";
 const BUNDLE: &str = "dapr-trust-bundle";
@@ -24,13 +27,29 @@ const ADDRESSES: [&str; 4] =
 pub struct Manifests(Vec<Value>);
 
 impl Manifests {
-    /// `None` unless the documents have a control plane.
-    pub fn new(documents: Vec<Value>) -> Option<Self> {
+    /// Fails unless the documents have a control plane whose workloads can be read. The error continues a sentence.
+    pub fn new(documents: Vec<Value>) -> Result<Self, String> {
         let objects = documents.into_iter().flat_map(|mut document| match document.get_mut("items").map(Value::take) {
             Some(Value::Array(items)) => items,
             _ => vec![document],
         });
-        Some(Self(objects.collect())).filter(|all| all.workload(Role::Sentry).is_some())
+        let all = Self(objects.collect());
+        if all.0.iter().all(Value::is_null) {
+            return Err("is empty; give the output of a `helm template` that has succeeded".into());
+        }
+        all.workload(Role::Sentry)
+            .ok_or("has no Deployment dapr-sentry; give the output of `helm template`, not values")?;
+        for role in Role::ALL {
+            if let Some(Err(error)) = all.workload(role).map(|it| PodTemplateSpec::deserialize(&it["spec"]["template"]))
+            {
+                return Err(format!("has a wrong field in spec.template of {}: {error}", role.workload()));
+            }
+        }
+        Ok(all)
+    }
+
+    pub(super) fn warnings(&self) -> &str {
+        self.get("ConfigMap", WARNINGS).map_or("", |it| text(&it["data"]["warnings"]))
     }
 
     fn get(&self, kind: &str, name: &str) -> Option<&Value> {
@@ -64,6 +83,7 @@ impl Manifests {
             ("manifests-services", change.services()),
             ("manifests-namespaces", change.served_namespaces()),
             ("manifests-jobs", change.jobs()),
+            ("manifests-volumes", change.volumes(Role::Scheduler).or_else(|| change.volumes(Role::Placement))),
         ];
         let mut found: Vec<_> = rows.into_iter().filter_map(|(id, verdict)| Some((id, verdict?))).collect();
         if found.is_empty() {
@@ -161,6 +181,18 @@ impl<'a> Change<'a> {
             "add their namespaces to global.rbac.namespaces or dapr_operator.watchNamespace",
             LINK,
         ))
+    }
+
+    /// Kubernetes refuses a StatefulSet with other claims, after the rest has been applied.
+    fn volumes(&self, role: Role) -> Option<Verdict> {
+        let old = json!(self.facts.service(role).filter(|it| it.wanted.is_some())?.claims);
+        let [old, new] = [&old, &self.to.workload(role)?["spec"]["volumeClaimTemplates"]]
+            .map(|claims| claims[0]["spec"]["resources"]["requests"]["storage"].as_str().unwrap_or("none"));
+        let message = format!("the claims of {} change from {old} to {new}, which Kubernetes refuses", role.workload());
+        let values = if role == Role::Scheduler { "dapr_scheduler.cluster" } else { "dapr_placement.volumeclaims" };
+        let fix = format!("describe the existing claims in {values}");
+        let differs = quantity::parse(old).ok() != quantity::parse(new).ok();
+        differs.then(|| Verdict::failed(message, fix, "docs/gitops.md#argo-cd"))
     }
 
     /// The last writes of upstream's scheduler may be on only two of its three volumes.

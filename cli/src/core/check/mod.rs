@@ -34,6 +34,7 @@ pub use cluster::{Prerequisites, RIGHTS, Right};
 pub use differences::Setup;
 pub use facts::{Definition, Facts, Probe};
 pub use manifests::Manifests;
+pub use platform::WARNINGS;
 pub use verdict::{Status, Verdict};
 pub use webhooks::is_settling;
 
@@ -114,6 +115,9 @@ impl Report {
         {
             self.add(id, verdict);
         }
+        for (number, verdict) in (1..).zip(platform::chart_warnings(manifests.map_or("", Manifests::warnings))) {
+            self.add(&format!("manifests-warning-{number}"), verdict);
+        }
         self
     }
 
@@ -131,7 +135,8 @@ impl Report {
         }
         self.add("versions", services::versions(facts));
         self.add("unfinished-upgrade", hooks::unfinished_upgrade(facts));
-        for (number, verdict) in (1..).zip(platform::chart_warnings(facts)) {
+        self.add("upgrade-job", hooks::unfinished_job(facts));
+        for (number, verdict) in (1..).zip(platform::chart_warnings(&facts.chart_warnings)) {
             self.add(&format!("chart-warning-{number}"), verdict);
         }
         self.add("disruption-budgets", platform::overlapping_budgets(facts));

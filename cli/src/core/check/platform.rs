@@ -11,9 +11,12 @@ use crate::core::object::name;
 use crate::core::pod::Pod;
 use crate::core::words::some;
 
-/// One for each paragraph in the chart's ConfigMap.
-pub fn chart_warnings(facts: &Facts) -> impl Iterator<Item = Verdict> {
-    facts.chart_warnings.split("> Warning:").skip(1).map(|paragraph| {
+/// The chart's ConfigMap with the key `warnings`.
+pub const WARNINGS: &str = "dapr-chart-warnings";
+
+/// One for each paragraph.
+pub fn chart_warnings(warnings: &str) -> impl Iterator<Item = Verdict> {
+    warnings.split("> Warning:").skip(1).map(|paragraph| {
         let words: Vec<_> = paragraph.split_whitespace().filter(|word| *word != ">").collect();
         Verdict::ok(format!("note: {}", words.join(" ")))
     })

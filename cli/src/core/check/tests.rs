@@ -30,7 +30,14 @@ fn service(role: Role) -> Service {
         let raft = Raft { leader: Some("a".into()), quorum: true, voters: 3, room, ..Raft::default() };
         ServicePod { pod, metrics: Ok(Metrics(format!("{STORE}10\n"))), raft: Ok(raft) }
     };
-    Service { role, wanted: Some(3), replicas: (0..3).map(replica).collect(), is_held: false, backed_up: None }
+    Service {
+        role,
+        wanted: Some(3),
+        replicas: (0..3).map(replica).collect(),
+        claims: Vec::new(),
+        is_held: false,
+        backed_up: None,
+    }
 }
 
 fn healthy() -> Facts {
@@ -60,6 +67,7 @@ fn healthy() -> Facts {
         issuer_chain: Ok(certificates(300)),
         backups: Err(Unseen::Absent),
         budgets: Vec::new(),
+        hooks: Vec::new(),
         chart_warnings: String::new(),
         pods: Ok(vec![pod]),
         faulty_objects: Ok(Vec::new()),
@@ -144,8 +152,14 @@ fn faults_of_the_cluster_and_its_crds_are_named() {
         each(f, Role::Operator, |replica| replica.pod.is_ours = false);
     };
     assert_named(upstream, &[]);
-    let nothing =
-        Role::ALL.map(|role| Service { role, wanted: None, replicas: Vec::new(), is_held: false, backed_up: None });
+    let nothing = Role::ALL.map(|role| Service {
+        role,
+        wanted: None,
+        replicas: Vec::new(),
+        claims: Vec::new(),
+        is_held: false,
+        backed_up: None,
+    });
     assert_named(|f| f.services = Ok(nothing.into()), &["control-plane: Failed: namespace dapr-system"]);
 }
 
@@ -255,6 +269,7 @@ fn faults_of_the_authority_are_named_also_without_the_secret() {
         }
     };
     assert_named(told("dapr_sentry_bundle_problem{reason=\"expired\"} 1"), &["issuer: Failed: stored CA (expired)"]);
+    assert_named(told("dapr_sentry_bundle_problem{reason=\"unreachable\"} 1"), &["issuer: Failed: cannot read"]);
     assert_named(told("dapr_sentry_issuercert_expiry_timestamp 1.7674e+09"), &["issuer: Warning: on 2026-01-03"]);
     assert_named(told(""), &["issuer: Unknown: you may not get secrets"]);
     assert_named(

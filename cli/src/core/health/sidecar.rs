@@ -155,7 +155,7 @@ pub fn wait(app: &Subject<'_>, sidecar: Running<'_>) -> Cause {
         Some(Cause::fault(reason, format!("daprd is not ready: {}", failure?.quote()), fix))
     };
     let uncertified = || {
-        let line = sidecar.standing(&["Fetching initial identity certificate"], &["Security is initialized"])?;
+        let line = sidecar.standing(&["Fetching initial identity"], &["Security is initialized"])?;
         let cause =
             Cause::fault("ControlPlaneUnreachable", "daprd waits for its certificate", app.way_to(Role::Sentry));
         Some(cause.since(line.time))

@@ -277,6 +277,8 @@ fn a_failing_component_is_named_without_its_password_and_before_the_app_that_exi
 
 #[test]
 fn a_service_of_the_control_plane_that_is_down_is_blamed() {
+    let waiting = Shop::new().unready(90, running("daprd")).logs(80, &["Fetching initial identity"]);
+    assert!(waiting.is(Health::Down, "ControlPlaneUnreachable").contains("NetworkPolicy"));
     let shop = Shop::new().unready(90, running("daprd")).logs(1, &["Failed to connect to scheduler host: refused"]);
     assert!(shop.is(Health::Down, "ControlPlaneUnreachable").contains("NetworkPolicy"));
     let shop = shop.with(|shop| shop.evidence.stopped = vec![Role::Scheduler]);

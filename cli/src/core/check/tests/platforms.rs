@@ -30,8 +30,11 @@ fn each_change_of_what_running_sidecars_rely_on_is_named() {
     let mut moved = sentry.clone();
     moved["metadata"]["namespace"] = "default".into();
     let other_ca = object("ConfigMap", "dapr-trust-bundle", ("data", json!({"ca.crt": root(300)})));
+    let mut claiming = workload(Role::Placement, "");
+    claiming["spec"]["volumeClaimTemplates"] = json!([{"spec": {"resources": {"requests": {"storage": "1Gi"}}}}]);
     for (changed, expected) in [
         (mtls(true), None),
+        (claiming, Some("manifests-volumes: Failed: from none to 1Gi")),
         (workload(Role::Operator, "--watch-namespace=dapr-system,shop"), None),
         (moved, Some("manifests-namespace: Failed: namespace default")),
         (workload(Role::Sentry, "--trust-domain=a.b"), Some("manifests-trust-domain: Failed: cluster.local to a.b")),
@@ -41,10 +44,31 @@ fn each_change_of_what_running_sidecars_rely_on_is_named() {
         (workload(Role::Operator, "--watch-namespace=dapr-system"), Some("manifests-namespaces: Failed: shop/cart-0")),
         (workload(Role::Scheduler, ""), Some("manifests-jobs: Failed: 3 schedulers are replaced by 1")),
     ] {
-        let manifests = Manifests::new(vec![json!({"items": [sentry, service(443)]}), Value::Null, changed]);
-        assert_rows(&Report::default().with_changes(manifests.as_ref(), &facts), expected.as_slice());
+        let manifests = Manifests::new(vec![json!({"items": [sentry, service(443)]}), Value::Null, changed]).unwrap();
+        assert_rows(&Report::default().with_changes(Some(&manifests), &facts), expected.as_slice());
     }
-    assert!(Manifests::new(vec![json!({"global": {}})]).is_none());
+}
+
+#[test]
+fn manifests_that_cannot_be_judged_are_refused() {
+    let mut odd = workload(Role::Sentry, "");
+    odd["spec"]["template"]["spec"]["containers"][0]["ports"] = json!([{"containerPort": "50001"}]);
+    for (document, part) in [(odd, "\"50001\""), (json!({"global": {}}), "not values"), (Value::Null, "is empty")] {
+        assert!(Manifests::new(vec![document]).unwrap_err().contains(part), "{part}");
+    }
+}
+
+#[test]
+fn a_hook_that_hangs_and_the_warnings_in_manifests_are_notes() {
+    let job = |name, status| typed(&object("Job", name, ("status", status)));
+    let hooks = vec![job("done", json!({"completionTime": "2026-01-01T00:00:00Z"})), job("prepare", json!({}))];
+    let facts = Facts { hooks, ..healthy() };
+    let warnings = object("ConfigMap", WARNINGS, ("data", json!({"warnings": "> Warning: a.b"})));
+    let manifests = Manifests::new(vec![workload(Role::Sentry, ""), warnings]).unwrap();
+    let rows = Report::health(&facts).with_changes(Some(&manifests), &facts).checks;
+    let said =
+        ["upgrade-job", "manifests-warning-1"].map(|id| &rows.iter().find(|row| row.id == id).unwrap().verdict.message);
+    assert_eq!(said, ["note: the hook prepare has not finished", "note: a.b"]);
 }
 
 #[test]
