@@ -89,7 +89,7 @@ fn install_as_on_openshift(cluster: &Cluster) -> Result<()> {
 }
 
 /// Tries the ports of placement and the scheduler for sidecars and for Raft from a new pod.
-async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
+pub async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
     let mut attempts = Vec::new();
     for (app, ports) in [(PLACEMENT, [50005, 8201]), (SCHEDULER, [50006, 2380])] {
         let address = trial.access.pods(SYSTEM, app).await?.pop().and_then(|pod| pod.status?.pod_ip);
@@ -102,7 +102,7 @@ async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
     let spec =
         json!({ "restartPolicy": "Never", "containers": [script("connect", &(attempts.join("\n") + "\necho"))] });
     trial.apply(json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name }, "spec": spec })).await?;
-    let kubectl = |arguments: &[&str]| trial.cluster.kubectl(&[&["--namespace", TRIAL], arguments].concat());
+    let kubectl = |arguments: &[&str]| trial.cluster.kubectl(&[&["--namespace", trial.namespace], arguments].concat());
     kubectl(&["wait", "pod", name, "--for=jsonpath={.status.phase}=Succeeded", "--timeout=1m"])?;
     let reached = kubectl(&["logs", name])?;
     ensure!(reached.trim() == open, "{name} the policies, a pod reaches {reached:?} instead of {open:?}");
@@ -110,7 +110,7 @@ async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
 }
 
 /// Leaves the samples only what the manual's policy allows, their backends, and the calls of the tests.
-fn isolate_the_samples(cluster: &Cluster) -> Result<()> {
+pub fn isolate_the_samples(cluster: &Cluster) -> Result<()> {
     let page = std::fs::read_to_string(workspace().join(SECURITY))?;
     let mut blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
     let documented = blocks.find(|block| block.contains("kind: NetworkPolicy")).context("the manual has no policy")?;

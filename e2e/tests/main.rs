@@ -12,6 +12,7 @@ mod compat_backup;
 mod compat_blackout;
 mod compat_broken_apps;
 mod compat_check;
+mod compat_cilium;
 mod compat_crates;
 mod compat_crds;
 mod compat_disruption;
@@ -80,6 +81,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     compat_blackout::TESTS,
     compat_broken_apps::TESTS,
     compat_check::TESTS,
+    compat_cilium::TESTS,
     compat_crates::TESTS,
     compat_crds::TESTS,
     compat_disruption::TESTS,

@@ -22,6 +22,8 @@ pub struct Package {
 
 /// `kubeadm`, `kubelet`, `kube-proxy`, the API server, the controller manager and the scheduler.
 pub const KUBERNETES: Package = Package::of("kubernetes-server", "1.34.3");
+/// The oldest release that `docs/support.md` promises.
+pub const OLDEST_KUBERNETES: Package = Package { version: "1.30.3", ..KUBERNETES };
 pub const KUBECTL: Package = Package { name: "kubernetes-client", ..KUBERNETES };
 pub const HELM: Package = Package::of("kubernetes-helm", "3.19.0");
 /// Helm 4, which uses server-side apply.

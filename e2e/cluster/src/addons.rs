@@ -20,7 +20,6 @@ const STORAGE_CLASS: &str = "standard";
 /// Can be repeated after an interruption.
 pub fn configure(admin: &Admin, nodes: &Nodes) -> Result<()> {
     retried(|| nodes.share_processors())?;
-    retried(|| configure_proxy(admin))?;
     retried(|| spread_dns(admin))?;
     all_at_once(&[&|| retried(|| replace_storage(admin, nodes)), &|| {
         step("waiting for the nodes and DNS", || retried(|| configure_dns(admin)))
@@ -63,7 +62,7 @@ fn spread_dns(admin: &Admin) -> Result<()> {
 ///
 /// When a Service gets its first pod, kube-proxy removes the rule that refuses connections before it adds the one that
 /// forwards them. A connection that begins in between hangs. Without a request, that takes seconds on a busy node.
-fn configure_proxy(admin: &Admin) -> Result<()> {
+pub fn configure_proxy(admin: &Admin) -> Result<()> {
     let line = "set resources --namespace=kube-system daemonset/kube-proxy --requests=cpu=100m";
     output(admin.kubectl().args(line.split(' '))).map(drop)
 }

@@ -6,13 +6,13 @@ use std::process::Command;
 use anyhow::Result;
 use programs::command::{logged, output, succeeds};
 use programs::modules::e2e_folder;
-use programs::node_image::{ETCD_TAG, NodeImage, published_image};
+use programs::node_image::{ETCD_TAG, NodeImage};
 use programs::parts::Parts;
 use programs::progress::{say, step};
 use serde_json::{Value, json};
 
 use crate::engine::{self, Engine, PODMAN_FOLDER, PROVIDER_VARIABLE};
-use crate::mode::{IpFamily, Provider};
+use crate::mode::{Cni, IpFamily, Platform, Provider};
 use crate::nodes::{self, AUDIT_LOG};
 use crate::state::State;
 use crate::{kernel, netns};
@@ -34,7 +34,7 @@ pub fn command(engine: &Engine, program: &Path) -> Command {
 }
 
 /// Creates the cluster, and returns the kubeconfig of kubeadm's administrator.
-pub fn create(engine: &Engine, parts: &Parts, family: IpFamily, state: &State) -> Result<PathBuf> {
+pub fn create(engine: &Engine, parts: &Parts, platform: Platform, state: &State) -> Result<PathBuf> {
     kernel::save(state)?;
     kernel::warn_of_few_watchers();
     if engine.provider == Provider::Podman {
@@ -47,7 +47,7 @@ pub fn create(engine: &Engine, parts: &Parts, family: IpFamily, state: &State) -
     }
     let image = load_once(engine, &parts.node, state)?;
     let patches = write_pod_patches(state)?;
-    let config = state.write("kind.json", config(engine.provider, &parts.node, family, &patches).to_string())?;
+    let config = state.write("kind.json", config(engine.provider, &parts.node, platform, &patches).to_string())?;
     let kubeconfig = state.path("admin.kubeconfig");
     let mut kind = command(engine, &parts.kind);
     kind.args(["create", "cluster", "--retain", "--image", &image, "--config"]).arg(config);
@@ -64,7 +64,7 @@ fn load_once(engine: &Engine, image: &NodeImage, state: &State) -> Result<String
     if engine.provider != Provider::Podman {
         return load();
     }
-    let (NodeImage::Pulled(source) | NodeImage::Assembled(source)) = image;
+    let (NodeImage::Pulled(source, _) | NodeImage::Assembled(source)) = image;
     let file = format!("{PODMAN_FOLDER}/node-image.json");
     match state.load::<(PathBuf, String)>(&file)? {
         Some((loaded, name)) if loaded == *source => Ok(name),
@@ -77,7 +77,7 @@ fn load(engine: &Engine, image: &NodeImage) -> Result<String> {
     let run =
         |arguments: &[&str], file: &Path, name: &[&str]| output(engine.command().args(arguments).arg(file).args(name));
     match image {
-        NodeImage::Pulled(archive) => run(&["load", "--input"], archive, &[]).map(|_| published_image()),
+        NodeImage::Pulled(archive, name) => run(&["load", "--input"], archive, &[]).map(|_| name.clone()),
         NodeImage::Assembled(root) => {
             let import = [
                 "import",
@@ -106,11 +106,16 @@ fn write_pod_patches(state: &State) -> Result<PathBuf> {
     Ok(folder)
 }
 
-fn config(provider: Provider, image: &NodeImage, family: IpFamily, patches: &Path) -> Value {
+fn config(provider: Provider, image: &NodeImage, platform: Platform, patches: &Path) -> Value {
+    let family = platform.ip_family;
     // The search domains of this machine do not concern pods.
     let mut networking = json!({ "ipFamily": family, "dnsSearch": [], "apiServerAddress": "127.0.0.1" });
     if provider == Provider::Podman {
         networking["apiServerAddress"] = netns::INNER_ADDRESS.into();
+    }
+    if platform.cni == Cni::Cilium {
+        networking["disableDefaultCNI"] = true.into();
+        networking["kubeProxyMode"] = "none".into();
     }
     if family == IpFamily::Dual {
         networking["podSubnet"] = "fd00:10:244::/56,10.244.0.0/16".into();

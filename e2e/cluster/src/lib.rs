@@ -8,6 +8,7 @@
 //! | kind | `kind`, `nodes`, `engine` | creates the nodes; commands and failures in them; Docker or Podman |
 //! | | `loaded_images` | adds images to the nodes |
 //! | | `addons`, `backends`, `credentials` | DNS and storage; Valkey, Kafka, OpenBao and MinIO; their passwords |
+//! | | `cilium` | installs Cilium, confined to the nodes |
 //! | | `netns`, `kernel` | the network of Podman; the settings that nodes change |
 //! | without pods | `without_node`, `api_server`, `pki` | an API server as a plain process, and its certificates |
 //! | | `processes`, `process` | long-running programs; identity and signals of a process |
@@ -27,6 +28,7 @@ pub mod access;
 pub mod addons;
 pub mod api_server;
 pub mod backends;
+pub mod cilium;
 pub mod cleanup;
 pub mod control_plane;
 pub mod control_plane_images;

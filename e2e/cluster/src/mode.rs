@@ -1,6 +1,7 @@
-//! Ways to run the cluster: with or without nodes, their addresses, and their engine.
+//! Ways to run the cluster: with or without nodes, their platform, and their engine.
 
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
+use programs::conda::{KUBERNETES, OLDEST_KUBERNETES, Package};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -12,6 +13,41 @@ pub enum Mode {
     Kind,
     /// API server, etcd, controller manager and the services as plain processes, without pods.
     Processes,
+}
+
+/// What only a new cluster can change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Args, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Platform {
+    /// The addresses of pods and Services. A running cluster with other ones is replaced.
+    #[arg(long, value_enum, default_value_t)]
+    pub ip_family: IpFamily,
+    /// The network plugin. A running cluster with another one is replaced.
+    #[arg(long, value_enum, default_value_t)]
+    pub cni: Cni,
+    /// Run the oldest supported Kubernetes. A running cluster with another version is replaced.
+    #[arg(long)]
+    pub oldest_kubernetes: bool,
+}
+
+impl Platform {
+    pub const fn with(ip_family: IpFamily) -> Self {
+        Self { ip_family, cni: Cni::Kind, oldest_kubernetes: false }
+    }
+
+    pub const fn kubernetes(self) -> &'static Package {
+        if self.oldest_kubernetes { &OLDEST_KUBERNETES } else { &KUBERNETES }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Cni {
+    /// That of the nodes' image, with kube-proxy.
+    #[default]
+    Kind,
+    /// Cilium, without kube-proxy. Only for IPv4.
+    Cilium,
 }
 
 /// The addresses of pods and Services.

@@ -1,4 +1,5 @@
-//! Enforces NetworkPolicies on assembled nodes, with kube-router. A published node has kindnet, which always does.
+//! Enforces NetworkPolicies on assembled nodes, with kube-router. A published node has kindnet, which always does,
+//! and so does Cilium.
 //!
 //! kube-router rewrites all its rules for each new pod, so it only runs for the tests that have policies.
 
@@ -24,7 +25,10 @@ systemctl stop kube-router 2>/dev/null || exit 0
 iptables-save --table filter | grep -vE 'KUBE-(ROUTER|POD-FW|NWPLCY)' | iptables-restore --wait";
 
 pub fn enforce(cluster: &Cluster) -> Result<()> {
-    if !cluster.kubectl(&["get", "daemonset/kindnet", "--namespace=kube-system", "--ignore-not-found"])?.is_empty() {
+    if !cluster
+        .kubectl(&["get", "daemonsets", "kindnet", "cilium", "--namespace=kube-system", "--ignore-not-found"])?
+        .is_empty()
+    {
         return Ok(());
     }
     stop_enforcing(cluster)?;

@@ -6,16 +6,15 @@ use clap::{Args, ValueEnum};
 use programs::upstream::{Release, V1_17, V1_18, V1_19};
 
 use crate::engine::{self, Choice};
-use crate::mode::{IpFamily, Mode};
+use crate::mode::{Mode, Platform};
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct Up {
     /// How to run Kubernetes. Default: with kind, if Docker or Podman can start a container.
     #[arg(long, value_enum)]
     pub mode: Option<Mode>,
-    /// The addresses of pods and Services. A running cluster with other ones is replaced.
-    #[arg(long, value_enum, default_value_t)]
-    pub ip_family: IpFamily,
+    #[command(flatten)]
+    pub platform: Platform,
     /// The control plane to install. Upstream's needs its own chart, because it does not know all flags in this one.
     #[arg(long, value_enum, default_value_t)]
     #[arg(requires_ifs([("upstream", "chart"), ("upstream-1.18", "chart"), ("upstream-1.17", "chart")]))]

@@ -18,8 +18,11 @@ pub const OF_A_TEST: &str = "e2e.dapr.io/test";
 /// Exists in the state folder while the control plane cannot be used again.
 const DEMANDED: &str = "needs-reset";
 /// Kinds that the charts have outside of their namespace.
-const ELSEWHERE: &str = "mutatingwebhookconfigurations,validatingwebhookconfigurations,validatingadmissionpolicies,\
-    validatingadmissionpolicybindings,clusterroles,clusterrolebindings,roles,rolebindings";
+const ELSEWHERE: &str =
+    "mutatingwebhookconfigurations,validatingwebhookconfigurations,clusterroles,clusterrolebindings,roles,rolebindings";
+/// Further ones. In Kubernetes 1.30 their empty lists lack `items`, which `kubectl delete` takes for an object.
+const POLICIES: [&str; 2] = ["validatingadmissionpolicybindings", "validatingadmissionpolicies"];
+const OF_DAPR: &str = "app.kubernetes.io/part-of=dapr";
 
 pub fn namespace_of_a_test(name: &str) -> Value {
     json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name, "labels": { OF_A_TEST: "" } } })
@@ -60,7 +63,12 @@ pub fn remove_dapr(cluster: &Cluster) -> Result<()> {
     let crds = chart_folder().join("crds").display().to_string();
     all_at_once(&[
         &|| discard(cluster, NAMESPACE, &["pods", "persistentvolumeclaims", "services"]),
-        &|| delete(format!("{ELSEWHERE} --all-namespaces -l app.kubernetes.io/part-of=dapr")),
+        &|| delete(format!("{ELSEWHERE} --all-namespaces -l {OF_DAPR}")),
+        &|| {
+            POLICIES.iter().try_for_each(|kind| {
+                delete(format!("--raw /apis/admissionregistration.k8s.io/v1/{kind}?labelSelector={OF_DAPR}"))
+            })
+        },
         &|| delete(format!("deployments,replicasets,services,pods --all --force -n {APPLICATION_NAMESPACE}")),
         &|| cluster.kubectl(&["delete", "--ignore-not-found", "--timeout=2m", "--filename", &crds]).map(drop),
     ])?;

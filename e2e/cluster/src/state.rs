@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::mode::{IpFamily, Mode, Provider};
+use crate::mode::{Mode, Platform, Provider};
 
 /// Path of the state folder, instead of the default.
 pub const STATE_VARIABLE: &str = "DAPRCP_STATE";
@@ -34,8 +34,8 @@ pub struct ClusterRecord {
     /// A `kubectl` of the cluster's version.
     pub kubectl: PathBuf,
     pub helm: PathBuf,
-    #[serde(default)]
-    pub ip_family: IpFamily,
+    #[serde(flatten)]
+    pub platform: Platform,
 }
 
 impl State {

@@ -11,6 +11,7 @@ use programs::command::output;
 use programs::packages;
 use programs::parts::Parts;
 use programs::progress::{heading, say, side_by_side, step};
+use programs::registry::Registries;
 use programs::retry::retried;
 use programs::upstream::V1_19;
 
@@ -19,12 +20,12 @@ use crate::control_plane_images::Binaries;
 use crate::engine::{Choice, Engine};
 use crate::installation::{install_control_plane, write_sidecar_values};
 use crate::lock::ClusterLock;
-use crate::mode::{IpFamily, Mode, Provider};
+use crate::mode::{Cni, IpFamily, Mode, Platform, Provider};
 use crate::nodes::{self, Nodes};
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::state::{ClusterRecord, State};
-use crate::{Cluster, addons, backends, cleanup, kind, netns, pause, reset, wait_until, without_node};
+use crate::{Cluster, addons, backends, cilium, cleanup, kind, netns, pause, reset, wait_until, without_node};
 
 /// Exists in the state folder until the add-ons of a new cluster are configured.
 const LACKS_ADDONS: &str = "lacks-addons";
@@ -49,6 +50,8 @@ pub fn up_with_lock(options: &Up, lock: &ClusterLock) -> Result<Cluster> {
                 options.mode.is_some() || !has_nodes,
                 "there is a cluster, but {reason}; start its engine, or run `make stop`"
             );
+            ensure!(options.platform.cni == Cni::Kind, "Cilium needs nodes, but {reason}");
+            ensure!(!options.platform.oldest_kubernetes, "--oldest-kubernetes needs nodes, but {reason}");
             without_node::up(options, state)?;
         }
     }
@@ -62,7 +65,7 @@ pub fn fill_cache() -> Result<()> {
     if let Choice::Engine(provider) = Up::default().engine()? {
         Engine::of(provider, lock.state()).prepare()?;
     }
-    Parts::get(&V1_19, || Ok(())).map(drop)
+    Parts::get(&V1_19, Platform::default().kubernetes(), || Ok(())).map(drop)
 }
 
 /// Stops the cluster in any mode, and removes its files.
@@ -75,19 +78,27 @@ pub fn down() -> Result<()> {
 }
 
 fn up_kind(options: &Up, engine: &Engine, state: &State) -> Result<()> {
+    let (platform, has_cilium) = (options.platform, options.platform.cni == Cni::Cilium);
+    ensure!(!has_cilium || platform.ip_family == IpFamily::Ipv4, "--cni=cilium allows only --ip-family=ipv4");
+    ensure!(!has_cilium || engine.provider != Provider::RootlessPodman, "Cilium needs Docker, or Podman as root");
     // No cluster starts meanwhile, because it would only wait and take processor time.
     let compile = || if options.no_chart { Ok(()) } else { Binaries::build(options, &Cache::of_user()?).map(drop) };
-    let parts = Parts::get(options.runtime(), compile)?;
+    let parts = Parts::get(options.runtime(), platform.kubernetes(), compile)?;
+    let cilium = has_cilium.then(|| programs::cilium::images(&Registries::of_user()?)).transpose()?;
 
     heading(3, "creating the cluster");
     say(format!("cluster: kind with {}", engine.name()));
-    if running_family(engine.provider, state)? == Some(options.ip_family) {
+    if running_platform(engine.provider, state)? == Some(platform) {
         say("the cluster is already running");
     } else {
         retried(|| create(engine, &parts, options, state))?;
     }
     let cluster = &Cluster::in_state(state.clone())?;
     if state.path(LACKS_ADDONS).exists() {
+        retried(|| match &cilium {
+            Some(images) => cilium::install(cluster, &parts.node, images),
+            None => addons::configure_proxy(&cluster.admin()),
+        })?;
         addons::configure(&cluster.admin(), &cluster.nodes()?)?;
         fs::remove_file(state.path(LACKS_ADDONS))?;
     }
@@ -107,14 +118,14 @@ fn up_kind(options: &Up, engine: &Engine, state: &State) -> Result<()> {
     step("waiting for Valkey, Kafka, OpenBao and MinIO", || retried(|| backends::wait_until_ready(cluster)))
 }
 
-/// The IP family of the cluster, if this engine has created all its nodes, and they still work.
-fn running_family(provider: Provider, state: &State) -> Result<Option<IpFamily>> {
+/// The platform of the cluster, if this engine has created all its nodes, and they still work.
+fn running_platform(provider: Provider, state: &State) -> Result<Option<Platform>> {
     let Some(record) = state.record()? else { return Ok(None) };
     let cluster = Cluster::in_state(state.clone())?;
     let is_ready = || cluster.admin().is_ready();
     let returns = || step("waiting for the API server", || wait_until(API_SERVER_RETURNS, is_ready));
     let runs = state.provider()? == Some(provider) && pause::wake(&cluster)? && (is_ready() || returns());
-    Ok(runs.then_some(record.ip_family))
+    Ok(runs.then_some(record.platform))
 }
 
 /// Replaces any cluster that is there.
@@ -140,10 +151,10 @@ fn create(engine: &Engine, parts: &Parts, options: &Up, state: &State) -> Result
     );
     engine.prepare()?;
     state.save_provider(engine.provider)?;
-    let kubeconfig = kind::create(engine, parts, options.ip_family, state)?;
+    let kubeconfig = kind::create(engine, parts, options.platform, state)?;
     state.write(LACKS_ADDONS, "")?;
     let (kubectl, helm) = (parts.kubectl.clone(), parts.helm.clone());
-    state.save_record(&ClusterRecord { mode: Mode::Kind, kubeconfig, kubectl, helm, ip_family: options.ip_family })
+    state.save_record(&ClusterRecord { mode: Mode::Kind, kubeconfig, kubectl, helm, platform: options.platform })
 }
 
 /// Returns the text of `e2e status`.

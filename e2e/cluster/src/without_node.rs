@@ -16,7 +16,7 @@ use crate::api_server::{ApiServer, Ports};
 use crate::control_plane_images::Binaries;
 use crate::credentials::Credentials;
 use crate::helm::chart;
-use crate::mode::{IpFamily, Mode};
+use crate::mode::{Mode, Platform};
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::state::{ClusterRecord, State};
@@ -54,7 +54,7 @@ fn start_api_server(artifacts: &ApiArtifacts, helm: &Path, state: &State) -> Res
         kubeconfig: api.admin.kubeconfig.clone(),
         kubectl: artifacts.kubectl.clone(),
         helm: helm.to_owned(),
-        ip_family: IpFamily::Ipv4,
+        platform: Platform::default(),
     };
     state.save_record(&record)
 }

@@ -10,7 +10,7 @@
 //! | prebuilt | `debian` | root file systems |
 //! | | `artifacts` | what an API server needs as a plain process |
 //! | images | `registry`, `sidecar` | pulls published images; chooses the cluster's sidecar |
-//! | | `node_image`, `backend_images` | a node of kind and the backends, if no registry provides them |
+//! | | `node_image`, `backend_images`, `cilium` | a node of kind, the backends and Cilium, if no registry provides them |
 //! | | `parts` | everything that a cluster is made of |
 //!
 //! Errors are `anyhow::Error`, because people read them, and no caller distinguishes them.
@@ -19,6 +19,7 @@
 
 pub mod artifacts;
 pub mod backend_images;
+pub mod cilium;
 pub mod debian;
 pub mod former;
 pub mod modules;

@@ -6,7 +6,7 @@ use std::thread;
 use anyhow::Result;
 
 use crate::command::abandon;
-use crate::conda::{HELM, KUBECTL};
+use crate::conda::{HELM, KUBECTL, Package};
 use crate::images::Image;
 use crate::node_image::NodeImage;
 use crate::progress::finished;
@@ -26,12 +26,12 @@ pub struct Parts {
 
 impl Parts {
     /// Gets the parts and the sidecar for a release while `compile` runs. The first error ends all of this work.
-    pub fn get(release: &Release, compile: impl FnOnce() -> Result<()> + Send) -> Result<Self> {
+    pub fn get(release: &Release, kubernetes: &Package, compile: impl FnOnce() -> Result<()> + Send) -> Result<Self> {
         let registries = &Registries::of_user()?;
         let cache = &registries.cache;
         thread::scope(|scope| {
             let compiled = scope.spawn(|| or_abandon(compile));
-            let node = scope.spawn(|| or_abandon(|| NodeImage::get(registries)));
+            let node = scope.spawn(|| or_abandon(|| NodeImage::get(registries, kubernetes)));
             let backends = scope.spawn(|| or_abandon(|| backend_images::all(registries)));
             or_abandon(|| {
                 let (kubectl, helm) = (KUBECTL.install(cache)?.join("kubectl"), HELM.install(cache)?.join("helm"));

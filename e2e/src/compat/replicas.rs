@@ -63,14 +63,18 @@ pub async fn replace(access: &Access, app: &str, pod: &str) -> Result<()> {
     .await
 }
 
+pub fn fault_of_replacing(app: &str) -> Fault {
+    match app {
+        PLACEMENT => Fault::PlacementChanged,
+        SCHEDULER => Fault::SchedulerRolled,
+        _ => Fault::Unnoticed,
+    }
+}
+
 /// Replaces up to `most` pods of each service, one after the other.
 pub async fn replace_in_each_service(access: &Access, traffic: &mut Traffic, most: usize) -> Result<()> {
     for service in cluster::control_plane::SERVICES {
-        let fault = match service.app {
-            PLACEMENT => Fault::PlacementChanged,
-            SCHEDULER => Fault::SchedulerRolled,
-            _ => Fault::Unnoticed,
-        };
+        let fault = fault_of_replacing(service.app);
         let pods = access.pod_names(NAMESPACE, service.app).await?;
         ensure!(!pods.is_empty(), "{} has no pod", service.name);
         for pod in pods.iter().take(most) {

@@ -1,7 +1,7 @@
 //! A test, and what it declares.
 
 use anyhow::Result;
-use cluster::mode::IpFamily;
+use cluster::mode::Platform;
 use serde_json::{Value, json};
 
 use super::program::Program;
@@ -88,7 +88,7 @@ pub struct Needs {
     pub values: fn() -> Value,
     pub has_acceptance_values: bool,
     /// Without one, that of the command line.
-    pub ip_family: Option<IpFamily>,
+    pub platform: Option<Platform>,
     pub is_timed: bool,
     pub spoils: bool,
     pub is_released: bool,
@@ -100,7 +100,7 @@ pub const PROCESSES: Needs = Needs {
     programs: &[],
     values: || json!({}),
     has_acceptance_values: true,
-    ip_family: None,
+    platform: None,
     is_timed: false,
     spoils: false,
     is_released: false,
@@ -132,8 +132,8 @@ impl Needs {
     }
 
     #[must_use]
-    pub const fn on(self, ip_family: IpFamily) -> Self {
-        Self { ip_family: Some(ip_family), ..self }
+    pub const fn on(self, platform: Platform) -> Self {
+        Self { platform: Some(platform), ..self }
     }
 
     /// The test has bounds in seconds, so no other one may use the processors.

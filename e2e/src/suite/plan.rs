@@ -56,19 +56,19 @@ fn part_of(tests: Vec<Test>, Shard { number, count }: Shard) -> Result<Vec<Test>
 pub fn arrange(mut tests: Vec<Test>, shuffle: Option<u64>) -> Plan {
     match shuffle {
         Some(seed) => tests.shuffle(&mut StdRng::seed_from_u64(seed)),
-        // Other IP families come first, so that the usual cluster remains.
+        // Other platforms come first, so that the usual cluster remains.
         None => tests.sort_by_cached_key(|Test { needs, .. }| {
-            (needs.ip_family.is_none(), needs.is_timed, needs.bed, needs.spoils, Reverse(needs.release()))
+            (needs.platform.is_none(), needs.is_timed, needs.bed, needs.spoils, Reverse(needs.release()))
         }),
     }
     let (background, others): (Vec<_>, Vec<_>) =
         tests.into_iter().partition(|test| test.needs.bed == Bed::Processes && !test.needs.is_timed);
     let shares = |test: &Test| test.needs.bed == Bed::Namespace && !test.needs.is_timed;
-    let place = |test: &Test| (test.needs.ip_family, test.needs.release());
+    let place = |test: &Test| (test.needs.platform, test.needs.release());
     let stages = others.chunk_by(|one, next| shares(one) && shares(next) && place(one) == place(next));
     let mut stages = stages.map(<[Test]>::to_vec).peekable();
     let mut take_while = |holds: &dyn Fn(&Test) -> bool| from_fn(|| stages.next_if(|stage| holds(&stage[0]))).collect();
-    let before = take_while(&|test| test.needs.ip_family.is_some() || shares(test));
+    let before = take_while(&|test| test.needs.platform.is_some() || shares(test));
     let beside = take_while(&|test| !test.needs.is_timed);
     Plan { background, before, beside, after: stages.collect() }
 }

@@ -64,17 +64,17 @@ impl<'a> TestBed<'a> {
 
     /// Returns a cluster without the remains of other tests.
     fn clean_cluster(&mut self, needs: &Needs) -> Result<Cluster> {
-        let (state, ip_family) = (self.lock.state(), needs.ip_family.unwrap_or(self.options.ip_family));
+        let (state, platform) = (self.lock.state(), needs.platform.unwrap_or(self.options.platform));
         if needs.bed >= Bed::Installation {
             reset::demand(state, true)?;
         }
-        if let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.record().ip_family == ip_family) {
+        if let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.record().platform == platform) {
             match reset::tidy(cluster) {
                 Ok(()) => return Ok(cluster.clone()),
                 Err(error) => step(&format!("replacing the cluster: {error:#}"), || cleanup::down(state))?,
             }
         }
-        let cluster = up::up_with_lock(&Up { ip_family, no_chart: true, ..self.options.clone() }, self.lock)?;
+        let cluster = up::up_with_lock(&Up { platform, no_chart: true, ..self.options.clone() }, self.lock)?;
         Ok(self.cluster.insert(cluster).clone())
     }
 
