@@ -6,6 +6,9 @@ SHELL := /bin/bash
 # Starts the local cluster, and builds what it needs.
 E2E := e2e/run
 
+# With CNI=cilium, `make run` has Cilium in place of kind's network and kube-proxy.
+CNI =
+
 # Optimised, because the load of a benchmark must not be slower than the measured service.
 BENCH := cargo run --release --quiet --package e2e -- bench
 
@@ -29,7 +32,11 @@ HELM ?= helm
 # A file with the digest of each service's image, which the chart then pins.
 DIGESTS ?=
 
-RUNTIME := $(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml)
+RUNTIME := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+# `make fix` writes that version into these files. Those with `:!` name the first safe patch, or a former release.
+VERSIONED := README.md charts docs checks/chart/tests/chart/golden/arguments.json injector/tests/explain \
+	e2e/tests/compat_documents.rs ':!charts/dapr/files/safe-sidecars.yaml' ':!docs/support.md' ':!docs/tests.md'
+WRITTEN := $(subst .,\.,$(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml))
 # Counts the releases of the chart for one version of the runtime: 1.19.2, 1.19.2+1, …
 REVISION ?=
 CHART_VERSION = $(RUNTIME)$(if $(REVISION),+$(REVISION))
@@ -70,7 +77,7 @@ prerequisites:
 
 .PHONY: run
 run: prerequisites ## Bring a kind cluster up, install the chart, call every building block, print the table
-	@$(E2E) run
+	@$(E2E) run $(addprefix --cni=,$(CNI))
 
 .PHONY: stop
 stop: ## End the cluster of `make run` and leave nothing behind
@@ -166,9 +173,17 @@ verify: ## Read-only checks: format, lints, docs, licences, known vulnerabilitie
 # `cargo test` gets the whole workspace, because for fewer packages it would build their dependencies again.
 .PHONY: fix
 fix: ## Correct the format, and write the generated files
+	grep -qx 'appVersion: $(RUNTIME)' charts/dapr/Chart.yaml || \
+		git grep -lw '$(WRITTEN)' -- $(VERSIONED) | xargs sed -i 's/$(WRITTEN)\b/$(RUNTIME)/g'
+	sed -i 's/"~[0-9.]*"/"~$(basename $(RUNTIME))"/' charts/dapr/examples/*.yaml
 	cargo fmt --all
 	cargo run --quiet --package crds --bin crdgen
 	UPDATE_GOLDEN=1 cargo test --quiet --workspace --test repository flags::
+
+.PHONY: upstream
+upstream: ## List what a checkout of dapr/dapr has that this project lacks: make upstream SOURCE=../dapr
+	@cargo build --quiet --locked --workspace --bin upstream
+	@'$(or $(CARGO_TARGET_DIR),target)/debug/upstream' "$${SOURCE:-}"
 
 .PHONY: golden
 golden: ## Rewrite golden files; review the diff

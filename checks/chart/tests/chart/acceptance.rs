@@ -17,7 +17,7 @@ fn the_users_values_mean_the_same_below_a_parent_chart_and_directly() {
     let parent = tempfile::tempdir().unwrap();
     fs::write(
         parent.path().join("Chart.yaml"),
-        "apiVersion: v2\nname: parent\nversion: 0.1.0\ndependencies:\n- name: dapr\n  version: 1.19.2\n",
+        versioned!("apiVersion: v2\nname: parent\nversion: 0.1.0\ndependencies:\n- name: dapr\n  version: ", "\n"),
     )
     .unwrap();
     fs::create_dir(parent.path().join("charts")).unwrap();

@@ -91,8 +91,8 @@ fn one_value_puts_upstreams_scheduler_in_the_place_of_ours() {
     let kinds: Vec<_> = changed.map(|((kind, _, _), _)| kind.as_str()).collect();
     assert_eq!(kinds, ["Role", "Role", "RoleBinding", "Service", "Service", "StatefulSet"]);
     let [ours, theirs] = [&ours, &theirs].map(|objects| container(objects, SCHEDULER));
-    assert_eq!(ours["image"], "localhost/dapr/scheduler:1.19.2");
-    assert_eq!(theirs["image"], "ghcr.io/dapr/scheduler:1.19.2");
+    assert_eq!(ours["image"], versioned!("localhost/dapr/scheduler:"));
+    assert_eq!(theirs["image"], versioned!("ghcr.io/dapr/scheduler:"));
     assert_eq!(arguments(ours), arguments(theirs));
 }
 
@@ -104,7 +104,7 @@ fn an_external_etcd_keeps_upstreams_scheduler() {
         "dapr_scheduler.etcdClientPasswordSecret.name=etcd",
     ] {
         let objects = render(&["--set", external]);
-        assert_eq!(container(&objects, SCHEDULER)["image"], "ghcr.io/dapr/scheduler:1.19.2", "{external}");
+        assert_eq!(container(&objects, SCHEDULER)["image"], versioned!("ghcr.io/dapr/scheduler:"), "{external}");
     }
 }
 

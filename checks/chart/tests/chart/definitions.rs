@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::Value;
+use upstream::chart::flatten;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -83,35 +84,4 @@ fn of_upstream(file: &str) -> Value {
 
 fn reviewed_differences() -> Vec<Reviewed> {
     serde_yaml::from_str(include_str!("crd-differences.yaml")).unwrap()
-}
-
-/// Leaves by path. Lists of texts count as sets (`required` has no order), versions go by name.
-fn flatten(value: &Value) -> BTreeMap<String, Value> {
-    let mut leaves = BTreeMap::new();
-    collect(value, String::new(), &mut leaves);
-    leaves
-}
-
-fn collect(value: &Value, path: String, leaves: &mut BTreeMap<String, Value>) {
-    match value {
-        Value::Object(map) if !map.is_empty() => {
-            for (key, below) in map {
-                // A property may be called `description`; the keyword holds a text.
-                if key == "description" && below.is_string() {
-                    continue;
-                }
-                collect(below, format!("{path}/{key}"), leaves);
-            }
-        }
-        Value::Array(items) => {
-            for (index, item) in items.iter().enumerate() {
-                let key = match item {
-                    Value::String(text) => text.clone(),
-                    _ => item["name"].as_str().map_or(index.to_string(), str::to_owned),
-                };
-                collect(item, format!("{path}/{key}"), leaves);
-            }
-        }
-        leaf => drop(leaves.insert(path, leaf.clone())),
-    }
 }

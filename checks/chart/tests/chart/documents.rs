@@ -60,7 +60,7 @@ fn helm_renders_what_its_documented_commands_ask_for() {
             continue;
         }
         let flags = words.iter().skip(2).filter(|word| *word != "--install").map(|word| match word.as_str() {
-            chart if chart == "." || chart.ends_with("charts/dapr") || chart.ends_with("dapr-1.19.2.tgz") => {
+            chart if chart == "." || chart.ends_with("charts/dapr") || chart.ends_with(versioned!("dapr-", ".tgz")) => {
                 chart_folder().display().to_string()
             }
             "values.yaml" => repository().join("e2e/acceptance/values.yaml").display().to_string(),

@@ -4,6 +4,13 @@
 //! chart is rendered for Kubernetes 1.30, the oldest supported version.
 #![allow(clippy::panic, clippy::unwrap_used, reason = "helpers of tests fail as the tests do")]
 
+/// A text with the version of the runtime after its first part.
+macro_rules! versioned {
+    ($before:literal $(, $after:literal)?) => {
+        concat!($before, env!("CARGO_PKG_VERSION") $(, $after)?)
+    };
+}
+
 mod acceptance;
 mod alerts;
 mod arguments;

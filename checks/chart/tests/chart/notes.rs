@@ -33,11 +33,11 @@ fn the_notes_list_unknown_keys_and_only_these() {
 
 #[test]
 fn the_notes_say_which_images_run_and_who_chose_them() {
-    let text = notes(&["--set", "dapr_operator.image.name=ghcr.io/dapr/operator:1.19.2"]);
+    let text = notes(&["--set", versioned!("dapr_operator.image.name=ghcr.io/dapr/operator:")]);
     for line in [
-        "operator   ghcr.io/dapr/operator:1.19.2 (from dapr_operator.image.name)",
-        "sentry     localhost/dapr/sentry:1.19.2\n",
-        "daprd      ghcr.io/dapr/daprd:1.19.2\n",
+        versioned!("operator   ghcr.io/dapr/operator:", " (from dapr_operator.image.name)"),
+        versioned!("sentry     localhost/dapr/sentry:", "\n"),
+        versioned!("daprd      ghcr.io/dapr/daprd:", "\n"),
     ] {
         assert!(text.contains(line), "{line}: {text}");
     }
@@ -113,6 +113,7 @@ fn the_notes_name_values_that_may_pin_upstreams_images_and_list_no_image_that_is
     let listed: Vec<&str> = text.lines().filter(|line| line.starts_with("    ")).map(str::trim).collect();
     assert_eq!(listed, ["dapr_operator.image.name"]);
     assert!(!text.contains("placement"), "{text}");
-    let local = "global.controlPlane.registry=mine.example,dapr_placement.image.name=localhost/dapr/placement:1.19.2";
+    let local =
+        versioned!("global.controlPlane.registry=mine.example,dapr_placement.image.name=localhost/dapr/placement:");
     assert!(!notes(&["--set", local, "--set", "global.actors.enabled=false"]).contains("Warning"));
 }

@@ -70,7 +70,11 @@ fn another_certificate_authority_is_refused_with_both_fingerprints() {
 #[test]
 fn where_the_cluster_cannot_be_seen_values_say_what_it_has() {
     for (installed, set, named) in [
-        (json!({ "mtls": { "controlPlaneTrustDomain": "corp.example" } }), "global.tag=1.19.2", "has corp.example"),
+        (
+            json!({ "mtls": { "controlPlaneTrustDomain": "corp.example" } }),
+            versioned!("global.tag="),
+            "has corp.example",
+        ),
         (json!({ "mtls": { "enabled": true } }), "global.mtls.enabled=false", "global.mtls.enabled is false"),
         (
             json!({ "trustAnchors": "x" }),
@@ -117,18 +121,18 @@ fn node(images: &[&str]) -> Value {
 #[test]
 fn images_that_no_node_can_have_do_not_replace_a_control_plane_that_runs() {
     let upstreams = running("ghcr.io/dapr/operator:1.17.5");
-    let cluster = Cluster::with([&upstreams, &node(&["localhost/dapr/operator:1.19.2"])]);
+    let cluster = Cluster::with([&upstreams, &node(&[versioned!("localhost/dapr/operator:")])]);
     let message = cluster.refusal(&["--set", "global.registry=mirror.example/dapr"]);
-    for part in ["localhost/dapr/injector:1.19.2", "global.controlPlane.registry", ALLOWED] {
+    for part in [versioned!("localhost/dapr/injector:"), "global.controlPlane.registry", ALLOWED] {
         assert!(message.contains(part), "{part}: {message}");
     }
     for solution in ["global.controlPlane.registry=mine.example/dapr", ALLOWED] {
         cluster.render(&["--set", solution]);
     }
     let services = ["operator", "sentry", "placement", "injector", "scheduler"];
-    let ours = services.map(|name| format!("localhost/dapr/{name}:1.19.2"));
+    let ours = services.map(|name| format!("localhost/dapr/{name}:{}", versioned!("")));
     Cluster::with([&upstreams, &node(&ours.each_ref().map(String::as_str))]).render(&[]);
-    Cluster::with([&running("localhost/dapr/operator:1.19.2")]).render(&[]);
+    Cluster::with([&running(versioned!("localhost/dapr/operator:"))]).render(&[]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::fs;
 
 use programs::upstream::{V1_11, V1_16, V1_18, V1_19};
 use serde_json::{Map, Value, json};
+use upstream::chart::compare;
 
 use crate::render::{Copy, arguments, chart_folder, container, object, render, render_chart, template_of, variable};
 use crate::upstream_chart::{defaults_of, defaults_of_1_8, render_upstream};
@@ -49,16 +50,6 @@ fn the_schema_knows_every_key_of_the_values() {
     let mut unknown = Vec::new();
     compare(&defaults(), &known(&schema()), "", &mut unknown);
     assert!(unknown.is_empty(), "{unknown:?}");
-}
-
-fn compare(values: &Value, known: &Value, path: &str, unknown: &mut Vec<String>) {
-    let (Some(values), Some(known)) = (values.as_object(), known.as_object()) else { return };
-    for (key, below) in values {
-        match known.get(key) {
-            Some(known) => compare(below, known, &format!("{path}{key}."), unknown),
-            None => unknown.push(format!("{path}{key}")),
-        }
-    }
 }
 
 /// `dapr mtls renew-certificate` may render upstream's chart with the values of this one.
@@ -106,7 +97,7 @@ fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_
             assert_eq!(container["securityContext"]["seccompProfile"]["type"], "RuntimeDefault", "{version}: {name}");
             let image = container["image"].as_str().unwrap();
             let short = name.trim_end_matches("-server").trim_start_matches("sidecar-");
-            assert_eq!(image, format!("localhost/dapr/{short}:1.19.2"), "{version}");
+            assert_eq!(image, format!("localhost/dapr/{short}:{}", versioned!("")), "{version}");
         }
         let sidecar = variable(container(&objects, "dapr-sidecar-injector"), "SIDECAR_IMAGE");
         assert_eq!(sidecar, Some(daprd), "{version}");
@@ -234,11 +225,11 @@ fn one_value_moves_our_images_and_another_daprd() {
     let objects = render(&["--set", "global.controlPlane.registry=mine.example/x,global.registry=theirs.example"]);
     for name in ["dapr-operator", "dapr-sentry", "dapr-placement-server", "dapr-scheduler-server"] {
         let image = container(&objects, name)["image"].as_str().unwrap();
-        assert!(image.starts_with("mine.example/x/") && image.ends_with(":1.19.2"), "{image}");
+        assert!(image.starts_with("mine.example/x/") && image.ends_with(versioned!(":")), "{image}");
     }
-    assert_eq!(container(&objects, "dapr-sidecar-injector")["image"], "mine.example/x/injector:1.19.2");
+    assert_eq!(container(&objects, "dapr-sidecar-injector")["image"], versioned!("mine.example/x/injector:"));
     let sidecar = variable(container(&objects, "dapr-sidecar-injector"), "SIDECAR_IMAGE");
-    assert_eq!(sidecar, Some("theirs.example/daprd:1.19.2"));
+    assert_eq!(sidecar, Some(versioned!("theirs.example/daprd:")));
     let slashes = render(&["--set", "global.controlPlane.registry=mine.example/x/,global.registry=theirs.example/"]);
     assert_eq!(slashes, objects);
     let whole = render(&["--set", "dapr_operator.image.name=a.example/op@sha256:00"]);
