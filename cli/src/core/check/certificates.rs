@@ -120,7 +120,7 @@ pub fn issuer(facts: &Facts) -> Verdict {
         (Some(None), _) => {
             Verdict::failed("the issuer's certificate in the Secret cannot be read", STORE_VALID, OWN_CA)
         }
-        (_, Some(problem)) if problem == "unreachable" => Verdict::failed(
+        (_, Some("unreachable")) => Verdict::failed(
             "sentry cannot read the Secret with the CA; it signs with the last one until it restarts",
             "leave the CA as it is; sentry's log tells whether a network policy or its rights keep it from the API server",
             "docs/security.md#who-reaches-whom",
