@@ -32,11 +32,12 @@ HELM ?= helm
 # A file with the digest of each service's image, which the chart then pins.
 DIGESTS ?=
 
-RUNTIME := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+RUNTIME := $(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml)
+CARGO_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # `make fix` writes that version into these files. Those with `:!` name the first safe patch, or a former release.
 VERSIONED := README.md charts docs checks/chart/tests/chart/golden/arguments.json injector/tests/explain \
 	e2e/tests/compat_documents.rs ':!charts/dapr/files/safe-sidecars.yaml' ':!docs/support.md' ':!docs/tests.md'
-WRITTEN := $(subst .,\.,$(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml))
+WRITTEN := $(subst .,\.,$(RUNTIME))
 # Counts the releases of the chart for one version of the runtime: 1.19.2, 1.19.2+1, …
 REVISION ?=
 CHART_VERSION = $(RUNTIME)$(if $(REVISION),+$(REVISION))
@@ -173,9 +174,9 @@ verify: ## Read-only checks: format, lints, docs, licences, known vulnerabilitie
 # `cargo test` gets the whole workspace, because for fewer packages it would build their dependencies again.
 .PHONY: fix
 fix: ## Correct the format, and write the generated files
-	grep -qx 'appVersion: $(RUNTIME)' charts/dapr/Chart.yaml || \
-		git grep -lw '$(WRITTEN)' -- $(VERSIONED) | xargs sed -i 's/$(WRITTEN)\b/$(RUNTIME)/g'
-	sed -i 's/"~[0-9.]*"/"~$(basename $(RUNTIME))"/' charts/dapr/examples/*.yaml
+	[ '$(RUNTIME)' = '$(CARGO_VERSION)' ] || \
+		git grep -lw '$(WRITTEN)' -- $(VERSIONED) | xargs sed -i 's/$(WRITTEN)\b/$(CARGO_VERSION)/g'
+	sed -i 's/"~[0-9.]*"/"~$(basename $(CARGO_VERSION))"/' charts/dapr/examples/*.yaml
 	cargo fmt --all
 	cargo run --quiet --package crds --bin crdgen
 	UPDATE_GOLDEN=1 cargo test --quiet --workspace --test repository flags::
