@@ -1,71 +1,112 @@
-//! What applications may notice of each fault, with the sentences of the manual that promise it.
+//! What applications may notice of each fault. The tables of `docs/disruptions.md` are generated from these bounds.
 
-/// A time in milliseconds, and where the manual names it.
+/// A time in milliseconds, with its row in the manual.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Promise {
     pub ms: i64,
-    /// A file in `docs`.
-    pub page: &'static str,
-    pub sentence: &'static str,
+    pub cause: &'static str,
+    /// The beginning of a sentence, which "up to" and the time complete.
+    pub effect: &'static str,
 }
 
 macro_rules! promises {
-    ($($(#[$reason:meta])* $name:ident = $ms:expr, $page:literal, $sentence:literal;)*) => {
-        $($(#[$reason])* pub const $name: Promise = Promise { ms: $ms, page: $page, sentence: $sentence };)*
+    ($($table:literal { $($(#[$reason:meta])* $name:ident = $ms:expr, $cause:literal, $effect:literal;)* })*) => {
+        $($($(#[$reason])* pub const $name: Promise = Promise { ms: $ms, cause: $cause, effect: $effect };)*)*
         #[cfg(test)]
-        const PROMISES: &[Promise] = &[$($name),*];
+        const TABLES: &[(&str, &[Promise])] = &[$(($table, &[$($name),*])),*];
     };
 }
 
+/// No call fails, and no job is refused or lost. It holds wherever the manual has no row.
+pub const NOTHING: Promise = Promise { ms: 0, cause: "", effect: "" };
+
 promises! {
-    NOTHING = 0, "disruptions.md", "Unless this page says otherwise, no call fails and no job is refused or lost.";
-    /// Comes on top of each delay of jobs. A sidecar needs a second, and a busy machine two more.
-    RECONNECT = 3_000, "disruptions.md", "Jobs can be 3 s late while sidecars reconnect.";
-    ACKNOWLEDGED = 5_000, "disruptions.md", "Scheduling a job takes at most 5 s while no replica is lost.";
-    FOLLOWER_LOST = 3_100, "scheduler.md", "The loss of a follower delays the jobs on its streams by up to 3.1 s.";
-    LEADER_LOST = 2_100 + 2_500, "scheduler.md", "The loss of the leader delays all jobs by up to 4.6 s";
-    REQUESTS_WAIT = 15_000, "scheduler.md", "Without a leader, requests wait for up to 15 s";
-    /// TCP needs up to 4 s to repeat what was lost.
-    SHORT_PARTITION = 10_000 + 4_000, "disruptions.md", "If it is cut off for 10 s, requests wait or fail for up to 14 s.";
-    /// A pod is replaced, and sidecars finish their running turns.
-    ACTORS_MOVE = 10_000, "disruptions.md", "Calls of actors wait up to 10 s";
-    HOST_STOPS = 10_000, "disruptions.md", "Calls that run in a stopping pod fail, for up to 10 s.";
-    /// Outside of this code: these stop all calls and finish all turns whenever another sidecar joins.
-    ACTORS_OF_1_17 = 10_000 + 5_000, "disruptions.md", "or 15 s with sidecars of 1.17";
-    /// Outside of this code: it tries each of three addresses that it has once resolved for 20 s.
-    ACTORS_OF_1_16 = 3 * 20_000 + 10_000, "disruptions.md", "Those of 1.16 wait up to 70 s";
-    SUSPENDED = 20_000 + 10_000, "disruptions.md", "If a sidecar is suspended for 20 s, its actors wait up to 30 s.";
-    /// Outside of this code: gRPC in daprd gives an attempt to connect 20 s.
-    ONLY_REPLICA = 20_000 + 10_000, "disruptions.md", "If the only replica is evicted, they wait up to 30 s";
-    /// Outside of this code: for the first endpoint of a Service, kube-proxy removes the rule that refuses connections
-    /// before it adds the one that forwards them. An attempt in between gets no answer, and gRPC gives it 20 s.
-    FIRST_ENDPOINT = 20_000 + 10_000, "disruptions.md", "those of single sidecars may wait up to 30 s";
-    /// Outside of this code: a sidecar closes a silent connection after 15 s, and waits up to 20 s for a new one.
-    UNANSWERED = 15_000 + 20_000, "disruptions.md", "A request to its scheduler waits up to 35 s";
-    /// Outside of this code: a sidecar sends requests there until it has a new list of schedulers. For that it needs DNS
-    /// and a Service, which lead to the silent node for the time below.
-    OUTDATED_LIST = STILL_IN_SERVICES.ms, "disruptions.md", "Some new jobs can therefore fail for up to 76 s.";
-    /// Outside of this code: Kubernetes waits 50 s for a node, and looks every 5 s. daprd's last attempt to connect
-    /// through a Service then takes 20 s, and the next one follows after a second.
-    STILL_IN_SERVICES = 50_000 + 5_000 + 20_000 + 1_000, "disruptions.md", "Actors work again within 76 s";
-    /// Outside of this code: the acceptance manifests end a call after 30 s, and open their circuit breaker for 60 s.
-    WITHOUT_DNS = 55_000 + 30_000 + 60_000, "disruptions.md", "they work again within 145 s";
-    /// Outside of this code: daprd sends placement no keepalives.
-    UNTIL_RESTART = 7_200_000, "limits.md", "those of that replica keep their old table for two hours";
-    /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s. Its
-    /// store may then have the lease of a pod from before the upgrade, which it names as placement's leader for 20 s.
-    UPSTREAMS_ETCD = 30_000 + 20_000 + 10_000, "upgrade.md", "actors then wait up to 60 s";
-    /// Outside of this code: upstream's placement elects a leader 2 to 4 s after its start. It then adds hosts one by
-    /// one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
-    UPSTREAMS_PLACEMENT = 10_000 + 4_000 + 3_000, "disruptions.md", "In a rollback, calls of actors wait up to 17 s";
-    SCHEDULER_UPGRADED = 30_000 + 10_000, "disruptions.md", "jobs wait and new ones may be refused for up to 40 s";
-    /// Outside of this code: upstream's scheduler lists deleted pods, a request waits 30 s at one, and daprd takes the
-    /// next list only afterwards. That can happen with two lists in a row.
-    SCHEDULER_EXCHANGED = 2 * 30_000 + 10_000, "disruptions.md", "Its jobs then wait up to 70 s";
-    /// This already begins with the first pod, which is replaced 40 s before the others.
-    REFUSED_IN_EXCHANGE = 40_000 + 70_000, "disruptions.md", "some of its new ones fail for up to 110 s";
-    SINGLE_SCHEDULER = 30_000, "disruptions.md", "jobs wait and new ones may be refused for up to 30 s";
-    CONVERSION = 2_000, "disruptions.md", "Subscriptions may be unreadable for 2 s";
+    "actors" {
+        /// A pod is replaced, and sidecars finish their running turns.
+        ACTORS_MOVE = 10_000,
+            "Replicas of placement are replaced, killed, added or removed, or nine hosts start at once.",
+            "Calls of actors wait";
+        /// Outside of this code: these stop all calls and finish all turns whenever another sidecar joins.
+        ACTORS_OF_1_17 = 10_000 + 5_000,
+            "With sidecars of 1.17, nine hosts start at once, or upstream's placement is replaced.",
+            "Calls of actors wait";
+        /// Outside of this code: gRPC in daprd gives an attempt to connect 20 s.
+        ONLY_REPLICA = 20_000 + 10_000,
+            "The only replica of placement is evicted, or you scale from or to one replica.",
+            "Calls of actors wait";
+        /// Outside of this code: for the first endpoint of a Service, kube-proxy removes the rule that refuses
+        /// connections before it adds the one that forwards them. An attempt in between gets no answer, and gRPC gives
+        /// it 20 s.
+        FIRST_ENDPOINT = 20_000 + 10_000,
+            "You move actors between placement and the scheduler.",
+            "Most calls wait as when placement is replaced, but those of single sidecars wait";
+        HOST_STOPS = 10_000, "A host stops.", "The calls that run in it fail for";
+        SUSPENDED = 20_000 + 10_000, "A sidecar is suspended for 20 s.", "Its actors wait";
+    }
+    "jobs" {
+        ACKNOWLEDGED = 5_000, "No replica of the scheduler is lost.", "Scheduling a job takes";
+        /// Comes on top of each delay of jobs. A sidecar needs a second, and a busy machine two more.
+        RECONNECT = 3_000, "Sidecars reconnect, as in a rollout of the scheduler.", "Jobs are late by";
+        FOLLOWER_LOST = 3_100, "A follower of the scheduler is lost.", "That delays the jobs on its streams by";
+        LEADER_LOST = 2_100 + 2_500, "The leader of the scheduler is lost.", "That delays all jobs by";
+        /// TCP needs up to 4 s to repeat what was lost.
+        SHORT_PARTITION = 10_000 + 4_000,
+            "A replica of the scheduler is cut off for 10 s.",
+            "Requests wait or fail for";
+        REQUESTS_WAIT = 15_000, "The scheduler has no leader.", "Before requests fail, they wait";
+        SINGLE_SCHEDULER = 30_000,
+            "You scale the scheduler from or to one replica.",
+            "Jobs wait, and new ones may be refused, for";
+    }
+    "nodes" {
+        /// Outside of this code: Kubernetes waits 50 s for a node, and looks every 5 s. daprd's last attempt to connect
+        /// through a Service then takes 20 s, and the next one follows after a second.
+        STILL_IN_SERVICES = 50_000 + 5_000 + 20_000 + 1_000,
+            "The silent node has no replica of placement, or you use HA and `tcpKeepalive`.",
+            "Calls of actors wait or fail for";
+        /// Outside of this code: daprd sends placement no keepalives.
+        UNTIL_RESTART = 7_200_000,
+            "The silent node has a replica of placement, and you use the default values.",
+            "Unless you restart them, the sidecars of that replica keep their old table for";
+        /// Outside of this code: a sidecar sends requests there until it has a new list of schedulers. For that it
+        /// needs DNS and a Service, which lead to the silent node for the time above.
+        OUTDATED_LIST = STILL_IN_SERVICES.ms,
+            "The silent node has a replica of the scheduler.",
+            "Some new jobs fail for";
+        /// Outside of this code: a sidecar closes a silent connection after 15 s, and waits up to 20 s for a new one.
+        UNANSWERED = 15_000 + 20_000, "A request goes to the scheduler on the silent node.", "It may fail, and waits";
+        /// Outside of this code: the acceptance manifests end a call after 30 s, and open their circuit breaker for 60
+        /// s.
+        WITHOUT_DNS = 55_000 + 30_000 + 60_000,
+            "The silent node has a DNS server. Calls time out after 30 s, and open a circuit breaker for 60 s.",
+            "Service invocations fail for";
+    }
+    "upgrades" {
+        /// Outside of this code: it tries each of three addresses that it has once resolved for 20 s.
+        ACTORS_OF_1_16 = 3 * 20_000 + 10_000,
+            "An upgrade replaces placement, and sidecars of 1.16 try its old addresses.",
+            "Their actors wait";
+        SCHEDULER_UPGRADED = 30_000 + 10_000,
+            "You upgrade from an earlier release of this project.",
+            "Jobs wait, and new ones may be refused, for";
+        /// Outside of this code: upstream's scheduler lists deleted pods, a request waits 30 s at one, and daprd takes
+        /// the next list only afterwards. That can happen with two lists in a row.
+        SCHEDULER_EXCHANGED = 2 * 30_000 + 10_000, "You replace upstream's scheduler, or go back to it.", "Jobs wait";
+        /// This already begins with the first pod, which is replaced 40 s before the others.
+        REFUSED_IN_EXCHANGE = 40_000 + 70_000,
+            "An application schedules jobs while upstream's scheduler leaves or returns.",
+            "Some of its new jobs fail for";
+        CONVERSION = 2_000, "You replace upstream's operator, or go back to it.", "Subscriptions may be unreadable for";
+        /// Outside of this code: upstream's placement elects a leader 2 to 4 s after its start. It then adds hosts one
+        /// by one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
+        UPSTREAMS_PLACEMENT = 10_000 + 4_000 + 3_000, "You go back to upstream's placement.", "Calls of actors wait";
+        /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s. Its
+        /// store may then have the lease of a pod from before the upgrade, which it names as placement's leader for 20
+        /// s.
+        UPSTREAMS_ETCD = 30_000 + 20_000 + 10_000,
+            "You go back to upstream, and the scheduler places actors in both releases.",
+            "Calls of actors wait";
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -209,30 +250,47 @@ impl Promise {
         anyhow::ensure!(i64::try_from(time.as_millis())? <= self.ms, "{what} for {time:.1?}, but {self}");
         Ok(())
     }
+
+    fn time(self) -> String {
+        const HOUR: i64 = 3_600_000;
+        if self.ms % HOUR == 0 {
+            format!("{} h", self.ms / HOUR)
+        } else {
+            format!("{} s", std::time::Duration::from_millis(self.ms.unsigned_abs()).as_secs_f32())
+        }
+    }
 }
 
 impl std::fmt::Display for Promise {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "docs/{} says \"{}\"", self.page, self.sentence)
+        if *self == NOTHING {
+            return f.write_str("docs/disruptions.md promises that no call fails and no job is refused or lost");
+        }
+        write!(f, "docs/disruptions.md promises: {} {} up to {}.", self.cause, self.effect, self.time())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fmt::Write;
+
     use super::*;
 
+    const END: &str = "<!-- End of what is generated. -->";
+
     #[test]
-    fn each_bound_is_the_time_in_a_sentence_of_the_manual() {
-        for promise in PROMISES {
-            let page = std::fs::read_to_string(release::workspace().join("docs").join(promise.page)).unwrap();
-            let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(page.contains(promise.sentence), "it is not true that {promise}");
-            let time = match promise.ms {
-                0 => "no call fails".to_owned(),
-                7_200_000 => "two hours".to_owned(),
-                ms => format!(" {} s", f64::from(i32::try_from(ms).unwrap()) / 1_000.0),
-            };
-            assert!(promise.sentence.contains(&time), "the bound is{time}, but {promise}");
+    fn the_manual_lists_every_bound() {
+        let mut page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/disruptions.md")).unwrap();
+        for (name, promises) in TABLES {
+            let mut table = String::from("| situation | what applications notice |\n|---|---|\n");
+            for promise in *promises {
+                writeln!(table, "| {} | {} up to **{}**. |", promise.cause, promise.effect, promise.time()).unwrap();
+            }
+            let begin = format!("<!-- Generated from e2e/src/traffic/bounds.rs by `make golden`: {name} -->\n");
+            let (before, rest) = page.split_once(&begin).expect("the page has a place for each table");
+            let (_, after) = rest.split_once(END).unwrap();
+            page = format!("{before}{begin}{table}{END}{after}");
         }
+        testkit::golden(env!("CARGO_MANIFEST_DIR"), "../docs/disruptions.md", &page);
     }
 }
