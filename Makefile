@@ -36,7 +36,8 @@ RUNTIME := $(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml)
 CARGO_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # `make fix` writes that version into these files. Those with `:!` name the first safe patch, or a former release.
 VERSIONED := README.md charts docs checks/chart/tests/chart/golden/arguments.json injector/tests/explain \
-	e2e/tests/compat_documents.rs ':!charts/dapr/files/safe-sidecars.yaml' ':!docs/support.md' ':!docs/tests.md'
+	e2e/tests/compat_documents.rs ':!charts/dapr/files/safe-sidecars.yaml' ':!docs/support.md' ':!docs/tests.md' \
+	':!docs/former-releases.md'
 WRITTEN := $(subst .,\.,$(RUNTIME))
 # Counts the releases of the chart for one version of the runtime: 1.19.2, 1.19.2+1, …
 REVISION ?=
@@ -106,7 +107,7 @@ test-compat: prerequisites ## The long tests: older sidecars, IPv6, failures of 
 	$(E2E) test --compat $(SELECTION)
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from this project's former releases
+test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from two former releases of this project
 	$(E2E) test --compat --only compat_upgrade
 
 .PHONY: bench-actors
@@ -162,8 +163,12 @@ bench-injector: ## Injector beside upstream's: CPU per review, latency, memory; 
 bench-scheduler: ## Three schedulers beside upstream's: workflows, CPU per job, lateness, outages (8 minutes); then ten million reminders
 	$(BENCH) scheduler
 
+.PHONY: docs
+docs: ## Build the manual into target/docs, and check its links
+	@docs/book/build
+
 .PHONY: verify
-verify: ## Read-only checks: format, lints, docs, licences, known vulnerabilities
+verify: docs ## Read-only checks: format, lints, docs, licences, known vulnerabilities
 	cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets -- --deny warnings
 	RUSTDOCFLAGS="--deny warnings" cargo doc --workspace --no-deps --document-private-items
@@ -197,7 +202,7 @@ release: prerequisites ## Write images, chart, manifests and `kubectl dapr` for 
 	$(if $(filter no,$(CHECK)),,$(E2E) test --release)
 
 .PHONY: publish
-publish: prerequisites ## The same, then push and sign images and chart: make publish REGISTRY=registry.example.com/dapr
+publish: prerequisites ## Write and test a release, then push and sign images and chart: make publish REGISTRY=registry.example.com/dapr
 	@e2e/machine check tools
 	$(RELEASE) publish $(DIST_FLAGS) $(if $(filter no,$(CHECK)),,--check)
 
