@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::snapshot::Snapshot;
+use futures::{StreamExt as _, TryStreamExt as _};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendError;
 use proto::raft::v1::raft_server::{Raft as RaftPort, RaftServer};
 use proto::raft::v1::{self as wire, reply, request};
 use tokio::sync::RwLockReadGuard;
-use tonic::{Request, Response, Status};
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::MAX_MESSAGE;
 use crate::append::completes_log;
@@ -28,6 +29,7 @@ use crate::local_node::LocalNode;
 use crate::machine::{Checkpoints, Raft};
 use crate::membership_changes::MembershipChanges;
 use crate::network::{Peers, too_new};
+use crate::snapshot::Snapshot;
 use crate::store::{Origin, Store};
 use crate::types::{ClusterId, Entry, LogId, NodeId, Vote};
 
@@ -350,5 +352,21 @@ fn stopped(error: impl std::error::Error) -> Status {
 impl RaftPort for PeerService {
     async fn deliver(&self, request: Request<wire::Request>) -> Result<Response<wire::Reply>, Status> {
         self.answer(request.into_inner()).await.map(Response::new)
+    }
+
+    type DeliverEachStream = BoxStream<wire::Reply>;
+
+    async fn deliver_each(
+        &self,
+        requests: Request<Streaming<wire::Request>>,
+    ) -> Result<Response<Self::DeliverEachStream>, Status> {
+        let (service, mut roles) = (Arc::new(self.clone()), self.raft.server_metrics());
+        // An open stream would delay the end of the process.
+        let has_stopped = async move { while roles.changed().await.is_ok() {} };
+        let answer = move |request| {
+            let service = Arc::clone(&service);
+            async move { service.answer(request).await }
+        };
+        Ok(Response::new(requests.into_inner().take_until(has_stopped).and_then(answer).boxed()))
     }
 }

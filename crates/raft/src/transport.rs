@@ -1,6 +1,9 @@
 //! Carries requests to other members over gRPC.
 
+mod client;
+
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -8,12 +11,10 @@ use identity::client::{AddressError, endpoint};
 use identity::{Security, SpiffeId};
 use parking_lot::Mutex;
 use proto::raft::v1 as wire;
-use proto::raft::v1::raft_client::RaftClient;
 use tokio::time::Instant;
 use tonic::Status;
-use tonic::transport::Channel;
 
-use crate::MAX_MESSAGE;
+use self::client::Client;
 use crate::credentials::Credentials;
 
 /// A channel that was not used for so long is closed when another one is opened: its member has moved.
@@ -44,7 +45,7 @@ pub fn peer_address(text: &str) -> Result<String, AddressError> {
 pub struct Channels {
     credentials: Credentials,
     /// With the time of the last use.
-    open: Mutex<HashMap<String, (RaftClient<Channel>, Instant)>>,
+    open: Mutex<HashMap<String, (Arc<Client>, Instant)>>,
 }
 
 impl Channels {
@@ -55,7 +56,7 @@ impl Channels {
 
     /// Returns the client for `address`, which connects when it is used. There is one client for each address of a
     /// member.
-    fn client(&self, address: &str) -> Result<RaftClient<Channel>, Status> {
+    fn client(&self, address: &str) -> Result<Arc<Client>, Status> {
         let mut open = self.open.lock();
         if let Some((client, used)) = open.get_mut(address) {
             *used = Instant::now();
@@ -67,21 +68,20 @@ impl Channels {
         Ok(client)
     }
 
-    fn new_client(&self, address: &str) -> Result<RaftClient<Channel>, Status> {
-        let client = RaftClient::new(self.credentials.channel(address)?);
-        Ok(client.max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE))
+    fn new_client(&self, address: &str) -> Result<Arc<Client>, Status> {
+        Ok(Arc::new(Client::new(self.credentials.channel(address)?)))
     }
 }
 
 impl Transport for Channels {
     fn send(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>> {
         let client = self.client(address);
-        Box::pin(async move { Ok(client?.deliver(request).await?.into_inner()) })
+        Box::pin(async move { client?.send(request).await })
     }
 
     fn send_apart(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>> {
         let client = self.new_client(address);
-        Box::pin(async move { Ok(client?.deliver(request).await?.into_inner()) })
+        Box::pin(async move { client?.send(request).await })
     }
 
     fn ready(&self) -> BoxFuture<'_, Result<(), Status>> {

@@ -1,0 +1,196 @@
+//! Sends requests to one address. Appends reuse streams, because a call costs more than a few entries do.
+//!
+//! A stream carries one request at a time, and its caller owns it meanwhile. A caller that gives up drops the stream, so
+//! no later one can get its reply.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::channel::mpsc::{UnboundedSender, unbounded};
+use parking_lot::Mutex;
+use prost::Message as _;
+use proto::raft::v1::raft_client::RaftClient;
+use proto::raft::v1::{Reply, Request, request};
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
+
+use crate::MAX_MESSAGE;
+
+/// One for entries, and one for heartbeats.
+const IDLE_STREAMS: usize = 2;
+/// A larger append gets its own call, because a stream keeps the buffers of its largest message.
+const MAX_STREAMED: usize = 64 << 10;
+/// A member without streams is asked for one again after this time, because it may have been upgraded.
+const ASK_AGAIN: Duration = Duration::from_secs(30);
+
+pub struct Client {
+    calls: RaftClient<Channel>,
+    idle: Mutex<Vec<Stream>>,
+    /// When the member last said that it has no streams.
+    refused: Mutex<Option<Instant>>,
+}
+
+struct Stream {
+    requests: UnboundedSender<Request>,
+    replies: Streaming<Reply>,
+}
+
+impl Client {
+    pub fn new(channel: Channel) -> Self {
+        let calls =
+            RaftClient::new(channel).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE);
+        Self { calls, idle: Mutex::default(), refused: Mutex::default() }
+    }
+
+    pub async fn send(&self, request: Request) -> Result<Reply, Status> {
+        let is_streamed = matches!(request.body, Some(request::Body::Append(_)))
+            && request.encoded_len() <= MAX_STREAMED
+            && self.refused.lock().is_none_or(|at| at.elapsed() > ASK_AGAIN);
+        if !is_streamed {
+            return Box::pin(self.call(request)).await;
+        }
+        let Some(stream) = self.idle_stream() else { return Box::pin(self.open_with(request)).await };
+        stream.requests.unbounded_send(request).map_err(|_| ended())?;
+        self.reply_on(stream).await
+    }
+
+    async fn call(&self, request: Request) -> Result<Reply, Status> {
+        Ok(self.calls.clone().deliver(request).await?.into_inner())
+    }
+
+    /// Drops those that have ended meanwhile.
+    fn idle_stream(&self) -> Option<Stream> {
+        let mut idle = std::iter::from_fn(|| self.idle.lock().pop());
+        idle.find_map(|mut stream| stream.replies.message().now_or_never().is_none().then_some(stream))
+    }
+
+    /// The first request travels with the call, so that it takes no longer than the others.
+    async fn open_with(&self, first: Request) -> Result<Reply, Status> {
+        let (requests, outgoing) = unbounded();
+        requests.unbounded_send(first.clone()).map_err(|_| ended())?;
+        match self.calls.clone().deliver_each(outgoing).await {
+            Ok(replies) => self.reply_on(Stream { requests, replies: replies.into_inner() }).await,
+            Err(status) if status.code() == Code::Unimplemented => {
+                *self.refused.lock() = Some(Instant::now());
+                self.call(first).await
+            }
+            Err(status) => Err(status),
+        }
+    }
+
+    async fn reply_on(&self, mut stream: Stream) -> Result<Reply, Status> {
+        let reply = stream.replies.message().await?.ok_or_else(ended)?;
+        let mut idle = self.idle.lock();
+        if idle.len() < IDLE_STREAMS {
+            idle.push(stream);
+        }
+        Ok(reply)
+    }
+}
+
+fn ended() -> Status {
+    Status::unavailable("the peer has ended the stream")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures::{StreamExt as _, TryStreamExt as _};
+    use identity::server::Incoming;
+    use proto::raft::v1::raft_server::{Raft, RaftServer};
+    use proto::raft::v1::{AppendRequest, ProbeReply, reply};
+    use runtime::CancellationToken;
+    use tokio::sync::Notify;
+    use tokio::task::JoinSet;
+    use tonic::Response;
+    use tonic::codegen::BoxStream;
+    use tonic::service::Routes;
+
+    use super::*;
+
+    const HELD: u64 = 100;
+    const REFUSED: u64 = 101;
+
+    /// Replies with the number in the request.
+    #[derive(Clone, Default)]
+    struct Echo {
+        lacks_streams: bool,
+        calls: Arc<Mutex<Vec<&'static str>>>,
+        holds: Arc<Notify>,
+        release: CancellationToken,
+    }
+
+    impl Echo {
+        async fn answer(self, request: Request) -> Result<Reply, Status> {
+            if request.to_node == HELD {
+                self.holds.notify_one();
+                self.release.cancelled().await;
+            }
+            let body = Some(reply::Body::Probe(ProbeReply { node: request.to_node, ..ProbeReply::default() }));
+            if request.to_node == REFUSED { Err(Status::not_found("another member")) } else { Ok(Reply { body }) }
+        }
+
+        async fn serve(&self) -> (Client, JoinSet<()>) {
+            let incoming = Incoming::bind(([127, 0, 0, 1], 0).into(), None).await.unwrap();
+            let channel = identity::client::channel(&incoming.local_addr().unwrap().to_string(), None).unwrap();
+            let served = crate::serve(Routes::new(RaftServer::new(self.clone())), incoming, CancellationToken::new());
+            (Client::new(channel), JoinSet::from_iter([served.map(drop)]))
+        }
+    }
+
+    #[tonic::async_trait]
+    impl Raft for Echo {
+        type DeliverEachStream = BoxStream<Reply>;
+
+        async fn deliver(&self, request: tonic::Request<Request>) -> Result<Response<Reply>, Status> {
+            self.calls.lock().push("call");
+            self.clone().answer(request.into_inner()).await.map(Response::new)
+        }
+
+        async fn deliver_each(
+            &self,
+            all: tonic::Request<Streaming<Request>>,
+        ) -> Result<Response<BoxStream<Reply>>, Status> {
+            self.calls.lock().push("stream");
+            let echo = self.clone();
+            let replies = all.into_inner().and_then(move |request| echo.clone().answer(request));
+            if self.lacks_streams { Err(Status::unimplemented("")) } else { Ok(Response::new(replies.boxed())) }
+        }
+    }
+
+    async fn append(client: &Client, to_node: u64) -> Result<u64, Code> {
+        let body = Some(request::Body::Append(AppendRequest::default()));
+        match client.send(Request { to_node, body, ..Request::default() }).await.map_err(|status| status.code())?.body {
+            Some(reply::Body::Probe(echo)) => Ok(echo.node),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn appends_share_a_stream_until_one_fails_and_a_released_member_gets_calls() {
+        let calls: [&[&str]; 2] = [&["stream", "stream"], &["stream", "call", "call", "call", "call"]];
+        for (lacks_streams, calls) in [false, true].into_iter().zip(calls) {
+            let echo = Echo { lacks_streams, ..Echo::default() };
+            let (client, _server) = echo.serve().await;
+            for (number, expected) in [(1, Ok(1)), (2, Ok(2)), (REFUSED, Err(Code::NotFound)), (3, Ok(3))] {
+                assert_eq!(append(&client, number).await, expected);
+            }
+            assert_eq!(*echo.calls.lock(), calls);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_slow_append_delays_no_other_and_its_late_reply_reaches_nobody() {
+        let echo = Echo::default();
+        let (client, _server) = echo.serve().await;
+        assert_eq!(append(&client, 1).await, Ok(1));
+        tokio::select! {
+            held = append(&client, HELD) => panic!("{held:?}"),
+            beside = echo.holds.notified().then(|()| append(&client, 2)) => assert_eq!(beside, Ok(2)),
+        }
+        echo.release.cancel();
+        assert_eq!(tokio::join!(append(&client, 3), append(&client, 4)), (Ok(3), Ok(4)));
+    }
+}
