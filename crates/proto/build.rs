@@ -21,6 +21,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(FILES, ["proto"])?;
     tonic_prost_build::configure()
+        .codec_path("crate::Codec")
         // Several streams send the same payload. `Bytes` shares its memory between them.
         .bytes(".dapr.proto.operator.v1")
         .bytes(".dapr.proto.scheduler.v1")

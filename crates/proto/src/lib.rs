@@ -2,6 +2,10 @@
 #![allow(missing_docs, reason = "generated from the .proto files, which carry the comments")]
 #![allow(clippy::pedantic, clippy::large_enum_variant, clippy::too_many_lines, reason = "generated code")]
 
+mod codec;
+
+pub use codec::Codec;
+
 /// Certificate authority: `dapr.proto.sentry.v1`.
 pub mod sentry {
     pub mod v1 {

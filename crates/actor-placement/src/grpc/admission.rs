@@ -13,8 +13,7 @@ use runtime::log_limiter::LogLimiter;
 use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::{BufferSettings, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::codec::{Codec as _, Streaming};
 
 use super::absences;
 use super::reader::{Admitted, Messages, Reader, ReadersTask};
@@ -32,11 +31,6 @@ pub const RENDEZVOUS_PATH: &str = "/dapr.proto.scheduler.v1.Scheduler/ReportActo
 const LEADER_WAIT_LIMIT: Duration = Duration::from_millis(500);
 /// Largest status report: names and actor types at their bounds, and the fields around them.
 const MAX_MESSAGE: usize = MOST_TYPE_BYTES + 4 * MOST_TYPES + 4 * LONGEST_NAME;
-/// Sidecars send some dozen bytes at a time, and longer messages enlarge the buffer. tonic's default of 8 KiB would be
-/// a tenth of the memory of an idle stream.
-const READ_BUFFER: usize = 256;
-/// tonic's default; has no effect, because nothing is encoded here.
-const YIELD_THRESHOLD: usize = 32 << 10;
 
 #[derive(Clone, Debug)]
 pub struct ServiceOptions {
@@ -148,6 +142,6 @@ impl PlacementService {
 }
 
 fn read<T: prost::Message + Default + 'static>(body: Body) -> Streaming<T> {
-    let decoder = ProstCodec::<T, T>::raw_decoder(BufferSettings::new(READ_BUFFER, YIELD_THRESHOLD));
+    let decoder = proto::Codec::<T, T>::default().decoder();
     Streaming::new_request(decoder, body, None, Some(MAX_MESSAGE))
 }
