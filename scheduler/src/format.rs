@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft::Durable as _;
 use runtime::{BoxError, CancellationToken};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::core::WayBack;
 use crate::replica::Replica;
@@ -44,7 +44,7 @@ pub async fn run(replica: Replica, stop: CancellationToken) -> Result<(), BoxErr
                 }
             }
             // Nothing announces that a replica was upgraded.
-            sleep(INTERVAL).await;
+            replica.node.tick(INTERVAL).await;
         }
     };
     stop.run_until_cancelled(work).await;

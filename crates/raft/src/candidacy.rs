@@ -42,7 +42,7 @@ impl CandidacyTask {
             let may_stand = !leads && self.node.majority_lacks_leader().await && self.node.is_eligible();
             self.node.raft().runtime_config().elect(may_stand);
             // A lost leader announces nothing: its messages only stop.
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            self.node.tick(CHECK_INTERVAL).await;
         }
     }
 }

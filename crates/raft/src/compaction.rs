@@ -46,7 +46,11 @@ impl Compaction {
                 drop(self.node.raft().trigger().purge_log(last).await);
             }
             // Nothing announces that a member has caught up, or is lost.
-            drop(tokio::time::timeout(CHECK_INTERVAL, self.state.grown()).await);
+            tokio::select! {
+                biased;
+                () = self.state.grown() => {}
+                () = self.node.tick(CHECK_INTERVAL) => {}
+            }
         }
     }
 

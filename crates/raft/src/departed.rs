@@ -42,7 +42,7 @@ impl DepartedTask {
                     self.silent.clear();
                 }
                 // A member that is gone announces nothing.
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                self.node.tick(CHECK_INTERVAL).await;
             }
         };
         tokio::select! {

@@ -27,7 +27,7 @@ pub async fn keep_in_touch(node: &Node) -> Infallible {
         loop {
             is_one_missing.store(!find_all(node).await, Ordering::Relaxed);
             // An address that stops working announces nothing.
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            node.tick(CHECK_INTERVAL).await;
         }
     };
     let search = async {
@@ -40,7 +40,7 @@ pub async fn keep_in_touch(node: &Node) -> Infallible {
                 searches = 0;
             }
             // Nor does a member that starts.
-            tokio::time::sleep(if searches < QUICK_SEARCHES { SEARCH_INTERVAL } else { CHECK_INTERVAL }).await;
+            node.tick(if searches < QUICK_SEARCHES { SEARCH_INTERVAL } else { CHECK_INTERVAL }).await;
         }
     };
     tokio::select! {

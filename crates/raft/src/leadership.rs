@@ -103,7 +103,7 @@ impl LeadershipTask {
             self.raft.with_raft_state(|_| ()).await?;
             self.core_reported();
             // Its answer is the only sign that its disk does not hang.
-            tokio::time::sleep(HEARTBEAT).await;
+            self.liveness.tick(HEARTBEAT).await;
         }
     }
 
@@ -129,7 +129,7 @@ impl LeadershipTask {
                     self.core_reported();
                 }
                 // Raft's state does not change when a proof expires, or while a disk hangs.
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = self.liveness.tick(CHECK_INTERVAL) => {}
             }
             silent_checks = if self.liveness.core_silence() < STATE_EXPIRES { 0 } else { silent_checks + 1 };
         }

@@ -72,6 +72,14 @@ impl Liveness {
         self.origin.elapsed()
     }
 
+    /// Sleeps until the next multiple of `interval`. So the regular checks of a node wake its process together, which
+    /// costs an idle one more than the checks do.
+    pub async fn tick(&self, interval: Duration) {
+        let now = self.now();
+        let passed = Duration::from_nanos((now.as_nanos() % interval.as_nanos()).try_into().unwrap_or_default());
+        tokio::time::sleep_until(self.origin + now.saturating_sub(passed) + interval).await;
+    }
+
     /// The core showed that it runs.
     pub fn core_reported(&self) {
         self.signs.lock().core = self.now();
@@ -112,8 +120,13 @@ impl Liveness {
 
     /// Whether this node accepted a leader's message recently, and so votes for no other member.
     pub fn follows_leader(&self) -> bool {
+        !self.follows_leader_for().is_zero()
+    }
+
+    /// How long it [follows its leader](Self::follows_leader) at least.
+    pub fn follows_leader_for(&self) -> Duration {
         let last = self.signs.lock().leader;
-        last.is_some_and(|last| self.now().saturating_sub(last) < VOTER_LEASE)
+        last.map_or(Duration::ZERO, |last| (last + VOTER_LEASE).saturating_sub(self.now()))
     }
 
     /// Whether this node had a leader, and could have voted for another one for so long.

@@ -102,7 +102,7 @@ impl MembershipTask {
                 tries = 0;
                 self.node.liveness().settled();
                 // A lost leader announces nothing: its messages only stop.
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                self.node.tick(CHECK_INTERVAL).await;
                 continue;
             }
             tries += 1;

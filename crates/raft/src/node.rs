@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -203,6 +204,11 @@ impl Node {
             let Some(answer) = answers.next().await else { return false };
             leaderless.extend(answer);
         }
+    }
+
+    /// Sleeps for at most `interval`, and wakes together with the regular checks of this node.
+    pub async fn tick(&self, interval: Duration) {
+        self.liveness().tick(interval).await;
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

@@ -60,8 +60,9 @@ impl SuccessionTask {
                 tracing::info!(term = metrics.current_term, "the leader is lost; this node stands for election");
                 self.node.raft().trigger().elect(false).await?;
             }
-            // A lost leader announces nothing: its messages only stop.
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            // A lost leader announces nothing: its messages only stop. No turn comes within a lease of the last one.
+            let lease = if metrics.state.is_leader() { VOTER_LEASE } else { self.node.liveness().follows_leader_for() };
+            tokio::time::sleep(lease.max(CHECK_INTERVAL)).await;
         }
     }
 

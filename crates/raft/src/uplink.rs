@@ -3,9 +3,11 @@
 //! Only this side is shared. The leader's sides differ: placement sends orders for many streams and refuses followers
 //! that come too early, the scheduler queues jobs apart from urgent messages.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use identity::client;
+use openraft::async_runtime::WatchReceiver as _;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Channel;
@@ -15,7 +17,7 @@ use crate::credentials::Credentials;
 use crate::node::Node;
 
 /// Interval of checks whether the leader is still the same. Streams of sidecars wait for a new leader.
-const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause before the next attempt, in milliseconds.
 const RETRY_MS: std::ops::Range<u64> = 50..150;
 /// Time limit for opening a connection.
@@ -112,9 +114,10 @@ impl<F: Follower> UplinkTask<F> {
             let answer = tokio::time::timeout(DIAL_LIMIT, F::dial(channel, queue)).await;
             answer.map_err(|_elapsed| Status::deadline_exceeded("the leader does not answer"))?
         };
+        let mut another_leads = pin!(self.until_another_leads(leader));
         let mut to_follower = tokio::select! {
             biased;
-            () = self.until_another_leads(leader) => return Ok(()),
+            () = &mut another_leads => return Ok(()),
             answer = dial => answer?.into_inner(),
         };
         let (open, mut closed) = oneshot::channel();
@@ -123,8 +126,9 @@ impl<F: Follower> UplinkTask<F> {
             tokio::select! {
                 biased;
                 _ = &mut closed => break Ok(()),
-                () = self.until_another_leads(leader) => break Ok(()),
+                () = &mut another_leads => break Ok(()),
                 message = to_follower.message() => match message {
+                    Ok(Some(_)) if self.node.leader().as_deref() != Some(leader) => break Ok(()),
                     Ok(Some(message)) => self.follower.received(number, message).await,
                     Ok(None) => break Ok(()),
                     Err(status) => break Err(status),
@@ -136,9 +140,14 @@ impl<F: Follower> UplinkTask<F> {
     }
 
     async fn until_another_leads(&self, leader: &str) {
+        let mut roles = self.node.raft().server_metrics();
         while self.node.leader().as_deref() == Some(leader) {
-            // Raft's state changes with each log entry. To wait for a change would cost more than to look now and then.
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::select! {
+                biased;
+                Ok(()) = roles.changed() => {}
+                // Nothing announces another address of the same leader.
+                () = self.node.tick(CHECK_INTERVAL) => {}
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use raft::core::{Report, Role};
 use raft::{ClusterId, Health, NotRetired, Origin, Store};
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::service::Call;
 use super::{Restart, disk, files, salvage, verify};
@@ -114,7 +114,7 @@ impl RepairTask {
                     }
                 }
                 // The other replicas do not announce that they can spare this one.
-                () = sleep(INTERVAL) => {}
+                () = self.replica.node.tick(INTERVAL) => {}
             }
         }
     }
