@@ -7,8 +7,23 @@ macro_rules! pages {
 pub const PAGES: &[(&str, &str)] = pages! {
     "analyze" "apps" "backup" "differences" "external-issuer" "gitops" "injector" "install" "kubectl-dapr" "limits"
     "operator" "placement" "platforms" "production" "restart" "scheduler" "security" "sentry" "support"
-    "troubleshooting" "tutorial" "upgrade" "workflows"
+    "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "former-releases" "glossary"
 };
+
+/// Topics of earlier releases, and where their text is now.
+const MOVED: [(&str, &str); 11] = [
+    ("install/eks-with-an-overlay-network", "platforms/eks-with-an-overlay-network"),
+    ("install/openshift-and-ipv6", "platforms/openshift-and-ipv6"),
+    ("install/outside-of-kubernetes", "platforms/outside-of-kubernetes"),
+    ("kubectl-dapr/backup-and-restore", "backup"),
+    ("limits/when-a-replica-of-placement-goes-silent", "placement/when-a-node-goes-silent"),
+    ("placement/replicas-outside-of-kubernetes", "platforms/several-replicas"),
+    ("production/hosts-of-actors", "placement/when-a-node-goes-silent"),
+    ("restart/what-is-skipped", "restart/which-pods-are-spared"),
+    ("upgrade/back-to-1183", "former-releases/back-to-1183"),
+    ("upgrade/from-this-projects-first-build", "former-releases/from-the-first-build"),
+    ("upgrade/what-applications-notice", "disruptions/upgrades-and-rollbacks"),
+];
 
 /// The command that shows what a link such as `docs/apps.md#health` leads to.
 pub fn command(link: &str) -> String {
@@ -21,6 +36,7 @@ fn anchor(title: &str) -> String {
 
 /// `PAGE`, or `PAGE/ANCHOR` for a section with those below it.
 pub fn find(topic: &str) -> Option<String> {
+    let topic = MOVED.iter().find(|(former, _)| *former == topic).map_or(topic, |(_, present)| present);
     let (name, wanted) = topic.split_once('/').map_or((topic, None), |(name, anchor)| (name, Some(anchor)));
     let (_, page) = PAGES.iter().find(|(other, _)| *other == name)?;
     let (mut section, mut level, mut is_code) = (String::new(), wanted.is_none().then_some(0), false);
@@ -64,6 +80,13 @@ mod tests {
     fn the_reasons_of_apps_and_workflows_are_explained() {
         assert!(reason("appportclosed").unwrap().contains("the cause: Nothing listens"));
         assert!(reason("NoWorker").unwrap().contains("stuck: yes") && reason("AppPort").is_none());
+    }
+
+    #[test]
+    fn the_topics_of_earlier_releases_are_found() {
+        for (former, _) in MOVED {
+            assert!(find(former).is_some(), "{former}");
+        }
     }
 
     #[test]

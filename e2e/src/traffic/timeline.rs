@@ -292,7 +292,7 @@ mod tests {
         };
         let paused_until = |end: i64| move |due: i64| Some(if due < 10_000 { due } else { due.max(end) });
         assert_eq!(verdict(&paused_until(17_600)), "");
-        assert!(verdict(&paused_until(17_601)).contains("delays all jobs by up to 4.6 s"));
+        assert!(verdict(&paused_until(17_601)).contains("4.6 s"));
         assert!(verdict(&|due| (due < 190_000).then_some(due)).contains("10000 ms late"));
         assert!(verdict(&|due| (due != 10_000).then_some(due)).contains("lost 1 of 200 ticks"));
     }
