@@ -10,7 +10,7 @@ E2E := e2e/run
 CNI =
 
 # Optimised, because the load of a benchmark must not be slower than the measured service.
-BENCH := cargo run --release --quiet --package e2e -- bench
+BENCH := cargo run --profile cluster --quiet --package e2e -- bench
 
 # The registry that images are built for, and the program that writes them.
 REGISTRY ?= localhost/dapr
@@ -141,7 +141,11 @@ robustness: prerequisites ## The real scheduler and placement under overlapping 
 		-minutes $(MINUTES) -seeds '$(REPLAY)' -only '$(ONLY)' -parallel $(PARALLEL)
 
 .PHONY: bench
-bench: bench-placement bench-sentry bench-operator bench-injector bench-scheduler ## All five benchmarks
+bench: bench-placement bench-sentry bench-operator bench-injector bench-scheduler ## The benchmarks of the five services
+
+.PHONY: bench-fleet
+bench-fleet: ## The whole control plane beside upstream's, with up to 3,000 sidecars; draws docs/memory.svg (40 minutes)
+	$(BENCH) fleet --picture docs/memory.svg
 
 .PHONY: bench-placement
 bench-placement: ## Placement beside upstream's: time, CPU, memory; hostile neighbours (3 minutes)

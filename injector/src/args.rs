@@ -10,7 +10,7 @@ use clap::Parser;
 use identity::workload::{Host, TokenError, TokenSource};
 use identity::{AppId, NameError, Namespace, SpiffeId, TrustDomain};
 use literals::is_truthy;
-use runtime::args::{HealthArgs, KubeArgs, LogArgs, MetricsArgs};
+use runtime::args::{CapacityArgs, HealthArgs, KubeArgs, LogArgs, MetricsArgs};
 
 use crate::core::Advice;
 use crate::core::allowed_users::{AccountPattern, PatternError};
@@ -73,6 +73,8 @@ pub struct Args {
     /// cluster. Its own namespace is always one of them.
     #[arg(long, value_name = "NAMESPACES", default_value = "")]
     pub watch_namespace: String,
+    #[command(flatten)]
+    pub capacity: CapacityArgs<1024>,
     #[command(flatten)]
     pub log: LogArgs,
     #[command(flatten)]

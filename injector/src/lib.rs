@@ -96,7 +96,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     }
 
     let webhook = Webhook::new(&config, workload.trust_anchors_rx(), cluster.clone(), metrics, notices);
-    let server = webhook::server(Arc::new(webhook));
+    let server = webhook::server(Arc::new(webhook), args.capacity.max_connections);
     let shutdown = server.graceful_shutdown();
     let webhook_task = WebhookTask {
         listen_address: args.listen_address.clone(),

@@ -11,7 +11,7 @@ fn main() -> ExitCode {
     }
     let args: Args = runtime::args::parse("injector");
     let log = args.log.clone();
-    runtime::block_on(async move {
+    runtime::block_on(args.capacity.worker_threads, async move {
         runtime::logging::init("dapr.injector", &log)?;
         tracing::info!(version = runtime::VERSION, commit = runtime::commit(), "starting Dapr sidecar injector");
         let environment = Environment {

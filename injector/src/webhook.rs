@@ -72,8 +72,14 @@ enum Endpoint {
 /// Address of the client: an API server, a proxy, or a pod.
 type Client = ConnectInfo<IpAddr>;
 
-pub fn server(webhook: Arc<Webhook>) -> Server {
-    let limits = Limits { head: READ_LIMIT, body_arrives: READ_LIMIT, ..Limits::new(MAX_BODY, MAX_BODIES) };
+pub fn server(webhook: Arc<Webhook>, connections: usize) -> Server {
+    let limits = Limits {
+        connections,
+        per_address: connections / 4 * 3,
+        head: READ_LIMIT,
+        body_arrives: READ_LIMIT,
+        ..Limits::new(MAX_BODY, MAX_BODIES)
+    };
     let counters = webhook.metrics.server.clone();
     Server::new(router(webhook), limits, counters)
 }

@@ -8,7 +8,7 @@ use clap::Parser;
 use identity::workload::{Host, TokenError, TokenSource};
 use identity::{AppId, Namespace};
 use literals::duration::GoDuration;
-use runtime::args::{HealthArgs, KubeArgs, LogArgs, MetricsArgs};
+use runtime::args::{CapacityArgs, HealthArgs, KubeArgs, LogArgs, MetricsArgs};
 
 use crate::core::condition::StatusMode;
 use crate::core::watchdog::Labelling;
@@ -80,6 +80,8 @@ pub struct Args {
     pub state_port: u16,
     #[command(flatten)]
     pub(crate) health: HealthArgs,
+    #[command(flatten)]
+    pub capacity: CapacityArgs<{ grpc_server::CONNECTIONS }>,
     #[command(flatten)]
     pub(crate) log: LogArgs,
     #[command(flatten)]

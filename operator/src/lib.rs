@@ -122,7 +122,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     let mut registry = runtime::metrics::registry(&health);
     let metrics = Metrics::register(&mut registry);
     let (store, reports) = ResourceStore::new(metrics.clone());
-    let admission = Admission::default();
+    let admission = Admission::default().total(config.args.capacity.max_connections);
     registry.register_collector(Box::new(Sizes::of(&store)));
     registry.sub_registry_with_prefix("dapr_operator").register_collector(Box::new(admission.clone()));
     let client =

@@ -18,7 +18,7 @@ fn main() -> ExitCode {
         return command.run();
     }
     let Line { args } = runtime::args::parse("operator");
-    runtime::block_on(async move {
+    runtime::block_on(args.capacity.worker_threads, async move {
         runtime::logging::init("dapr.operator", args.log())?;
         let config = args.into_config(|name| std::env::var(name).ok())?;
         operator::run(config).await

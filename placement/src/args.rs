@@ -13,7 +13,7 @@ use literals::is_truthy;
 use raft::Members;
 use raft::args::{IdentityArgs, IdentityEnvironment, IdentityError, ListenArgs, PeerArgs, name};
 use runtime::RunsAsRoot;
-use runtime::args::LogArgs;
+use runtime::args::{CapacityArgs, LogArgs};
 
 use crate::raft::ReplicaOptions;
 
@@ -79,6 +79,8 @@ pub struct Args {
     #[command(flatten)]
     pub identity: IdentityArgs,
     #[command(flatten)]
+    pub capacity: CapacityArgs<{ grpc_server::CONNECTIONS }>,
+    #[command(flatten)]
     pub log: LogArgs,
 }
 
@@ -123,6 +125,7 @@ pub enum ConfigError {
 #[derive(Clone, Debug)]
 pub struct Config {
     pub listen: ListenArgs,
+    pub max_connections: usize,
     pub port: u16,
     pub host: Host,
     /// Whether to serve `/placement/state`.
@@ -148,6 +151,7 @@ impl Args {
         }
         let log_path = Some(PathBuf::from(&self.raft_logstore_path)).filter(|p| !p.as_os_str().is_empty());
         Ok(Config {
+            max_connections: self.capacity.max_connections,
             keepalive: (
                 keepalive("keepalive-time", self.keepalive_time)?,
                 keepalive("keepalive-timeout", self.keepalive_timeout)?,

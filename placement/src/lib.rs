@@ -87,8 +87,8 @@ async fn hand_over(actors: actor_placement::Placement, replica: Replica, in_kube
 pub async fn start(config: Config) -> Result<Placement, BoxError> {
     let mut tasks = TaskSet::new();
     let health = Health::new();
-    let (admission, file) =
-        (admission(config.workload.is_some(), config.keepalive), LogFile::new(config.replica.log_file()));
+    let admission = admission(config.workload.is_some(), config.keepalive).total(config.max_connections);
+    let file = LogFile::new(config.replica.log_file());
     let (metrics, log) = serve_metrics(&mut tasks, &config, &health, &admission, &file).await?;
 
     let health_listener =

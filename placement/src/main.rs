@@ -11,8 +11,9 @@ fn main() -> ExitCode {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
+    let workers = args.capacity.worker_threads;
     match args.into_config(&Environment::read()) {
-        Ok(config) => runtime::block_on(placement::run(config)),
+        Ok(config) => runtime::block_on(workers, placement::run(config)),
         Err(error) => {
             runtime::logging::fatal(&error.to_string());
             ExitCode::FAILURE

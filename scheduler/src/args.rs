@@ -12,12 +12,16 @@ use identity::{ControlPlaneService, Namespace, SpiffeId};
 use literals::duration::GoDuration;
 use raft::args::{IdentityArgs, IdentityEnvironment, IdentityError, ListenArgs, PeerArgs};
 use raft::{Discovery, Members};
-use runtime::args::{KubeArgs, LogArgs};
+use runtime::args::{CapacityArgs, KubeArgs, LogArgs};
 
 use crate::address::Broadcast;
 use crate::core::Quotas;
 use crate::quantity;
 use crate::repair::Restart;
+
+/// Default limit for all connections. A namespace can have two thirds of it: five for each of 12,000 sidecars. Three are for
+/// jobs, one for calls and one for the list of replicas.
+const CONNECTIONS: usize = 90_000;
 
 /// Range of `--max-job-size`. The lower end is what every release has accepted.
 const JOB_SIZES: RangeInclusive<usize> = 4 << 20..=1 << 30;
@@ -59,6 +63,8 @@ pub struct Args {
     pub store: StoreArgs,
     #[command(flatten)]
     pub placement: PlacementArgs,
+    #[command(flatten)]
+    pub capacity: CapacityArgs<CONNECTIONS>,
     #[command(flatten)]
     pub log: LogArgs,
 }
@@ -221,6 +227,7 @@ pub enum ConfigError {
 #[derive(Clone, Debug)]
 pub struct Config {
     pub listen: ListenArgs,
+    pub max_connections: usize,
     pub serve_backlog: bool,
     pub port: u16,
     /// Address of this replica for sidecars.
@@ -303,6 +310,7 @@ impl Args {
         self.identity.tls_enabled |= host == Host::Kubernetes;
         let (identity, workload) = self.identity.resolve(ControlPlaneService::Scheduler, &environment.identity)?;
         Ok(Config {
+            max_connections: self.capacity.max_connections,
             store: self.store_options(host, identity.namespace())?,
             placement: self.placement.options()?,
             identity,

@@ -114,9 +114,6 @@ const CALLS: usize = 196_608;
 /// Free calls and streams of each connection. A connection for jobs has one stream, and a second one while the sidecar
 /// replaces it.
 const FREE_CALLS: usize = 4;
-/// Limit for all connections. A namespace can have two thirds of it: five for each of 12,000 sidecars. Three are for
-/// jobs, one for calls and one for the list of replicas.
-const CONNECTIONS: usize = 90_000;
 /// Connections of one identity from one address: five for each of 128 sidecars, as many as the other services accept.
 const CONNECTIONS_PER_PEER: usize = 640;
 /// Connections of one address without mTLS: all sidecars of a machine are one peer then.
@@ -367,7 +364,7 @@ async fn spawn_cli(
 fn admission(config: &Config) -> Admission {
     let per_peer = if config.workload.is_some() { CONNECTIONS_PER_PEER } else { CONNECTIONS_PER_ADDRESS };
     Admission::default()
-        .total(CONNECTIONS)
+        .total(config.max_connections)
         .per_peer(per_peer)
         .keepalive(PING_INTERVAL, PING_TIMEOUT)
         .first_request(FIRST_REQUEST_LIMIT)

@@ -25,8 +25,9 @@ fn main() -> ExitCode {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
+    let workers = args.capacity.worker_threads;
     match args.into_config(&Environment::read()) {
-        Ok(config) => runtime::block_on(scheduler::run(config)),
+        Ok(config) => runtime::block_on(workers, scheduler::run(config)),
         Err(error) => {
             runtime::logging::fatal(&error.to_string());
             ExitCode::FAILURE

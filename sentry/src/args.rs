@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use literals::duration::GoDuration;
-use runtime::args::{HealthArgs, KubeArgs, LogArgs, MetricsArgs};
+use runtime::args::{CapacityArgs, HealthArgs, KubeArgs, LogArgs, MetricsArgs};
 
 /// The certificate authority of the Dapr control plane.
 #[derive(Debug, Clone, Parser)]
@@ -45,6 +45,8 @@ pub struct Args {
     pub jwt: JwtArgs,
     #[command(flatten)]
     pub oidc: OidcArgs,
+    #[command(flatten)]
+    pub capacity: CapacityArgs<1024>,
     #[command(flatten)]
     pub log: LogArgs,
     #[command(flatten)]

@@ -105,6 +105,7 @@ pub struct Config {
     pub names: ItemNames,
     pub address: String,
     pub port: u16,
+    pub max_connections: usize,
     pub rotation: RotationConfig,
     /// `None` if no external authority signs the issuer.
     pub external: Option<Arc<ExternalConfig>>,
@@ -151,6 +152,7 @@ impl Args {
             names,
             address: self.listen_address,
             port: self.port,
+            max_connections: self.capacity.max_connections,
             rotation,
             external,
             allows_outage,

@@ -144,7 +144,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
         // When the server ends, dropping this makes sentry unready.
         let _security = security;
         server.ready();
-        let served = Server::new(service, metrics).serve(incoming, stop).await;
+        let served = Server::new(service, metrics).serve(incoming, config.max_connections, stop).await;
         drop(server);
         served
     });

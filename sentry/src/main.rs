@@ -6,7 +6,7 @@ use sentry::args::Args;
 
 /// One worker thread for every two cores, and at most two in total. With two workers on two cores, they wake each other
 /// several times for each connection, which costs 5 % of the CPU time.
-fn workers() -> usize {
+fn default_workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2).min(2))
 }
 
@@ -18,8 +18,9 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     tracing::info!(version = runtime::VERSION, commit = runtime::commit(), "starting Dapr sentry");
+    let workers = args.capacity.worker_threads.unwrap_or_else(default_workers);
     match args.into_config(std::env::var("NAMESPACE").ok()) {
-        Ok(config) => runtime::block_on_with(workers(), sentry::run(config)),
+        Ok(config) => runtime::block_on(Some(workers), sentry::run(config)),
         Err(error) => {
             runtime::logging::fatal(&error.to_string());
             ExitCode::FAILURE

@@ -2,7 +2,7 @@
 //!
 //! | what | limit | at the limit |
 //! |---|---|---|
-//! | handshakes and connections, in total and of one address | `HANDSHAKES`, `CONNECTIONS` | one of the address with most is closed |
+//! | handshakes and connections, in total and of one address | `--max-connections`, and a quarter of it | one of the address with most is closed |
 //! | bytes of running requests, in total and of one address | `REQUEST_BYTES` | the same |
 //! | one request | `MESSAGE_LIMIT` | `ResourceExhausted` |
 //! | time from its first byte to the answer | `CALL_LIMIT` | `Unavailable` |
@@ -20,7 +20,7 @@ use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use identity::Peer;
-use identity::server::Incoming;
+use identity::server::{Incoming, refusal_delay};
 use proto::sentry::v1::ca_server::CaServer;
 use runtime::{BoxError, CancellationToken};
 use tokio::time::timeout_at;
@@ -32,13 +32,8 @@ use crate::call_context::{CALL_LIMIT, CallContext, Delivered};
 use crate::grpc::CaService;
 use crate::metrics::{Metrics, Reason};
 
-/// Concurrent handshakes. Each needs up to 34 KiB, the limit for what a client sends in its handshake. All pods of a
-/// node may share its address.
-const HANDSHAKES: Bounds = Bounds { total: 1024, per_address: 256 };
 /// A handshake normally takes milliseconds.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
-/// Open connections. Each needs about 25 KiB, and up to 64 KiB for unread data.
-const CONNECTIONS: Bounds = Bounds { total: 1024, per_address: 256 };
 /// Bytes of all running requests, enough for about 1,300 normal ones.
 const REQUEST_BYTES: Bounds = Bounds { total: 32 << 20, per_address: 8 << 20 };
 /// Messages normally have 3 KiB.
@@ -71,9 +66,14 @@ impl Server {
     }
 
     /// Accepts connections until `stop`, then finishes the running calls.
-    pub async fn serve(self, incoming: Incoming, stop: CancellationToken) -> Result<(), BoxError> {
-        let incoming = incoming.handshakes(HANDSHAKES).handshake_limit(HANDSHAKE_LIMIT);
-        let admission = Admission::of_anonymous_clients(CONNECTIONS);
+    ///
+    /// `total` limits handshakes, which need up to 34 KiB each, and connections, which need about 25 KiB and up to 64 KiB
+    /// for unread data.
+    pub async fn serve(self, incoming: Incoming, total: usize, stop: CancellationToken) -> Result<(), BoxError> {
+        // All pods of a node may share its address.
+        let bounds = Bounds { total, per_address: total / 4 };
+        let incoming = incoming.handshakes(bounds).handshake_limit(HANDSHAKE_LIMIT);
+        let admission = Admission::of_anonymous_clients(bounds);
         self.shared.metrics.show_server(incoming.counters(), admission.clone());
         grpc_server::serve(incoming, self, admission, stop).await
     }
@@ -96,6 +96,9 @@ impl grpc_server::Connection for Connection {
             Err(turned_away) => turned_away,
         };
         self.shared.metrics.turned_away.get_or_create(&Reason { reason: turned_away.reason() }).inc();
+        if turned_away == TurnedAway::Overload {
+            tokio::time::sleep(refusal_delay()).await;
+        }
         Status::from(turned_away).into_http()
     }
 

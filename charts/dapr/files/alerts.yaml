@@ -104,6 +104,16 @@ groups:
     annotations:
       summary: "{{ $labels.pod }} cannot renew its certificate. When the old one expires, no client can connect to this pod."
       runbook_url: docs/monitoring.md#daprcertificatenotrenewed
+  - alert: DaprLimitNear
+    expr: |-
+      dapr_limit_used_ratio > 0.8 or label_replace(
+        (dapr_operator_connections_used_ratio or dapr_placement_connections_used_ratio or dapr_scheduler_connections_used_ratio) > 0.8,
+        "limit", "connections", "", "")
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.pod }} uses over 80 % of its limit for {{ $labels.limit }}. Raise it before more sidecars come."
+      runbook_url: docs/monitoring.md#daprlimitnear
   - alert: DaprRootRotationBlocked
     expr: max by (reason) (dapr_sentry_root_rotation_blocked) == 1
     for: 1h

@@ -244,13 +244,19 @@ securityContext:
 {{- end -}}
 
 {{/*
-dict "scope" . "own" YAML of a list: these environment variables and extraEnvVars, which win if both have a
-name. Server-side apply refuses two variables with one name.
+dict "scope" . "service" "operator" "own" YAML of a list: these environment variables, those for the capacity, and
+extraEnvVars, which win if both have a name. Server-side apply refuses two variables with one name.
 */}}
 {{- define "dapr.env" -}}
 {{- $extra := .scope.Values.extraEnvVars -}}
 {{- $all := list -}}
-{{- range fromYamlArray .own -}}
+{{- $own := fromYamlArray .own -}}
+{{- range $flag, $value := dict "MAX_CONNECTIONS" .scope.Values.maxConnections "WORKER_THREADS" .scope.Values.workerThreads -}}
+{{- if $value -}}
+{{- $own = append $own (dict "name" (printf "DAPRCP_%s_%s" (upper $.service) $flag) "value" (include "dapr.text" $value)) -}}
+{{- end -}}
+{{- end -}}
+{{- range $own -}}
 {{- if not (hasKey (default dict $extra) .name) }}{{ $all = append $all . }}{{ end -}}
 {{- end -}}
 {{- range $name, $value := $extra -}}

@@ -166,6 +166,16 @@ impl<A: Activity, H> Holders<A, H> {
         Outcome { id: Some(id), displaced }
     }
 
+    /// Whether this address holds all that it may.
+    pub fn is_at_limit(&self, address: IpAddr) -> bool {
+        self.held_by(address) >= self.bounds.per_address && !is_local_proxy(address)
+    }
+
+    /// Whether it does, and none of its holders gives way.
+    pub fn refuses(&self, address: IpAddr, now: Instant) -> bool {
+        self.is_at_limit(address) && self.first_of(address, now).is_none()
+    }
+
     /// Returns which holder gives way to another one of its address.
     fn first_of(&self, address: IpAddr, now: Instant) -> Option<Id> {
         let first = self.by_address.get(&address)?.ranks.last()?;

@@ -1,5 +1,6 @@
 //! Admits clients from several tasks, with permits that end when they are dropped.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,6 +55,16 @@ impl<A: Activity, H: Handle> Limiter<A, H> {
     /// The sum of what is held.
     pub fn held(&self) -> usize {
         self.0.lock().held()
+    }
+
+    /// See [`Holders::is_at_limit`].
+    pub fn is_at_limit(&self, address: IpAddr) -> bool {
+        self.0.lock().is_at_limit(address)
+    }
+
+    /// See [`Holders::refuses`].
+    pub fn refuses(&self, address: IpAddr) -> bool {
+        self.0.lock().refuses(address, Instant::now())
     }
 
     /// Ends the holders that the client displaces. Returns `None` if it was refused, and the number of those ended.

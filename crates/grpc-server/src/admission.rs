@@ -1,5 +1,6 @@
 //! Decides which connections are served, and holds the limits for each.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::pool::{Pool, Tenant};
 use crate::unfinished::UnfinishedRequests;
 
 /// Default limit for all connections. A namespace can have two thirds of it: two for each of ten thousand sidecars.
-const CONNECTIONS: usize = 32_768;
+pub const CONNECTIONS: usize = 32_768;
 /// Default limit for the connections of one identity from one address. A sidecar has two during its start and one
 /// afterwards. Pods on the host network of a node share an address.
 const CONNECTIONS_PER_PEER: usize = 128;
@@ -177,6 +178,19 @@ impl Admission {
     /// Number of open connections.
     pub fn connections(&self) -> usize {
         self.anonymous.as_ref().map_or_else(|| self.open.lock().count(), AnonymousClients::connections)
+    }
+
+    pub(crate) fn used_ratio(&self) -> f64 {
+        self.open.lock().used_ratio()
+    }
+
+    /// Refuses a connection before its handshake, if its address alone decides that.
+    pub(crate) fn refuses(&self, address: IpAddr) -> bool {
+        let is_refused = self.anonymous.as_ref().is_some_and(|anonymous| anonymous.refuses(address));
+        if is_refused {
+            self.counters.refuse_for_peer(None, address);
+        }
+        is_refused
     }
 
     /// Accepts a connection. `None` if its peer or namespace has too many, and no idle one gives way.

@@ -1,23 +1,42 @@
 //! Connections of clients without certificates, which anyone who reaches the port can open in any number.
 //!
 //! Their number is limited for each address. At the limit, a new connection replaces an older one. It is refused only
-//! if all connections that it could replace have running calls.
+//! if all connections that it could replace have running calls, or have been idle for less than a second.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use client_limits::{Bounds, Displaceable, Limiter, Newcomer, Permit};
+use client_limits::{Activity, Bounds, Displaceable, Limiter, Newcomer, Permit};
 use identity::Peer;
 use runtime::CancellationToken;
 
 use crate::counters::Counters;
 
+#[derive(Debug, Clone, Copy)]
+enum Phase {
+    Idle,
+    Calling,
+}
+
+impl Activity for Phase {
+    const GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+    fn displaceable(self) -> Displaceable {
+        match self {
+            Self::Idle => Displaceable::Always,
+            Self::Calling => Displaceable::ForFairness,
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
-pub struct AnonymousClients(Limiter<Displaceable, CancellationToken>);
+pub struct AnonymousClients(Limiter<Phase, CancellationToken>);
 
 #[derive(Debug)]
 pub struct AnonymousConnection {
-    permit: Permit<Displaceable, CancellationToken>,
+    permit: Permit<Phase, CancellationToken>,
     /// Cancelled when a newer connection replaces this one.
     stop: CancellationToken,
     calls: AtomicUsize,
@@ -32,9 +51,13 @@ impl AnonymousClients {
         self.0.held()
     }
 
+    pub fn refuses(&self, address: IpAddr) -> bool {
+        self.0.refuses(address)
+    }
+
     pub fn admit(&self, peer: &Peer, counters: &Counters) -> Option<AnonymousConnection> {
         let address = peer.remote_addr().ip().to_canonical();
-        let (permit, displaced) = self.0.admit(Newcomer { address, amount: 1, activity: Displaceable::Always });
+        let (permit, displaced) = self.0.admit(Newcomer { address, amount: 1, activity: Phase::Idle });
         for _ in 0..displaced {
             counters.displace(address);
         }
@@ -58,7 +81,7 @@ impl AnonymousConnection {
     /// connections can replace it.
     pub fn call(self: &Arc<Self>) -> RunningCall {
         if self.calls.fetch_add(1, Ordering::Relaxed) == 0 {
-            self.permit.set_activity(Displaceable::ForFairness);
+            self.permit.set_activity(Phase::Calling);
         }
         RunningCall(Arc::clone(self))
     }
@@ -71,7 +94,7 @@ pub struct RunningCall(Arc<AnonymousConnection>);
 impl Drop for RunningCall {
     fn drop(&mut self) {
         if self.0.calls.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.0.permit.set_activity(Displaceable::Always);
+            self.0.permit.set_activity(Phase::Idle);
         }
     }
 }

@@ -46,6 +46,7 @@ mod erased;
 mod last_read;
 mod metrics;
 mod open;
+mod ping_timer;
 mod pool;
 mod service;
 mod unfinished;
@@ -57,21 +58,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use identity::server::{Connection as Transport, Incoming};
 use runtime::{BoxError, CancellationToken};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use admission::{Admitted, Limits};
 use arriving::ArrivingRequests;
 use erased::{ErasedConnection, refuse};
+use ping_timer::PingTimer;
 use unfinished::UnfinishedRequests;
 use write_timeout::WriteTimeout;
 
-pub use admission::Admission;
+pub use admission::{Admission, CONNECTIONS};
 pub use arriving::{PREFIX, announced_length};
 pub use counters::Counters;
 pub use last_read::LastRead;
@@ -121,7 +125,7 @@ pub async fn serve<S: Service>(
                 }
                 continue;
             }
-            transport = incoming.accept() => transport,
+            transport = incoming.accept_unless(|address| admission.refuses(address)) => transport,
         };
         if !service.admits(transport.peer()) {
             continue;
@@ -197,17 +201,10 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
     // The end of this block drops the connection, so that it sends nothing after `ended`.
     let end = {
         let mut serving = pin!(builder(limits).serve_connection(io, service));
-        let mut given_up = pin!(connection.given_up());
-        let mut unneeded = pin!(until_unneeded(&accepted, &has_called));
-        // A time limit, because a client can delay the orderly end for ever.
-        let mut overdue = pin!(async {
-            admitted.has_given_way().await;
-            tokio::time::sleep(GRACE).await;
-        });
-        // A time limit, not a pause: without it, silent peers would keep their places.
-        let mut first_request = pin!(tokio::time::sleep(limits.first_request));
-        let mut is_waiting = true;
-        let mut is_stopping = false;
+        let unneeded = until_unneeded(&accepted, &has_called).map(|()| None).boxed();
+        let cut_off = until_cut_off(&accepted, &*connection, &has_called).map(Some).boxed();
+        // In a set, they are not polled again for each PING and message.
+        let mut reasons = FuturesUnordered::from_iter([unneeded, cut_off]);
         loop {
             tokio::select! {
                 biased;
@@ -218,24 +215,31 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
                         End::Broken
                     }
                 },
-                () = admitted.displaced() => break End::Broken,
-                () = &mut given_up => break End::Broken,
-                () = &mut overdue => break End::Broken,
-                () = &mut unneeded, if !is_stopping => {
-                    is_stopping = true;
-                    serving.as_mut().graceful_shutdown();
-                }
-                () = &mut first_request, if is_waiting => {
-                    is_waiting = false;
-                    if !has_called.load(Ordering::Relaxed) {
-                        tracing::debug!(%remote, "connection closed: no request came");
-                        break End::InOrder;
-                    }
-                }
+                Some(reason) = reasons.next() => match reason {
+                    Some(end) => break end,
+                    None => serving.as_mut().graceful_shutdown(),
+                },
             }
         }
     };
     connection.ended(end);
+}
+
+/// Returns when the connection must close at once.
+async fn until_cut_off(accepted: &Accepted, connection: &dyn ErasedConnection, has_called: &AtomicBool) -> End {
+    let Accepted { admitted, limits, .. } = accepted;
+    tokio::select! {
+        biased;
+        () = admitted.displaced() => End::Broken,
+        () = connection.given_up() => End::Broken,
+        // A time limit, because a client can delay the orderly end for ever.
+        () = admitted.has_given_way().then(|()| sleep(GRACE)) => End::Broken,
+        // Without this time limit, silent peers would keep their places.
+        false = sleep(limits.first_request).map(|()| has_called.load(Ordering::Relaxed)) => {
+            tracing::debug!("connection closed: no request came");
+            End::InOrder
+        }
+    }
 }
 
 /// Returns when the connection should close in order, so that a request that is on its way is still answered.
@@ -263,7 +267,7 @@ async fn until_unneeded(accepted: &Accepted, has_called: &AtomicBool) {
 fn builder(limits: &Limits) -> http2::Builder<TokioExecutor> {
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
-        .timer(TokioTimer::new())
+        .timer(PingTimer)
         .keep_alive_interval(limits.keepalive_interval)
         .keep_alive_timeout(limits.keepalive_timeout)
         .initial_connection_window_size(WINDOW)

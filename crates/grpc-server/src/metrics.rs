@@ -13,6 +13,9 @@ impl Collector for Admission {
         let help = "Open connections of sidecars";
         let open = encoder.encode_descriptor("connections", help, None, MetricType::Gauge)?;
         ConstGauge::new(i64::try_from(self.connections()).unwrap_or(i64::MAX)).encode(open)?;
+        let help = "Used part of the limit for connections, or of a namespace's share of it if that is more";
+        let used = encoder.encode_descriptor("connections_used_ratio", help, None, MetricType::Gauge)?;
+        ConstGauge::new(self.used_ratio()).encode(used)?;
         let counters = self.counters();
         let help = "Connections refused because their peer, or all peers together, had too many";
         let mut refused = encoder.encode_descriptor("connections_refused", help, None, MetricType::Counter)?;

@@ -71,6 +71,10 @@ impl Open {
         self.all.taken()
     }
 
+    pub fn used_ratio(&self) -> f64 {
+        self.all.used_ratio()
+    }
+
     /// Adds a connection, and cancels `displaced` when it must give way. `most`: the limit of its peer.
     pub fn add(&mut self, key: Key, tenant: Tenant, most: usize, displaced: CancellationToken) -> Result<Id, Full> {
         if let Some(peer) = self.by_peer.get(&key).filter(|peer| peer.open >= most) {

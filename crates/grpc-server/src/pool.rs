@@ -44,6 +44,15 @@ impl Pool {
         self.taken
     }
 
+    /// How much of the total is taken, or of the share of a tenant if that is more. A tenant is refused at 1.
+    #[expect(clippy::cast_precision_loss, reason = "the amounts are far below 2^52")]
+    pub fn used_ratio(&self) -> f64 {
+        let held = self.by_tenant.values().copied().max().unwrap_or_default();
+        let of_share = (held * (SHARE + 1)) as f64 / ((held + self.total - self.taken) * SHARE) as f64;
+        // Many small tenants fill the pool long before one of them comes near its share.
+        of_share.max(self.taken as f64 / self.total as f64).min(1.0)
+    }
+
     /// Fails if the tenant would have more than its share. The error is the amount that it already has.
     pub fn take(&mut self, tenant: &Tenant, amount: usize) -> Result<(), usize> {
         if amount == 0 {
@@ -88,5 +97,18 @@ mod tests {
             pool.release(&tenant(last), amount);
         }
         assert!(pool.taken() == 0 && pool.by_tenant.is_empty());
+    }
+
+    #[test]
+    fn the_used_ratio_passes_four_fifths_well_before_the_first_refusal() {
+        for tenants in [1, 2, 5, 250] {
+            let (mut pool, mut ratios) = (Pool::new(3000), Vec::new());
+            let mut turns = (0..tenants).map(|number| Tenant::Address([10, 0, 0, number].into())).cycle();
+            while pool.take(&turns.next().unwrap(), 1).is_ok() {
+                ratios.push(pool.used_ratio());
+            }
+            let at = |percent: usize| ratios[(ratios.len() - 1) * percent / 100];
+            assert!(at(70) < 0.8 && at(90) > 0.8 && at(100) > 0.99, "{tenants}: {:?}", [70, 90, 100].map(at));
+        }
     }
 }

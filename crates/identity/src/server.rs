@@ -7,6 +7,7 @@
 //! handshakes.
 
 mod counters;
+mod refused;
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -16,8 +17,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use client_limits::{Bounds, Displaceable, KeyedSemaphores, Limiter, Newcomer};
-use futures::{pending, poll};
+use client_limits::{Bounds, Displaceable, KeyedSemaphores, Limiter, Newcomer, Permit};
+use futures::{FutureExt as _, pending, poll};
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Join, ReadBuf, Take, join};
@@ -25,7 +26,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::Stream;
@@ -34,6 +35,8 @@ use tonic::transport::server::Connected;
 
 use crate::peer::Peer;
 pub use counters::Counters;
+use refused::Refused;
+pub use refused::refusal_delay;
 
 /// Time limit of a handshake. It normally takes milliseconds. If all sidecars reconnect at once, they wait for their
 /// turn, and give up after 20 s.
@@ -44,6 +47,8 @@ const HANDSHAKE_LIMIT: Duration = Duration::from_secs(20);
 const HANDSHAKE_BYTES: u64 = 34 << 10;
 /// Limits of concurrent handshakes. Ten thousand sidecars may reconnect at once, and a whole node may share an address.
 const HANDSHAKES: Bounds = Bounds { total: 12_288, per_address: 1024 };
+/// Limits of connections that have sent nothing yet. Each needs about 1 KiB, so they need not displace handshakes.
+const SILENT: Bounds = Bounds { total: 8192, per_address: 8192 };
 /// Handshakes of one address that continue before other tasks run. With fewer, a crowd of honest clients would wait for
 /// too long.
 const CPU_PERMITS: usize = 16;
@@ -86,6 +91,7 @@ pub struct Listener {
     /// Limits how many handshakes of one address continue before other tasks run.
     cpu_permits: Arc<KeyedSemaphores<IpAddr>>,
     pause: Option<Pin<Box<Sleep>>>,
+    refused: Refused,
     handshake_limit: Duration,
     counters: Arc<Counters>,
 }
@@ -96,27 +102,64 @@ pub struct AcceptedConnection {
     remote: SocketAddr,
     tls: Option<Arc<ServerConfig>>,
     cpu_permits: Arc<KeyedSemaphores<IpAddr>>,
-    limit: Duration,
+    deadline: Instant,
     counters: Arc<Counters>,
 }
 
 /// A listener that does the handshakes.
 pub struct Incoming {
     listener: Listener,
-    handshakes: JoinSet<Option<Connection>>,
+    silent: Stage<AcceptedConnection>,
+    handshakes: Stage<Connection>,
+}
+
+/// A limited number of tasks, each of which takes a connection one step further.
+struct Stage<T> {
+    tasks: JoinSet<Option<T>>,
     limiter: Limiter<Displaceable, AbortHandle>,
+}
+
+impl<T: 'static> Stage<T> {
+    fn new(bounds: Bounds) -> Self {
+        Self { tasks: JoinSet::new(), limiter: Limiter::new(bounds) }
+    }
+
+    fn admit(&self, accepted: &AcceptedConnection) -> Option<Arc<Permit<Displaceable, AbortHandle>>> {
+        let newcomer = Newcomer { address: accepted.address(), amount: 1, activity: Displaceable::Always };
+        let (permit, displaced) = self.limiter.admit(newcomer);
+        // Counts the closed connections and, if it got no permit, the new one.
+        for _closed in 0..displaced + u64::from(permit.is_none()) {
+            if let Some(left_out) = accepted.counters.displaced.add() {
+                tracing::warn!(remote = %accepted.remote, left_out, "too many TLS handshakes, closing some");
+            }
+        }
+        permit.map(Arc::new)
+    }
+
+    /// The next connection that has passed this stage, if there is one by now.
+    fn passed(&mut self, cx: &mut Context<'_>) -> Option<T> {
+        while let Poll::Ready(Some(done)) = self.tasks.poll_join_next(cx) {
+            match done {
+                Ok(Some(passed)) => return Some(passed),
+                Ok(None) => {}
+                Err(error) if error.is_cancelled() => {}
+                Err(error) => tracing::error!(%error, "task of a TLS handshake panicked"),
+            }
+        }
+        None
+    }
 }
 
 impl Incoming {
     /// `tls`: `None` accepts plaintext.
     pub fn new(listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
-        Self { listener: Listener::new(listener, tls), handshakes: JoinSet::new(), limiter: Limiter::new(HANDSHAKES) }
+        Self { listener: Listener::new(listener, tls), silent: Stage::new(SILENT), handshakes: Stage::new(HANDSHAKES) }
     }
 
     /// Limits concurrent handshakes. The default is 12,288, and 1,024 for one address.
     #[must_use]
     pub fn handshakes(mut self, bounds: Bounds) -> Self {
-        self.limiter = Limiter::new(bounds);
+        self.handshakes = Stage::new(bounds);
         self
     }
 
@@ -144,40 +187,43 @@ impl Incoming {
 
     /// Returns the next connection. Cancel-safe.
     pub async fn accept(&mut self) -> Connection {
-        poll_fn(|cx| self.poll_accept(cx)).await
+        self.accept_unless(|_| false).await
     }
 
-    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Connection> {
+    /// The same, but spends no handshake on a client whose address `is_refused` at the moment.
+    pub async fn accept_unless(&mut self, is_refused: impl Fn(IpAddr) -> bool) -> Connection {
+        poll_fn(|cx| self.poll_accept(cx, &is_refused)).await
+    }
+
+    fn poll_accept(&mut self, cx: &mut Context<'_>, is_refused: &dyn Fn(IpAddr) -> bool) -> Poll<Connection> {
         loop {
-            if let Poll::Ready(Some(done)) = self.handshakes.poll_join_next(cx) {
-                match done {
-                    Ok(Some(connection)) => return Poll::Ready(connection),
-                    Ok(None) => {}
-                    Err(error) if error.is_cancelled() => {}
-                    Err(error) => tracing::error!(%error, "task of a TLS handshake panicked"),
+            if let Some(connection) = self.handshakes.passed(cx) {
+                return Poll::Ready(connection);
+            }
+            match self.silent.passed(cx) {
+                Some(heard) if is_refused(heard.address()) => self.listener.refuse(heard),
+                Some(heard) => self.start_handshake(heard),
+                None => {
+                    let accepted = ready!(self.listener.poll_accept(cx));
+                    if accepted.tls.is_none() {
+                        return Poll::Ready(Connection::plain(accepted.tcp, accepted.remote));
+                    }
+                    self.listen_to(accepted);
                 }
-                continue;
             }
-            let accepted = ready!(self.listener.poll_accept(cx));
-            if accepted.tls.is_none() {
-                return Poll::Ready(Connection::plain(accepted.tcp, accepted.remote));
-            }
-            self.start_handshake(accepted);
         }
+    }
+
+    fn listen_to(&mut self, accepted: AcceptedConnection) {
+        let Some(permit) = self.silent.admit(&accepted) else { return self.listener.refuse(accepted) };
+        let held = Arc::clone(&permit);
+        permit.set_handle(self.silent.tasks.spawn(accepted.until_heard().inspect(|_| drop(held))));
     }
 
     fn start_handshake(&mut self, accepted: AcceptedConnection) {
-        let newcomer = Newcomer { address: accepted.address(), amount: 1, activity: Displaceable::Always };
-        let (permit, displaced) = self.limiter.admit(newcomer);
-        // Counts the closed handshakes and, if it got no permit, the new one.
-        for _closed in 0..displaced + u64::from(permit.is_none()) {
-            if let Some(left_out) = self.listener.counters.displaced.add() {
-                tracing::warn!(remote = %accepted.remote, left_out, "too many TLS handshakes, closing some");
-            }
-        }
-        let Some(permit) = permit.map(Arc::new) else { return };
+        let Some(permit) = self.handshakes.admit(&accepted) else { return self.listener.refuse(accepted) };
         let held = Arc::clone(&permit);
-        permit.set_handle(self.handshakes.spawn(accepted.handshake(move |activity| held.set_activity(activity))));
+        permit.set_handle(self.handshakes.tasks.spawn(accepted.handshake(move |activity| held.set_activity(activity))));
     }
 }
 
@@ -185,12 +231,25 @@ impl Listener {
     /// `tls`: `None` accepts plaintext.
     pub fn new(tcp: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
         let (cpu_permits, counters) = (Arc::new(KeyedSemaphores::new(CPU_PERMITS)), Arc::default());
-        Self { tcp, tls, cpu_permits, pause: None, handshake_limit: HANDSHAKE_LIMIT, counters }
+        Self {
+            tcp,
+            tls,
+            cpu_permits,
+            pause: None,
+            refused: Refused::default(),
+            handshake_limit: HANDSHAKE_LIMIT,
+            counters,
+        }
     }
 
     /// Returns the next connection. Cancel-safe.
     pub async fn accept(&mut self) -> AcceptedConnection {
         poll_fn(|cx| self.poll_accept(cx)).await
+    }
+
+    /// Closes a connection after [a delay](refusal_delay).
+    pub fn refuse(&mut self, accepted: AcceptedConnection) {
+        self.refused.add(accepted.tcp);
     }
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<AcceptedConnection> {
@@ -211,7 +270,7 @@ impl Listener {
                         remote,
                         tls,
                         cpu_permits,
-                        limit: self.handshake_limit,
+                        deadline: Instant::now() + self.handshake_limit,
                         counters,
                     });
                 }
@@ -249,16 +308,26 @@ impl AcceptedConnection {
         self.remote.ip().to_canonical()
     }
 
+    /// Waits for the client's first byte, for at least half the time limit of the handshake.
+    async fn until_heard(self) -> Option<Self> {
+        let under_way = self.counters.begin();
+        // It varies, so that a crowd of silent clients does not return at the same moment.
+        let limit = (self.deadline - Instant::now()).mul_f64(rand::random_range(0.5..1.0));
+        let heard = timeout(limit, self.tcp.peek(&mut [0])).await;
+        drop(under_way);
+        heard.map_err(|_elapsed| self.counters.time_out(self.remote)).ok().map(|_| self)
+    }
+
     /// Does the handshake within the listener's time limit. Returns `None` if it fails, after counting and logging
     /// that. Calls `tell` with [`Displaceable::ForFairness`] when the client begins to wait for the server, and with
     /// [`Displaceable::Always`] when it no longer does.
     pub async fn handshake(self, tell: impl Fn(Displaceable)) -> Option<Connection> {
         let cpu_permits = self.cpu_permits.of(self.address());
-        let Self { tcp, remote, tls, limit, counters, .. } = self;
+        let Self { tcp, remote, tls, deadline, counters, .. } = self;
         let Some(tls) = tls else { return Some(Connection::plain(tcp, remote)) };
         let _under_way = counters.begin();
         let (reader, writer) = tcp.into_split();
-        match timeout(limit, accept(join(reader.take(HANDSHAKE_BYTES), writer), tls, &cpu_permits, tell)).await {
+        match timeout_at(deadline, accept(join(reader.take(HANDSHAKE_BYTES), writer), tls, &cpu_permits, tell)).await {
             Ok(Ok(mut stream)) => {
                 stream.get_mut().0.reader_mut().set_limit(u64::MAX);
                 let certificates = stream.get_ref().1.peer_certificates();
@@ -276,13 +345,7 @@ impl AcceptedConnection {
                     tracing::debug!(%error, %remote, "TLS handshake failed");
                 }
             }
-            Err(_elapsed) => {
-                if let Some(left_out) = counters.timed_out.add() {
-                    tracing::info!(%remote, left_out, "TLS handshake timed out");
-                } else {
-                    tracing::debug!(%remote, "TLS handshake timed out");
-                }
-            }
+            Err(_elapsed) => counters.time_out(remote),
         }
         None
     }
@@ -323,7 +386,7 @@ impl Stream for Incoming {
     type Item = io::Result<Connection>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_accept(cx).map(|connection| Some(Ok(connection)))
+        self.poll_accept(cx, &|_| false).map(|connection| Some(Ok(connection)))
     }
 }
 

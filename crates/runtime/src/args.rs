@@ -7,8 +7,9 @@
 
 use std::any::TypeId;
 use std::ffi::OsString;
+use std::ops::RangeInclusive;
 
-use clap::builder::{OsStr, PossibleValue, PossibleValuesParser, TypedValueParser as _};
+use clap::builder::{OsStr, PossibleValue, PossibleValuesParser, RangedI64ValueParser, TypedValueParser as _};
 use clap::{Arg, ArgAction, Args, Command, CommandFactory, Parser};
 
 /// Go's `strconv.ParseBool` accepts these besides `true`.
@@ -74,6 +75,22 @@ pub struct HealthArgs {
     /// Address the health endpoint listens on; empty means all.
     #[arg(long, value_name = "ADDRESS", default_value = "")]
     pub healthz_listen_address: String,
+}
+
+/// Flags for large clusters. `CONNECTIONS` is the default limit of the service.
+#[derive(Args, Clone, Copy, Debug)]
+#[command(next_help_heading = "Capacity")]
+pub struct CapacityArgs<const CONNECTIONS: usize> {
+    /// Limit for the connections of all clients to this replica, 16 to 10000000.
+    #[arg(long, value_name = "COUNT", default_value = CONNECTIONS.to_string(), value_parser = count(16..=10_000_000))]
+    pub max_connections: usize,
+    /// Threads that serve requests, 1 to 256. If unset: two, but one for sentry on up to two cores.
+    #[arg(long, value_name = "COUNT", value_parser = count(1..=256))]
+    pub worker_threads: Option<usize>,
+}
+
+fn count(allowed: RangeInclusive<i64>) -> RangedI64ValueParser<usize> {
+    RangedI64ValueParser::new().range(allowed)
 }
 
 /// Flags of the Kubernetes client.

@@ -32,7 +32,7 @@
 //! }
 //!
 //! fn main() -> std::process::ExitCode {
-//!     runtime::block_on(run(runtime::args::parse("example")))
+//!     runtime::block_on(None, run(runtime::args::parse("example")))
 //! }
 //! ```
 
@@ -54,7 +54,7 @@ pub use backoff::Backoff;
 pub use client_limits::log_limiter;
 pub use commit::{commit, set_commit};
 pub use kube_client::{KubeConfigError, kube_client, kube_client_with_observer, kube_client_without_retries};
-pub use tasks::{BoxError, TaskError, TaskSet, block_on, block_on_with, raise_open_file_limit};
+pub use tasks::{BoxError, TaskError, TaskSet, block_on, raise_open_file_limit};
 pub use tokio_util::sync::CancellationToken;
 
 /// Time in which a change of a Service reaches kube-proxy. No pod can see when it has. A sidecar that is sent to a pod

@@ -10,12 +10,15 @@ use std::fmt::Write as _;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 pub use prometheus_client::registry::Registry;
+use rustix::process::{Resource, getrlimit};
 
 use crate::health::Health;
+use crate::resources::memory_limit;
 pub use app_ids::{AppIds, MAX_APP_IDS, Origin};
 
 /// A registry with the metrics of the process (`process_*`), of its build and of its certificate.
@@ -58,6 +61,17 @@ impl Collector for Process {
             ("process_start_time_seconds", "Start time in seconds since the Unix epoch", usage.start_seconds),
         ] {
             encode(&mut encoder, name, help, &ConstGauge::new(value))?;
+        }
+        let help = "Used part of a limit of this process; 0 without that limit";
+        let mut used = encoder.encode_descriptor("dapr_limit_used_ratio", help, None, MetricType::Gauge)?;
+        for (name, amount, limit) in [
+            // The kernel frees the other memory before it kills a process.
+            ("memory", usage.anonymous_bytes, memory_limit()),
+            ("open_files", usage.open_fds, getrlimit(Resource::Nofile).current),
+        ] {
+            #[expect(clippy::cast_precision_loss, reason = "a ratio needs few digits")]
+            let ratio = limit.map_or(0.0, |limit| amount as f64 / limit as f64);
+            ConstGauge::new(ratio).encode(used.encode_family(&[("limit", name)])?)?;
         }
         Ok(())
     }

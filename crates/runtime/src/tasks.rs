@@ -213,13 +213,9 @@ async fn stopped_while_starting() -> Result<(), BoxError> {
 
 /// Runs a service: exit code 0 for `Ok`, otherwise 1 after a fatal log line with all causes.
 ///
-/// Two workers suffice, because these services mostly wait for the network and each worker needs memory.
-pub fn block_on<E: Into<BoxError>>(service: impl Future<Output = Result<(), E>>) -> ExitCode {
-    block_on_with(2, service)
-}
-
-/// Like [`block_on`], with this number of workers.
-pub fn block_on_with<E: Into<BoxError>>(workers: usize, service: impl Future<Output = Result<(), E>>) -> ExitCode {
+/// It has two workers by default, because these services mostly wait for the network and each worker needs memory.
+pub fn block_on<E: Into<BoxError>>(workers: Option<usize>, service: impl Future<Output = Result<(), E>>) -> ExitCode {
+    let workers = workers.unwrap_or(2);
     raise_open_file_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build() {
         Ok(runtime) => runtime,

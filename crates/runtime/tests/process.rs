@@ -59,7 +59,7 @@ fn terminate(process: u32) {
 
 /// In the child process: runs `service` and exits with its code.
 fn play(service: impl Future<Output = Result<(), BoxError>>) -> ! {
-    let code = block_on(service);
+    let code = block_on(None, service);
     std::process::exit(i32::from(code != ExitCode::SUCCESS));
 }
 

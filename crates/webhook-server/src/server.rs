@@ -17,12 +17,12 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use identity::server::{AcceptedConnection, Listener};
+use identity::server::{AcceptedConnection, Listener, refusal_delay};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
@@ -88,7 +88,7 @@ impl Server {
                 () = &mut stop => break,
                 Some(ended) = tasks.join_next() => log_panic(ended),
                 _ = sweep.tick(), if !tasks.is_empty() => self.close_overdue(),
-                accepted = listener.accept() => self.accept(accepted, &mut tasks, &drain),
+                accepted = listener.accept() => self.accept(accepted, &mut listener, &mut tasks, &drain),
             }
         }
         drop(listener);
@@ -103,19 +103,27 @@ impl Server {
         }
     }
 
-    fn accept(&self, accepted: AcceptedConnection, tasks: &mut JoinSet<()>, drain: &CancellationToken) {
+    fn accept(
+        &self,
+        accepted: AcceptedConnection,
+        listener: &mut Listener,
+        tasks: &mut JoinSet<()>,
+        drain: &CancellationToken,
+    ) {
         let Shared { connections, counters, .. } = &*self.shared;
         let address = accepted.address();
-        let activity = Phase::Handshake(Displaceable::Always);
+        // Clients of a full address that return at once would otherwise replace each other as fast as they can.
+        let delay = connections.is_at_limit(address).then(refusal_delay);
+        let activity = Phase::Handshake(if delay.is_some() { Displaceable::ForFairness } else { Displaceable::Always });
         let (permit, displaced) = connections.admit(Newcomer { address, amount: 1, activity });
         counters.displaced.inc_by(displaced);
         let Some(permit) = permit else {
             counters.refused.inc();
-            return;
+            return listener.refuse(accepted);
         };
         let connection = Connection::new(permit, counters.clone());
         let client = Client { shared: Arc::clone(&self.shared), address, connection: connection.clone() };
-        connection.served_by(tasks.spawn(client.serve(accepted, drain.clone())));
+        connection.served_by(tasks.spawn(client.serve(accepted, delay, drain.clone())));
     }
 
     fn close_overdue(&self) {
@@ -140,8 +148,12 @@ struct Client {
 }
 
 impl Client {
-    async fn serve(self, accepted: AcceptedConnection, drain: CancellationToken) {
+    async fn serve(self, accepted: AcceptedConnection, delay: Option<Duration>, drain: CancellationToken) {
         let connected_at = Instant::now();
+        if let Some(delay) = delay {
+            drain.run_until_cancelled(sleep(delay)).await;
+            self.connection.enter(Phase::Handshake(Displaceable::Always));
+        }
         let handshake = accepted.handshake(|displaceable| self.connection.enter(Phase::Handshake(displaceable)));
         // Boxed, because otherwise the connection would keep the handshake's 11 KiB until it is closed.
         let Some(Some(stream)) = drain.run_until_cancelled(Box::pin(handshake)).await else { return };

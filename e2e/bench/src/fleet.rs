@@ -1,135 +1,112 @@
-//! Many simulated sidecars, and what they observe. Each reconnects when it loses its connection.
+//! Measures the whole control plane, with mTLS and a real API server, while a cluster grows to thousands of sidecars.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `control_plane` | the seven processes of a side |
+//! | `sidecar`, `jobs` | a simulated sidecar with all its connections; those to the scheduler |
+//! | `pod` | its identity, its way to connect, and the count of those that are served |
+//! | `load` | the processes that run the sidecars |
+//! | `daprd` | compares a simulated sidecar with a real one |
+//! | `run` | one measurement of one side |
+//! | `rows`, `picture` | the tables; memory against sidecars as SVG |
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
+mod control_plane;
+mod daprd;
+mod jobs;
+mod load;
+mod picture;
+mod pod;
+mod rows;
+mod run;
+mod sidecar;
+
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
 use programs::progress::say;
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout_at};
 
-/// Least pause before a sidecar reconnects.
-const PAUSE: Duration = Duration::from_millis(500);
+use crate::injector::webhook_configuration;
+use crate::load::allow_files;
+use crate::minimal_cluster::Cluster;
+use crate::operator::objects::team_objects;
+use crate::pods;
+use crate::report::{Report, grouped};
+use crate::scheduler::sidecar::STREAMS;
+use crate::sides::{Comparison, Programs, SIDES};
+use control_plane::SERVICES;
+pub use load::run_load;
+use pod::{PER_NAMESPACE, Pod};
+use run::Setup;
 
-/// The number of a sidecar, the time, and its event or why it lost its connection.
-type Observation<E> = (usize, Instant, Result<E>);
-
-/// Reports the events of one sidecar.
-pub struct Observer<E> {
-    pub sidecar: usize,
-    observations: mpsc::UnboundedSender<Observation<E>>,
+#[derive(Debug, Clone, Args)]
+pub struct Options {
+    /// Numbers of sidecars, separated by commas. Each namespace has 50.
+    #[arg(long, value_name = "COUNTS", value_delimiter = ',', default_value = "0,100,1000,3000")]
+    pub sidecars: Vec<usize>,
+    /// Streams of a sidecar to each scheduler, as daprd's --scheduler-job-streams.
+    #[arg(long, value_name = "COUNT", default_value_t = STREAMS)]
+    pub job_streams: usize,
+    /// For how long the idle control plane is measured.
+    #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
+    pub idle_time: u64,
+    /// Runs of each side that also restart each service.
+    #[arg(long, value_name = "TIMES", default_value_t = 1)]
+    pub restarts: usize,
+    /// Skip the comparison with upstream.
+    #[arg(long)]
+    pub ours_only: bool,
+    /// Draw memory against sidecars into this SVG file.
+    #[arg(long, value_name = "FILE")]
+    pub picture: Option<PathBuf>,
 }
 
-impl<E> Observer<E> {
-    pub fn see(&self, event: E) {
-        self.report(Ok(event));
+pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
+    let (sizes, job_streams) = (BTreeSet::from_iter(options.sidecars.clone()), options.job_streams);
+    ensure!(job_streams > 0, "--job-streams is 0, allowed is 1 or more");
+    for size in &sizes {
+        ensure!(size % PER_NAMESPACE == 0, "--sidecars has {size}, allowed are multiples of {PER_NAMESPACE}");
+        // Those of a scheduler.
+        allow_files(size.saturating_mul(job_streams + 2))?;
     }
-
-    fn report(&self, event: Result<E>) {
-        // Sending fails only while the fleet is dropped.
-        let _ = self.observations.send((self.sidecar, Instant::now(), event));
+    let build = if options.ours_only { Programs::build_ours } else { Programs::build };
+    let mut cluster = Cluster::start(&build(comparison.binaries.as_deref(), &SERVICES)?)?;
+    // Each side has its own.
+    cluster.sentry.kill();
+    cluster.create([webhook_configuration()])?;
+    daprd::compare(&cluster, job_streams)?;
+    let mut report = Report::new("fleet");
+    report.is_ours_only = options.ours_only;
+    let (mut pods, mut results) = (Vec::new(), Vec::new());
+    for size in sizes {
+        pods.extend(grow(&cluster, pods.len()..size)?);
+        let setup = Setup { cluster: &cluster, pods: &pods, job_streams, idle: Duration::from_secs(options.idle_time) };
+        let mut turns = [0; 2];
+        let runs = report.measure(&format!("{} sidecars", grouped(size)), &SIDES, comparison.repeat, |side| {
+            turns[side.index()] += 1;
+            setup.measure(side, size > 0 && turns[side.index()] <= options.restarts)
+        });
+        report.expect_no("connections lost by idle sidecars", &runs, |run| run.idle.lost);
+        rows::add(&mut report, size, &runs);
+        results.push((size, runs));
     }
+    println!("\n{}", rows::sizing(&results));
+    report.finish()?;
+    let Some(file) = &options.picture else { return Ok(()) };
+    let memory: Vec<_> = results.iter().map(|(size, runs)| (*size, runs.medians(run::Run::memory))).collect();
+    std::fs::write(file, picture::draw(&memory)).with_context(|| format!("write {}", file.display()))
 }
 
-/// Stops its sidecars when dropped.
-pub struct Fleet<E> {
-    observations: mpsc::UnboundedReceiver<Observation<E>>,
-    sidecars: JoinSet<()>,
-    /// Lost connections, as far as [`Fleet::until_all`] has seen them.
-    pub lost: usize,
-}
-
-impl<E: Send + 'static> Fleet<E> {
-    /// Starts the sidecars `0..count`. `connect` runs one connection of a sidecar.
-    pub fn start<F>(count: usize, connect: impl Fn(Observer<E>) -> F + Clone + Send + 'static) -> Self
-    where
-        F: Future<Output = Result<Infallible>> + Send,
-    {
-        let (sender, observations) = mpsc::unbounded_channel();
-        let mut sidecars = JoinSet::new();
-        for sidecar in 0..count {
-            let (connect, sender) = (connect.clone(), sender.clone());
-            sidecars.spawn(async move {
-                loop {
-                    let observer = || Observer { sidecar, observations: sender.clone() };
-                    let Err(reason) = connect(observer()).await;
-                    observer().report(Err(reason));
-                    sleep(PAUSE).await;
-                }
-            });
-        }
-        Self { observations, sidecars, lost: 0 }
-    }
-
-    /// The numbers of all sidecars.
-    pub fn all(&self) -> Range<usize> {
-        0..self.sidecars.len()
-    }
-
-    /// Waits until each of these sidecars had a wanted event on its present connection. Returns the first such event of
-    /// each, with its time.
-    pub async fn until_all(
-        &mut self,
-        sidecars: Range<usize>,
-        limit: Duration,
-        is_wanted: impl Fn(&E) -> bool,
-    ) -> Result<Vec<(Instant, E)>> {
-        let (deadline, mut found) = (tokio::time::Instant::now() + limit, BTreeMap::new());
-        while found.len() < sidecars.len() {
-            match timeout_at(deadline, self.observations.recv()).await {
-                Ok(Some((sidecar, at, Ok(event)))) => {
-                    if sidecars.contains(&sidecar) && is_wanted(&event) {
-                        found.entry(sidecar).or_insert((at, event));
-                    }
-                }
-                Ok(Some((sidecar, _, Err(reason)))) => {
-                    found.remove(&sidecar);
-                    self.lost += 1;
-                    if self.lost.is_power_of_two() {
-                        say(format!("{} connections lost, the last one: {reason:#}", self.lost));
-                    }
-                }
-                Ok(None) | Err(_) => bail!("only {} of {} sidecars after {limit:?}", found.len(), sidecars.len()),
-            }
-        }
-        Ok(found.into_values().collect())
-    }
-}
-
-/// Seconds from `started` to the last of the times.
-pub fn seconds_to_last(started: Instant, times: impl Iterator<Item = Instant>) -> f64 {
-    (times.max().unwrap_or(started) - started).as_secs_f64()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Waits for an even event of the sidecars 1 and 2. The event 0 is a loss.
-    async fn wait_after(events: &[(usize, u32)]) -> (Result<Vec<u32>>, usize) {
-        let (sender, observations) = mpsc::unbounded_channel();
-        let mut fleet = Fleet { observations, sidecars: JoinSet::new(), lost: 0 };
-        for &(sidecar, event) in events {
-            let event = if event == 0 { Err(anyhow::anyhow!("reset")) } else { Ok(event) };
-            sender.send((sidecar, Instant::now(), event)).unwrap();
-        }
-        let found = fleet.until_all(1..3, PAUSE, |event| event % 2 == 0).await;
-        (found.map(|found| found.into_iter().map(|(_, event)| event).collect()), fleet.lost)
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn other_sidecars_and_other_or_repeated_events_do_not_count() {
-        let (found, _) = wait_after(&[(0, 2), (1, 3), (1, 4), (1, 6), (2, 8)]).await;
-        assert_eq!(found.unwrap(), [4, 8]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_sidecar_that_lost_its_connection_needs_the_event_again() {
-        let (found, lost) = wait_after(&[(1, 2), (1, 0), (2, 2)]).await;
-        assert!(found.unwrap_err().to_string().contains("1 of 2") && lost == 1);
-        assert_eq!(wait_after(&[(1, 2), (1, 0), (2, 2), (1, 4)]).await.0.unwrap(), [4, 2]);
-    }
+/// Creates the pods with these numbers, and their namespaces with resources.
+fn grow(cluster: &Cluster, numbers: Range<usize>) -> Result<Vec<Pod>> {
+    say(format!("creating {} pods", grouped(numbers.len())));
+    let namespace = |number: usize| format!("fleet-{}", number / PER_NAMESPACE);
+    let namespaces = numbers.clone().step_by(PER_NAMESPACE).map(namespace);
+    cluster.create_namespaces(namespaces.clone())?;
+    cluster.create(namespaces.flat_map(|name| team_objects(&name)))?;
+    cluster.create(numbers.clone().map(|number| pods::stored(number, &namespace(number), true)))?;
+    numbers.map(|number| Pod::in_cluster(cluster, number, namespace(number))).collect()
 }

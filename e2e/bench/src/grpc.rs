@@ -1,6 +1,5 @@
 //! gRPC on plain HTTP/2. A connection is a single task, so that thousands need less CPU time than the server.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -22,11 +21,11 @@ pub fn frame(message: &impl Message) -> Bytes {
     [&[0][..], &length, &message.encode_to_vec()].concat().into()
 }
 
-/// Runs `conversation` on this connection until either fails.
-pub async fn talk<C: Future<Output = Result<Infallible>>>(
+/// Runs `conversation` on this connection until either ends.
+pub async fn talk<T, C: Future<Output = Result<T>>>(
     io: impl AsyncRead + AsyncWrite + Unpin,
     conversation: impl FnOnce(SendRequest<Bytes>) -> C,
-) -> Result<Infallible> {
+) -> Result<T> {
     let mut builder = Builder::new();
     builder.initial_window_size(WINDOW).initial_connection_window_size(WINDOW).enable_push(false);
     let (requests, connection) = builder.handshake(io).await.context("begin HTTP/2")?;
@@ -51,6 +50,21 @@ pub async fn call(
     }
     poll_fn(|context| requests.poll_ready(context)).await?;
     requests.send_request(request.body(())?, false).with_context(|| format!("call {method}"))
+}
+
+/// Calls a method with one request and one reply.
+pub async fn unary(
+    requests: &mut SendRequest<Bytes>,
+    method: &str,
+    headers: &[(&str, &str)],
+    request: &impl Message,
+) -> Result<Bytes> {
+    let (response, mut body) = call(requests, method, headers).await?;
+    body.send_data(frame(request), true)?;
+    let mut reply = Answers::of(response, usize::MAX).await?;
+    let message = reply.next().await.with_context(|| method.to_owned())?.context("the reply has no message")?;
+    ensure!(reply.next().await?.is_none(), "the reply has two messages");
+    Ok(message)
 }
 
 /// Waits until the server accepts more data.

@@ -5,7 +5,7 @@
 //! time.
 
 mod advice;
-mod load;
+pub(crate) mod load;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::sides::{Comparison, Programs, SIDES, both};
 use crate::{pods, tls};
 use load::{Caller, review};
 
-const SMALL_POD: usize = 2 << 10;
+pub(crate) const SMALL_POD: usize = 2 << 10;
 const LARGE_POD: usize = 1 << 20;
 /// Numbers of reviews in a closed loop.
 const SMALL_REVIEWS: usize = 5_000;
@@ -47,6 +47,9 @@ pub struct Options {
     /// Seconds of reviews at a fixed rate.
     #[arg(long, value_name = "SECONDS", default_value_t = 4)]
     pub rate_time: u64,
+    /// Seconds of reviews beside stalled connections.
+    #[arg(long, value_name = "SECONDS", default_value_t = 20)]
+    pub stalled_time: u64,
 }
 
 pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
@@ -55,7 +58,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     let mut report = Report::new("injector");
     let cluster = Cluster::start(&programs)?;
     cluster.create([webhook_configuration()])?;
-    let servers = both(|side| cluster.start_injector(side))?;
+    let servers = both(|side| cluster.injector(side)?.start())?;
     let callers = both(|side| Caller::new(&servers[side.index()]))?;
     std::thread::sleep(IDLE);
     let idle = report.measure("idle", &SIDES, 1, |side| servers[side.index()].usage());
@@ -79,9 +82,12 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
 
     for (count, name, request) in hostile_requests() {
         let what = format!("beside {} {name}", grouped(count));
-        let time = Duration::from_secs(options.rate_time);
-        let runs =
-            report.measure(&what, &SIDES, 1, |side| attacked(&servers[side.index()], count, &request, &small, time));
+        let is_stalled = count > 0 && request.len() < SMALL_POD;
+        let (times, seconds) =
+            if is_stalled { (comparison.repeat, options.stalled_time) } else { (1, options.rate_time) };
+        let time = Duration::from_secs(seconds);
+        let runs = report
+            .measure(&what, &SIDES, times, |side| attacked(&servers[side.index()], count, &request, &small, time));
         report.add(format!("latency {what}, p99"), Unit::Seconds, runs.medians(|run| run.p99));
         report.expect_no(&format!("failed reviews {what}"), &runs, |run| run.failed);
     }
@@ -92,7 +98,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
 
 /// Both injectors write their trust anchors into this configuration. It has no rules, so the API server itself sends no
 /// reviews.
-fn webhook_configuration() -> Object {
+pub(crate) fn webhook_configuration() -> Object {
     let service = json!({"namespace": "dapr-system", "name": "dapr-sidecar-injector", "path": "/mutate"});
     let webhook = json!({
         "name": "sidecar-injector.dapr.io", "clientConfig": {"service": service}, "rules": [],

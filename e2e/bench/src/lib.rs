@@ -11,20 +11,22 @@
 //! | `tls`, `grpc`, `pods` | the CA, and TLS like that of sidecars; gRPC on plain HTTP/2; pods and their addresses |
 //! | `load` | what the loads of all benchmarks share |
 //! | `cost`, `pace`, `quiet` | calls in a closed loop, and at a fixed rate; a wait until the machine is idle |
-//! | `fleet`, `hostile` | many sidecars and their observations; the thread of the hostile clients |
+//! | `crowd`, `hostile` | many sidecars and their observations; the thread of the hostile clients |
 //! | `quantiles`, `report` | quantiles; the runs of both sides, and the table of results |
 //! | `placement` | sidecars with streams that acknowledge at once, at placement and at the scheduler |
 //! | `sentry` | clients that request certificates |
 //! | `operator` | sidecars with streams, beside a real API server |
 //! | `injector` | admission reviews like those of the API server |
 //! | `scheduler` | workflows in daprd, and sidecars that schedule and answer jobs, beside three replicas |
+//! | `fleet` | all five services with thousands of sidecars, beside a real API server |
 //! | `actors` | in a cluster: actors with real sidecars while their hosts are scaled and placement is disturbed |
 
 #![allow(missing_docs, reason = "only the tests and the program of the package `e2e` use this library")]
 
 pub mod actors;
 mod cost;
-mod fleet;
+mod crowd;
+pub mod fleet;
 pub mod go_programs;
 mod grpc;
 mod hostile;
@@ -69,6 +71,11 @@ pub enum Subject {
     Scheduler(scheduler::Options),
     /// Measure sentry: certificates on open and on new connections, memory with many pods.
     Sentry(sentry::Options),
+    /// Measure all five services with thousands of sidecars: memory, idle CPU time, a cold start, restarts.
+    Fleet(fleet::Options),
+    /// Run the simulated sidecars that `fleet` asks for on the standard input.
+    #[command(hide = true)]
+    FleetLoad,
 }
 
 /// Measures and prints the table. Fails if a result is missing, or if our service lost a stream or failed a call.
@@ -80,5 +87,7 @@ pub fn run(bench: &Bench) -> Result<()> {
         Subject::Injector(options) => injector::run(comparison, options),
         Subject::Scheduler(options) => scheduler::run(comparison, options),
         Subject::Sentry(options) => sentry::run(comparison, options),
+        Subject::Fleet(options) => fleet::run(comparison, options),
+        Subject::FleetLoad => fleet::run_load(),
     }
 }

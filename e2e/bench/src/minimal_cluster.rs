@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use cluster::api_server::{Admin, ApiServer, LOOPBACK, Ports};
 use cluster::helm::NAMESPACE as CONTROL_PLANE;
 use cluster::processes::{Processes, StopOnDrop};
+use cluster::scrape::Scrape;
 use cluster::state::State;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::Request;
@@ -25,7 +26,7 @@ use crate::sides::{Programs, Side};
 use crate::{pods, tls};
 
 /// Services that can be measured.
-const SERVICES: [&str; 2] = ["operator", "injector"];
+const SERVICES: [&str; 4] = ["operator", "injector", "placement", "scheduler"];
 /// Objects that are written to the API server at the same time.
 const AT_ONCE: usize = 64;
 
@@ -38,7 +39,7 @@ pub struct Cluster {
     /// events, so it would notice an answer too late.
     runtime: Runtime,
     /// Gives the measured services their certificates.
-    sentry: Server,
+    pub sentry: Server,
     _processes: StopOnDrop,
     _folder: TempDir,
 }
@@ -59,7 +60,7 @@ impl Cluster {
         for object in system_objects(&format!("{LOOPBACK}:{}", command.ports.grpc)) {
             runtime.block_on(create(client.clone(), object))?;
         }
-        let sentry = start_sentry(command, &admin)?;
+        let sentry = as_sentry(command, &admin)?.start().context("start sentry")?;
         let programs = programs.clone();
         let cluster = Self { programs, client, admin, runtime, sentry, _processes: processes, _folder: folder };
         cluster.create_namespaces((0..pods::NAMESPACES).map(pods::namespace))?;
@@ -79,7 +80,7 @@ impl Cluster {
     /// Returns a token for sentry, like the one that the kubelet gives this pod.
     pub fn token(&self, namespace: &str, account: &str, pod: &str) -> Result<String> {
         let audience = format!("spiffe://cluster.local/ns/{CONTROL_PLANE}/dapr-sentry");
-        let spec = json!({"audiences": [audience], "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod}});
+        let spec = json!({"audiences": [audience], "expirationSeconds": 86_400, "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod}});
         let request = Request::post(format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"));
         let request =
             request.header("content-type", "application/json").body(json!({"spec": spec}).to_string().into())?;
@@ -100,38 +101,46 @@ impl Cluster {
         task.join_next().await.context("the task that applied the objects ended early")??
     }
 
-    /// Starts a sentry to measure, besides the one that the cluster has.
-    pub fn start_sentry(&self, side: Side) -> Result<Server> {
-        start_sentry(ServerCommand::new(self.programs.path(side, "sentry"))?, &self.admin)
+    /// The requests that the services and the benchmark have sent to the API server, including this one.
+    pub fn requests(&self) -> Result<f64> {
+        let page = self.runtime.block_on(self.client.request_text(Request::get("/metrics").body(Vec::new())?))?;
+        let requests = Scrape::of(&page).sum(r#"authenticated_user_requests{username="admin"}"#);
+        requests.context("the API server does not count its requests")
     }
 
-    pub fn start_operator(&self, side: Side) -> Result<Server> {
+    /// Services that start from now on ask the sentry at this address.
+    pub fn announce_sentry(&self, address: &str) -> Result<()> {
+        self.runtime.block_on(apply(self.client.clone(), system_configuration(address)))
+    }
+
+    /// A sentry to measure, besides the one that the cluster has.
+    pub fn sentry(&self, side: Side) -> Result<ServerCommand> {
+        as_sentry(ServerCommand::new(self.programs.path(side, "sentry"))?, &self.admin)
+    }
+
+    pub fn operator(&self, side: Side) -> Result<ServerCommand> {
         let command = self.service(side, "operator")?;
         let (anchors, webhook) = (tls::write_anchors(&command)?, command.ports.other);
-        command
+        Ok(command
             .flag(format!("--trust-anchors-file={anchors}"))
             .flag(format!("--webhook-server-port={webhook}"))
             .flag(format!("--webhook-server-listen-address={LOOPBACK}"))
-            .flag("--disable-leader-election")
-            .start()
-            .context("start the operator")
+            .flag("--disable-leader-election"))
     }
 
-    /// Starts an injector. Its webhook configuration must exist.
-    pub fn start_injector(&self, side: Side) -> Result<Server> {
+    /// Its webhook configuration must exist.
+    pub fn injector(&self, side: Side) -> Result<ServerCommand> {
         let command = self.service(side, "injector")?;
         let anchors = tls::write_anchors(&command)?;
-        command
+        Ok(command
             .variable("SIDECAR_IMAGE", "ghcr.io/dapr/daprd:1.18.3")
             .variable("KUBE_CLUSTER_DOMAIN", "cluster.local")
             .variable("DAPR_TRUST_ANCHORS_FILE", &anchors)
-            .variable("DAPR_SENTRY_ADDRESS", &self.sentry.address())
-            .start()
-            .with_context(|| format!("start the injector ({})", side.name()))
+            .variable("DAPR_SENTRY_ADDRESS", &self.sentry.address()))
     }
 
     /// Returns the command of a service that gets its certificate from sentry.
-    fn service(&self, side: Side, name: &str) -> Result<ServerCommand> {
+    pub fn service(&self, side: Side, name: &str) -> Result<ServerCommand> {
         let (command, pod) = (ServerCommand::new(self.programs.path(side, name))?, format!("dapr-{name}"));
         let token = command.write("token", &self.token(CONTROL_PLANE, &pod, &pod)?)?;
         Ok(in_pod(command, &self.admin).variable("DAPR_SENTRY_TOKEN_FILE", &token))
@@ -140,21 +149,18 @@ impl Cluster {
 
 /// Adds what a service would get from its pod.
 fn in_pod(command: ServerCommand, admin: &Admin) -> ServerCommand {
-    command
-        .flag(format!("--kubeconfig={}", admin.kubeconfig.display()))
-        .variable("NAMESPACE", CONTROL_PLANE)
-        .variable("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK", "true")
+    let uses_api = !command.program.ends_with("placement");
+    let command = if uses_api { command.flag(format!("--kubeconfig={}", admin.kubeconfig.display())) } else { command };
+    command.variable("NAMESPACE", CONTROL_PLANE).variable("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK", "true")
 }
 
-fn start_sentry(command: ServerCommand, admin: &Admin) -> Result<Server> {
+fn as_sentry(command: ServerCommand, admin: &Admin) -> Result<ServerCommand> {
     let folder = command.path("credentials");
     fs::create_dir(&folder).context("make sentry's folder")?;
-    in_pod(command, admin)
+    Ok(in_pod(command, admin)
         .flag("--mode=kubernetes")
         .flag("--trust-domain=cluster.local")
-        .flag(format!("--issuer-credentials={}", folder.display()))
-        .start()
-        .context("start sentry")
+        .flag(format!("--issuer-credentials={}", folder.display())))
 }
 
 /// A namespace, and the service account for its pods.
@@ -187,17 +193,6 @@ fn system_objects(sentry: &str) -> Vec<Object> {
         let metadata = json!({"name": name, "namespace": CONTROL_PLANE});
         Object::core(CONTROL_PLANE, plural, json!({"apiVersion": "v1", "kind": kind, "metadata": metadata}))
     };
-    let configuration = Object {
-        collection: format!("/apis/dapr.io/v1alpha1/namespaces/{CONTROL_PLANE}/configurations"),
-        json: json!({
-            "apiVersion": "dapr.io/v1alpha1", "kind": "Configuration",
-            "metadata": {"name": "daprsystem", "namespace": CONTROL_PLANE},
-            "spec": {"mtls": {
-                "enabled": true, "workloadCertTTL": "24h", "allowedClockSkew": "15m",
-                "controlPlaneTrustDomain": "cluster.local", "sentryAddress": sentry,
-            }},
-        }),
-    };
     let mut objects = namespace_objects(CONTROL_PLANE).to_vec();
     for service in SERVICES {
         // Sentry looks up the pod of a token.
@@ -212,8 +207,22 @@ fn system_objects(sentry: &str) -> Vec<Object> {
     secret.json["stringData"] = tls::authority_files().into_iter().collect();
     let mut anchors = core("configmaps", "ConfigMap", "dapr-trust-bundle");
     anchors.json["data"]["ca.crt"] = secret.json["stringData"]["ca.crt"].clone();
-    objects.extend([configuration, secret, anchors]);
+    objects.extend([system_configuration(sentry), secret, anchors]);
     objects
+}
+
+fn system_configuration(sentry: &str) -> Object {
+    Object {
+        collection: format!("/apis/dapr.io/v1alpha1/namespaces/{CONTROL_PLANE}/configurations"),
+        json: json!({
+            "apiVersion": "dapr.io/v1alpha1", "kind": "Configuration",
+            "metadata": {"name": "daprsystem", "namespace": CONTROL_PLANE},
+            "spec": {"mtls": {
+                "enabled": true, "workloadCertTTL": "24h", "allowedClockSkew": "15m",
+                "controlPlaneTrustDomain": "cluster.local", "sentryAddress": sentry,
+            }},
+        }),
+    }
 }
 
 async fn create(client: kube::Client, object: Object) -> Result<()> {

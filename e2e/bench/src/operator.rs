@@ -4,8 +4,8 @@
 //! and the same sentry.
 
 mod loads;
-mod objects;
-mod sidecar;
+pub(crate) mod objects;
+pub(crate) mod sidecar;
 
 use anyhow::Result;
 use clap::Args;
@@ -94,7 +94,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
         say(format!("creating {what}"));
         cluster.create(pods::in_cluster(pods, 0).chain(unrelated_secrets(secrets)))?;
         let runs = report.measure(&what, &SIDES, 1, |side| {
-            let server = cluster.start_operator(side)?;
+            let server = cluster.operator(side)?.start()?;
             std::thread::sleep(IDLE);
             server.usage()
         });

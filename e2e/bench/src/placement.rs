@@ -8,9 +8,9 @@ mod in_scheduler;
 mod joins;
 mod lease;
 mod orders;
-mod protocol;
+pub(crate) mod protocol;
 mod server;
-mod sidecar;
+pub(crate) mod sidecar;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,8 +83,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     if !options.hostile_only {
         let join = |side, window, arrivals| in_scheduler::join(&programs, side, window, options.sidecars, arrivals);
         let what = format!("{} sidecars join three schedulers", grouped(options.sidecars));
-        // Upstream needs minutes for a run.
-        compare_joins(&mut report, &what, 1, join, |run| run.unlocked);
+        compare_joins(&mut report, &what, comparison.repeat, join, |run| run.unlocked);
     }
     report.finish()
 }

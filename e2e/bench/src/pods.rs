@@ -49,16 +49,20 @@ pub fn app(number: usize) -> String {
 
 /// One pod for each of the apps `0..all`. The first `with_sidecar` ones use Dapr.
 pub fn in_cluster(all: usize, with_sidecar: usize) -> impl Iterator<Item = Object> {
-    (0..all).map(move |number| {
-        let mut pod = manifest(number, BYTES);
-        pod["metadata"]["name"] = app(number).into();
-        if number < with_sidecar {
-            pod["metadata"]["labels"]["dapr.io/sidecar-injected"] = "true".into();
-        } else {
-            pod["metadata"]["annotations"] = json!({});
-        }
-        Object::core(&namespace(number), "pods", pod)
-    })
+    (0..all).map(move |number| stored(number, &namespace(number), number < with_sidecar))
+}
+
+/// The pod of the app with this number, as it is in the cluster.
+pub fn stored(number: usize, namespace: &str, has_sidecar: bool) -> Object {
+    let mut pod = manifest(number, BYTES);
+    pod["metadata"]["name"] = app(number).into();
+    pod["metadata"]["namespace"] = namespace.into();
+    if has_sidecar {
+        pod["metadata"]["labels"]["dapr.io/sidecar-injected"] = "true".into();
+    } else {
+        pod["metadata"]["annotations"] = json!({});
+    }
+    Object::core(namespace, "pods", pod)
 }
 
 /// A pod that asks for a sidecar, with the defaults and the token volume that the API server adds before it calls

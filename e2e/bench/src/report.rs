@@ -132,7 +132,7 @@ pub fn grouped(number: usize) -> String {
 }
 
 impl Unit {
-    fn show(self, value: f64) -> String {
+    pub fn show(self, value: f64) -> String {
         const KIB: f64 = 1024.0;
         match self {
             Self::SecondsWithin(limit) if value.is_infinite() => format!("over {limit} s"),

@@ -25,12 +25,12 @@ mod reminder;
 pub(crate) mod replicas;
 mod rows;
 mod setup;
-mod sidecar;
+pub(crate) mod sidecar;
 mod slow_disk;
 mod slow_tree;
 mod stored;
 mod tally;
-mod workflows;
+pub(crate) mod workflows;
 mod writes;
 
 use std::process::exit;

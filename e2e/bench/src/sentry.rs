@@ -1,10 +1,10 @@
 //! Measures sentry with clients that request certificates.
 //!
 //! Cost and latency are measured in standalone mode, because sentry then needs no token reviews, and no API server uses
-//! the same cores. Memory with many pods, and requests beside hostile clients, are measured with a real API server.
+//! the same cores. Memory with many pods, and requests beside a flood, are measured with a real API server.
 
 mod attack;
-mod load;
+pub(crate) mod load;
 
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ const SIDECARS: usize = 100;
 const WITH_SIDECAR: usize = 10;
 /// Open files of the hostile clients, and of a server that accepts all of them.
 const FILES: usize = 6000;
+/// Requests per second beside stalled connections.
+const STALLED_RATE: u32 = 100;
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
@@ -48,7 +50,7 @@ pub struct Options {
     /// Number of pods in the cluster, at least 1,000, a tenth of them with a sidecar; 0 skips measuring the memory.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000)]
     pub pods: usize,
-    /// Requests per second beside hostile clients. Upstream can only review five tokens per second.
+    /// Requests per second beside a flood. Upstream can only review five tokens per second.
     #[arg(long, value_name = "COUNT", default_value_t = 4)]
     pub hostile_rate: u32,
     /// Duration of these requests.
@@ -66,6 +68,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     if !options.hostile_only {
         compare_standalone(comparison, options, &programs, &mut report)?;
     }
+    compare_stalled(comparison, options, &programs, &mut report)?;
     compare_in_cluster(options, &programs, &mut report)?;
     report.finish()
 }
@@ -93,7 +96,7 @@ fn compare_standalone(
     let idle = report.measure("idle", &SIDES, 1, |side| servers[side.index()].usage());
     report.add("idle memory", Unit::Bytes, idle.medians(|usage| usage.rss));
 
-    let requests = (0..SIDECARS).map(|number| request(number, String::new())).collect::<Result<Vec<_>>>()?;
+    let requests = without_tokens()?;
     let loads = both(|side| Load::new(&servers[side.index()], &requests))?;
     let runtime = load_runtime()?;
     let kept = runtime.block_on(async {
@@ -116,17 +119,40 @@ fn compare_standalone(
     Ok(())
 }
 
+fn without_tokens() -> Result<Vec<SignCertificateRequest>> {
+    (0..SIDECARS).map(|number| request(number, pods::namespace(number), String::new())).collect()
+}
+
+fn compare_stalled(comparison: &Comparison, options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
+    let (requests, time) = (without_tokens()?, Duration::from_secs(options.hostile_time));
+    let runs = report.measure("stalled", &SIDES, comparison.repeat, |side| {
+        let server = standalone(programs, side)?;
+        Attack::Stall.start(&server, &requests[0])?.beside(Load::new(&server, &requests)?.latency(STALLED_RATE, time))
+    });
+    report.expect_no("failed requests beside stalled connections", &runs, |run| run.failed);
+    let what = format!("latency beside {} stalled connections, p50", grouped(STALLED));
+    report.add(what, Unit::Seconds, runs.medians(|run| run.p50));
+    report.add("the same, p99", Unit::Seconds, runs.medians(|run| run.p99));
+    Ok(())
+}
+
 fn compare_in_cluster(options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
     let wanted = if options.hostile_only { 0 } else { options.pods };
     let count = wanted.max(SIDECARS * WITH_SIDECAR);
     let cluster = Cluster::start(programs)?;
     say(format!("creating {count} pods"));
     cluster.create(pods::in_cluster(count, count / WITH_SIDECAR))?;
-    let with_token = |number| request(number, cluster.token(&pods::namespace(number), "default", &pods::app(number))?);
+    let with_token = |number| {
+        request(
+            number,
+            pods::namespace(number),
+            cluster.token(&pods::namespace(number), "default", &pods::app(number))?,
+        )
+    };
     let requests: Vec<SignCertificateRequest> = (0..SIDECARS).map(with_token).collect::<Result<_>>()?;
     if wanted > 0 {
         let after = report.measure("many pods", &SIDES, 1, |side| {
-            let server = cluster.start_sentry(side)?;
+            let server = cluster.sentry(side)?.start()?;
             let load = Load::new(&server, &requests)?;
             load_runtime()?.block_on(closed_loop(SIDECARS, |number| load.clone().sign(number)))?;
             server.usage()
@@ -134,19 +160,13 @@ fn compare_in_cluster(options: &Options, programs: &Programs, report: &mut Repor
         report.add(format!("peak memory with {} pods", grouped(count)), Unit::Bytes, after.medians(|usage| usage.peak));
     }
     let time = Duration::from_secs(options.hostile_time);
-    let mut attacked = |attack: Attack| {
-        let runs = report.measure(&format!("{attack:?}"), &SIDES, 1, |side| {
-            let server = cluster.start_sentry(side)?;
-            let load = Load::new(&server, &requests)?;
-            attack.start(&server, &requests[0])?.beside(load.latency(options.hostile_rate, time))
-        });
-        report.expect_no("failed requests beside hostile clients", &runs, |run| run.failed);
-        runs
-    };
-    let (stalled, flooded) = (attacked(Attack::Stall), attacked(Attack::Flood));
-    let what = format!("latency beside {} stalled connections, p50", grouped(STALLED));
-    report.add(what, Unit::Seconds, stalled.medians(|run| run.p50));
-    report.add("the same, p99", Unit::Seconds, stalled.medians(|run| run.p99));
+    let flooded = report.measure("flood", &SIDES, 1, |side| {
+        let server = cluster.sentry(side)?.start()?;
+        Attack::Flood
+            .start(&server, &requests[0])?
+            .beside(Load::new(&server, &requests)?.latency(options.hostile_rate, time))
+    });
+    report.expect_no("failed requests beside a flood", &flooded, |run| run.failed);
     let all = u64::from(options.hostile_rate) * options.hostile_time;
     let what = format!("failed requests of {all} beside invalid tokens and huge requests");
     report.add(what, Unit::Count, flooded.medians(|run| crate::quantiles::count_of(run.failed as u64)));

@@ -19,6 +19,13 @@ use crate::server::ServerCommand;
 
 static AUTHORITY: LazyLock<TestCa> = LazyLock::new(TestCa::new);
 
+/// Tells a process of the load which CA the benchmark has.
+pub const ANCHORS_VARIABLE: &str = "DAPRCP_BENCH_ANCHORS";
+
+pub fn anchors() -> String {
+    std::env::var(ANCHORS_VARIABLE).unwrap_or_else(|_| AUTHORITY.root_pem())
+}
+
 /// The files of sentry's trust bundle.
 pub fn authority_files() -> [(&'static str, String); 3] {
     [
@@ -41,9 +48,18 @@ pub fn anonymous() -> Result<Arc<ClientConfig>> {
 /// TLS settings of a sidecar for the other services. Its certificate is signed here, so that a measurement does not
 /// include sentry's work.
 pub fn sidecar(namespace: &str, app_id: &str) -> Result<Arc<ClientConfig>> {
+    with_identity(&identity(namespace, app_id))
+}
+
+/// The certificates of a sidecar and its key, in PEM.
+pub fn identity(namespace: &str, app_id: &str) -> String {
     let leaf = AUTHORITY.leaf(&format!("spiffe://public/ns/{namespace}/{app_id}"), |_| {});
-    let chain = CertificateDer::pem_slice_iter(leaf.chain_pem.as_bytes()).collect::<Result<_, _>>()?;
-    Ok(finish(builder()?.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(leaf.key_pem.as_bytes())?)?))
+    format!("{}\n{}", leaf.chain_pem, leaf.key_pem)
+}
+
+pub fn with_identity(pem: &str) -> Result<Arc<ClientConfig>> {
+    let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
+    Ok(finish(builder()?.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(pem.as_bytes())?)?))
 }
 
 /// TLS settings of the API server's connection to a webhook. The HTTP client sets the ALPN protocols.
@@ -55,7 +71,7 @@ pub fn api_server() -> Result<ClientConfig> {
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(like_go()));
-    let (_, anchors) = watch::channel(Some(Arc::new(TrustAnchors::parse(AUTHORITY.root_pem())?)));
+    let (_, anchors) = watch::channel(Some(Arc::new(TrustAnchors::parse(anchors())?)));
     let builder = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
         .with_protocol_versions(rustls::ALL_VERSIONS)?
         .dangerous()

@@ -25,6 +25,7 @@ const RETRY: Duration = Duration::from_secs(2);
 pub struct RingPort {
     address: String,
     port: u16,
+    max_connections: usize,
     /// `None` without mTLS.
     workload: Option<WorkloadOptions>,
     service: RingService,
@@ -34,7 +35,13 @@ impl RingPort {
     pub fn new(config: &Config, port: u16, service: RingService) -> Self {
         let app_id = ControlPlaneService::Placement.app_id();
         let workload = config.workload.clone().map(|own| WorkloadOptions { app_id, ..own });
-        Self { address: config.listen.listen_address.clone(), port, workload, service }
+        Self {
+            address: config.listen.listen_address.clone(),
+            port,
+            max_connections: config.max_connections,
+            workload,
+            service,
+        }
     }
 
     /// A refusal of sentry delays only this port. During an upgrade an earlier sentry may answer.
@@ -58,7 +65,7 @@ impl RingPort {
         let Some(Ok(())) = stop.run_until_cancelled(security.ready()).await else { return Ok(()) };
         let listener = admin::listen(&self.address, self.port).await?;
         let incoming = Incoming::new(listener, security.server(PeerRule::AnySpiffeId));
-        let admission = admission(self.workload.is_some(), KEEPALIVE);
+        let admission = admission(self.workload.is_some(), KEEPALIVE).total(self.max_connections);
         grpc_server::serve(incoming, self.service.clone(), admission, stop.clone()).await
     }
 }

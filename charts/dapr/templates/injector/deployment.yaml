@@ -48,7 +48,7 @@ spec:
         - {{ .Values.healthzPort | quote }}
         - "--scheduler-enabled={{ .Values.global.scheduler.enabled }}"
         env:
-        {{- include "dapr.env" (dict "scope" . "own" (include "dapr.injectorEnv" .)) | nindent 8 }}
+        {{- include "dapr.env" (dict "scope" . "service" "injector" "own" (include "dapr.injectorEnv" .)) | nindent 8 }}
         ports:
         - name: https
           containerPort: 4000

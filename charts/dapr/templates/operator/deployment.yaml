@@ -35,7 +35,7 @@ spec:
         {{- include "dapr.probes" (dict "scope" . "port" 8080) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
         env:
-        {{- include "dapr.env" (dict "scope" . "own" (include "dapr.operatorEnv" .)) | nindent 8 }}
+        {{- include "dapr.env" (dict "scope" . "service" "operator" "own" (include "dapr.operatorEnv" .)) | nindent 8 }}
         ports:
         - containerPort: 6500
         {{- include "dapr.metricsContainerPort" . | nindent 8 }}

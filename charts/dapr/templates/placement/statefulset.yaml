@@ -99,7 +99,7 @@ spec:
         {{- include "dapr.metricsArgs" . | nindent 8 }}
         {{- include "dapr.tlsArgs" . | nindent 8 }}
         env:
-        {{- include "dapr.env" (dict "scope" . "own" (include "dapr.placementEnv" .)) | nindent 8 }}
+        {{- include "dapr.env" (dict "scope" . "service" "placement" "own" (include "dapr.placementEnv" .)) | nindent 8 }}
       {{- with .Values.global.extraContainers.placement }}
       {{- toYaml . | nindent 6 }}
       {{- end }}

@@ -101,7 +101,7 @@ spec:
         - "--override-broadcast-host-port={{ . }}"
         {{- end }}
         env:
-        {{- include "dapr.env" (dict "scope" . "own" (include "dapr.schedulerEnv" .)) | nindent 8 }}
+        {{- include "dapr.env" (dict "scope" . "service" "scheduler" "own" (include "dapr.schedulerEnv" .)) | nindent 8 }}
       {{- with .Values.global.extraContainers.scheduler }}
       {{- toYaml . | nindent 6 }}
       {{- end }}

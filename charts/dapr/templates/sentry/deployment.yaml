@@ -35,7 +35,7 @@ spec:
         {{- include "dapr.probes" (dict "scope" . "port" 8080) | nindent 8 }}
         {{- include "dapr.securityContext" (dict "scope" . "runAs" (dict "runAsNonRoot" .Values.runAsNonRoot)) | nindent 8 }}
         env:
-        {{- include "dapr.env" (dict "scope" . "own" (print (include "dapr.namespaceEnv" .) (include "dapr.externalIssuerEnv" .Values.externalIssuer))) | nindent 8 }}
+        {{- include "dapr.env" (dict "scope" . "service" "sentry" "own" (print (include "dapr.namespaceEnv" .) (include "dapr.externalIssuerEnv" .Values.externalIssuer))) | nindent 8 }}
         ports:
         - containerPort: 50001
         {{- include "dapr.metricsContainerPort" . | nindent 8 }}

@@ -86,6 +86,10 @@ DaprCertificateNotRenewed:
 - {series: {'dapr_certificate_expiry_seconds{pod="a"}': 1800-60x30}, fires: 26, labels: {pod: a}}
 - {series: {'dapr_certificate_expiry_seconds{pod="a"}': -9000-60x10}, fires: 5, labels: {pod: a}}
 - series: {dapr_certificate_expiry_seconds: 1800-60x15 1800-60x15}
+DaprLimitNear:
+- {series: {'dapr_limit_used_ratio{pod="a",limit="memory"}': 0.7 0.9x10}, fires: 6, labels: {pod: a, limit: memory}}
+- {series: {'dapr_scheduler_connections_used_ratio{pod="a"}': 0.7 0.9x10}, fires: 6, labels: {pod: a, limit: connections}}
+- series: {dapr_operator_connections_used_ratio: 0.9x3 0.7x10}
 DaprRootRotationBlocked:
 - series:
     dapr_sentry_root_rotation_blocked{reason="user_ca"}: 0 1x70

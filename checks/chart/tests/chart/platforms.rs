@@ -53,3 +53,18 @@ fn addresses_that_cilium_does_not_match_are_warned_of_until_its_policies_are_on(
     let rule = &object(&mended, "CiliumNetworkPolicy", "dapr-operator-webhook")["spec"]["ingress"][0];
     assert_eq!(rule["toPorts"], json!([{ "ports": [{ "port": "19443", "protocol": "TCP" }] }]));
 }
+
+#[test]
+fn each_service_has_values_for_its_connections_and_threads() {
+    let keys = ["operator", "sentry", "sidecar_injector", "placement", "scheduler"];
+    let set = keys.map(|key| format!("dapr_{key}.maxConnections=2000000,dapr_{key}.workerThreads=8"));
+    let objects = render(&["--set-json", &set.join(",")]);
+    for workload in WORKLOADS {
+        let container = &pod(&objects, workload)["containers"][0];
+        let service = container["command"][0].as_str().unwrap()[1..].to_uppercase();
+        for (flag, value) in [("MAX_CONNECTIONS", "2000000"), ("WORKER_THREADS", "8")] {
+            let variable = json!({ "name": format!("DAPRCP_{service}_{flag}"), "value": value });
+            assert!(container["env"].as_array().unwrap().contains(&variable), "{workload} lacks {variable}");
+        }
+    }
+}

@@ -140,6 +140,7 @@ impl Report {
             self.add(&format!("chart-warning-{number}"), verdict);
         }
         self.add("disruption-budgets", platform::overlapping_budgets(facts));
+        self.add("capacity", services::capacity(facts));
         self.add("watches", facts.of_service(Role::Operator, services::watches));
         self.add("injector-webhook", facts.of_service(Role::Injector, |_| Some(webhooks::injection(facts))));
         self.add("conversion-webhook", webhooks::conversion(facts));

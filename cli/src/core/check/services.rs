@@ -13,6 +13,8 @@ use crate::core::words::{count, minor_version, some};
 const SYMPTOMS: &str = "docs/troubleshooting.md#symptoms";
 /// As in the alert `DaprOperatorCannotWatch`.
 const STALE_SECONDS: f64 = 300.0;
+/// As in the alert `DaprLimitNear`.
+const NEAR_LIMIT: f64 = 0.8;
 /// The oldest release of Dapr that can be upgraded, and whose sidecars are served.
 pub const OLDEST: (u32, u32) = (1, 16);
 
@@ -94,6 +96,34 @@ pub fn versions(facts: &Facts) -> Verdict {
             }
             _ => Verdict::ok(each),
         }
+    })
+}
+
+/// `None` unless a replica is near a limit that more sidecars would exceed.
+pub fn capacity(facts: &Facts) -> Option<Verdict> {
+    let (mut near, mut fixes) = (Vec::new(), BTreeSet::new());
+    for service in facts.services.iter().flatten() {
+        let name = service.role.name();
+        let values =
+            if service.role == Role::Injector { "dapr_sidecar_injector".into() } else { format!("dapr_{name}") };
+        for (pod, metrics) in service.metrics() {
+            let mut limits = metrics.above("dapr_limit_used_ratio", "limit", NEAR_LIMIT);
+            let connections = metrics.sum(&format!("dapr_{name}_connections_used_ratio"));
+            limits.extend(connections.filter(|used| *used > NEAR_LIMIT).map(|_| "connections"));
+            for limit in limits {
+                near.push(format!("{} of {}", limit.replace('_', " "), pod.name));
+                fixes.insert(match limit {
+                    "connections" => format!("{values}.maxConnections"),
+                    "memory" => format!("{values}.resources.limits.memory"),
+                    _ => "the container runtime's limit of open files".into(),
+                });
+            }
+        }
+    }
+    (!near.is_empty()).then(|| {
+        let (message, fix) =
+            (format!("over 80 % of a limit is used: {}", some(near)), format!("raise {}", some(fixes)));
+        Verdict::note(&message, &fix, "docs/production.md#cpu-and-memory")
     })
 }
 

@@ -184,6 +184,15 @@ fn faults_of_replicas_are_named() {
 }
 
 #[test]
+fn a_limit_is_named_before_it_is_reached() {
+    assert_named(|f| reports(f, Role::Operator, "dapr_operator_connections_used_ratio 0.79"), &[]);
+    let connections = |f: &mut Facts| reports(f, Role::Operator, "dapr_operator_connections_used_ratio 0.81");
+    assert_named(connections, &["capacity: Note: connections of"]);
+    let memory = |f: &mut Facts| reports(f, Role::Operator, "dapr_limit_used_ratio{limit=\"memory\"} 0.9");
+    assert_named(memory, &["capacity: Note: memory of"]);
+}
+
+#[test]
 fn a_webhook_that_fails_open_is_not_taken_for_reached() {
     let unreached = |f: &mut Facts| f.injection.was_counted = Ok(false);
     assert_named(unreached, &["injector-webhook: Failed: the way to it is blocked"]);

@@ -90,6 +90,9 @@ async fn a_new_client_without_certificate_replaces_an_idle_one_and_not_a_busy_on
     let answer = busy.send("/held").await.expect("a stream");
     server.until_called("/held").await;
     let mut idle = Client::connect(&server).await;
+    assert_eq!(idle.call("/").await.expect("an answer"), StatusCode::OK);
+    // For so long it may be about to call.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     let new = Client::connect(&server).await;
     idle.until_closed().await;
     assert_eq!(new.call("/").await.expect("an answer"), StatusCode::OK);

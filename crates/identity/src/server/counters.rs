@@ -1,5 +1,6 @@
 //! Counters of handshakes, for metrics.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use client_limits::log_limiter::LoggedCounter;
@@ -9,7 +10,7 @@ use client_limits::log_limiter::LoggedCounter;
 pub struct Counters {
     under_way: AtomicU64,
     pub(super) failed: LoggedCounter,
-    pub(super) timed_out: LoggedCounter,
+    timed_out: LoggedCounter,
     pub(super) displaced: LoggedCounter,
 }
 
@@ -22,6 +23,14 @@ impl Counters {
     pub(super) fn begin(&self) -> UnderWay<'_> {
         self.under_way.fetch_add(1, Ordering::Relaxed);
         UnderWay(self)
+    }
+
+    pub(super) fn time_out(&self, remote: SocketAddr) {
+        if let Some(left_out) = self.timed_out.add() {
+            tracing::info!(%remote, left_out, "TLS handshake timed out");
+        } else {
+            tracing::debug!(%remote, "TLS handshake timed out");
+        }
     }
 
     /// Handshakes that one of the two sides refused.

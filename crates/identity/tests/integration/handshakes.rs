@@ -44,6 +44,31 @@ async fn silent_clients_beyond_the_bound_are_displaced_and_delay_no_others() {
 }
 
 #[tokio::test]
+async fn clients_that_have_sent_nothing_take_no_place_of_a_handshake() {
+    let (ca, mut tasks) = (Ca::new("a"), JoinSet::new());
+    let incoming = Incoming::bind(([127, 0, 0, 1], 0).into(), Some(server_of(&ca, PeerRule::AnySpiffeId))).await;
+    let incoming = incoming.unwrap().handshakes(Bounds { total: 2, per_address: 2 });
+    let counters = incoming.counters();
+    let addr = serve_on(&mut tasks, incoming);
+    let _silent = futures::future::try_join_all((0..20).map(|_| TcpStream::connect(addr))).await.unwrap();
+    assert_eq!(who_am_i(addr, client_of(&ca, CART)).await.unwrap(), CART);
+    assert_eq!((counters.displaced(), counters.under_way()), (0, 20));
+}
+
+#[tokio::test]
+async fn a_refused_address_gets_no_handshake_and_cannot_return_at_once() {
+    let ca = Ca::new("a");
+    let tls = server_of(&ca, PeerRule::AnySpiffeId);
+    let mut incoming = Incoming::bind(([127, 0, 0, 1], 0).into(), Some(tls)).await.unwrap();
+    let (addr, began) = (incoming.local_addr().unwrap(), std::time::Instant::now());
+    tokio::select! {
+        _ = incoming.accept_unless(|_| true) => panic!("the client was accepted"),
+        answer = timeout(DEADLINE, who_am_i(addr, client_of(&ca, CART))) => assert!(answer.unwrap().is_err()),
+    }
+    assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
+#[tokio::test]
 async fn a_slow_handshake_is_closed() {
     let (ca, mut tasks) = (Ca::new("a"), JoinSet::new());
     let tls = server_of(&ca, PeerRule::AnySpiffeId);

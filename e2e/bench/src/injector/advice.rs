@@ -38,7 +38,7 @@ pub fn measure(cluster: &Cluster, report: &mut Report) {
 
 /// Starts a new injector, because a used one has free memory from earlier reviews.
 fn cost(cluster: &Cluster, review: &Bytes) -> Result<AdviceCost> {
-    let (server, runtime) = (cluster.start_injector(Side::Ours)?, load_runtime()?);
+    let (server, runtime) = (cluster.injector(Side::Ours)?.start()?, load_runtime()?);
     let caller = Caller::for_advice(&server)?;
     let ask = |review: &Bytes| runtime.block_on(caller.clone().ask(review.clone()));
     // The first advice also loads the rules.

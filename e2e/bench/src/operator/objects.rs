@@ -1,7 +1,7 @@
 //! The objects in the cluster, most of which do not concern the sidecars.
 
 use memchr::memmem;
-use operator::core::api_kind::ApiKind;
+use rules::DaprKind;
 use serde_json::{Value, json};
 
 use crate::object::Object;
@@ -36,25 +36,25 @@ impl Mark {
 }
 
 /// An object with a mark in its spec.
-fn object(kind: ApiKind, namespace: &str, name: &str, mark: Mark) -> Object {
+fn object(kind: DaprKind, namespace: &str, name: &str, mark: Mark) -> Object {
     let mark = format!("{}{}", Mark::START, mark.0);
     let spec = match kind {
-        ApiKind::Component => component(&mark),
-        ApiKind::Subscription => {
+        DaprKind::Component => component(&mark),
+        DaprKind::Subscription => {
             json!({"pubsubname": "pubsub", "topic": mark, "routes": {"default": "/orders"}})
         }
-        ApiKind::McpServer => {
+        DaprKind::McpServer => {
             json!({"endpoint": {"streamableHTTP": {"url": format!("http://tools/{mark}")}}})
         }
-        ApiKind::Configuration => {
+        DaprKind::Configuration => {
             json!({"tracing": {"samplingRate": "1", "zipkin": {"endpointAddress": mark}}})
         }
-        ApiKind::HttpEndpoint => json!({"baseUrl": format!("http://partner/{mark}")}),
-        ApiKind::Resiliency => json!({
+        DaprKind::HttpEndpoint => json!({"baseUrl": format!("http://partner/{mark}")}),
+        DaprKind::Resiliency => json!({
             "policies": {"timeouts": {"general": "5s"}},
             "targets": {"apps": {"orders": {"timeout": mark}}},
         }),
-        ApiKind::WorkflowAccessPolicy => json!({
+        DaprKind::WorkflowAccessPolicy => json!({
             "rules": [{"callers": [{"appID": mark}], "workflows": [{"name": "order", "operations": ["get"]}]}],
         }),
     };
@@ -88,7 +88,7 @@ pub fn team_objects(namespace: &str) -> Vec<Object> {
     let mark = Mark(0);
     let mut objects = vec![secret(namespace, CREDENTIALS, 32)];
     for number in 0..COMPONENTS {
-        let mut object = object(ApiKind::Component, namespace, &name(number), mark);
+        let mut object = object(DaprKind::Component, namespace, &name(number), mark);
         if number % FOREIGN == 1 {
             object.json["scopes"] = json!(["elsewhere"]);
         }
@@ -101,19 +101,19 @@ pub fn team_objects(namespace: &str) -> Vec<Object> {
         }
         objects.push(object);
     }
-    let others = ApiKind::ALL.into_iter().filter(|kind| *kind != ApiKind::Component);
+    let others = DaprKind::ALL.into_iter().filter(|kind| *kind != DaprKind::Component);
     objects.extend(others.map(|kind| changing(kind, namespace, mark)));
     objects
 }
 
 /// The first object of a kind, which all sidecars of its namespace may use.
-pub fn changing(kind: ApiKind, namespace: &str, mark: Mark) -> Object {
+pub fn changing(kind: DaprKind, namespace: &str, mark: Mark) -> Object {
     object(kind, namespace, &name(0), mark)
 }
 
 /// A Component with a value of `bytes` bytes.
 pub fn large_component(namespace: &str, bytes: usize, mark: Mark) -> Object {
-    let mut object = object(ApiKind::Component, namespace, "large", mark);
+    let mut object = object(DaprKind::Component, namespace, "large", mark);
     let payload = json!({"name": "payload", "value": "0123456789abcdef".repeat(bytes / 16)});
     if let Some(settings) = object.json["spec"]["metadata"].as_array_mut() {
         settings.push(payload);
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn the_mark_of_each_kind_is_in_a_field_that_its_crd_keeps() {
         let mark = Mark(79);
-        for kind in ApiKind::ALL {
+        for kind in DaprKind::ALL {
             let object = object(kind, "ns", "name", mark);
             assert_eq!(Mark::find(object.json["spec"].to_string().as_bytes()), Some(mark), "{kind:?}");
         }
@@ -160,7 +160,7 @@ mod tests {
     fn components_have_the_intended_sizes() {
         let mark = Mark(1);
         let size = |object: Object| object.json.to_string().len();
-        assert!((700..1500).contains(&size(changing(ApiKind::Component, "ns", mark))));
+        assert!((700..1500).contains(&size(changing(DaprKind::Component, "ns", mark))));
         assert!((500 << 10..502 << 10).contains(&size(large_component("ns", 500 << 10, mark))));
     }
 }

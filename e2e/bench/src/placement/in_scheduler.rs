@@ -22,6 +22,8 @@ use crate::sides::{Programs, Side};
 
 /// Time limit for the replicas to name a leader.
 const NAMED: Duration = Duration::from_mins(1);
+/// How long the leader runs before the sidecars come.
+const RUNNING: Duration = Duration::from_secs(5);
 
 /// `window`: the coalescing window.
 pub fn join(programs: &Programs, side: Side, window: &str, count: usize, arrivals: Arrivals) -> Result<Joined> {
@@ -38,6 +40,8 @@ pub fn join(programs: &Programs, side: Side, window: &str, count: usize, arrival
         for address in &addresses {
             leader = timeout(NAMED, named_leader(address)).await.context("no replica leads placement").flatten()?;
         }
+        // A leader that has only just started collects sidecars before its first table.
+        tokio::time::sleep(RUNNING).await;
         Joining::start(count, Sidecars::new(Protocol::Scheduler, leader.parse()?, arrivals)).settled(SETTLE).await
     })
 }

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::orders::TableSize;
 use super::sidecar::{Sidecars, Unlocked};
-use crate::fleet::{Fleet, seconds_to_last};
+use crate::crowd::{Crowd, seconds_to_last};
 use crate::quantiles::median;
 
 /// Time limit until all sidecars have the same table. Upstream's schedulers need nearly two minutes for a thousand.
@@ -33,7 +33,7 @@ pub struct Joined {
 
 pub struct Joining {
     sidecars: Arc<Sidecars>,
-    fleet: Fleet<Unlocked>,
+    crowd: Crowd<Unlocked>,
     /// The table that all should get, and since when.
     wanted: TableSize,
     started: Instant,
@@ -43,15 +43,15 @@ impl Joining {
     pub fn start(count: usize, sidecars: Sidecars) -> Self {
         let (started, sidecars) = (Instant::now(), Arc::new(sidecars));
         let shared = Arc::clone(&sidecars);
-        let fleet = Fleet::start(count, move |observer| {
+        let crowd = Crowd::start(count, move |observer| {
             Arc::clone(&shared).run(observer.sidecar, move |unlocked| observer.see(unlocked))
         });
-        Self { sidecars, fleet, wanted: TableSize { types: 1, hosts: count }, started }
+        Self { sidecars, crowd, wanted: TableSize { types: 1, hosts: count }, started }
     }
 
     /// Waits until all sidecars have the wanted table and their UNLOCK.
     pub async fn settled(&mut self, limit: Duration) -> Result<Joined> {
-        let all = self.fleet.until_all(self.fleet.all(), limit, |unlocked| unlocked.table == self.wanted).await?;
+        let all = self.crowd.until_all(self.crowd.all(), limit, |unlocked| unlocked.table == self.wanted).await?;
         Ok(Joined {
             hold: seconds_to_last(self.started, all.iter().map(|(_, unlocked)| unlocked.updated_at)),
             unlocked: seconds_to_last(self.started, all.iter().map(|(at, _)| *at)),
@@ -73,6 +73,6 @@ impl Joining {
     }
 
     pub fn lost(&self) -> usize {
-        self.fleet.lost
+        self.crowd.lost
     }
 }

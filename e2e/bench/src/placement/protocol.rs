@@ -7,7 +7,6 @@ use proto::scheduler::v1::{ActorHost, Operation, PlacementOrderAck, ReportActorT
 
 use super::orders::{self, Order, Tables};
 use crate::grpc::frame;
-use crate::load::APP_ID;
 
 /// The API level of 1.16 to 1.19.
 const API_LEVEL: u32 = 20;
@@ -27,8 +26,8 @@ impl Protocol {
         }
     }
 
-    pub fn report(self, namespace: &str, address: String, actor_types: Vec<String>) -> Bytes {
-        let (app_id, namespace) = (APP_ID.into(), namespace.into());
+    pub fn report(self, namespace: &str, app_id: &str, address: String, actor_types: Vec<String>) -> Bytes {
+        let (app_id, namespace) = (app_id.into(), namespace.into());
         match self {
             Self::Placement => frame(&Host {
                 name: address,
@@ -52,10 +51,10 @@ impl Protocol {
     }
 
     /// The answer to an order that was executed.
-    pub fn acknowledgement(self, namespace: &str, order: &Order) -> Bytes {
+    pub fn acknowledgement(self, namespace: &str, app_id: &str, order: &Order) -> Bytes {
         let operation = match (self, order.operation) {
             (Self::Placement, _) => {
-                let (id, namespace, operation) = (APP_ID.into(), namespace.into(), order.operation.into());
+                let (id, namespace, operation) = (app_id.into(), namespace.into(), order.operation.into());
                 return frame(&Host { id, namespace, operation, version: Some(order.version), ..Host::default() });
             }
             (Self::Scheduler, HostOperation::Lock) => Operation::Lock,

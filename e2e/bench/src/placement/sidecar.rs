@@ -41,7 +41,9 @@ pub struct Unlocked {
 pub struct Sidecars {
     protocol: Protocol,
     server: SocketAddr,
-    namespace: &'static str,
+    namespace: String,
+    app_id: String,
+    actor_type: String,
     /// `None` for connections without TLS.
     tls: Option<Arc<ClientConfig>>,
     is_restless: bool,
@@ -54,11 +56,26 @@ impl Sidecars {
     /// Sidecars with one actor type, which connect without TLS.
     pub fn new(protocol: Protocol, server: SocketAddr, arrivals: Arrivals) -> Self {
         let turns = Semaphore::new(if arrivals == Arrivals::InTurn { 1 } else { Semaphore::MAX_PERMITS });
-        Self { protocol, server, namespace: NAMESPACE, tls: None, is_restless: false, turns, change: Notify::new() }
+        Self {
+            protocol,
+            server,
+            namespace: NAMESPACE.into(),
+            app_id: APP_ID.into(),
+            actor_type: "type".into(),
+            tls: None,
+            is_restless: false,
+            turns,
+            change: Notify::new(),
+        }
     }
 
     pub fn with_mtls(self, namespace: &'static str) -> Result<Self> {
-        Ok(Self { namespace, tls: Some(tls::sidecar(namespace, APP_ID)?), ..self })
+        Ok(Self { namespace: namespace.into(), tls: Some(tls::sidecar(namespace, APP_ID)?), ..self })
+    }
+
+    /// Those of another application, whose actor type has its name.
+    pub fn of_app(self, namespace: &str, app_id: &str) -> Self {
+        Self { namespace: namespace.into(), app_id: app_id.into(), actor_type: app_id.into(), ..self }
     }
 
     /// Their application is compromised: they report other actor types as fast as the server accepts them.
@@ -86,7 +103,7 @@ impl Sidecars {
         grpc::talk(io, |requests| self.converse(number, requests, observe)).await
     }
 
-    async fn converse(
+    pub async fn converse(
         &self,
         number: usize,
         mut requests: SendRequest<Bytes>,
@@ -116,17 +133,17 @@ impl Sidecars {
                 HostOperation::Unlock => observe(held),
                 _ => {}
             }
-            outgoing.send_data(self.protocol.acknowledgement(self.namespace, &order), false)?;
+            outgoing.send_data(self.protocol.acknowledgement(&self.namespace, &self.app_id, &order), false)?;
         }
     }
 
     fn report(&self, number: usize, is_changed: bool) -> Bytes {
         let types = match (self.is_restless, is_changed) {
             (true, _) => (0..RESTLESS_TYPES).map(|index| format!("restless-{is_changed}-{index}")).collect(),
-            (false, true) => vec!["type".into(), "other".into()],
-            (false, false) => vec!["type".into()],
+            (false, true) => vec![self.actor_type.clone(), "other".into()],
+            (false, false) => vec![self.actor_type.clone()],
         };
         let [.., a, b, c] = number.to_be_bytes();
-        self.protocol.report(self.namespace, format!("10.{a}.{b}.{c}:50002"), types)
+        self.protocol.report(&self.namespace, &self.app_id, format!("10.{a}.{b}.{c}:50002"), types)
     }
 }

@@ -25,7 +25,7 @@ use super::tally::Arrival;
 use crate::load::NAMESPACE;
 
 /// Streams to each replica, each on its own connection.
-const STREAMS: usize = 3;
+pub const STREAMS: usize = 3;
 /// Mean pauses of daprd before it repeats a failed connection for the list of replicas, or for a stream.
 const LIST_PAUSE: Duration = Duration::from_secs(1);
 pub const STREAM_PAUSE: Duration = Duration::from_millis(500);

@@ -81,8 +81,8 @@ pub struct Soak {
 /// The programs that both sides share.
 #[derive(Debug)]
 pub struct Application {
-    daprd: PathBuf,
-    worker: PathBuf,
+    pub daprd: PathBuf,
+    pub worker: PathBuf,
 }
 
 /// The answer of the application. Times are in seconds.
@@ -100,7 +100,7 @@ impl Application {
         Ok(Self { daprd, worker: go_programs::build("workflows")? })
     }
 
-    pub async fn measure(&self, setup: &Setup<'_>, side: Side, disk: Option<&SlowDisk>) -> Result<Workflows> {
+    pub(super) async fn measure(&self, setup: &Setup<'_>, side: Side, disk: Option<&SlowDisk>) -> Result<Workflows> {
         say(format!("{}: running workflows{}", side.name(), disk.map_or("", |_| " with a slow disk")));
         let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
         let on_disk = |command| disk.iter().fold(command, |command, disk| disk.apply(command));
@@ -112,7 +112,7 @@ impl Application {
     }
 
     /// Runs workflows for `time` with our replicas, and samples their memory.
-    pub async fn soak(&self, setup: &Setup<'_>, time: Duration) -> Result<Soak> {
+    pub(super) async fn soak(&self, setup: &Setup<'_>, time: Duration) -> Result<Soak> {
         say(format!("{}: running workflows for {time:?}", Side::Ours.name()));
         let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
         let replicas = Replicas::start(&setup.programs, Side::Ours).await?;
@@ -172,20 +172,26 @@ fn start_daprd(program: &Path, placement: &Server, replicas: &Replicas) -> Resul
     let command = ServerCommand::without_flags(program.into())?;
     command.write("resources/state.yaml", STATE_STORE)?;
     command.write("configuration.yaml", CONFIGURATION)?;
-    let ports = command.ports;
-    let mut daprd = command
+    let command = command
         .variable("NAMESPACE", NAMESPACE)
-        .variable("DAPR_HOST_IP", "127.0.0.1")
         .flag("--app-id=workflows")
         .flag("--config=configuration.yaml")
         .flag("--resources-path=resources")
+        .flag(format!("--placement-host-address={}", placement.address()))
+        .flag(format!("--scheduler-host-address={}", replicas.addresses().join(",")));
+    start_on_loopback(command)
+}
+
+/// Gives a daprd its ports, and waits until it is healthy.
+pub fn start_on_loopback(command: ServerCommand) -> Result<Server> {
+    let ports = command.ports;
+    let mut daprd = command
+        .variable("DAPR_HOST_IP", "127.0.0.1")
         .flag("--dapr-listen-addresses=127.0.0.1")
         .flag(format!("--dapr-http-port={}", ports.health))
         .flag(format!("--dapr-grpc-port={}", ports.grpc))
         .flag("--dapr-internal-grpc-listen-address=127.0.0.1")
         .flag(format!("--dapr-internal-grpc-port={}", ports.other))
-        .flag(format!("--placement-host-address={}", placement.address()))
-        .flag(format!("--scheduler-host-address={}", replicas.addresses().join(",")))
         .flag("--enable-metrics=false")
         .flag("--log-level=warn")
         .spawn()?;
@@ -193,7 +199,7 @@ fn start_daprd(program: &Path, placement: &Server, replicas: &Replicas) -> Resul
     Ok(daprd)
 }
 
-fn start_worker(program: &Path, daprd: &Server) -> Result<Server> {
+pub fn start_worker(program: &Path, daprd: &Server) -> Result<Server> {
     let command = ServerCommand::without_flags(program.into())?;
     let port = command.ports.health;
     let mut worker =

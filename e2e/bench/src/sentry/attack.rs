@@ -10,12 +10,12 @@ use proto::sentry::v1::SignCertificateRequest;
 use rustls::ClientConfig;
 use tokio::io::AsyncReadExt as _;
 
+use super::load::METHOD;
 use crate::grpc::{self, Answers};
 use crate::hostile::{HOSTILE_POD, HostileClients};
 use crate::server::Server;
 use crate::{pods, tls};
 
-const METHOD: &str = "/dapr.proto.sentry.v1.CA/SignCertificate";
 /// Connections that send nothing, from each of two addresses, and those with an incomplete request.
 const SILENT: usize = 2048;
 const INCOMPLETE: usize = 1000;

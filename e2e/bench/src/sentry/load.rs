@@ -17,17 +17,18 @@ use crate::pace::{Latency, calls_for};
 use crate::server::Server;
 use crate::{pods, tls};
 
+pub const METHOD: &str = "/dapr.proto.sentry.v1.CA/SignCertificate";
 /// Time limit of daprd for a request.
-const REQUEST_LIMIT: Duration = Duration::from_secs(3);
+pub const REQUEST_LIMIT: Duration = Duration::from_secs(3);
 
 /// The request of the pod with this number. It has an Ed25519 key, like that of a sidecar of 1.18.
-pub fn request(number: usize, token: String) -> Result<SignCertificateRequest> {
+pub fn request(number: usize, namespace: String, token: String) -> Result<SignCertificateRequest> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     let pem = params.serialize_request(&KeyPair::generate_for(&PKCS_ED25519)?)?.pem()?;
     Ok(SignCertificateRequest {
         id: pods::app(number),
-        namespace: pods::namespace(number),
+        namespace,
         token,
         certificate_signing_request: pem.into_bytes(),
         ..SignCertificateRequest::default()

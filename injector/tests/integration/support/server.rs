@@ -29,7 +29,7 @@ pub async fn start() -> Server {
     let (webhook, registry) = webhook(&config, anchors(&TestCa::new().root_pem()), ClusterState::default());
     let stop = CancellationToken::new();
     let mut task = JoinSet::new();
-    task.spawn(server_of(webhook).serve(listener, Some(tls), stop.clone().cancelled_owned()));
+    task.spawn(server_of(webhook, 1024).serve(listener, Some(tls), stop.clone().cancelled_owned()));
     Server { client, stop, registry, task }
 }
 

@@ -1,0 +1,43 @@
+//! Delays refusals. A client that tries again at once would otherwise flood the server, ahead of all others.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// Refused connections that stay open. Further ones are closed at once.
+const CONNECTIONS: usize = 2048;
+/// A client that sends more than its first message of TLS is closed at once.
+const HELLO_BYTES: usize = 4096;
+
+/// How long a client waits for a refusal. It varies, so that a crowd does not return at the same moment.
+pub fn refusal_delay() -> Duration {
+    Duration::from_millis(rand::random_range(1000..2000))
+}
+
+/// Connections that wait for their refusal.
+#[derive(Default)]
+pub struct Refused(JoinSet<()>);
+
+impl Refused {
+    pub fn add(&mut self, tcp: TcpStream) {
+        while self.0.try_join_next().is_some() {}
+        if self.0.len() < CONNECTIONS {
+            self.0.spawn(async move { _ = timeout(refusal_delay(), discard_hello(tcp)).await });
+        }
+    }
+}
+
+/// Reads, because the kernel would otherwise keep all that the client sends.
+async fn discard_hello(tcp: TcpStream) {
+    let mut received = 0;
+    while received < HELLO_BYTES && tcp.readable().await.is_ok() {
+        match tcp.try_read(&mut [0; HELLO_BYTES]) {
+            Ok(bytes @ 1..) => received += bytes,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            _ => return,
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! What all parts of a simulated sidecar share: its identity, how it connects, and the count of those that are served.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::Result;
+use bytes::Bytes;
+use h2::client::SendRequest;
+use rustls::ClientConfig;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+
+use crate::minimal_cluster::Cluster;
+use crate::{grpc, pods, tls};
+
+pub const PER_NAMESPACE: usize = 50;
+/// Handshakes of one process at a time. With more, its thread would answer PINGs too late, which real sidecars on their
+/// own cores do not.
+static HANDSHAKES: Semaphore = Semaphore::const_new(64);
+static TALLY: Mutex<Tally> = Mutex::new(Tally { served: [0; 4], failures: 0, last_failure: String::new() });
+/// gRPC's pause after the first failed attempt to connect, its growth, and its limit.
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF_FACTOR: f64 = 1.6;
+const MAX_BACKOFF: Duration = Duration::from_mins(2);
+/// daprd's pause after a stream has ended.
+const STREAM_PAUSE: Duration = Duration::from_millis(500);
+
+/// Each is the only pod of its app.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Pod {
+    pub number: usize,
+    pub namespace: String,
+    pub token: String,
+    /// Its certificate is signed in advance, because upstream's sentry serves only five sidecars a second.
+    pub identity: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Addresses {
+    pub sentry: SocketAddr,
+    pub operator: SocketAddr,
+    pub placement: SocketAddr,
+    pub schedulers: Vec<SocketAddr>,
+}
+
+/// What a sidecar needs of the services.
+#[derive(Debug, Clone, Copy)]
+pub enum Need {
+    /// Its streams of resources, and its lists.
+    Resources,
+    /// The table with all actor types of its namespace.
+    Table,
+    /// One of its connections for jobs or calls.
+    Connection,
+    /// A job that it has stored since it connected.
+    Job,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Tally {
+    /// How often each [`Need`] is met at the moment.
+    pub served: [usize; 4],
+    pub failures: usize,
+    pub last_failure: String,
+}
+
+/// That of this process.
+pub fn tally() -> MutexGuard<'static, Tally> {
+    TALLY.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A need counts as met until this is dropped.
+pub struct Served(Need);
+
+impl Served {
+    pub fn new(need: Need) -> Self {
+        tally().served[need as usize] += 1;
+        Self(need)
+    }
+}
+
+impl Drop for Served {
+    fn drop(&mut self) {
+        tally().served[self.0 as usize] -= 1;
+    }
+}
+
+impl Pod {
+    /// The pod must exist.
+    pub fn in_cluster(cluster: &Cluster, number: usize, namespace: String) -> Result<Self> {
+        let identity = tls::identity(&namespace, &pods::app(number));
+        Ok(Self { identity, token: cluster.token(&namespace, "default", &pods::app(number))?, number, namespace })
+    }
+
+    pub fn app_id(&self) -> String {
+        pods::app(self.number)
+    }
+
+    /// Has `conversation` on one new connection after another, until it succeeds.
+    pub async fn persist<T>(
+        &self,
+        server: SocketAddr,
+        tls: &Arc<ClientConfig>,
+        conversation: impl AsyncFn(SendRequest<Bytes>) -> Result<T>,
+    ) -> T {
+        let mut backoff = FIRST_BACKOFF;
+        loop {
+            let turn = HANDSHAKES.acquire().await;
+            let dialled = Box::pin(pods::dial_tls(self.number, server, Arc::clone(tls))).await;
+            drop(turn);
+            let (error, pause, next) = match dialled {
+                Ok(io) => match Box::pin(grpc::talk(io, |requests| conversation(requests))).await {
+                    Ok(outcome) => return outcome,
+                    Err(error) => (error, STREAM_PAUSE, FIRST_BACKOFF),
+                },
+                Err(error) => (error, backoff, backoff.mul_f64(BACKOFF_FACTOR).min(MAX_BACKOFF)),
+            };
+            backoff = next;
+            tally().failures += 1;
+            tally().last_failure = format!("{server}: {error:#}");
+            sleep(pause.mul_f64(rand::random_range(0.8..1.2))).await;
+        }
+    }
+}
