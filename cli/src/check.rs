@@ -245,7 +245,7 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
     let of_scheduler = format!("app={}", Role::Scheduler.workload());
     let of_kind = |kind, namespace| cluster.json_objects(&resource_of(kind), namespace);
     let (pods, namespaces, policies, subscriptions, system, quotas, ranges, claims, trust_bundle) = tokio::join!(
-        cluster.objects(None).list(of_dapr),
+        cluster.objects(None).mentioning_dapr().list(of_dapr),
         cluster.objects::<k8s::Namespace>(None).list(Some),
         of_kind(Kind::WorkflowAccessPolicy, None).list(Some),
         of_kind(Kind::Subscription, None).list(Some),

@@ -19,6 +19,7 @@ use crate::core::log::Log;
 use crate::core::pod::Pod;
 use crate::core::role::Role;
 use crate::core::seen::{Seen, Unseen};
+use crate::deadline::Deadline;
 use crate::failure::{root_cause, unseen};
 use crate::kubeconfig::{configuration, log_in};
 
@@ -54,7 +55,7 @@ pub struct Cluster {
     /// The namespace of the flag or the context.
     pub namespace: String,
     dapr_namespace: Option<String>,
-    deadline: Instant,
+    deadline: Deadline,
     /// The time for which a list of sidecars begins to ask further ones; `None` if all are asked.
     pub asking_time: Option<Duration>,
     /// For how long the verdict watches failing requests, beyond the deadline; `None` for a few seconds within it.
@@ -72,7 +73,7 @@ impl Cluster {
             config.cluster_url.to_string().rsplit('@').next().unwrap_or_default().trim_end_matches('/').to_owned();
         let namespace = flags.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let client = log_in(config, flags.timeout).await?;
-        let deadline = Instant::now() + timeout;
+        let deadline = Deadline::new(timeout, flags.timeout.is_some());
         Ok(Self {
             client,
             server,
@@ -86,7 +87,7 @@ impl Cluster {
 
     /// The same cluster with a new deadline.
     pub fn within(&self, timeout: Duration) -> Self {
-        Self { deadline: Instant::now() + timeout, ..self.clone() }
+        Self { deadline: self.deadline.with_timeout(timeout), ..self.clone() }
     }
 
     /// The same for a step after which something remains to be done.
@@ -95,21 +96,21 @@ impl Cluster {
     }
 
     pub fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.deadline.at().saturating_duration_since(Instant::now())
     }
 
     /// The same, but with no less than `least`, as far as that remains.
     pub fn within_part_or(&self, part: f32, least: Duration) -> Self {
-        let deadline = self.within_part(part).deadline.max(self.deadline.min(Instant::now() + least));
-        Self { deadline, ..self.clone() }
+        let left = self.time_left();
+        self.within(left.mul_f32(part).max(left.min(least)))
     }
 
     pub fn is_late(&self) -> bool {
-        Instant::now() >= self.deadline
+        Instant::now() >= self.deadline.at()
     }
 
     pub async fn in_time<T>(&self, work: impl Future<Output = Seen<T>>) -> Seen<T> {
-        timeout_at(self.deadline, Box::pin(work)).await.unwrap_or(Err(Unseen::Late))
+        timeout_at(self.deadline.at(), Box::pin(work)).await.unwrap_or(Err(Unseen::Late))
     }
 
     /// Finds the control plane, and returns the version of Kubernetes. Fails if the API server does not answer.
@@ -152,7 +153,7 @@ impl Cluster {
 
     /// The objects of a kind of Kubernetes in a namespace. `None`: in all, or the kind has no namespaces.
     pub fn objects<K: Typed>(&self, namespace: Option<&str>) -> Collection<K> {
-        Collection::new(self.client.clone(), self.deadline, &ApiResource::erase::<K>(&()), namespace)
+        Collection::new(self.client.clone(), self.deadline.clone(), &ApiResource::erase::<K>(&()), namespace)
     }
 
     /// Those in the namespace of the control plane.
@@ -162,12 +163,12 @@ impl Cluster {
 
     /// The same as JSON, for Dapr's kinds and for the rules.
     pub fn json_objects(&self, resource: &ApiResource, namespace: Option<&str>) -> Collection<Value> {
-        Collection::new(self.client.clone(), self.deadline, resource, namespace)
+        Collection::new(self.client.clone(), self.deadline.clone(), resource, namespace)
     }
 
     /// The pods that use Dapr, by namespace and app.
     pub async fn app_pods(&self, namespace: Option<&str>) -> Seen<Vec<Pod>> {
-        let mut pods = self.objects::<k8s::Pod>(namespace).list(|pod| Pod::of_app(&pod)).await?;
+        let mut pods = self.objects::<k8s::Pod>(namespace).mentioning_dapr().list(|pod| Pod::of_app(&pod)).await?;
         pods.sort_by(|a, b| (&a.namespace, &a.app_id, &a.name).cmp(&(&b.namespace, &b.app_id, &b.name)));
         Ok(pods)
     }

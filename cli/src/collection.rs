@@ -6,16 +6,17 @@
 use std::marker::PhantomData;
 
 use kube::api::{ApiResource, DynamicObject, GetParams, ListParams, Patch, PatchParams, PostParams};
-use kube::core::{GroupVersionKind, Request};
+use kube::core::{GroupVersionKind, ListMeta, Request};
 use kube::{Client, Resource as _};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::time::{Instant, timeout_at};
+use serde_json::value::RawValue;
+use tokio::time::timeout_at;
 
 use crate::core::object::typed;
 use crate::core::seen::{Seen, Unseen};
-use crate::core::words::text;
+use crate::deadline::Deadline;
 use crate::failure::unseen;
 
 /// Objects in one answer to a list.
@@ -26,10 +27,18 @@ type Built = Result<http::Request<Vec<u8>>, kube::core::request::Error>;
 /// The objects in one namespace or in all. No request for them outlasts the deadline.
 pub struct Collection<K> {
     client: Client,
-    deadline: Instant,
+    deadline: Deadline,
     requests: Request,
     selection: ListParams,
+    /// Judges the JSON of a listed object before it is parsed.
+    is_wanted: fn(&str) -> bool,
     kind: PhantomData<fn() -> K>,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    metadata: Option<ListMeta>,
+    items: Option<Vec<Box<RawValue>>>,
 }
 
 /// A kind that the rules know, in the version in which they read it.
@@ -51,15 +60,15 @@ fn failed(error: &impl ToString) -> Unseen {
 }
 
 impl<K: DeserializeOwned> Collection<K> {
-    pub fn new(client: Client, deadline: Instant, resource: &ApiResource, namespace: Option<&str>) -> Self {
+    pub fn new(client: Client, deadline: Deadline, resource: &ApiResource, namespace: Option<&str>) -> Self {
         let requests = Request::new(DynamicObject::url_path(resource, namespace));
-        Self { client, deadline, requests, selection: ListParams::default(), kind: PhantomData }
+        Self { client, deadline, requests, selection: ListParams::default(), is_wanted: |_| true, kind: PhantomData }
     }
 
     /// The same objects as JSON.
     pub fn json(self) -> Collection<Value> {
-        let Self { client, deadline, requests, selection, kind: _ } = self;
-        Collection { client, deadline, requests, selection, kind: PhantomData }
+        let Self { client, deadline, requests, selection, is_wanted, kind: _ } = self;
+        Collection { client, deadline, requests, selection, is_wanted, kind: PhantomData }
     }
 
     /// Lists only the objects whose labels match the selector.
@@ -72,6 +81,12 @@ impl<K: DeserializeOwned> Collection<K> {
         Self { selection: self.selection.fields(selector), ..self }
     }
 
+    /// Lists only the objects that have the word anywhere, which most pods of a large cluster do not. No selector finds
+    /// the pods that lack their sidecar, or have a hand-written one.
+    pub fn mentioning_dapr(self) -> Self {
+        Self { is_wanted: |json| ["dapr", "Dapr", "DAPR"].iter().any(|word| json.contains(word)), ..self }
+    }
+
     pub async fn get(self, name: &str) -> Seen<K> {
         // The name may be a tenant's text.
         self.object(self.requests.get(&escaped(name), &GetParams::default())).await
@@ -81,14 +96,13 @@ impl<K: DeserializeOwned> Collection<K> {
     pub async fn list<T>(self, keep: impl Fn(K) -> Option<T>) -> Seen<Vec<T>> {
         let (mut kept, mut selection) = (Vec::new(), self.selection.clone().limit(PAGE));
         loop {
-            let mut page = self.send(self.requests.list(&selection)).await?;
-            if let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) {
-                kept.extend(items.into_iter().filter_map(|item| serde_json::from_value(item).ok()).filter_map(&keep));
-            }
-            match text(&page["metadata"]["continue"]) {
-                "" => return Ok(kept),
-                next => selection = selection.continue_token(next),
-            }
+            let page: Page = self.answer_to(self.requests.list(&selection)).await?;
+            let wanted = page.items.iter().flatten().map(|item| item.get()).filter(|json| (self.is_wanted)(json));
+            kept.extend(wanted.filter_map(|json| serde_json::from_str(json).ok()).filter_map(&keep));
+            let next = page.metadata.and_then(|metadata| metadata.continue_).filter(|next| !next.is_empty());
+            let Some(next) = next else { return Ok(kept) };
+            selection = selection.continue_token(&next);
+            self.deadline.renew();
         }
     }
 
@@ -135,8 +149,12 @@ impl<K: DeserializeOwned> Collection<K> {
     }
 
     async fn send(&self, request: Built) -> Seen<Value> {
+        self.answer_to(request).await
+    }
+
+    async fn answer_to<T: DeserializeOwned>(&self, request: Built) -> Seen<T> {
         let answer = Box::pin(self.client.request(request.map_err(|error| failed(&error))?));
-        timeout_at(self.deadline, answer).await.map_err(|_| Unseen::Late)?.map_err(|error| unseen(&error))
+        timeout_at(self.deadline.at(), answer).await.map_err(|_| Unseen::Late)?.map_err(|error| unseen(&error))
     }
 }
 
@@ -161,7 +179,7 @@ mod tests {
             let body = answer(&request.uri().to_string()).to_string().into_bytes();
             Ok::<_, Infallible>(http::Response::new(Body::from(body)))
         });
-        let deadline = Instant::now() + Duration::from_mins(1);
+        let deadline = Deadline::new(Duration::from_mins(1), true);
         Collection::new(Client::new(server, "default"), deadline, &resource_of(rules::Kind::Pod), Some("shop"))
     }
 

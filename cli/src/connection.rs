@@ -61,7 +61,8 @@ pub struct Connection {
     /// A group to impersonate; can be repeated.
     #[arg(long, global = true, value_name = "GROUP")]
     pub as_group: Vec<String>,
-    /// Time for all answers, such as 30s or 2m, or 0 for a day; by default 4s for check, and otherwise 30s.
+    /// Time for all answers, such as 30s or 2m, or 0 for a day; by default 4s for check and otherwise 30s, from the
+    /// last page of a long list.
     #[arg(long, visible_alias = "request-timeout", global = true, value_name = "TIME", value_parser = duration)]
     pub timeout: Option<Duration>,
 }

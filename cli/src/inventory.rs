@@ -22,7 +22,9 @@ fn object(kind: Kind, mut json: Value) -> Option<Object> {
 }
 
 async fn list(cluster: &Cluster, kind: Kind, namespace: Option<&str>) -> Seen<Vec<Object>> {
-    match cluster.json_objects(&resource_of(kind), namespace).list(|json| object(kind, json)).await {
+    let all = cluster.json_objects(&resource_of(kind), namespace);
+    let wanted = if kind == Kind::Pod { all.mentioning_dapr() } else { all };
+    match wanted.list(|json| object(kind, json)).await {
         // Without its CRD a kind has no objects.
         Err(Unseen::Absent) => Ok(Vec::new()),
         listed => listed,

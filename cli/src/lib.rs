@@ -15,6 +15,7 @@ mod complete;
 mod connection;
 mod control_plane;
 mod core;
+mod deadline;
 mod failure;
 mod forward;
 mod health;

@@ -14,7 +14,8 @@ const FIELD_MANAGER: Option<&str> = Some("flux-client-side-apply");
 
 /// Without their controllers. `labels`: a selector for their pods.
 pub async fn targets(cluster: &Cluster, namespace: Option<&str>, labels: Option<&str>) -> Seen<Vec<Target>> {
-    let pods = cluster.objects::<Pod>(namespace).with_labels(labels.unwrap_or_default()).list(Some).await?;
+    let pods =
+        cluster.objects::<Pod>(namespace).with_labels(labels.unwrap_or_default()).mentioning_dapr().list(Some).await?;
     let sets = cluster.objects::<ReplicaSet>(namespace).list(|set| Some(set.metadata)).await?;
     Ok(Target::all(pods, &sets))
 }

@@ -36,6 +36,8 @@ pub struct World {
     pub forbidden: Vec<&'static str>,
     /// Requests whose path contains one of these are never answered.
     pub hanging: Vec<&'static str>,
+    /// Pods without Dapr, which the list of all pods has before the others.
+    pub other_pods: usize,
     /// Answers a POST or a PATCH, given its path with the query, and its body. It may change the objects.
     pub on_write: Option<OnWrite>,
 }
@@ -115,6 +117,10 @@ async fn answer(
         let body = serde_json::from_slice(&to_bytes(request.into_body(), usize::MAX).await.unwrap()).unwrap();
         return Json(write(&uri, body, &mut objects.lock().unwrap())).into_response();
     }
+    let given = query.get("continue").map_or(Some(0), |token| token.strip_prefix("other-")?.parse().ok());
+    if let Some(given) = given.filter(|given| path == "/api/v1/pods" && *given < world.other_pods) {
+        return other_pods(given..given + query["limit"].parse::<usize>().unwrap()).await;
+    }
     let objects = objects.lock().unwrap();
     let kind =
         Kind::all().find(|kind| kind.plural() == plural).map_or(plural.trim_end_matches('s'), |kind| kind.name());
@@ -139,6 +145,16 @@ async fn answer(
             None => failure(StatusCode::NOT_FOUND, "not found"),
         },
     }
+}
+
+/// A page of pods of 4 KiB. It takes as long as with a fast API server.
+async fn other_pods(numbers: std::ops::Range<usize>) -> Response {
+    tokio::time::sleep(std::time::Duration::from_millis(30)).await;
+    let (next, filling) = (numbers.end, "x".repeat(4 << 10));
+    let spec = format!(r#""spec":{{"containers":[{{"name":"app","args":["{filling}"]}}]}}"#);
+    let pods = numbers.map(|number| format!(r#"{{"metadata":{{"namespace":"other","name":"pod-{number}"}},{spec}}}"#));
+    format!(r#"{{"metadata":{{"continue":"other-{next}"}},"items":[{}]}}"#, pods.collect::<Vec<_>>().join(","))
+        .into_response()
 }
 
 /// Each message begins with its channel: 0 for data, 1 for errors. The first one of a channel names the port.

@@ -57,3 +57,15 @@ fn without_the_right_to_list_resources_nothing_is_called_absent_and_the_value_is
         assert_has(&text, &[&format!("{heading}:\n Not known.")]);
     }
 }
+
+#[test]
+fn beside_a_hundred_thousand_other_pods_the_one_without_its_sidecar_is_found() {
+    let mut world = World { other_pods: 100_000, ..broken() };
+    let metadata = json!({"namespace": "shop", "name": "missed", "annotations": {"dapr.io/enabled": "true"}});
+    world.objects.push(json!({"kind": "Pod", "metadata": metadata, "spec": {"containers": [{"name": "app"}]}}));
+    let server = ApiServer::start(world);
+    let (_, text) = run(&mut server.dapr("check"));
+    assert_has(&text, &["shop/missed", "warn app/shop/billing down: daprd exits because"]);
+    let (_, text) = run(&mut server.dapr("check --timeout 2s"));
+    assert!(!text.contains("shop/missed"), "a timeout that the user has set does not move: {text}");
+}
