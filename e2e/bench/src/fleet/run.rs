@@ -121,7 +121,8 @@ impl Setup<'_> {
     fn restart_each(&self, plane: &mut ControlPlane, load: &mut Load) -> Result<[f64; 5]> {
         let mut times = [0.0; 5];
         let needs = [None, None, Some(Need::Resources), Some(Need::Table), Some(Need::Connection)];
-        for ((service, need), time) in SERVICES.into_iter().zip(needs).zip(&mut times) {
+        // Sentry comes last, because upstream's refuses the other services for a while after so many requests.
+        for ((service, need), time) in SERVICES.into_iter().zip(needs).zip(&mut times).rev() {
             plane.replicas_mut(service).for_each(Server::kill);
             let is_noticed = load.wait_for(|served| need.is_none_or(|need| served[need as usize] == 0))?;
             ensure!(is_noticed, "sidecars count as served without {service}");
