@@ -23,8 +23,8 @@ use rules::{Finding, Inventory, Severity};
 use serde_json::json;
 pub use text::write_findings;
 
-use crate::core::exit_code;
-use crate::core::words::printable_json;
+use crate::core::output::exit_code;
+use crate::core::output::words::printable_json;
 
 /// Prints the findings and returns the exit code: 2 if something was not read or rendered, 1 if a finding is as bad as
 /// `--fail-on`, else 0.

@@ -25,9 +25,9 @@ use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE};
 use crate::core::backup::{
     CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, UPSTREAM_JOBS, ca_step, portable, read_sums, saved_ca,
 };
-use crate::core::role::Role;
-use crate::core::seen::optional;
-use crate::core::words::printable;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::optional;
+use crate::core::output::words::printable;
 use crate::jobs;
 
 /// A transfer may take any time, but not stall for longer. Also the time for a request after a transfer.

@@ -18,16 +18,16 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
-use crate::core::certificate::{self, RetiredRoots};
 use crate::core::check::{
     Definition, Facts, Manifests, Prerequisites, Probe, RIGHTS, Report, Right, Setup, WARNINGS, is_settling,
 };
+use crate::core::facts::certificate::{self, RetiredRoots};
+use crate::core::facts::pod::Pod;
+use crate::core::facts::resource::Survey;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::{Seen, Unseen, optional};
 use crate::core::health::Apps;
-use crate::core::pod::Pod;
-use crate::core::resource::Survey;
-use crate::core::role::Role;
-use crate::core::seen::{Seen, Unseen, optional};
-use crate::core::words::text;
+use crate::core::output::words::text;
 use crate::health::Asked;
 use crate::{control_plane, health, inventory};
 

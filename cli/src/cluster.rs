@@ -15,10 +15,10 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::collection::Collection;
 use crate::connection::Connection;
-use crate::core::log::Log;
-use crate::core::pod::Pod;
-use crate::core::role::Role;
-use crate::core::seen::{Seen, Unseen};
+use crate::core::facts::log::Log;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::deadline::Deadline;
 use crate::failure::{root_cause, unseen};
 use crate::kubeconfig::{configuration, log_in};

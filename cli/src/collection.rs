@@ -14,8 +14,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::time::timeout_at;
 
-use crate::core::object::typed;
-use crate::core::seen::{Seen, Unseen};
+use crate::core::facts::object::typed;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::deadline::Deadline;
 use crate::failure::unseen;
 

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::connection::Connection;
-use crate::core::manual::PAGES;
+use crate::core::explain::manual::PAGES;
 use crate::inventory;
 
 pub const SCRIPT: &str = "#!/bin/sh\nexec kubectl dapr __complete -- \"$@\"\n";

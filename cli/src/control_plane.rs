@@ -7,13 +7,13 @@ use kube::api::ObjectMeta;
 
 use crate::cluster::Cluster;
 use crate::core::backup::{LAST_BACKUP, SECRET};
-use crate::core::certificate::{self, Certificate};
-use crate::core::metrics::Metrics;
-use crate::core::object::annotation;
-use crate::core::pod::Pod;
-use crate::core::role::Role;
-use crate::core::seen::{Seen, Unseen, optional};
-use crate::core::service::{Service, ServicePod};
+use crate::core::facts::certificate::{self, Certificate};
+use crate::core::facts::metrics::Metrics;
+use crate::core::facts::object::annotation;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::{Seen, Unseen, optional};
+use crate::core::facts::service::{Service, ServicePod};
 use crate::forward::Port;
 
 /// The annotation in which the hooks of an upgrade keep the update strategy of a StatefulSet.

@@ -1,7 +1,7 @@
 //! Says in a few words why a request has failed.
 
-use crate::core::mask::quote;
-use crate::core::seen::Unseen;
+use crate::core::facts::seen::Unseen;
+use crate::core::output::mask::quote;
 use crate::kubeconfig::login_problem;
 
 /// Kubernetes' own roles know nothing of Dapr's resources.

@@ -16,9 +16,9 @@ use tokio::io::DuplexStream;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::cluster::Cluster;
-use crate::core::certificate::Certificate;
-use crate::core::pod::Pod;
-use crate::core::seen::{Seen, Unseen};
+use crate::core::facts::certificate::Certificate;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::failure::root_cause;
 
 /// Size limit of a page of a pod.

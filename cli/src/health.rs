@@ -8,15 +8,15 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1 as k8s;
 
 use crate::cluster::{Cluster, Run};
-use crate::core::event::Event;
+use crate::core::facts::event::Event;
+use crate::core::facts::object::{name, namespace};
+use crate::core::facts::pod::Pod;
+use crate::core::facts::resource::Survey;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::{Seen, Unseen};
+use crate::core::facts::service;
 use crate::core::health::{Answers, Apps, Evidence, Questions};
 use crate::core::jobs::Jobs;
-use crate::core::object::{name, namespace};
-use crate::core::pod::Pod;
-use crate::core::resource::Survey;
-use crate::core::role::Role;
-use crate::core::seen::{Seen, Unseen};
-use crate::core::service;
 use crate::forward::Port;
 use crate::{control_plane, jobs, surroundings, traffic};
 

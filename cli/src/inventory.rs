@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
-use crate::core::resource::{Gap, Resource, Survey};
-use crate::core::seen::{Seen, Unseen};
+use crate::core::facts::resource::{Gap, Resource, Survey};
+use crate::core::facts::seen::{Seen, Unseen};
 
 /// Secrets that are asked for at a time.
 const CONCURRENT: usize = 16;

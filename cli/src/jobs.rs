@@ -12,11 +12,11 @@ use tonic::{Code, Status};
 
 use crate::cluster::{Cluster, Run};
 use crate::control_plane;
+use crate::core::facts::log::Log;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::jobs::{COUNTERS, JOBS, Jobs, Records};
-use crate::core::log::Log;
-use crate::core::pod::Pod;
-use crate::core::role::Role;
-use crate::core::seen::{Seen, Unseen};
 use crate::failure::root_cause;
 use crate::forward::Port;
 

@@ -32,7 +32,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use crate::core::exit_code::ERROR;
+use crate::core::output::exit_code::ERROR;
 
 /// Runs the command of the process's arguments. `commit`: of this build, for `--version`.
 pub fn run(commit: Option<&str>) -> ExitCode {
@@ -47,7 +47,7 @@ pub fn run(commit: Option<&str>) -> ExitCode {
         outcome
     });
     ExitCode::from(outcome.unwrap_or_else(|error| {
-        eprintln!("error: {}", core::words::printable(&format!("{error:#}")));
+        eprintln!("error: {}", core::output::words::printable(&format!("{error:#}")));
         ERROR
     }))
 }

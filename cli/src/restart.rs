@@ -16,18 +16,18 @@ use rules::hazard::Hazard;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
-use crate::core::certificate::{self, RetiredRoots};
+use crate::core::facts::certificate::{self, RetiredRoots};
+use crate::core::facts::pod::Pod;
+use crate::core::facts::resource::Gap;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::health::AppHealth;
-use crate::core::pod::Pod;
-use crate::core::resource::Gap;
+use crate::core::output::words::{count, printable, some};
 use crate::core::restart::plan::{Action, Entry, Facts, Plan};
 use crate::core::restart::reloads::Reloads;
 use crate::core::restart::rollout::{Outcome, Rollout};
 use crate::core::restart::sidecar::Sidecar;
 use crate::core::restart::target::{Name, Target};
-use crate::core::role::Role;
-use crate::core::seen::{Seen, Unseen};
-use crate::core::words::{count, printable, some};
 use crate::health::Asked;
 use crate::{args, control_plane, health, inventory};
 

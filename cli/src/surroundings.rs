@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
-use crate::core::backend::Backend;
+use crate::core::facts::backend::Backend;
+use crate::core::facts::seen::optional;
 use crate::core::health::{Questions, Surroundings};
-use crate::core::seen::optional;
 
 pub async fn ask(cluster: &Cluster, scope: Option<&str>, questions: &Questions<'_>) -> Surroundings {
     let dead: Vec<_> = questions.backends.iter().map(|backend| dead(cluster, backend.clone())).collect();

@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 use crate::control_plane;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::health::Answers;
-use crate::core::pod::Pod;
-use crate::core::seen::{Seen, Unseen};
 use crate::core::traffic::{Interval, Reading, Scrape, Traffic};
 
 /// Pods that are asked at a time. A page may have tens of megabytes.

@@ -25,7 +25,7 @@ use tokio::net::TcpListener;
 
 use crate::cluster::Cluster;
 use crate::connection::Connection;
-use crate::core::seen::Unseen;
+use crate::core::facts::seen::Unseen;
 
 const HEADERS: [(header::HeaderName, &str); 4] = [
     (

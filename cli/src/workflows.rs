@@ -17,12 +17,12 @@ use tonic::{Code, Request};
 
 use crate::cluster::{Cluster, Run};
 use crate::collection::resource_of;
+use crate::core::facts::log::Log;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::jobs::{INTERNAL, Jobs};
-use crate::core::log::Log;
-use crate::core::mask::quote;
-use crate::core::pod::Pod;
-use crate::core::seen::{Seen, Unseen};
-use crate::core::words::some;
+use crate::core::output::mask::quote;
+use crate::core::output::words::some;
 use crate::core::workflow::{Filter, GENERATIONS, Host, Hosts, Instance, Status, Workflows, history, wire};
 use crate::failure::root_cause;
 use crate::forward::Port;

@@ -10,8 +10,8 @@ use identity::{AppId, Namespace};
 use literals::duration::GoDuration;
 use runtime::args::{CapacityArgs, HealthArgs, KubeArgs, LogArgs, MetricsArgs};
 
-use crate::core::condition::StatusMode;
-use crate::core::watchdog::Labelling;
+use crate::core::eviction::watchdog::Labelling;
+use crate::core::reporting::condition::StatusMode;
 
 /// Dapr operator: serves Dapr resources to sidecars, converts Subscriptions, and creates Services for workloads.
 #[derive(Debug, Clone, Parser)]

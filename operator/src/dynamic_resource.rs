@@ -8,7 +8,7 @@ use kube::core::{DynamicResourceScope, GroupVersionKind};
 use kube::{Api, Client, Resource};
 
 use crate::core::api_kind::ApiKind;
-use crate::core::object::ObjectKey;
+use crate::core::encoding::object::ObjectKey;
 
 pub fn resource_of(kind: ApiKind) -> ApiResource {
     let gvk = GroupVersionKind::gvk("dapr.io", kind.version(), kind.name());

@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use self::cluster::{ApiError, Cluster, IsDue, if_allowed};
-use crate::core::controller::{controller_of, is_job};
+use crate::core::eviction::controller::{controller_of, is_job};
 use crate::core::eviction::{Eviction, History, Replicas, is_ready};
 use crate::dynamic_resource::reference_to_owner;
 

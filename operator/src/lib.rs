@@ -69,7 +69,7 @@ use tokio::sync::watch;
 
 use crate::args::{Config, WatchdogPeriod};
 use crate::core::api_kind::ApiKind;
-use crate::core::old_versions::Limits;
+use crate::core::distribution::old_versions::Limits;
 use crate::core::service::{Mtls, WorkloadKind};
 use crate::eviction::Gate;
 use crate::grpc::Api;

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use self::informers::Informers;
 use self::root_evictions::EvictionMetrics;
 use crate::core::api_kind::ApiKind;
-use crate::core::secret_fetches::FetchOutcome;
+use crate::core::distribution::secret_fetches::FetchOutcome;
 use crate::stranded_sidecars::StrandedPods;
 use crate::uninjected_pods::UninjectedPods;
 use crate::webhook::metrics::WebhookMetrics;

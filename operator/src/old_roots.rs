@@ -1,5 +1,5 @@
 //! Offers the pods whose sidecar lacks the current root to the [`Gate`], before the old one ends.
-//! [`crate::core::old_roots`] decides which.
+//! [`crate::core::eviction::old_roots`] decides which.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use runtime::events::{Events, Report, Severity};
 use tokio::time::{Instant, sleep};
 
 use crate::core::eviction::PATIENCE;
-use crate::core::old_roots::{LAST_DAYS, Roots, WorkloadPod, pause};
-use crate::core::watchdog::INJECTED;
+use crate::core::eviction::old_roots::{LAST_DAYS, Roots, WorkloadPod, pause};
+use crate::core::eviction::watchdog::INJECTED;
 use crate::dynamic_resource::reference_to_owner;
 use crate::eviction::cluster::{ApiError, call};
 use crate::eviction::{Gate, Outcome, Request};

@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use runtime::log_limiter::{LogLimiter, cut};
 use tokio::time::timeout;
 
-use crate::core::app_pod::AppPod;
-use crate::core::object::{AppIdentity, ObjectKey};
-use crate::core::sidecar_version;
-use crate::core::watchdog::INJECTED;
+use crate::core::distribution::app_pod::AppPod;
+use crate::core::distribution::sidecar_version;
+use crate::core::encoding::object::{AppIdentity, ObjectKey};
+use crate::core::eviction::watchdog::INJECTED;
 use crate::dynamic_resource::dynamic_api;
 use crate::raw_object::RawObject;
 

@@ -9,9 +9,9 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::core::api_kind::ApiKind;
-use crate::core::entry::Reading;
-use crate::core::index::Stored;
-use crate::core::object::{self, ObjectKey};
+use crate::core::distribution::entry::Reading;
+use crate::core::distribution::index::Stored;
+use crate::core::encoding::object::{self, ObjectKey};
 use crate::dynamic_resource::dynamic_resource;
 
 #[derive(Debug, Clone)]

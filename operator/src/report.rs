@@ -7,8 +7,8 @@ use runtime::log_limiter::LogLimiter;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
 
-use crate::core::condition::Problem;
-use crate::core::object_problem::{ObjectProblem, ProblemReport};
+use crate::core::reporting::condition::Problem;
+use crate::core::reporting::object_problem::{ObjectProblem, ProblemReport};
 use crate::dynamic_resource::reference_to;
 use crate::metrics::Metrics;
 

@@ -4,7 +4,7 @@
 //! is needed and after each change. So permissions may be granted for single namespaces. Where neither listing nor
 //! watching is allowed, the Secrets are fetched again every minute.
 //!
-//! [`crate::core::secret_fetches`] decides; this task runs the requests and watches.
+//! [`crate::core::distribution::secret_fetches`] decides; this task runs the requests and watches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -23,9 +23,11 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use crate::core::object::ObjectKey;
-use crate::core::secret_fetches::{Action, Answer, Event, Line, SecretFetches, SecretStatus, is_reserved};
-use crate::core::secret_index::SecretState;
+use crate::core::distribution::secret_fetches::{
+    Action, Answer, Event, Line, SecretFetches, SecretStatus, is_reserved,
+};
+use crate::core::distribution::secret_index::SecretState;
+use crate::core::encoding::object::ObjectKey;
 use crate::metrics::Metrics;
 use crate::resource_store::ResourceStore;
 use crate::watches::object_key;

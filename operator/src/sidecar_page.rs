@@ -14,9 +14,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::core::api_kind::ApiKind;
-use crate::core::app_pod::AppPod;
-use crate::core::index::Caller;
-use crate::core::object::AppIdentity;
+use crate::core::distribution::app_pod::AppPod;
+use crate::core::distribution::index::Caller;
+use crate::core::encoding::object::AppIdentity;
 use crate::pod_reader::all_pods;
 use crate::resource_store::ResourceStore;
 

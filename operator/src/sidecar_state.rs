@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
-use crate::core::index::Index;
-use crate::core::index::receipts::Receipt;
-use crate::core::sidecars::{Sidecar, SidecarId};
+use crate::core::distribution::index::Index;
+use crate::core::distribution::index::receipts::Receipt;
+use crate::core::distribution::sidecars::{Sidecar, SidecarId};
 use crate::resource_store::{Queues, ResourceStore};
 
 /// Sidecars and receipts in an answer. Further sidecars are left out.

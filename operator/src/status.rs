@@ -4,7 +4,7 @@
 use identity::AppId;
 use tonic::{Code, Status};
 
-use crate::core::object::ObjectKey;
+use crate::core::encoding::object::ObjectKey;
 use crate::pod_reader::PodsUnreadable;
 use crate::resource_store::Unavailable;
 

@@ -1,4 +1,4 @@
-//! Reports [stranded](crate::core::stranded) sidecars: each by an Event, and by a series of a metric while it lasts.
+//! Reports [stranded](crate::core::eviction::stranded) sidecars: each by an Event, and by a series of a metric while it lasts.
 //! Evicts their pods if that is asked for.
 
 use std::collections::BTreeSet;
@@ -23,9 +23,9 @@ use rustls::ClientConfig;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::core::app_pod::AppPod;
-use crate::core::object::AppIdentity;
-use crate::core::stranded::{Absences, Heard, STRANDED_AFTER, Sidecar};
+use crate::core::distribution::app_pod::AppPod;
+use crate::core::encoding::object::AppIdentity;
+use crate::core::eviction::stranded::{Absences, Heard, STRANDED_AFTER, Sidecar};
 use crate::dynamic_resource::reference_to_pod;
 use crate::eviction::{Gate, Outcome, Request};
 use crate::pod_reader::{PodReader, Search};

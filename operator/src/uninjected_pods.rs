@@ -21,8 +21,8 @@ use runtime::CancellationToken;
 use runtime::events::{Events, Report, Severity};
 use tokio::time::{sleep, timeout};
 
-use crate::core::object::ObjectKey;
-use crate::core::watchdog;
+use crate::core::encoding::object::ObjectKey;
+use crate::core::eviction::watchdog;
 use crate::dynamic_resource::reference_to_pod;
 
 /// Reason of Events about pods without their sidecar.

@@ -14,10 +14,10 @@ use runtime::{BoxError, CancellationToken};
 use serde::Deserialize;
 
 use crate::core::api_kind::ApiKind;
-use crate::core::app_configuration::{self, DaprPod};
-use crate::core::index::Stored;
-use crate::core::manifest::Manifest;
-use crate::core::object::ObjectKey;
+use crate::core::distribution::app_configuration::{self, DaprPod};
+use crate::core::distribution::index::Stored;
+use crate::core::encoding::object::ObjectKey;
+use crate::core::reporting::manifest::Manifest;
 use crate::core::service;
 use crate::dynamic_resource::resource_of;
 use crate::metrics::Metrics;

@@ -1,5 +1,7 @@
 //! Flags and environment variables, with upstream's names and defaults.
 
+pub(crate) mod quantity;
+
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,10 +16,9 @@ use raft::args::{IdentityArgs, IdentityEnvironment, IdentityError, ListenArgs, P
 use raft::{Discovery, Members};
 use runtime::args::{CapacityArgs, KubeArgs, LogArgs};
 
-use crate::address::Broadcast;
 use crate::core::Quotas;
-use crate::quantity;
 use crate::repair::Restart;
+use crate::replica::address::Broadcast;
 
 /// Default limit for all connections. A namespace can have two thirds of it: five for each of 12,000 sidecars. Three are for
 /// jobs, one for calls and one for the list of replicas.

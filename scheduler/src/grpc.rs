@@ -1,12 +1,15 @@
 //! The gRPC services on the port for sidecars and on the port for replicas.
 
 mod budget;
+pub(crate) mod caller;
 mod deliveries;
 mod job_stream;
 mod leader_client;
 mod leader_service;
 pub(crate) mod request_id;
 mod sidecar_service;
+pub mod status;
+pub(crate) mod wire;
 
 use std::sync::Arc;
 

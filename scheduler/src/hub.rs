@@ -26,6 +26,7 @@ mod leader;
 mod leader_link;
 mod leading;
 mod messages;
+pub mod outbox;
 mod reads;
 mod streams;
 pub mod times;
@@ -53,12 +54,12 @@ use self::streams::{ReadChange, Streams};
 use self::times::CHECK_INTERVAL;
 use self::writer::{Proposed, Writer};
 use crate::core::{Change, DeliveryTracker, DiskError, Event, HostList, Job, Listed, Offer, Outcome, StreamId, Watch};
-use crate::limits::Limits;
+use crate::grpc::status::Refusal;
+use crate::hub::outbox::Outbox;
 use crate::metrics::Metrics;
-use crate::outbox::Outbox;
 use crate::replica::Replica;
-use crate::replicated_state::{ReplicatedState, Update};
-use crate::status::Refusal;
+use crate::storage::limits::Limits;
+use crate::storage::replicated_state::{ReplicatedState, Update};
 
 /// Messages that may wait for the hub. Senders then wait as well.
 const INBOX_CAPACITY: usize = 1024;

@@ -9,7 +9,7 @@ use proto::jobs::v1::{Arrival, GivenUpJob, InspectRequest, Inspection};
 use runtime::{BoxError, CancellationToken};
 use tonic::{Request, Response, Status};
 
-use crate::core::encoding::write_time;
+use crate::core::state::encoding::write_time;
 use crate::core::{Arrivals, Authority, GivenUpTick, Recipients};
 use crate::hub::HubHandle;
 use crate::replica::Replica;

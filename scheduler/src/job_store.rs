@@ -11,12 +11,12 @@ use raft::Leadership;
 use crate::core::{
     Audience, Job, JobRecord, JobView, Jobs, MAX_INLINE, RequestId, Selection, Sizes, Spec, UploadId, may_repeat,
 };
-use crate::format;
+use crate::grpc::status::Refusal;
 use crate::hub::{HubHandle, Input, MAX_WRITE};
-use crate::limits::Limits;
 use crate::replica::Replica;
-use crate::replicated_state::{ApplyResult, FORMAT_2};
-use crate::status::Refusal;
+use crate::storage::format;
+use crate::storage::limits::Limits;
+use crate::storage::replicated_state::{ApplyResult, FORMAT_2};
 
 /// Number and size of the jobs that are deleted in one step. Other requests are served between two steps.
 const AT_ONCE: usize = 1000;

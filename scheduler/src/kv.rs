@@ -22,9 +22,9 @@ pub use refusal::Refusal;
 pub use service::KvService;
 
 use crate::core::{Job, JobRecord, JobView, RequestId, Selection};
+use crate::grpc::status;
 use crate::job_store::JobStore;
-use crate::replicated_state::ApplyResult;
-use crate::status;
+use crate::storage::replicated_state::ApplyResult;
 
 /// Access to the jobs.
 pub trait JobTable: Send + Sync + 'static {

@@ -25,42 +25,20 @@
 #![allow(missing_docs, reason = "no other service uses this library")]
 
 pub mod actors;
-pub mod address;
 pub mod args;
-mod backlog;
 pub mod backup;
-mod ballast;
-mod caller;
-mod clock;
-pub mod codec;
 pub mod core;
-pub mod format;
 pub mod grpc;
 pub mod hub;
 mod inspection;
 pub mod job_store;
 pub mod kv;
-pub mod limits;
-mod links;
 pub mod metrics;
 pub mod namespaces;
-mod opening;
-pub mod outbox;
-mod paths;
-mod quantity;
-mod readiness;
 pub mod repair;
 pub mod replica;
-pub mod replicated_state;
-pub mod scaling;
-pub mod status;
-pub mod stopping;
+pub mod storage;
 pub mod takeover;
-pub mod timekeeping;
-mod undelivered;
-pub mod upkeep;
-pub mod volume;
-mod wire;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -81,20 +59,20 @@ use tonic::service::Routes;
 
 use crate::actors::{Actors, Surroundings};
 use crate::args::Config;
-use crate::backlog::Backlog;
 use crate::backup::BackupService;
 use crate::grpc::{LeaderClient, LeaderService, SidecarServer, SidecarService};
 use crate::hub::{Hub, HubHandle, HubParts, LinksService, UplinkTask};
 use crate::inspection::Inspector;
 use crate::job_store::JobStore;
-use crate::limits::Limits;
 use crate::metrics::Metrics;
+use crate::metrics::backlog::Backlog;
 use crate::namespaces::NamespacesTask;
-use crate::opening::{Opened, Opening};
-use crate::paths::{STORE_FILE, UPSTREAM_FOLDER};
 use crate::repair::{RepairService, RepairTask, Restart};
 use crate::replica::Replica;
-use crate::stopping::AddressFate;
+use crate::replica::opening::{Opened, Opening};
+use crate::replica::stopping::AddressFate;
+use crate::storage::limits::Limits;
+use crate::storage::paths::{STORE_FILE, UPSTREAM_FOLDER};
 use crate::takeover::{TakeoverTask, UpstreamFolder};
 
 /// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
@@ -138,7 +116,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     runtime::refuse_root(config.root_allowed)?;
     let kube = config.kube.clone();
-    let limit = if kube.is_some() { SHUTDOWN_LIMIT + scaling::OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
+    let limit = if kube.is_some() { SHUTDOWN_LIMIT + replica::scaling::OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
     let has_pod_address = kube.is_some() && config.broadcast.given.is_none();
     let address = if has_pod_address { AddressFate::Vanishes } else { AddressFate::Stays };
     let started = start(config).await.map_err(|error| fatal(&error))?;
@@ -147,10 +125,10 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let leave = async move {
         is_stopped.store(true, Ordering::Relaxed);
         if let Some(kube) = &kube {
-            tokio::join!(scaling::let_others_leave(kube, &leaving), sleep(runtime::PROXY_DELAY));
+            tokio::join!(replica::scaling::let_others_leave(kube, &leaving), sleep(runtime::PROXY_DELAY));
         }
         serving.not_ready();
-        stopping::leave(&leaving, &hub, Some(&placement), address).await;
+        replica::stopping::leave(&leaving, &hub, Some(&placement), address).await;
     };
     let outcome = tasks.until_shutdown_after(Box::pin(leave), limit).await;
     node.close().await;
@@ -276,11 +254,13 @@ async fn spawn_metrics(tasks: &mut TaskSet, config: &Config, registry: Registry)
 }
 
 fn spawn_upkeep(tasks: &mut TaskSet, replica: &Replica, jobs: &JobStore, hub: &HubHandle, metrics: &Metrics) {
-    tasks.spawn("scheduler.upkeep", |stop| upkeep::run(replica.clone(), jobs.clone(), stop));
-    tasks.spawn("scheduler.format", |stop| format::run(replica.clone(), stop));
-    tasks.spawn("scheduler.timekeeping", |stop| timekeeping::run(replica.clone(), jobs.clone(), stop));
+    tasks.spawn("scheduler.upkeep", |stop| storage::upkeep::run(replica.clone(), jobs.clone(), stop));
+    tasks.spawn("scheduler.format", |stop| storage::format::run(replica.clone(), stop));
+    tasks.spawn("scheduler.timekeeping", |stop| replica::clock_skew::run(replica.clone(), jobs.clone(), stop));
     metrics.health.last_repair.set(repair::last_repair(jobs.limits().store()).map_or(0, jiff::Timestamp::as_second));
-    tasks.spawn("scheduler.undelivered", |stop| undelivered::run(replica.clone(), hub.clone(), metrics.clone(), stop));
+    tasks.spawn("scheduler.undelivered", |stop| {
+        metrics::undelivered::run(replica.clone(), hub.clone(), metrics.clone(), stop)
+    });
 }
 
 fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, replica: Replica, limits: Limits) {
@@ -290,7 +270,7 @@ fn spawn_health(tasks: &mut TaskSet, listener: TcpListener, health: &Health, rep
     up.ready();
     tasks.spawn("scheduler.health", |stop| async move {
         let _up = up;
-        admin::serve_health(listener, health, readiness::routes(replica, limits), stop).await
+        admin::serve_health(listener, health, replica::readiness::routes(replica, limits), stop).await
     });
 }
 

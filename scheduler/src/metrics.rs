@@ -1,8 +1,10 @@
 //! Names, types and labels of metrics are an API. Most are upstream's.
 
+pub(crate) mod backlog;
 mod etcd;
 mod health;
 mod limits;
+pub(crate) mod undelivered;
 mod without_sidecar;
 
 use std::time::Duration;

@@ -15,10 +15,10 @@ use runtime::health::Target;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::Notify;
 
-use crate::clock;
 use crate::core::{Fate, Jobs, Orphans, Selection};
+use crate::grpc::status::Refusal;
 use crate::job_store::JobStore;
-use crate::status::Refusal;
+use crate::replica::clock;
 
 /// Interval of clean-ups without an event. Another replica may have been the leader at the last event.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(10);

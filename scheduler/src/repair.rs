@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `verify` | reads all files in the background |
 //! | `disk` | tells a failing disk from damage |
-//! | `task` | what a replica does about its [health](raft::Health), and the [steps](crate::core::recovery) of the command |
+//! | `task` | what a replica does about its [health](raft::Health), and the [steps](crate::core::cluster::recovery) of the command |
 //! | `restart` | starts the process again in place, because only then are all files closed |
 //! | `files` | the copy that is set aside, and the marks beside the store |
 //! | `salvage` | makes a new store of what is readable |

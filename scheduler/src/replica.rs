@@ -1,4 +1,14 @@
 //! This replica's member of the cluster, with its copy of the jobs.
+//!
+//! This directory has its life from `opening` to `stopping`, its address and its clock.
+
+pub mod address;
+pub(crate) mod clock;
+pub mod clock_skew;
+pub(crate) mod opening;
+pub(crate) mod readiness;
+pub mod scaling;
+pub mod stopping;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,9 +16,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use raft::{Durable as _, Faults, Leadership, Machine, Node};
 use tokio::task::JoinError;
 
-pub use crate::clock::{Clock, simulate_clock};
-use crate::replicated_state::ReplicatedState;
-use crate::volume::Volume;
+pub use crate::replica::clock::{Clock, simulate_clock};
+use crate::storage::replicated_state::ReplicatedState;
+use crate::storage::volume::Volume;
 
 /// Clones share all parts.
 #[derive(Clone)]

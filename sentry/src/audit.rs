@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use proto::sentry::v1::SignCertificateRequest;
 use runtime::log_limiter::{LogLimiter, cut};
 
-use crate::core::approval::Caller;
-use crate::core::images::Images;
+use crate::core::issuance::approval::Caller;
+use crate::core::issuance::images::Images;
 use crate::crypto;
 use crate::issuer::Issued;
 use crate::status::SignError;

@@ -1,6 +1,6 @@
 //! Reconciles the trust bundle: the stored one, its public copy, and the one that this replica signs with.
 //!
-//! [`crate::core::reconcile`] makes all decisions; this module reads, writes and waits. The store is read every few
+//! [`crate::core::bundle::reconcile`] makes all decisions; this module reads, writes and waits. The store is read every few
 //! seconds, so a change needs no restart and closes no connection. Errors never remove the bundle in use.
 
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::clock::{ApiClock, unix_now};
 use crate::core::bundle::Bundle;
-use crate::core::bundle_error::BundleError;
-use crate::core::jwks::JwtBundle;
-use crate::core::jwt::Algorithm;
-use crate::core::keys::{PrivateKey, PrivateKeyError};
-use crate::core::reconcile::{
+use crate::core::bundle::error::BundleError;
+use crate::core::bundle::reconcile::{
     Action, JwtRules, JwtSource, Problem, ReplicaState, X509Source, next_action, wanted_copy,
 };
-use crate::core::snapshot::{Snapshot, StoredRotation};
-use crate::core::validity::Lifetimes;
+use crate::core::bundle::snapshot::{Snapshot, StoredRotation};
+use crate::core::issuance::validity::Lifetimes;
+use crate::core::keys::{PrivateKey, PrivateKeyError};
+use crate::core::tokens::jwks::JwtBundle;
+use crate::core::tokens::jwt::Algorithm;
 use crate::crypto::{self, CryptoError};
 use crate::events::Events;
 use crate::external::ExternalIssuer;

@@ -21,9 +21,9 @@ use parking_lot::Mutex;
 use runtime::{BoxError, CancellationToken};
 use serde::de::DeserializeOwned;
 
-use crate::core::certificate_id::CertificateId;
-use crate::core::held_roots::HeldRoots;
-use crate::core::pod_identity::Pod;
+use crate::core::bundle::certificate_id::CertificateId;
+use crate::core::issuance::pod_identity::Pod;
+use crate::core::rotation::held_roots::HeldRoots;
 pub use anchor_watch::AnchorWatch;
 use cache::{Cache, all_pods, read};
 use configuration::ConfigurationObject;

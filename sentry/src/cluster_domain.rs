@@ -15,7 +15,7 @@ use runtime::{BoxError, CancellationToken};
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
-use crate::core::dns_names::ClusterNames;
+use crate::core::issuance::dns_names::ClusterNames;
 
 /// Same limit as upstream.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(2);

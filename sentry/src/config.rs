@@ -8,8 +8,8 @@ use literals::duration::GoDuration;
 use runtime::args::{HealthArgs, KubeArgs, MetricsArgs};
 
 use crate::args::{Args, JwtArgs, OidcArgs, RotationArgs};
-use crate::core::go_url::url_fault;
-use crate::core::jwt::{Algorithm, UnknownAlgorithm};
+use crate::core::tokens::go_url::url_fault;
+use crate::core::tokens::jwt::{Algorithm, UnknownAlgorithm};
 use crate::external::config::{ExternalConfig, ExternalError};
 use crate::store::ItemNames;
 

@@ -5,9 +5,9 @@ use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeySize};
 use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, RSA_PKCS1_SHA256, RsaEncoding};
 
-use crate::core::jwt::{Algorithm, Hash};
+use crate::core::issuance::profile::Serial;
 use crate::core::keys::{KeyType, Pair, PrivateKey};
-use crate::core::profile::Serial;
+use crate::core::tokens::jwt::{Algorithm, Hash};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the crypto library could not {0}")]

@@ -4,10 +4,10 @@ use identity::SpiffeId;
 use rcgen::CertifiedIssuer;
 
 use crate::core::bundle::{StoredX509, X509Bundle};
+use crate::core::issuance::profile::{Authority, Role, copy_of_root};
+use crate::core::issuance::validity::{Lifetimes, Validity};
 use crate::core::keys::{PrivateKey, pem_block};
-use crate::core::profile::{Authority, Role, copy_of_root};
 use crate::core::rotation::Successor;
-use crate::core::validity::{Lifetimes, Validity};
 use crate::crypto::{self, CryptoError};
 
 /// Lifetime of a new root and its issuer.

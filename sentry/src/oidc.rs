@@ -25,7 +25,7 @@ use webhook_server::{Counters, Limits, Server, not_found, text};
 
 use crate::config::TlsFiles;
 use crate::core::bundle::Bundle;
-use crate::core::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse, Resource};
+use crate::core::tokens::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse, Resource};
 use crate::issuer::Issuer;
 
 /// Clients may be far away, and send no bodies.

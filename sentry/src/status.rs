@@ -6,9 +6,9 @@
 use tokio::task::JoinError;
 use tonic::{Code, Status};
 
-use crate::core::approval::ApproveError;
-use crate::core::csr::CsrError;
-use crate::core::jwt::AudienceError;
+use crate::core::issuance::approval::ApproveError;
+use crate::core::issuance::csr::CsrError;
+use crate::core::tokens::jwt::AudienceError;
 use crate::crypto::CryptoError;
 use crate::issuer::IssueError;
 use crate::validators::AuthError;

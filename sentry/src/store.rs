@@ -15,7 +15,7 @@ pub use items::ItemNames;
 pub use kubernetes::{KubeStore, TRUST_BUNDLE};
 pub use read::{Read, Revision};
 
-use crate::core::snapshot::{PublicCopy, Snapshot};
+use crate::core::bundle::snapshot::{PublicCopy, Snapshot};
 
 #[derive(Debug, Clone)]
 pub enum Store {

@@ -10,7 +10,7 @@ use literals::duration::GoDuration;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::core::validity::{LifetimeError, Lifetimes};
+use crate::core::issuance::validity::{LifetimeError, Lifetimes};
 
 /// Helm installs sentry before its Configuration, because it applies custom resources last.
 const WAIT_LIMIT: Duration = Duration::from_secs(20);

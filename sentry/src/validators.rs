@@ -10,8 +10,8 @@ pub mod kubernetes;
 use proto::sentry::v1::sign_certificate_request::TokenValidator;
 
 use crate::call_context::CallContext;
-use crate::core::approval::Caller;
-use crate::core::identity_request::IdentityRequest;
+use crate::core::issuance::approval::Caller;
+use crate::core::issuance::identity_request::IdentityRequest;
 pub use error::AuthError;
 use jwks::JwksValidator;
 use kubernetes::KubernetesValidator;

@@ -10,8 +10,8 @@ use super::args::Args;
 use super::files::{self, Error, name};
 use super::render;
 use super::walk::{self, Found};
+use crate::core::output::words::{count, printable, some};
 use crate::core::repository::Manifest;
-use crate::core::words::{count, printable, some};
 
 /// The objects of the files.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use rules::{Finding, Severity};
 
-use crate::core::words::count;
+use crate::core::output::words::count;
 
 /// Writes each finding as a paragraph.
 pub fn write_findings(findings: &[Finding], out: &mut impl Write) -> io::Result<()> {

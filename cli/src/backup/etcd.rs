@@ -15,8 +15,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use crate::cluster::Cluster;
+use crate::core::facts::role::Role;
 use crate::core::jobs::{COUNTERS, JOBS};
-use crate::core::role::Role;
 use crate::{control_plane, jobs};
 
 const LIMIT: Duration = Duration::from_mins(1);

@@ -15,7 +15,7 @@ use super::etcd::{Etcd, Stored};
 use super::files::{complete, create, draft};
 use crate::cluster::Cluster;
 use crate::core::backup::{Readable, UPSTREAM_JOBS, readable_by_upstream};
-use crate::core::words::{printable, some};
+use crate::core::output::words::{printable, some};
 
 /// Requests at a time, so that they share the writes to etcd's disk.
 const AT_ONCE: usize = 32;

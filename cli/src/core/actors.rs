@@ -7,10 +7,10 @@ use rules::nearest;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::resource::Resource;
-use super::sidecar::Sidecar;
-use super::view::{Block, Cell};
-use super::words::{count, items, some, text};
+use super::facts::resource::Resource;
+use super::facts::sidecar::Sidecar;
+use super::output::view::{Block, Cell};
+use super::output::words::{count, items, some, text};
 
 /// How the sidecars of a namespace find the owner of an actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,8 +200,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::core::facts::seen::Unseen;
     use crate::core::sample;
-    use crate::core::seen::Unseen;
 
     const RING: Hash = Hash::Ring { replication_factor: actor_owner::REPLICATION_FACTOR };
 

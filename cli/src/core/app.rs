@@ -7,15 +7,15 @@ use rules::{Finding, Severity, nearest};
 use serde::Serialize;
 
 use super::actors::Actors;
-use super::certificate::{Certificate, Trust};
-use super::delivery::{self, Delivery, Sent};
+use super::facts::certificate::{Certificate, Trust};
+use super::facts::delivery::{self, Delivery, Sent};
+use super::facts::resource::{Gap, Resource, Survey, incomplete, none_unless};
+use super::facts::seen::{self, Seen};
+use super::facts::sidecar::Sidecar;
 use super::health::{AppHealth, Apps};
 use super::jobs::Jobs;
-use super::resource::{Gap, Resource, Survey, incomplete, none_unless};
-use super::seen::{self, Seen};
-use super::sidecar::Sidecar;
-use super::view::{Block, Cell, Tone};
-use super::words::{count, some, span};
+use super::output::view::{Block, Cell, Tone};
+use super::output::words::{count, some, span};
 
 /// The text shows this many jobs; the JSON has all.
 const JOBS: usize = 10;
@@ -314,9 +314,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::core::facts::seen::Unseen;
+    use crate::core::output::view::{Colours, text};
     use crate::core::sample;
-    use crate::core::seen::Unseen;
-    use crate::core::view::{Colours, text};
 
     fn described(reports: Vec<Seen<serde_json::Value>>) -> String {
         let survey = sample::shop();

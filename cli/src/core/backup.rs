@@ -9,9 +9,9 @@ use proto::scheduler::v1::StoredJob;
 use schedule::{Schedule, ScheduleError};
 use serde_json::{Value, json};
 
-use super::certificate::{chain_end, in_secret, issuer_chain};
-use super::object::typed;
-use super::words::when;
+use super::facts::certificate::{chain_end, in_secret, issuer_chain};
+use super::facts::object::typed;
+use super::output::words::when;
 
 /// As `scheduler backup` writes it.
 pub const JOBS: &str = "jobs.backup";

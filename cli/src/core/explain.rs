@@ -1,9 +1,9 @@
 //! `explain`: the rules of `analyze`, and the pages of the manual.
 
+pub mod manual;
+
 use rules::Rule;
 use rules::rule::ALL;
-
-use super::manual;
 
 /// The text about a rule, a page or a section.
 pub fn topic(topic: &str) -> Result<String, String> {

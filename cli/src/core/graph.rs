@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rules::Severity;
 
+use super::facts::resource::{Resource, Survey};
 use super::health::{AppHealth, Health};
-use super::resource::{Resource, Survey};
 use super::traffic::Kind;
 
 #[derive(Debug, Default)]
@@ -111,7 +111,7 @@ impl Graph {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::metrics::Metrics;
+    use crate::core::facts::metrics::Metrics;
     use crate::core::sample;
     use crate::core::traffic::Scrape;
 

@@ -12,9 +12,9 @@ use proto::scheduler::v1::{JobMetadata, StoredCounter, StoredJob};
 use schedule::Schedule;
 use serde::Serialize;
 
-use super::given_up::{self, GivenUp};
-use super::view::{Block, Cell, Tone};
-use super::words::{count, span, when};
+use super::facts::given_up::{self, GivenUp};
+use super::output::view::{Block, Cell, Tone};
+use super::output::words::{count, span, when};
 
 pub const JOBS: &str = "dapr/jobs/";
 pub const COUNTERS: &str = "dapr/counters/";

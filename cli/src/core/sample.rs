@@ -5,12 +5,12 @@ use rules::{Inventory, Object};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::facts::pod::Pod;
+use super::facts::resource::Survey;
+use super::facts::seen::Seen;
+use super::facts::sidecar::Sidecar;
 use super::health::{Apps, Evidence};
 use super::jobs::Jobs;
-use super::pod::Pod;
-use super::resource::Survey;
-use super::seen::Seen;
-use super::sidecar::Sidecar;
 
 pub fn now() -> Timestamp {
     "2026-01-01T12:00:00Z".parse().unwrap()
@@ -114,7 +114,7 @@ pub fn pod_with(name: &str, tag: &str, arguments: &[&str]) -> Pod {
 }
 
 /// What sentry publishes after the command `retire` for this root.
-pub fn retired(root: &super::certificate::Certificate) -> super::certificate::RetiredRoots {
+pub fn retired(root: &super::facts::certificate::Certificate) -> super::facts::certificate::RetiredRoots {
     let config_map = json!({"metadata": {"annotations": {"dapr.io/retired-roots": format!("00,{}", root.key)}}});
-    super::certificate::RetiredRoots::of(&serde_json::from_value(config_map).unwrap())
+    super::facts::certificate::RetiredRoots::of(&serde_json::from_value(config_map).unwrap())
 }

@@ -2,10 +2,10 @@
 
 use jiff::Timestamp;
 
+use super::facts::resource::{Resource, Survey, findings_table, incomplete, none_unless};
 use super::health::Apps;
-use super::resource::{Resource, Survey, findings_table, incomplete, none_unless};
-use super::view::{Block, Cell, Tone};
-use super::words::some;
+use super::output::view::{Block, Cell, Tone};
+use super::output::words::some;
 
 pub fn view(resource: &Resource, survey: &Survey, apps: &Apps, now: Timestamp) -> Vec<Block> {
     let names_it = |app_id: &str| {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::pod::Pod;
-use super::seen::{self, Seen};
-use super::view::{Block, Cell, Tone};
-use super::words::count;
+use super::facts::pod::Pod;
+use super::facts::seen::{self, Seen};
+use super::output::view::{Block, Cell, Tone};
+use super::output::words::count;
 
 #[derive(Debug, Serialize)]
 pub struct Versions {

@@ -5,9 +5,9 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
 use crate::cluster::Cluster;
+use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::restart::controller::{Controller, RESTARTED_AT, RESTARTED_BY_PLUGIN};
 use crate::core::restart::target::{Name, Target};
-use crate::core::seen::{Seen, Unseen};
 
 /// Flux removes the fields of other managers that it takes for kubectl, which would restart the workload again.
 const FIELD_MANAGER: Option<&str> = Some("flux-client-side-apply");

@@ -1,7 +1,7 @@
 //! The colour and the link of a cell, in tables and in pictures.
 
 use crate::collection::escaped;
-use crate::core::view::Tone;
+use crate::core::output::view::Tone;
 
 pub fn class(tone: Tone) -> Option<&'static str> {
     match tone {

@@ -6,8 +6,8 @@ use maud::{DOCTYPE, Markup, html};
 use super::cell::class;
 use super::options::Options;
 use super::table::table;
-use crate::core::view::Block;
-use crate::core::words::printable;
+use crate::core::output::view::Block;
+use crate::core::output::words::printable;
 
 /// Seconds after which a page loads itself again.
 const REFRESH: u8 = 30;
@@ -105,8 +105,8 @@ pub fn blocks(blocks: &[Block], options: &Options, root: &str) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::output::view::Cell;
     use crate::core::sample;
-    use crate::core::view::Cell;
 
     #[test]
     fn text_of_users_stays_text_also_in_links() {

@@ -16,11 +16,12 @@ use maud::html;
 use super::options::Options;
 use super::site::{Site, respond};
 use super::{picture, snapshots};
-use crate::core::event::{self, Event};
+use crate::core::facts::certificate;
+use crate::core::facts::event::{self, Event};
+use crate::core::facts::resource::{findings_table, incomplete};
 use crate::core::graph::Graph;
-use crate::core::resource::{findings_table, incomplete};
-use crate::core::view::Block;
-use crate::core::{self, certificate, usage};
+use crate::core::output::view::Block;
+use crate::core::{self, usage};
 use crate::{apps, check, connection, control_plane, health, inventory, jobs};
 
 /// Apps in the picture of a namespace, and pictures on a page.
@@ -158,7 +159,7 @@ async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
             "Arrows are calls, and thick lines have had traffic, since the sidecars started. A thin line is only "
             "declared, and a dashed one by a resource without scopes. Red means that requests fail."
         }
-        @if unread > 0 { p.warning { "The traffic of " (core::words::count(unread, "app")) " is not known." } }
+        @if unread > 0 { p.warning { "The traffic of " (core::output::words::count(unread, "app")) " is not known." } }
         @for (namespace, graph) in &graphs { h2 { (namespace) } (picture::draw(graph, namespace, &site.base)) }
         @if wanted.is_empty() { p.muted { "No app is found." } }
         @if wanted.len() > PICTURES { p.warning { (wanted.len() - PICTURES) " more namespaces are not drawn: use the filter." } }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::cell::{class, link};
 use crate::core::graph::{Graph, Node};
-use crate::core::words::{count, printable};
+use crate::core::output::words::{count, printable};
 
 const WIDTH: usize = 230;
 const HEIGHT: usize = 42;

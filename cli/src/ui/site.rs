@@ -13,9 +13,9 @@ use super::options::Options;
 use crate::cluster::Cluster;
 use crate::connection;
 use crate::connection::{CHECK_TIME, TIME};
+use crate::core::facts::resource::Survey;
 use crate::core::health::Apps;
-use crate::core::resource::Survey;
-use crate::core::view::Block;
+use crate::core::output::view::Block;
 use crate::health::{self, Asked};
 
 /// The time for which a page with many apps begins to ask further sidecars. The health of the rest is not known.

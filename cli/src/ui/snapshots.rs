@@ -16,7 +16,7 @@ use super::html::Frame;
 use super::options::Options;
 use super::site::{Site, respond};
 use super::timeline;
-use crate::core::view::Block;
+use crate::core::output::view::Block;
 use crate::core::workflow::{Filter, Workflows};
 use crate::workflows;
 

@@ -4,8 +4,8 @@ use maud::{Markup, html};
 
 use super::cell::{class, link};
 use super::options::Options;
-use crate::core::view::Cell;
-use crate::core::words::printable;
+use crate::core::output::view::Cell;
+use crate::core::output::words::printable;
 
 /// Rows of a table on one page.
 const ROWS: usize = 200;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use maud::{Markup, html};
 
 use super::picture::short;
-use crate::core::words::span;
+use crate::core::output::words::span;
 use crate::core::workflow::Instance;
 use crate::core::workflow::history::Kind;
 

@@ -1,5 +1,5 @@
 //! The commands that read a cluster, run as a user runs them, with a mock of the API server and of the pods behind it.
-//! `e2e/tests/compat_check.rs` runs them on a real cluster.
+//! `e2e/tests/plugin/compat_check.rs` runs them on a real cluster.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "helpers of tests")]
 
 mod api_server;

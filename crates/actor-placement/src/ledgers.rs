@@ -77,7 +77,8 @@ mod tests {
     use identity::Caller;
 
     use super::*;
-    use crate::core::{Claim, Host, LONGEST_NAME, MOST_TYPE_BYTES, Operation, Protocol, authorize};
+    use crate::core::authorize;
+    use crate::core::{Claim, Host, LONGEST_NAME, MOST_TYPE_BYTES, Operation, Protocol};
 
     /// Whether a host is accepted whose names repeat this text, and how long its record is.
     fn record_of(text: &str, bytes: usize) -> (bool, usize) {

@@ -1,4 +1,13 @@
 //! A running member of a cluster.
+//!
+//! This directory has its life from `start` to `stopping`, and the `tasks` that must run beside it.
+
+pub mod options;
+pub mod start;
+pub mod start_error;
+pub mod status;
+pub mod stopping;
+pub mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,15 +28,15 @@ use tonic::Status as Refusal;
 
 use crate::MAX_RECORD;
 use crate::core::majority;
-use crate::gate::WriteGate;
-use crate::liveness::Liveness;
-use crate::local_node::LocalNode;
-use crate::machine::{Checkpoints, Raft};
-use crate::network::Peers;
-use crate::options::Options;
-use crate::service::PeerService;
-use crate::status::{Leadership, Status};
-use crate::store::{Origin, Store};
+use crate::election::liveness::Liveness;
+use crate::election::write_gate::WriteGate;
+use crate::log::store::{Origin, Store};
+use crate::membership::local_node::LocalNode;
+use crate::node::options::Options;
+use crate::node::status::{Leadership, Status};
+use crate::state_machine::{Checkpoints, Raft};
+use crate::transport::network::Peers;
+use crate::transport::service::PeerService;
 use crate::types::{ClusterId, Contact, Member, Metrics, NodeId, Record, Types};
 
 /// Why a record was not committed.

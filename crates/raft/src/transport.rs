@@ -1,6 +1,16 @@
 //! Carries requests to other members over gRPC.
+//!
+//! This directory has both ends of the Raft port: `network` sends requests, and `service` answers them. Each request
+//! names its cluster and its member.
 
+pub mod batching;
 mod client;
+pub mod codec;
+pub mod credentials;
+pub mod network;
+pub mod server;
+pub mod service;
+pub mod uplink;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +25,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use self::client::Client;
-use crate::credentials::Credentials;
+use crate::transport::credentials::Credentials;
 
 /// A channel that was not used for so long is closed when another one is opened: its member has moved.
 const UNUSED_LIMIT: Duration = Duration::from_mins(1);

@@ -5,8 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::type_config::alias;
 
-use crate::openraft_runtime::Runtime;
-use crate::random::random_id;
+use crate::async_runtime::Runtime;
+use crate::async_runtime::random::random_id;
 
 /// Node id, drawn at random when a member's log is created and stored with the log. A member that lost its log gets
 /// another id, and is a new member to Raft.

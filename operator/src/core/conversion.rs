@@ -13,13 +13,14 @@
 //! The API server converts every object of a list, and one failure fails the list. So a field of an unexpected type
 //! is left as it is. Of the metadata only the annotation changes; the API server ignores other changes.
 
+pub mod crd_claim;
 mod form;
 
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use self::form::Form;
-use super::raw_json::{RawMap, map, present, raw_map, raw_text};
+use super::encoding::raw_json::{RawMap, map, present, raw_map, raw_text};
 
 const V1: &str = "dapr.io/v1alpha1";
 const V2: &str = "dapr.io/v2alpha1";

@@ -1,4 +1,12 @@
 //! Finds the [hazards](Hazard) of an eviction in a pod's controller, and in what came of earlier evictions.
+//!
+//! The reasons for an eviction are in `watchdog`, `old_roots` and `stranded`.
+
+pub mod controller;
+pub mod label_selector;
+pub mod old_roots;
+pub mod stranded;
+pub mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

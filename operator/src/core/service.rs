@@ -4,13 +4,16 @@
 //! only what the operator owns. Labels, annotations and fields of others stay; what upstream's operator wrote
 //! counts as the operator's own.
 
+pub mod owners;
+pub mod pacing;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use literals::{is_truthy, names};
 use serde_json::{Map, Value, json};
 
-use super::label_selector;
+use super::eviction::label_selector;
 
 const METRICS_PORT: i32 = 9090;
 const GRPC_PORT: i32 = 50001;

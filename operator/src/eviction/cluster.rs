@@ -18,9 +18,9 @@ use serde_json::Value;
 use tokio::time::timeout;
 use upgrade_hooks::{PLACEMENT, SCHEDULER};
 
-use crate::core::controller::{Controller, controller_of, is_job, is_known};
+use crate::core::eviction::controller::{Controller, controller_of, is_job, is_known};
+use crate::core::eviction::watchdog::{INJECTOR, WEBHOOK, WebhookSelectors, is_injector_ready};
 use crate::core::eviction::{Replica, Replicas, is_ready};
-use crate::core::watchdog::{INJECTOR, WEBHOOK, WebhookSelectors, is_injector_ready};
 use crate::dynamic_resource::dynamic_api;
 use crate::pod_reader::all_pods;
 use crate::raw_object::RawObject;

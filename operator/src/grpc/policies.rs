@@ -10,11 +10,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::core::api_kind::ApiKind;
-use crate::core::app_pod;
-use crate::core::index::Caller;
-use crate::core::object_problem::{ObjectProblem, ProblemReport};
-use crate::core::object_version::{Change, Event, ObjectVersion};
-use crate::core::sidecar_version::{self, SidecarVersion};
+use crate::core::distribution::app_pod;
+use crate::core::distribution::index::Caller;
+use crate::core::distribution::object_version::{Change, Event, ObjectVersion};
+use crate::core::distribution::sidecar_version::{self, SidecarVersion};
+use crate::core::reporting::object_problem::{ObjectProblem, ProblemReport};
 use crate::pod_reader::{PodReader, PodsUnreadable, Search};
 use crate::resource_store::ResourceStore;
 

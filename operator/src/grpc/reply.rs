@@ -15,8 +15,8 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
 use super::policies::Policies;
-use crate::core::frame::{self, Chunks};
-use crate::core::object_version::Event;
+use crate::core::distribution::object_version::Event;
+use crate::core::encoding::frame::{self, Chunks};
 use crate::resource_store::event_stream::EventStream;
 use crate::resource_store::send_tracker::SendTracker;
 use crate::status::Refusal;

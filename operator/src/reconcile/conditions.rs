@@ -22,11 +22,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::rollout::Rollout;
 use crate::core::api_kind::ApiKind;
-use crate::core::condition::StatusMode;
-use crate::core::object::ObjectKey;
-use crate::core::problem_events::{News, ProblemEvents};
-use crate::core::review::{Name, review};
-use crate::core::status_queue::{StatusQueue, Write};
+use crate::core::encoding::object::ObjectKey;
+use crate::core::reporting::condition::StatusMode;
+use crate::core::reporting::problem_events::{News, ProblemEvents};
+use crate::core::reporting::review::{Name, review};
+use crate::core::reporting::status_queue::{StatusQueue, Write};
 use crate::dynamic_resource::{dynamic_api, reference_to, resource_of};
 use crate::raw_object::RawObject;
 use crate::resource_store::ResourceStore;

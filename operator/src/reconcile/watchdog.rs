@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep_until};
 
 use self::reporter::Reporter;
 use crate::args::WatchdogPeriod;
-use crate::core::controller::controller_of;
+use crate::core::eviction::controller::controller_of;
+use crate::core::eviction::watchdog::{self, Candidate, Labelling, Verdict};
 use crate::core::eviction::{PATIENCE, is_ready};
-use crate::core::watchdog::{self, Candidate, Labelling, Verdict};
 use crate::dynamic_resource::dynamic_api;
 use crate::eviction::cluster::{ApiError, call};
 use crate::eviction::{Gate, Outcome, Request};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::core::owners::Reading;
+use crate::core::service::owners::Reading;
 use crate::core::service::{TEMPLATE_KEYS, Workload, WorkloadKey, WorkloadKind};
 use crate::dynamic_resource::dynamic_resource;
 

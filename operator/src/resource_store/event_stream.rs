@@ -7,9 +7,9 @@ use std::task::{Context, Poll};
 use super::stream_queue::StreamQueue;
 use super::{ResourceStore, Shard};
 use crate::core::api_kind::{ApiKind, Served as _};
-use crate::core::index::{Caller, Sent};
-use crate::core::object_version::Event;
-use crate::core::sidecars::StreamId;
+use crate::core::distribution::index::{Caller, Sent};
+use crate::core::distribution::object_version::Event;
+use crate::core::distribution::sidecars::StreamId;
 
 /// Dropping it closes the stream.
 pub struct EventStream {

@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::core::api_kind::ApiKind;
-use crate::core::condition::Digest;
-use crate::core::manifest::Manifest;
-use crate::core::object::ObjectKey;
-use crate::core::review::Name;
+use crate::core::encoding::object::ObjectKey;
+use crate::core::reporting::condition::Digest;
+use crate::core::reporting::manifest::Manifest;
+use crate::core::reporting::review::Name;
 
 /// Time from a change to the review, in which the objects that are applied with it arrive.
 const SETTLE: Duration = Duration::from_secs(1);

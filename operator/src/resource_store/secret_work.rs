@@ -6,7 +6,7 @@ use identity::Namespace;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::core::object::ObjectKey;
+use crate::core::encoding::object::ObjectKey;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SecretWork {

@@ -7,7 +7,7 @@ use identity::Namespace;
 use runtime::CancellationToken;
 
 use super::{ResourceStore, Shard};
-use crate::core::old_versions::Memory;
+use crate::core::distribution::old_versions::Memory;
 
 /// Tracks the messages of one connection.
 pub struct SendTracker {

@@ -8,9 +8,9 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use crate::core::api_kind::ApiKind;
-use crate::core::event_queue::EventQueue;
-use crate::core::object_version::Event;
-use crate::core::sidecars::{Sidecar, StreamId};
+use crate::core::distribution::event_queue::EventQueue;
+use crate::core::distribution::object_version::Event;
+use crate::core::distribution::sidecars::{Sidecar, StreamId};
 
 /// Events that wait until the connection takes them.
 #[derive(Debug)]

@@ -19,8 +19,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use webhook_server::{BodyError, SpareTime, not_found, read_body, text};
 
-use crate::core::advice::{self, Applied};
 use crate::core::api_kind::ApiKind;
+use crate::core::reporting::advice::{self, Applied};
 use crate::resource_store::ResourceStore;
 
 /// Limit for looking up a Secret. The API server waits 3 s.

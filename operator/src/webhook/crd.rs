@@ -1,7 +1,7 @@
 //! Keeps the conversion webhook in the Subscription CRD up to date: namespace and CA bundle.
 //!
 //! Checks the CRD when the trust anchors change and every few seconds, because `helm upgrade` and others overwrite
-//! it, and until it is repaired no object of the other version can be read. [`crate::core::crd_claim`] decides
+//! it, and until it is repaired no object of the other version can be read. [`crate::core::conversion::crd_claim`] decides
 //! whether to write. A CRD that is missing or cannot be changed is reported once and checked again with growing
 //! pauses. Readiness does not depend on it.
 
@@ -21,7 +21,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::metrics::WebhookMetrics;
-use crate::core::crd_claim::{Bundle, Claim, Found, State, Verdict};
+use crate::core::conversion::crd_claim::{Bundle, Claim, Found, State, Verdict};
 
 const CRD: &str = "subscriptions.dapr.io";
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";

@@ -10,7 +10,7 @@ use prometheus_client::registry::Registry;
 use webhook_server::Counters;
 
 use crate::core::conversion::Problem;
-use crate::core::crd_claim::{STATES, State};
+use crate::core::conversion::crd_claim::{STATES, State};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ProblemLabel {

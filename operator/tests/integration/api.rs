@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use operator::core::api_kind::ApiKind;
-use operator::core::app_configuration;
-use operator::core::index::{Caller, Phase};
-use operator::core::object::AppIdentity;
-use operator::core::secret_index::SecretState;
+use operator::core::distribution::app_configuration;
+use operator::core::distribution::index::{Caller, Phase};
+use operator::core::distribution::secret_index::SecretState;
+use operator::core::encoding::object::AppIdentity;
 use operator::sidecar_page::{self, ImageTags};
 use proto::operator::v1::operator_client::OperatorClient;
 use proto::operator::v1::{self as pb, ResourceEventType};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use identity::{AppId, Namespace};
 use operator::core::api_kind::ApiKind;
-use operator::core::index::{Caller, Phase};
-use operator::core::object::AppIdentity;
+use operator::core::distribution::index::{Caller, Phase};
+use operator::core::encoding::object::AppIdentity;
 use operator::metrics::Metrics;
 use operator::resource_store::ResourceStore;
 use operator::secrets::Secrets;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use identity::Namespace;
 use operator::core::api_kind::ApiKind;
-use operator::core::condition::StatusMode;
-use operator::core::secret_index::SecretState;
+use operator::core::distribution::secret_index::SecretState;
+use operator::core::reporting::condition::StatusMode;
 use operator::reconcile::conditions::Conditions;
 use operator::report;
 use operator::resource_store::ResourceStore;
@@ -72,8 +72,10 @@ impl Rig {
     }
 
     pub async fn observe(&self, secret: &str, observed: SecretState) {
-        let key =
-            operator::core::object::ObjectKey { namespace: Namespace::parse("shop").unwrap(), name: secret.into() };
+        let key = operator::core::encoding::object::ObjectKey {
+            namespace: Namespace::parse("shop").unwrap(),
+            name: secret.into(),
+        };
         self.cluster.until("a reference to the Secret", |_| self.store.refers_to_secret(&key)).await;
         self.store.observe_secrets(&key.namespace, vec![(key.name, observed)]);
     }

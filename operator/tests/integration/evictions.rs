@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use operator::args::WatchdogPeriod;
-use operator::core::watchdog::Labelling;
+use operator::core::eviction::watchdog::Labelling;
 use operator::old_roots::OldRoots;
 use operator::reconcile::watchdog::Watchdog;
 use operator::stranded_sidecars::StrandedSidecars;

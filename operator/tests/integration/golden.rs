@@ -9,8 +9,8 @@ use std::fs;
 use std::path::Path;
 
 use operator::core::api_kind::ApiKind;
-use operator::core::object;
-use operator::core::template::{Absence, Lookup, Rendered};
+use operator::core::encoding::object;
+use operator::core::encoding::template::{Absence, Lookup, Rendered};
 
 fn kind(name: &str) -> ApiKind {
     let found = ApiKind::ALL.into_iter().find(|kind| kind.name() == name);

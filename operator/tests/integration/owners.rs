@@ -1,7 +1,7 @@
 //! One owner for each Service: whatever happens in whatever order, it ends the same way, and
 //! then nothing is written any more.
 
-use operator::core::owners::{Action, Decision, Owners, Reading, ServiceKey, has_given_up};
+use operator::core::service::owners::{Action, Decision, Owners, Reading, ServiceKey, has_given_up};
 use operator::core::service::{Mtls, Workload, WorkloadKey, WorkloadKind};
 use proptest::prelude::*;
 use proptest::sample::Index;

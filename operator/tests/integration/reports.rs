@@ -1,7 +1,7 @@
 //! What the owner of a resource learns about its problems: from Events, the log and metrics.
 
 use operator::core::api_kind::ApiKind;
-use operator::core::secret_index::SecretState;
+use operator::core::distribution::secret_index::SecretState;
 use serde_json::json;
 use testkit::log::LogLines;
 

@@ -3,9 +3,9 @@
 use axum::body::{Body, to_bytes};
 use identity::AppId;
 use operator::core::api_kind::ApiKind;
-use operator::core::index::{Caller, Phase};
-use operator::core::object::AppIdentity;
-use operator::core::secret_index::SecretState;
+use operator::core::distribution::index::{Caller, Phase};
+use operator::core::distribution::secret_index::SecretState;
+use operator::core::encoding::object::AppIdentity;
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 

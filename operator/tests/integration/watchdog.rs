@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use operator::args::WatchdogPeriod;
-use operator::core::watchdog::Labelling;
+use operator::core::eviction::watchdog::Labelling;
 use operator::reconcile::watchdog::Watchdog;
 use serde_json::{Value, json};
 use testkit::api_server::Fault;

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 
-use crate::codec;
 use crate::replica::Replica;
-use crate::replicated_state::FORMAT_2;
+use crate::storage::codec;
+use crate::storage::replicated_state::FORMAT_2;
 
 /// Interval of checks whether the format was raised.
 const FORMAT_INTERVAL: Duration = Duration::from_millis(100);

@@ -21,8 +21,8 @@ use tonic::Code;
 use super::Sidecars;
 use super::ring_port::SERVED_BY_SCHEDULER;
 use crate::args::Config;
-use crate::clock;
 use crate::core::{Offer, OfferState, Presence, Sighting};
+use crate::replica::clock;
 
 /// Selects the pods of a placement service, also those of upstream's.
 const PODS: &str = "app=dapr-placement-server";

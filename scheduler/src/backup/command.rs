@@ -18,8 +18,8 @@ use tokio::task::spawn_blocking;
 use super::client::Connection;
 use super::destination::{self, Draft};
 use super::{file, offline};
-use crate::clock;
 use crate::repair::Repair;
+use crate::replica::clock;
 
 /// Stands for standard input or output.
 const STANDARD: &str = "-";

@@ -8,7 +8,7 @@ use job_backup::{FileError, FrameWriter};
 use prost::Message as _;
 use proto::jobs::v1 as encoded;
 
-use crate::core::encoding;
+use crate::core::state::encoding;
 use crate::core::{Job, JobView, MAX_KEY_LENGTH, Spec};
 
 /// Writes a backup, and returns the number of its jobs. After a failure it lacks its end. Waits for the disk.

@@ -9,11 +9,11 @@ use raft::{Durable as _, Machine, Store};
 use runtime::BoxError;
 
 use super::file;
-use crate::links::{links_to_folder, temporary_folder};
-use crate::paths::STORE_FILE;
 use crate::repair::Readable;
-use crate::replicated_state::ReplicatedState;
-use crate::volume::{Folder, Volume};
+use crate::storage::paths::STORE_FILE;
+use crate::storage::replicated_state::ReplicatedState;
+use crate::storage::symlinks::{links_to_folder, temporary_folder};
+use crate::storage::volume::{Folder, Volume};
 
 /// Returns the number of jobs. Waits for the disk.
 pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {

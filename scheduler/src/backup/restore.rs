@@ -9,9 +9,9 @@ use tonic::{Code, Status};
 
 use super::file::Reader;
 use crate::core::{Existing, Job, JobRecord, NoRoom, PART};
+use crate::grpc::status::Refusal;
 use crate::job_store::JobStore;
-use crate::limits::Limits;
-use crate::status::Refusal;
+use crate::storage::limits::Limits;
 
 /// No more jobs are added to a batch of this size. Their log entry delays all others.
 const BATCH_SIZE: usize = PART / 2;

@@ -16,8 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::chunks::{self, STALL_LIMIT};
 use super::{file, restore};
 use crate::core::Room;
+use crate::grpc::status::Refusal;
 use crate::grpc::{LEADER_WAIT_LIMIT, LeaderClient};
-use crate::status::Refusal;
 
 /// How often a call that waits for a leader looks for one.
 const LEADER_CHECK: Duration = Duration::from_millis(100);

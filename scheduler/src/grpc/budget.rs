@@ -21,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tonic::body::Body;
 use tonic::{Request, Status};
 
-use crate::status::Refusal;
+use crate::grpc::status::Refusal;
 
 /// Size of each part of a budget in bytes, unless two of the largest jobs need more.
 const BUDGET: usize = 256 << 20;

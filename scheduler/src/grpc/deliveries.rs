@@ -11,10 +11,10 @@ use tonic::codegen::BoxStream;
 
 use super::budget::Budget;
 use crate::core::{Job, Outcome};
+use crate::grpc::wire;
+use crate::hub::outbox::{Deliveries, Delivery};
 use crate::hub::{HubHandle, Input};
 use crate::job_store::JobStore;
-use crate::outbox::{Deliveries, Delivery};
-use crate::wire;
 
 pub struct Messages {
     deliveries: Deliveries,

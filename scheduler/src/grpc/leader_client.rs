@@ -20,8 +20,8 @@ use tonic_prost::ProstCodec;
 use super::job_stream::JobStream;
 use super::request_id::REQUEST_ID;
 use crate::core::RequestId;
+use crate::grpc::status::Refusal;
 use crate::job_store::JobStore;
-use crate::status::Refusal;
 
 /// How long a request waits for a leader. An election takes a few seconds at most, and sidecars wait for 30 s.
 pub const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);

@@ -16,9 +16,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::request_id::request_id;
 use crate::core::{Counter, Existing, InvalidJob, JobRecord, MAX_INLINE, RequestId, Selection};
+use crate::grpc::status::Refusal;
+use crate::grpc::wire;
 use crate::job_store::JobStore;
-use crate::status::Refusal;
-use crate::wire;
 
 /// `dapr.proto.scheduler.v1.Scheduler`, on the leader.
 #[derive(Clone)]

@@ -20,11 +20,11 @@ use super::deliveries::Messages;
 use super::{LeaderClient, LeaderService};
 use crate::actors::Sidecars;
 use crate::core::{ForeignType, HostList, SentHosts, is_activity_result};
+use crate::grpc::status::{Refusal, like_bulk_deletion};
+use crate::grpc::{caller, wire};
+use crate::hub::outbox::outbox;
 use crate::hub::{HubHandle, Input};
 use crate::metrics::Metrics;
-use crate::outbox::outbox;
-use crate::status::{Refusal, like_bulk_deletion};
-use crate::{caller, wire};
 
 /// Memory for a stream in bytes, beside its first message.
 const STREAM_SIZE: usize = 2 << 10;

@@ -10,12 +10,12 @@ use proto::jobs::v1::{Delivery, Hello};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::Hub;
 use super::input::Uplink;
-use super::messages;
 use super::times::ABSENCE;
+use super::{Hub, messages};
 use crate::core::{Now, StreamId};
-use crate::{clock, codec};
+use crate::replica::clock;
+use crate::storage::codec;
 
 impl Hub {
     /// This replica has connected to the leader: reports all streams.

@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
-use crate::codec;
 use crate::core::{
     Audience, GivenUp, GivenUpTick, HostList, JobRecord, Outcome, SIDECARS_REPEAT, Spec, StreamId, Watch,
 };
-use crate::outbox::Outbox;
-use crate::replicated_state::ApplyResult;
-use crate::status::Refusal;
+use crate::grpc::status::Refusal;
+use crate::hub::outbox::Outbox;
+use crate::storage::codec;
+use crate::storage::replicated_state::ApplyResult;
 
 /// Size limit of the records in a log entry, which also has a header.
 pub const MAX_WRITE: usize = raft::MAX_RECORD - 32;

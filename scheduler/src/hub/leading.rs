@@ -11,19 +11,19 @@ use proto::jobs::v1::{Answered, Hello, Report, Stalled, UnderWay};
 use raft::Leadership;
 use runtime::log_limiter::cut;
 
-use super::Hub;
 use super::follower_queue::FollowerQueue;
 use super::input::Write;
 use super::leader::Leader;
-use super::messages;
 use super::times::{FIRST_HOLD, HOLD, SURVEY_INTERVAL, SURVEY_LIMIT};
-use crate::codec::{self, Unreadable};
+use super::{Hub, messages};
 use crate::core::{
     Command, DiskError, Dispatcher, Event, GivenUpTick, HostList, Hosts, Job, Now, Outcome, Portion, Recipients,
     StreamId,
 };
+use crate::grpc::wire;
 use crate::metrics::Kind;
-use crate::{clock, wire};
+use crate::replica::clock;
+use crate::storage::codec::{self, Unreadable};
 
 impl Hub {
     pub(super) fn check_leadership(&mut self) {

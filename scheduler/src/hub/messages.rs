@@ -11,10 +11,10 @@ use proto::jobs::v1::{
     Answered, Delivery, Hosts, Limit as WireLimit, Offer as WireOffer, Opened, Report, Stalled, UnderWay,
 };
 
-use crate::codec::{self, Unreadable};
 use crate::core::{
     Event, HostList, Job, Limit, Listed, Offer, OfferState, Outcome, Room, Space, StreamId, Trigger, Watch,
 };
+use crate::storage::codec::{self, Unreadable};
 
 /// Deliveries in one message.
 const MAX_AT_ONCE: usize = 1000;

@@ -10,11 +10,11 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::input::{HubHandle, Input, Results};
-use crate::clock;
 use crate::core::{Job, Outcome, ReadState, StallDetector, StreamId};
+use crate::grpc::status::Refusal;
+use crate::hub::outbox::{Credit, Delivery, Outbox};
 use crate::metrics::{Kind, Metrics};
-use crate::outbox::{Credit, Delivery, Outbox};
-use crate::status::Refusal;
+use crate::replica::clock;
 
 /// A delivery without a result.
 struct Started {

@@ -9,12 +9,12 @@ use raft::{Durable as _, NotReplicated};
 use tokio::time::Instant;
 
 use super::input::{MAX_WRITE, Write};
-use crate::codec::{self, ProposalId};
 use crate::core::{Audience, FairQueue, PART, Sizes};
-use crate::limits::Limits;
+use crate::grpc::status::Refusal;
 use crate::replica::Replica;
-use crate::replicated_state::ApplyResult;
-use crate::status::Refusal;
+use crate::storage::codec::{self, ProposalId};
+use crate::storage::limits::Limits;
+use crate::storage::replicated_state::ApplyResult;
 
 /// Bytes of records that may wait for each namespace. Further requests are refused.
 const MAX_WAITING: u64 = 256 << 20;

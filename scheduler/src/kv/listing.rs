@@ -9,8 +9,8 @@ use proto::etcd::{KeyValue, RangeRequest};
 use super::key_range::{Folder, Keys, selection};
 use super::span::Span;
 use crate::core::{Job, JobView, Spec};
-use crate::status::Refusal;
-use crate::wire;
+use crate::grpc::status::Refusal;
+use crate::grpc::wire;
 
 /// A key in the range of a read.
 enum Found {

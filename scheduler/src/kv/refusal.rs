@@ -3,7 +3,7 @@
 use tonic::{Code, Status};
 
 use super::stored::Unusable;
-use crate::status;
+use crate::grpc::status;
 
 /// Why a request is refused. Texts that begin with `etcdserver` are etcd's, because its clients compare them.
 #[derive(Debug, thiserror::Error)]

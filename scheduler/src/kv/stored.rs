@@ -7,12 +7,12 @@ use prost::Message as _;
 use proto::scheduler::v1::stored_job::Begin as StoredBegin;
 use proto::scheduler::v1::{NamedJob, StoredCounter, StoredJob, StoredRequest};
 
-use crate::core::encoding::write_time;
+use crate::core::state::encoding::write_time;
 use crate::core::{
     Begin, Counter, FailurePolicy, InvalidName, Job, Plan, Progress, Request, Schedule, ScheduleError, Spec,
 };
-use crate::status::Refusal;
-use crate::wire;
+use crate::grpc::status::Refusal;
+use crate::grpc::wire;
 
 /// Why a record of upstream cannot be used.
 #[derive(Debug, thiserror::Error)]

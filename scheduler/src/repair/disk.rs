@@ -4,9 +4,10 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use raft::{Faults, Health, uncached};
+use raft::log::uncached;
+use raft::{Faults, Health};
 
-use crate::paths::folder_of;
+use crate::storage::paths::folder_of;
 
 /// Whether the disk of the store works. If it does, notes a file that can still not be read or synced as damage. Blocks.
 pub fn works(store: &Path, faults: &Faults) -> bool {

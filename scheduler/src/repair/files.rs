@@ -18,8 +18,9 @@ use jiff::{SignedDuration, Timestamp};
 use raft::Origin;
 
 use super::Restart;
-use crate::paths::{folder_of, former_name};
-use crate::{ballast, clock};
+use crate::replica::clock;
+use crate::storage::ballast;
+use crate::storage::paths::{folder_of, former_name};
 
 /// So many repairs within an hour are made unasked. A disk that needs more needs a person.
 const MOST_REPAIRS: usize = 3;

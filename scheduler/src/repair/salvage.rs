@@ -8,12 +8,12 @@ use raft::{ClusterId, Machine, Member, Remains, Store};
 use runtime::BoxError;
 
 use super::files;
-use crate::ballast;
-use crate::core::layout;
-use crate::links::links_to_folder;
-use crate::paths::STORE_FILE;
-use crate::replicated_state::ReplicatedState;
-use crate::volume::{Folder, Volume, has_only_a_checkpoint};
+use crate::core::state::layout;
+use crate::storage::ballast;
+use crate::storage::paths::STORE_FILE;
+use crate::storage::replicated_state::ReplicatedState;
+use crate::storage::symlinks::links_to_folder;
+use crate::storage::volume::{Folder, Volume, has_only_a_checkpoint};
 
 /// What a salvage would find. Reads the whole store.
 pub fn appraise(store: &Path) -> (Holdings, Lineage) {

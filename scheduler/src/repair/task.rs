@@ -16,12 +16,12 @@ use tokio::time::{Instant, timeout};
 use super::service::Call;
 use super::{Restart, disk, files, salvage, verify};
 use crate::core::Room;
-use crate::core::recovery::{Situation, Step};
+use crate::core::cluster::recovery::{Situation, Step};
 use crate::hub::HubHandle;
-use crate::limits::Limits;
-use crate::paths::former_name;
 use crate::replica::Replica;
-use crate::stopping::{self, AddressFate};
+use crate::replica::stopping::{self, AddressFate};
+use crate::storage::limits::Limits;
+use crate::storage::paths::former_name;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Each attempt to hand over pauses all jobs for a moment.

@@ -13,8 +13,9 @@ use super::UpstreamJobs;
 use super::error::Error;
 use crate::core::{JobRecord, MAX_INLINE, UploadId};
 use crate::hub::MAX_WRITE;
-use crate::replicated_state::FORMAT_2;
-use crate::{clock, codec};
+use crate::replica::clock;
+use crate::storage::codec;
+use crate::storage::replicated_state::FORMAT_2;
 
 /// Size of a log entry with several jobs. A larger job gets its own entry.
 const ENTRY_SIZE: usize = 256 << 10;
@@ -113,7 +114,7 @@ mod tests {
 
     use super::*;
     use crate::core::{Existing, sample};
-    use crate::replicated_state::ReplicatedState;
+    use crate::storage::replicated_state::ReplicatedState;
 
     #[test]
     fn a_large_job_is_taken_over_in_parts_or_stops_the_takeover() {

@@ -8,7 +8,7 @@ use raft::Store;
 
 use super::DATABASE;
 use super::bolt::Bolt;
-use crate::paths::{folder_of, former_name};
+use crate::storage::paths::{folder_of, former_name};
 
 /// Renames `store` if upstream's scheduler has written to its `folder` since the store was created, because the jobs in
 /// the store are then outdated.

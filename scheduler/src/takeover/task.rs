@@ -19,8 +19,8 @@ use super::folder::{Parts, UpstreamFolder};
 use crate::args::StoreOptions;
 use crate::metrics::Metrics;
 use crate::replica::Replica;
-use crate::replicated_state::FORMAT_2;
-use crate::{codec, format};
+use crate::storage::replicated_state::FORMAT_2;
+use crate::storage::{codec, format};
 
 /// Interval at which a replica checks whether it is the leader.
 const LEADER_CHECK: Duration = Duration::from_millis(50);

@@ -17,9 +17,9 @@ use proto::etcd::{
 use proto::scheduler::v1::WatchJobsResponse;
 use proto::scheduler::v1::{StoredCounter, StoredJob};
 use scheduler::core::{Existing, Job, JobRecord, JobView, Jobs, Selection, Spec, UploadId};
+use scheduler::grpc::status::Refusal;
 use scheduler::kv::{JobTable, KvService};
-use scheduler::replicated_state::ApplyResult;
-use scheduler::status::Refusal;
+use scheduler::storage::replicated_state::ApplyResult;
 use tonic::{Code, Request, Status};
 
 const JOBS: &str = "dapr/jobs/";

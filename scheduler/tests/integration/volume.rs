@@ -12,12 +12,11 @@ use jiff::Timestamp;
 use proptest::prelude::*;
 use raft::Durable as _;
 use rand::{Rng as _, SeedableRng as _};
-use scheduler::codec::{self, ProposalId};
-use scheduler::core::{
-    Audience, Counter, Existing, JobRecord, Recipients, Request, Rows, Spec, Target, UploadId, layout,
-};
-use scheduler::replicated_state::ReplicatedState;
-use scheduler::volume::{Folder, Volume};
+use scheduler::core::state::layout;
+use scheduler::core::{Audience, Counter, Existing, JobRecord, Recipients, Request, Rows, Spec, Target, UploadId};
+use scheduler::storage::codec::{self, ProposalId};
+use scheduler::storage::replicated_state::ReplicatedState;
+use scheduler::storage::volume::{Folder, Volume};
 use tempfile::TempDir;
 use testkit::wait_until;
 

@@ -16,8 +16,9 @@ use parking_lot::Mutex;
 use raft::{Faults, Origin, Store};
 use redb::StorageBackend;
 use runtime::BoxError;
-use scheduler::core::{Bytes, DiskError, RowChange, RowTable, TableRows, layout};
-use scheduler::volume::Volume;
+use scheduler::core::state::layout;
+use scheduler::core::{Bytes, DiskError, RowChange, RowTable, TableRows};
+use scheduler::storage::volume::Volume;
 use testkit::disk::{Disk, Harm, Plug};
 use tokio::time::{Instant, sleep_until};
 

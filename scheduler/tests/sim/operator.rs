@@ -13,8 +13,9 @@ use std::time::Duration;
 use raft::Machine;
 use raft::core::majority;
 use runtime::CancellationToken;
-use scheduler::core::{PART, Row, layout};
-use scheduler::replicated_state::{FORMAT_2, ReplicatedState};
+use scheduler::core::state::layout;
+use scheduler::core::{PART, Row};
+use scheduler::storage::replicated_state::{FORMAT_2, ReplicatedState};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::ledger::{Job, Kind, NEXT_DAY, Order, named};

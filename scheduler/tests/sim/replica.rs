@@ -21,14 +21,14 @@ use scheduler::core::Quotas;
 use scheduler::grpc::{LeaderClient, SidecarService};
 use scheduler::hub::{Hub, HubHandle, HubParts, LinksService};
 use scheduler::job_store::JobStore;
-use scheduler::limits::Limits;
 use scheduler::metrics::Metrics;
 use scheduler::repair::{RepairService, RepairTask, Restart, verify};
-use scheduler::replica::Replica;
-use scheduler::scaling::{OTHERS_LEAVE_LIMIT, wait_for_turn};
-use scheduler::stopping::{self, AddressFate};
-use scheduler::volume::{Unusable, Volume};
-use scheduler::{codec, format, timekeeping, upkeep};
+use scheduler::replica::scaling::{OTHERS_LEAVE_LIMIT, wait_for_turn};
+use scheduler::replica::stopping::{self, AddressFate};
+use scheduler::replica::{Replica, clock_skew};
+use scheduler::storage::limits::Limits;
+use scheduler::storage::volume::{Unusable, Volume};
+use scheduler::storage::{codec, format, upkeep};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -216,7 +216,7 @@ async fn run(wire: &Wire, template: Template, opened: Opened, restart: Restart) 
         hub_task.simulated(1 << wire.world.fixed("window", 11..24)).run(stop.clone()).boxed(),
         upkeep::run(replica.clone(), jobs.clone(), stop.clone()).boxed(),
         format::run(replica.clone(), stop.clone()).boxed(),
-        timekeeping::run(replica.clone(), jobs, stop.clone()).boxed(),
+        clock_skew::run(replica.clone(), jobs, stop.clone()).boxed(),
         verify::run(replica.clone(), store, stop.clone()).boxed(),
         repair.run(stop.clone()).boxed(),
     ];

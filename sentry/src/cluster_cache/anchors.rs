@@ -4,7 +4,7 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::core::certificate_id::CertificateId;
+use crate::core::bundle::certificate_id::CertificateId;
 use crate::core::rotation::NewRoot;
 
 /// Environment variable from which a sidecar reads its trust anchors at its start.

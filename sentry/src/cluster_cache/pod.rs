@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 
-use crate::core::images::{self, Images};
-use crate::core::pod_identity::Pod;
+use crate::core::issuance::images::{self, Images};
+use crate::core::issuance::pod_identity::Pod;
 
 /// Longest name in Kubernetes. An annotation may be a thousand times as long.
 const LONGEST_NAME: usize = 253;

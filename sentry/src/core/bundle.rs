@@ -2,14 +2,23 @@
 //! order. An [`X509Bundle`] can always sign, and peers accept its certificates.
 //!
 //! Everything that signing needs is read when the bundle is loaded. `Debug` does not print the key.
+//!
+//! This directory also has its stored form, and decides how a replica reconciles that with the one that it uses.
 
-use super::bundle_error::{BundleError, BundlePart};
-use super::ca_certificate::CaCertificate;
-use super::certificate_id::CertificateId;
-use super::jwks::JwtBundle;
+pub mod ca_certificate;
+pub mod certificate_id;
+pub mod error;
+pub mod lineage;
+pub mod reconcile;
+pub mod snapshot;
+
+use super::issuance::signer::Signer;
 use super::keys::PrivateKey;
-use super::lineage::Lineage;
-use super::signer::Signer;
+use super::tokens::jwks::JwtBundle;
+use ca_certificate::CaCertificate;
+use certificate_id::CertificateId;
+use error::{BundleError, BundlePart};
+use lineage::Lineage;
 
 /// A valid trust bundle.
 #[derive(Debug, PartialEq)]

@@ -11,16 +11,19 @@
 //! [`moves`] has the exceptions.
 
 mod answer;
+pub mod certificate_request;
+pub mod issuer_failure;
+pub mod issuer_record;
 
 pub use answer::PinnedRoots;
 
 use super::bundle::X509Bundle;
-use super::bundle_error::BundleError;
-use super::issuer_failure::{Cause, Failure};
-use super::issuer_record::IssuerRecord;
-use super::lineage::Lineage;
+use super::bundle::error::BundleError;
+use super::bundle::lineage::Lineage;
+use super::bundle::snapshot::{Snapshot, StoredRotation};
 use super::rotation::{self, Phase, RENEW, moves};
-use super::snapshot::{Snapshot, StoredRotation};
+use issuer_failure::{Cause, Failure};
+use issuer_record::IssuerRecord;
 
 /// Seconds by which the clocks of the replicas and the API server differ even if all is well.
 const LEAST_AGE: i64 = 3;
@@ -33,7 +36,7 @@ pub struct Policy {
 }
 
 /// Whether the stored bundle needs a new issuer. Fails if it needs a move that cannot begin. An empty or invalid bundle
-/// needs none, because [`super::reconcile`] decides about those.
+/// needs none, because [`super::bundle::reconcile`] decides about those.
 pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
     let Some(lineage) = replaceable(snapshot, now) else { return needs_announced(snapshot, policy, now) };
     if !policy.roots.sign(&lineage) {

@@ -21,19 +21,20 @@
 //! sentry ignores the state and accepts the bundle of every phase.
 
 mod decision;
+pub mod held_roots;
 pub mod moves;
+pub mod removed_roots;
 mod state;
 
 pub use decision::{Blocked, Change, NewRoot, Phase, Plan, PodCount, RENEW, Settings, Step, Trigger, View};
 pub use state::ended_keeping;
 
+use super::bundle::ca_certificate::CaCertificate;
+use super::bundle::certificate_id::{CertificateId, pem_without};
+use super::bundle::error::BundlePart;
+use super::bundle::snapshot::Snapshot;
 use super::bundle::{StoredX509, X509Bundle};
-use super::bundle_error::BundlePart;
-use super::ca_certificate::CaCertificate;
-use super::certificate_id::{CertificateId, pem_without};
-use super::issuer_record::IssuerRecord;
-use super::removed_roots;
-use super::snapshot::Snapshot;
+use super::external::issuer_record::IssuerRecord;
 use state::{Course, State, former_roots, without_rotation};
 
 /// How long before the end of the old CA pods with only its anchor are reported.

@@ -1,6 +1,6 @@
 //! What sentry needs of an external authority.
 
-use crate::core::issuer_failure::Failure;
+use crate::core::external::issuer_failure::Failure;
 use crate::core::keys::PublicKey;
 
 /// A certificate authority outside of sentry.

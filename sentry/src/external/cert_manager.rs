@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep};
 
 use super::authority::{Answer, Authority, Request};
 use super::config::IssuerRef;
-use crate::core::bundle_error::BundlePart;
-use crate::core::ca_certificate::CaCertificate;
-use crate::core::certificate_request::{Progress, progress};
-use crate::core::issuer_failure::{Cause, Failure};
+use crate::core::bundle::ca_certificate::CaCertificate;
+use crate::core::bundle::error::BundlePart;
+use crate::core::external::certificate_request::{Progress, progress};
+use crate::core::external::issuer_failure::{Cause, Failure};
 use crate::crypto::sha256;
 
 /// Name of the request. Sentry's role in the chart has it too.

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::authority::{Answer, Authority, Request};
 use super::config::OpenBaoConfig;
-use crate::core::issuer_failure::{Cause, Failure};
-use crate::core::profile::ISSUER_NAME;
+use crate::core::external::issuer_failure::{Cause, Failure};
+use crate::core::issuance::profile::ISSUER_NAME;
 use crate::https;
 
 /// Size limit of an answer. A chain has a few KiB.

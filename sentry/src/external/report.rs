@@ -2,10 +2,10 @@
 
 use runtime::events::Severity;
 
-use crate::core::issuer_failure::Failure;
-use crate::core::issuer_record::IssuerRecord;
-use crate::core::snapshot::Snapshot;
-use crate::core::validity::date;
+use crate::core::bundle::snapshot::Snapshot;
+use crate::core::external::issuer_failure::Failure;
+use crate::core::external::issuer_record::IssuerRecord;
+use crate::core::issuance::validity::date;
 use crate::events::Events;
 
 /// What a stored answer has changed.

@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::core::bundle::X509Bundle;
-use crate::core::certificate_id::CertificateId;
+use crate::core::bundle::certificate_id::CertificateId;
 
 /// Clones share the data.
 #[derive(Debug, Clone, Default)]

@@ -9,8 +9,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::clock::unix_now;
-use crate::core::issuer_failure::Cause;
-use crate::core::issuer_record::Renewal;
+use crate::core::external::issuer_failure::Cause;
+use crate::core::external::issuer_record::Renewal;
 
 /// Clones share the data.
 #[derive(Debug, Clone, Default)]

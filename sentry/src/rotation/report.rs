@@ -3,8 +3,8 @@
 use runtime::events::Severity;
 
 use crate::cluster_cache::AnchorWatch;
+use crate::core::issuance::validity::date;
 use crate::core::rotation::{Blocked, Change, NewRoot, Plan, PodCount, Trigger, View, moves};
-use crate::core::validity::date;
 use crate::events::Events;
 
 const RESTART: &str = "kubectl dapr restart --all-namespaces";

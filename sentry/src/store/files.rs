@@ -19,7 +19,7 @@ use super::items::{
     EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REMOVED_ROOTS, REQUESTED_KEY, ROTATION_STATE,
 };
 use super::read::{Read, Revision};
-use crate::core::snapshot::{Snapshot, StoredRotation};
+use crate::core::bundle::snapshot::{Snapshot, StoredRotation};
 
 /// A complete change whose files are being copied.
 const PENDING: &str = ".sentry-pending";

@@ -1,6 +1,6 @@
 //! The names of the stored values.
 
-use crate::core::snapshot::Snapshot;
+use crate::core::bundle::snapshot::Snapshot;
 
 /// Files or Secret keys with the state of a root rotation. Upstream ignores them.
 pub(super) const ROTATION_STATE: &str = "root-rotation.json";

@@ -16,7 +16,7 @@ use super::items::{
     EXTERNAL, FORMER_ROOTS, ItemNames, NEXT_CHAIN, NEXT_KEY, REMOVED_ROOTS, REQUESTED_KEY, ROTATION_STATE,
 };
 use super::read::{Objects, Read, Revision};
-use crate::core::snapshot::{PublicCopy, Snapshot, StoredRotation};
+use crate::core::bundle::snapshot::{PublicCopy, Snapshot, StoredRotation};
 
 /// Time limit of one request.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);

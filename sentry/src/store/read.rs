@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 
-use crate::core::snapshot::Snapshot;
+use crate::core::bundle::snapshot::Snapshot;
 
 #[derive(Debug)]
 pub struct Read {

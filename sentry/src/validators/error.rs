@@ -1,6 +1,6 @@
 //! Why a caller is not authenticated.
 
-use crate::core::refusal::Refusal;
+use crate::core::issuance::refusal::Refusal;
 
 #[derive(Debug, thiserror::Error)]
 pub enum AuthError {

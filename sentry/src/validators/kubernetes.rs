@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::error::AuthError;
 use crate::call_context::CallContext;
 use crate::cluster_cache::{ClusterCache, LookupError};
-use crate::core::approval::Caller;
-use crate::core::identity_request::IdentityRequest;
-use crate::core::pod_identity::{
+use crate::core::issuance::approval::Caller;
+use crate::core::issuance::identity_request::IdentityRequest;
+use crate::core::issuance::pod_identity::{
     BoundPod, Pod, Review, ServiceAccount, TokenIdentity, TrustDomainSource, bound_pod, check_identity,
     configured_trust_domain,
 };
-use crate::core::refusal::{MAX_TOKEN_BYTES, Refusal};
+use crate::core::issuance::refusal::{MAX_TOKEN_BYTES, Refusal};
 use crate::fair_semaphore::{FairSemaphore, Permit};
 use crate::metrics::{Metrics, Reason};
 

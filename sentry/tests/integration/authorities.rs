@@ -13,8 +13,8 @@ use rcgen::{
     SigningKey as _, date_time_ymd,
 };
 use rustls_pki_types::alg_id;
+use sentry::core::bundle::error::BundleError;
 use sentry::core::bundle::{StoredX509, X509Bundle};
-use sentry::core::bundle_error::BundleError;
 use sentry::core::keys::{KeyError, pem_block};
 use sentry::issuer::sign_and_verify;
 use serde_json::json;

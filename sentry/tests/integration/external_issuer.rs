@@ -6,8 +6,8 @@ mod site;
 
 use rcgen::{BasicConstraints, CertificateParams, GeneralSubtree, IsCa, NameConstraints};
 use sentry::args::Args;
+use sentry::core::external::issuer_record::IssuerRecord;
 use sentry::core::external::valid_since;
-use sentry::core::issuer_record::IssuerRecord;
 use sentry::core::rotation::{self, Change, Phase, Settings, Step, Trigger};
 
 use crate::support::{Ca, certificates};

@@ -4,8 +4,8 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
-use sentry::core::jwks::JwkSet;
-use sentry::core::jws::{Expected, TokenError, verify};
+use sentry::core::tokens::jwks::JwkSet;
+use sentry::core::tokens::jws::{Expected, TokenError, verify};
 use serde_json::{Value, json};
 
 const NOW: i64 = 1_800_000_000;

@@ -8,10 +8,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use proptest::prelude::*;
 use rcgen::{KeyPair, SigningKey as _};
 use sentry::core::bundle::{StoredX509, X509Bundle};
-use sentry::core::jwks::{Jwk, JwkSet};
-use sentry::core::jws::{self, Expected};
+use sentry::core::issuance::pod_identity::{Review, bound_pod};
 use sentry::core::keys::{PrivateKey, pem_block};
-use sentry::core::pod_identity::{Review, bound_pod};
+use sentry::core::tokens::jwks::{Jwk, JwkSet};
+use sentry::core::tokens::jws::{self, Expected};
 use serde_json::json;
 
 use crate::support::Ca;

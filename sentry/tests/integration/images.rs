@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use proto::sentry::v1::SignCertificateResponse;
-use sentry::core::images::MAX_BYTES;
+use sentry::core::issuance::images::MAX_BYTES;
 use serde_json::{Value, json};
 use testkit::api_server::{Fault, Verb};
 use x509_parser::prelude::{FromDer as _, X509Certificate};

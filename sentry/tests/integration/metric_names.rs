@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prometheus_client::registry::Registry;
 use sentry::clock::{ApiClock, unix_now};
 use sentry::core::bundle::X509Bundle;
-use sentry::core::issuer_record::Renewal;
+use sentry::core::external::issuer_record::Renewal;
 use sentry::metrics::{Metrics, Outcome, PhaseLabel, Reason};
 
 use crate::support::Ca;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::body::{Body, to_bytes};
 use sentry::clock::unix_now;
 use sentry::core::bundle::{Bundle, X509Bundle};
-use sentry::core::jwks::{Jwk, JwkSet};
-use sentry::core::jwt::{Algorithm, Hash};
+use sentry::core::issuance::validity::Lifetimes;
 use sentry::core::keys::PublicKey;
-use sentry::core::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse, Resource};
-use sentry::core::validity::Lifetimes;
+use sentry::core::tokens::jwks::{Jwk, JwkSet};
+use sentry::core::tokens::jwt::{Algorithm, Hash};
+use sentry::core::tokens::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse, Resource};
 use sentry::issuer::Issuer;
 use tower::ServiceExt as _;
 

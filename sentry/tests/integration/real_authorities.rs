@@ -47,7 +47,7 @@ fn the_policy_of_the_manual_refuses_any_other_issuer() {
     assert!(login(kubernetes.token("dapr-sentry", &[])).is_err(), "a token for the API server");
     assert!(login(kubernetes.token("dapr-operator", &["--audience=openbao"])).is_err(), "another account");
     let token = login(kubernetes.token("dapr-sentry", &["--audience=openbao"])).unwrap();
-    let csr = sentry::core::profile::issuer_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let csr = sentry::core::issuance::profile::issuer_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
     let sign = |path: &str, name: &str, value: Option<&str>| {
         let domains = "dapr-system.svc,dapr-system.svc.cluster.local";
         let mut asked = json!({

@@ -329,12 +329,12 @@ async fn with_jwt_on_tokens_verify_against_the_served_jwks() {
         assert!(
             head.contains("content-type: application/json") && head.contains("cache-control: public, max-age=3600")
         );
-        let keys = sentry::core::jwks::JwkSet::parse(jwks.as_bytes()).unwrap();
+        let keys = sentry::core::tokens::jwks::JwkSet::parse(jwks.as_bytes()).unwrap();
         assert_eq!(keys.keys[0].kid.as_deref(), Some("my key"));
         let subject = "spiffe://public/ns/ns/app";
         let check = |token: &str, audience: &str| {
-            let expected = sentry::core::jws::Expected { audience, subject };
-            sentry::core::jws::verify(token, &keys, expected, unix_now())
+            let expected = sentry::core::tokens::jws::Expected { audience, subject };
+            sentry::core::tokens::jws::verify(token, &keys, expected, unix_now())
         };
         let jwt = answer.jwt.unwrap();
         check(&jwt, "public").unwrap();

@@ -1,4 +1,4 @@
-//! Which hooks an upgrade gets. `e2e/tests/compat_upgrade.rs` runs them.
+//! Which hooks an upgrade gets. `e2e/tests/upgrades/compat_upgrade.rs` runs them.
 
 use serde_json::{Value, json};
 

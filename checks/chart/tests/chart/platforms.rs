@@ -1,4 +1,4 @@
-//! The values for GitOps tools, Cilium and strict policies. `e2e/tests/compat_gitops.rs` installs them.
+//! The values for GitOps tools, Cilium and strict policies. `e2e/tests/installation/compat_gitops.rs` installs them.
 
 use serde_json::{Value, json};
 

@@ -8,10 +8,10 @@ use literals::duration::GoDuration;
 use super::facts::Facts;
 use super::sidecars::listed;
 use super::verdict::Verdict;
-use crate::core::pod::Pod;
-use crate::core::role::Role;
-use crate::core::service::Service;
-use crate::core::words::{count, minor_version, some};
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::Role;
+use crate::core::facts::service::Service;
+use crate::core::output::words::{count, minor_version, some};
 
 const STRANDED: &str = "dapr_operator_stranded_sidecars";
 const WITHDRAWN: &str = "dapr_placement_sidecars_with_withdrawn_lease";

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::verdict::{Status, Verdict};
 use crate::core::health::{AppHealth, Apps};
-use crate::core::words::{count, some};
+use crate::core::output::words::{count, some};
 
 /// The row about all apps. That of a broken one is `app/NAMESPACE/ID`.
 pub const ALL: &str = "apps";

@@ -8,12 +8,12 @@ use serde_json::Value;
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::core::certificate::{RENEWAL_TIME, chain_end, signers_end};
-use crate::core::metrics::Metrics;
-use crate::core::role::Role;
-use crate::core::seen::Unseen;
-use crate::core::service::Service;
-use crate::core::words::{items, span, text, when};
+use crate::core::facts::certificate::{RENEWAL_TIME, chain_end, signers_end};
+use crate::core::facts::metrics::Metrics;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::Unseen;
+use crate::core::facts::service::Service;
+use crate::core::output::words::{items, span, text, when};
 
 const OWN_CA: &str = "docs/sentry.md#bring-your-own-ca";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";

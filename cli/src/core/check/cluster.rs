@@ -5,9 +5,9 @@ use k8s_openapi::api::storage::v1::StorageClass;
 
 use super::Setup;
 use super::verdict::Verdict;
-use crate::core::object::{annotation, label, name};
-use crate::core::seen::Seen;
-use crate::core::words::{count, minor_version};
+use crate::core::facts::object::{annotation, label, name};
+use crate::core::facts::seen::Seen;
+use crate::core::output::words::{count, minor_version};
 
 const OLDEST: (u32, u32) = (1, 30);
 const NEEDS: &str = "docs/install.md#what-it-needs";

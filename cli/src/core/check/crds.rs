@@ -4,10 +4,10 @@ use serde_json::Value;
 
 use super::facts::{Definition, Facts};
 use super::verdict::Verdict;
-use crate::core::role::Role;
-use crate::core::seen::Unseen;
-use crate::core::service::Service;
-use crate::core::words::{count, items, some, text};
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::Unseen;
+use crate::core::facts::service::Service;
+use crate::core::output::words::{count, items, some, text};
 
 const APPLY: &str = "kubectl apply --server-side --force-conflicts --filename crds.yaml, with the file of the release";
 const UPGRADE: &str = "docs/upgrade.md#to-a-newer-release";

@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::core::object::{annotation, namespace, typed};
-use crate::core::pod::{Pod, container_named, memory_limit};
-use crate::core::role::Role;
-use crate::core::service::Service;
-use crate::core::words::{items, some, text};
+use crate::core::facts::object::{annotation, namespace, typed};
+use crate::core::facts::pod::{Pod, container_named, memory_limit};
+use crate::core::facts::role::Role;
+use crate::core::facts::service::Service;
+use crate::core::output::words::{items, some, text};
 
 const DIFFERENCES: &str = "docs/differences.md";
 const FROM_UPSTREAM: &str = "docs/upgrade.md#from-upstreams-chart";

@@ -7,12 +7,12 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde_json::Value;
 
-use crate::core::certificate::{Certificate, RetiredRoots};
 use crate::core::check::verdict::Verdict;
-use crate::core::pod::Pod;
-use crate::core::role::{PLACES_ACTORS, Role};
-use crate::core::seen::Seen;
-use crate::core::service::Service;
+use crate::core::facts::certificate::{Certificate, RetiredRoots};
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::{PLACES_ACTORS, Role};
+use crate::core::facts::seen::Seen;
+use crate::core::facts::service::Service;
 
 /// All that `check` has asked the cluster.
 #[derive(Clone, Debug)]

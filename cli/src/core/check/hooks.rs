@@ -4,8 +4,8 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::core::object::{label, name};
-use crate::core::role::Role;
+use crate::core::facts::object::{label, name};
+use crate::core::facts::role::Role;
 
 /// The Service to which sidecars connect.
 const STABLE: &str = "dapr-placement-server-api";

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use super::facts::Facts;
 use super::platform::WARNINGS;
 use super::verdict::Verdict;
-use crate::core::certificate::{self, Trust};
-use crate::core::object::{label, typed};
-use crate::core::pod::{Container, Pod};
-use crate::core::role::Role;
-use crate::core::words::{count, items, some, text};
+use crate::core::facts::certificate::{self, Trust};
+use crate::core::facts::object::{label, typed};
+use crate::core::facts::pod::{Container, Pod};
+use crate::core::facts::role::Role;
+use crate::core::output::words::{count, items, some, text};
 
 const LINK: &str = "docs/gitops.md#before-a-sync";
 const BUNDLE: &str = "dapr-trust-bundle";

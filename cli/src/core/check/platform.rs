@@ -7,9 +7,9 @@ use kube::core::{Selector, SelectorExt as _};
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::core::object::name;
-use crate::core::pod::Pod;
-use crate::core::words::some;
+use crate::core::facts::object::name;
+use crate::core::facts::pod::Pod;
+use crate::core::output::words::some;
 
 /// The chart's ConfigMap with the key `warnings`.
 pub const WARNINGS: &str = "dapr-chart-warnings";

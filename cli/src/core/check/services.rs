@@ -6,9 +6,9 @@ use rules::sidecar::annotations::parse_release;
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::core::role::Role;
-use crate::core::service::{Service, ServicePod};
-use crate::core::words::{count, minor_version, some};
+use crate::core::facts::role::Role;
+use crate::core::facts::service::{Service, ServicePod};
+use crate::core::output::words::{count, minor_version, some};
 
 const SYMPTOMS: &str = "docs/troubleshooting.md#symptoms";
 /// As in the alert `DaprOperatorCannotWatch`.

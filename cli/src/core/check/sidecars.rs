@@ -8,10 +8,10 @@ use rules::sidecar::annotations::parse_release;
 use super::facts::Facts;
 use super::services::OLDEST;
 use super::verdict::Verdict;
-use crate::core::certificate::{RetiredRoots, Trust};
-use crate::core::pod::Pod;
-use crate::core::role::Role;
-use crate::core::words::{count, minor_version, some, when};
+use crate::core::facts::certificate::{RetiredRoots, Trust};
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::Role;
+use crate::core::output::words::{count, minor_version, some, when};
 
 const SAFE_PATCHES: &str = include_str!("../../../../charts/dapr/files/safe-sidecars.yaml");
 const RESTART: &str = "restart them, for example with kubectl rollout restart";

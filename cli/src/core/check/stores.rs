@@ -4,11 +4,11 @@ use jiff::SignedDuration;
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::core::metrics::Metrics;
-use crate::core::role::Role;
-use crate::core::seen::Unseen;
-use crate::core::service::{Raft, Room, Service};
-use crate::core::words::{count, size, when};
+use crate::core::facts::metrics::Metrics;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::Unseen;
+use crate::core::facts::service::{Raft, Room, Service};
+use crate::core::output::words::{count, size, when};
 
 const LOST: &str = "docs/placement.md#lost-replicas";
 const LIMITS: &str = "docs/scheduler.md#size-limits";

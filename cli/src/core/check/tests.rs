@@ -9,12 +9,12 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::core::certificate::Certificate;
-use crate::core::metrics::Metrics;
-use crate::core::pod::Pod;
+use crate::core::facts::certificate::Certificate;
+use crate::core::facts::metrics::Metrics;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::seen::Unseen;
+use crate::core::facts::service::{Raft, Room, ServicePod};
 use crate::core::sample::{self, now, root, typed};
-use crate::core::seen::Unseen;
-use crate::core::service::{Raft, Room, ServicePod};
 
 const STORE: &str = "etcd_server_quota_backend_bytes 1000\netcd_mvcc_db_total_size_in_bytes ";
 
@@ -63,7 +63,7 @@ fn healthy() -> Facts {
         injection: Probe { namespace: "shop".into(), answer: Ok(()), was_counted: Ok(true) },
         conversion: Ok(()),
         anchors: Ok(anchors),
-        retired_roots: crate::core::certificate::RetiredRoots::default(),
+        retired_roots: crate::core::facts::certificate::RetiredRoots::default(),
         issuer_chain: Ok(certificates(300)),
         backups: Err(Unseen::Absent),
         budgets: Vec::new(),

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use crate::core::seen::Seen;
-use crate::core::view::{Cell, Tone};
+use crate::core::facts::seen::Seen;
+use crate::core::output::view::{Cell, Tone};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -6,11 +6,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::facts::{Facts, Probe};
 use super::verdict::{Status, Verdict};
-use crate::core::certificate::{Certificate, Trust};
-use crate::core::object::typed;
-use crate::core::pod::Pod;
-use crate::core::role::Role;
-use crate::core::seen::Unseen;
+use crate::core::facts::certificate::{Certificate, Trust};
+use crate::core::facts::object::typed;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::Unseen;
 
 const NETWORK: &str = "docs/install.md#what-it-needs";
 /// For so long after a pod has become ready, its Service may not lead to it yet, or the API server may lack its root.

@@ -6,10 +6,10 @@ use rules::rule;
 
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
+use crate::core::facts::role::Role;
+use crate::core::facts::sidecar::Metadata;
 use crate::core::jobs::INTERNAL;
-use crate::core::role::Role;
-use crate::core::sidecar::Metadata;
-use crate::core::words::some;
+use crate::core::output::words::some;
 
 /// The apps that host each actor type of a namespace.
 pub struct Hosts<'a>(HashMap<(&'a str, &'a str), BTreeSet<&'a str>>);

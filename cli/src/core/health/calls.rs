@@ -5,9 +5,9 @@ use rules::Kind;
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
 use super::symptom::Extent;
-use crate::core::mask::quote;
-use crate::core::pod::Pod;
-use crate::core::role::Role;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::role::Role;
+use crate::core::output::mask::quote;
 use crate::core::traffic;
 
 pub fn causes(app: &Subject<'_>, apps: &[Subject<'_>]) -> Vec<Cause> {

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::core::pod::Pod;
+use crate::core::facts::pod::Pod;
 use crate::core::traffic::Peer;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -6,7 +6,7 @@ use super::cause::Cause;
 use super::peers::Target;
 use super::subject::{GRACE, RECENT, Running, Subject, WATCH};
 use super::symptom::{Extent, FAILURES, PAUSE, Streak};
-use crate::core::log::{Line, Log};
+use crate::core::facts::log::{Line, Log};
 use crate::core::traffic::{Kind, Peer};
 
 /// Parts of the lines about deliveries. They have the app's answer, which may be private, so only its status is shown.

@@ -6,13 +6,13 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ServiceSpec;
 
 use super::surroundings::Surroundings;
-use crate::core::event::Event;
+use crate::core::facts::event::Event;
+use crate::core::facts::log::Log;
+use crate::core::facts::resource::Gap;
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::{Seen, Unseen};
+use crate::core::facts::sidecar::Metadata;
 use crate::core::jobs::Jobs;
-use crate::core::log::Log;
-use crate::core::resource::Gap;
-use crate::core::role::Role;
-use crate::core::seen::{Seen, Unseen};
-use crate::core::sidecar::Metadata;
 use crate::core::traffic::{Counts, Peer, Reading};
 
 #[derive(Debug)]

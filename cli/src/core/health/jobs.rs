@@ -4,10 +4,10 @@ use jiff::SignedDuration;
 
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
-use crate::core::given_up::GivenUp;
+use crate::core::facts::given_up::GivenUp;
+use crate::core::facts::role::Role;
 use crate::core::jobs::{JANITOR, Job, title};
-use crate::core::role::Role;
-use crate::core::words::{count, some};
+use crate::core::output::words::{count, some};
 
 /// By default a tick is given up after three retries, so a job with more has a policy that insists on it.
 const ATTEMPTS: u32 = 5;

@@ -7,8 +7,8 @@ use rules::{nearest, rule};
 use super::cause::Cause;
 use super::subject::{Running, Subject};
 use super::{calls, deliveries, sidecar};
-use crate::core::sidecar::Metadata;
-use crate::core::words::some;
+use crate::core::facts::sidecar::Metadata;
+use crate::core::output::words::some;
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     let of_pods = app.serving().flat_map(|sidecar| {

@@ -29,8 +29,8 @@ use jiff::Timestamp;
 use rules::{Severity, rule};
 use serde::Serialize;
 
-use super::resource::{Gap, Survey};
-use super::seen::Unseen;
+use super::facts::resource::{Gap, Survey};
+use super::facts::seen::Unseen;
 use super::traffic::{Flows, Kind};
 pub use cause::Cause;
 pub use evidence::{Answers, Evidence};

@@ -4,9 +4,9 @@ use rules::nearest;
 
 use super::subject::{Running, Subject};
 use super::symptom::Symptom;
-use crate::core::resource::Resource;
+use crate::core::facts::resource::Resource;
+use crate::core::output::words::some;
 use crate::core::traffic::Kind;
-use crate::core::words::some;
 
 pub const START_SERVER: &str = "start its server, or correct the address in the Component";
 

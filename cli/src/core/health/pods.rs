@@ -6,10 +6,10 @@ use rules::Kind;
 use super::cause::Cause;
 use super::sidecar;
 use super::subject::{GRACE, RECENT, Subject};
-use crate::core::mask::quote;
-use crate::core::pod::{Obstacle, Pod, Restarted, SIDECAR};
-use crate::core::words::{count, span};
-use crate::core::workload::Workload;
+use crate::core::facts::pod::{Obstacle, Pod, Restarted, SIDECAR};
+use crate::core::facts::workload::Workload;
+use crate::core::output::mask::quote;
+use crate::core::output::words::{count, span};
 
 /// The time that a sidecar gets for its start while other pods serve. It is the default deadline of a rollout.
 const ROLLOUT: SignedDuration = SignedDuration::from_mins(10);

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use literals::names::is_subdomain;
 
 use super::evidence::Answers;
-use crate::core::backend::Backend;
-use crate::core::pod::Pod;
-use crate::core::resource::Survey;
+use crate::core::facts::backend::Backend;
+use crate::core::facts::pod::Pod;
+use crate::core::facts::resource::Survey;
 use crate::core::traffic::{Kind, Peer};
 
 /// Backends that are looked up, and as many peers.

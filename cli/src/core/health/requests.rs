@@ -13,11 +13,11 @@ use super::peers::{START_SERVER, Target};
 use super::sidecar::{UNAUTHORIZED, UNREACHABLE};
 use super::subject::{GRACE, Running, Subject, WATCH};
 use super::symptom::{Extent, PAUSE, Streak};
-use crate::core::log::{Line, Log};
-use crate::core::pod::SIDECAR;
-use crate::core::resource::Resource;
+use crate::core::facts::log::{Line, Log};
+use crate::core::facts::pod::SIDECAR;
+use crate::core::facts::resource::Resource;
+use crate::core::output::words::span;
 use crate::core::traffic::Kind;
-use crate::core::words::span;
 
 /// Lines that a working sidecar repeats under load, and those of which other causes tell.
 const TOLD_ELSEWHERE: [&str; 7] = [

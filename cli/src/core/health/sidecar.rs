@@ -6,11 +6,11 @@ use super::calls;
 use super::cause::Cause;
 use super::peers::START_SERVER;
 use super::subject::{Running, Subject};
-use crate::core::log::{Line, Log};
-use crate::core::pod::{Exit, Pod, SIDECAR};
-use crate::core::role::Role;
-use crate::core::sidecar::Metadata;
-use crate::core::words::some;
+use crate::core::facts::log::{Line, Log};
+use crate::core::facts::pod::{Exit, Pod, SIDECAR};
+use crate::core::facts::role::Role;
+use crate::core::facts::sidecar::Metadata;
+use crate::core::output::words::some;
 
 pub const COMPONENT_FAILED: &str = "Failed to init component ";
 /// Parts of errors that name a service of the control plane.

@@ -7,18 +7,18 @@ use rules::Finding;
 
 use super::evidence::{Answers, Evidence};
 use super::symptom::Symptom;
-use crate::core::event::Event;
-use crate::core::given_up::GivenUp;
+use crate::core::facts::event::Event;
+use crate::core::facts::given_up::GivenUp;
+use crate::core::facts::log::{Line, Log};
+use crate::core::facts::pod::{Container, Pod};
+use crate::core::facts::resource::{Resource, Survey};
+use crate::core::facts::role::Role;
+use crate::core::facts::seen::Unseen;
+use crate::core::facts::sidecar::Metadata;
+use crate::core::facts::workload::Workload;
 use crate::core::jobs::Job;
-use crate::core::log::{Line, Log};
-use crate::core::pod::{Container, Pod};
-use crate::core::resource::{Resource, Survey};
-use crate::core::role::Role;
-use crate::core::seen::Unseen;
-use crate::core::sidecar::Metadata;
+use crate::core::output::words::some;
 use crate::core::traffic::Reading;
-use crate::core::words::some;
-use crate::core::workload::Workload;
 
 /// The time that a pod gets for its start.
 pub const GRACE: SignedDuration = SignedDuration::from_mins(1);

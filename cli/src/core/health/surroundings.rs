@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
 use kube::core::{Selector, SelectorExt as _};
 
-use crate::core::backend::Backend;
-use crate::core::object::{name, namespace};
-use crate::core::pod::Pod;
-use crate::core::resource::Resource;
+use crate::core::facts::backend::Backend;
+use crate::core::facts::object::{name, namespace};
+use crate::core::facts::pod::Pod;
+use crate::core::facts::resource::Resource;
 
 #[derive(Debug, Default)]
 pub struct Surroundings {

@@ -2,8 +2,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::core::log::Line;
-use crate::core::mask::quote;
+use crate::core::facts::log::Line;
+use crate::core::output::mask::quote;
 use crate::core::traffic::{Counts, Kind, Peer, Reading};
 
 /// So many failures are no accident.

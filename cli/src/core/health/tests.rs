@@ -1,5 +1,5 @@
 //! Mostly what separates a fault from a note. The lines are from logs of daprd 1.18.3, and
-//! `e2e/tests/compat_broken_apps.rs` causes the faults on a cluster.
+//! `e2e/tests/plugin/compat_broken_apps.rs` causes the faults on a cluster.
 
 mod requests;
 
@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::core::check::{Report, Status};
-use crate::core::given_up::GivenUp;
+use crate::core::facts::given_up::GivenUp;
+use crate::core::facts::log::Log;
+use crate::core::facts::role::Role;
 use crate::core::jobs::{Job, Jobs};
-use crate::core::log::Log;
-use crate::core::role::Role;
 use crate::core::sample::{self, now};
 
 const REDIS: &str = "Failed to init component ledger (state.redis/v1): [INIT_COMPONENT_FAILURE]: initialization error \

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 
 use super::{AppHealth, Apps, Cause, Failure, Health};
-use crate::core::resource::incomplete;
-use crate::core::view::{Block, Cell, Tone};
-use crate::core::words::{count, some, span};
+use crate::core::facts::resource::incomplete;
+use crate::core::output::view::{Block, Cell, Tone};
+use crate::core::output::words::{count, some, span};
 
 impl Health {
     const ALL: [Self; 6] = [Self::Down, Self::Degraded, Self::Starting, Self::Unknown, Self::Healthy, Self::Idle];

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::glob::Glob;
 use super::path::clean;
-use crate::core::words::{items, text};
+use crate::core::output::words::{items, text};
 
 const RUN_FILE_FIELDS: [&str; 3] = ["resourcesPath", "resourcesPaths", "configFilePath"];
 const FLAGS: [&str; 3] = ["-resources-path", "-components-path", "-d"];

@@ -7,7 +7,7 @@ use rules::Object;
 use serde_json::Value;
 
 use super::path::clean;
-use crate::core::words::{items, text};
+use crate::core::output::words::{items, text};
 
 pub const FILE_NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 const RESOURCES: [&str; 3] = ["resources", "bases", "components"];

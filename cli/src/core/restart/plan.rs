@@ -9,10 +9,10 @@ use serde::Serialize;
 use super::reloads::Reloads;
 use super::sidecar::Sidecar;
 use super::target::{Name, Target};
-use crate::core::certificate::{Certificate, RetiredRoots};
-use crate::core::resource::{Gap, incomplete};
-use crate::core::view::{Block, Cell};
-use crate::core::words::some;
+use crate::core::facts::certificate::{Certificate, RetiredRoots};
+use crate::core::facts::resource::{Gap, incomplete};
+use crate::core::output::view::{Block, Cell};
+use crate::core::output::words::some;
 
 const RETIRED: &str = "roots: it trusts a retired one";
 

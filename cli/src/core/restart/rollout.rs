@@ -8,9 +8,9 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::sidecar::Sidecar;
 use super::target::Target;
+use crate::core::facts::pod::is_ready;
 use crate::core::health::{AppHealth, Cause};
-use crate::core::pod::is_ready;
-use crate::core::words::span;
+use crate::core::output::words::span;
 
 /// A fault may last this long, because a sidecar may exit once at its start, and jobs are late while their host moves.
 const TRANSIENT: SignedDuration = SignedDuration::from_secs(30);

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use rules::sidecar::annotations::SKIPPED;
 
-use crate::core::certificate::{Certificate, RetiredRoots, Trust};
-use crate::core::mask::quote;
-use crate::core::pod::SIDECAR;
-use crate::core::seen::Seen;
-use crate::core::words::some;
+use crate::core::facts::certificate::{Certificate, RetiredRoots, Trust};
+use crate::core::facts::pod::SIDECAR;
+use crate::core::facts::seen::Seen;
+use crate::core::output::mask::quote;
+use crate::core::output::words::some;
 
 /// The parts of a sidecar that are compared.
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::controller::Controller;
 use super::sidecar::{Sidecar, container};
-use crate::core::pod::SIDECAR;
+use crate::core::facts::pod::SIDECAR;
 
 /// The injector's labels.
 const INJECTED: &str = "dapr.io/sidecar-injected";

@@ -12,10 +12,10 @@ use super::reloads::Reloads;
 use super::rollout::{Outcome, Rollout};
 use super::sidecar::Sidecar;
 use super::target::Target;
-use crate::core::certificate::Certificate;
+use crate::core::facts::certificate::Certificate;
+use crate::core::facts::seen::Unseen;
 use crate::core::health::AppHealth;
 use crate::core::sample;
-use crate::core::seen::Unseen;
 
 fn typed<T: DeserializeOwned>(json: Value) -> T {
     serde_json::from_value(json).unwrap()

@@ -4,8 +4,8 @@
 use literals::prometheus::label;
 
 use super::counts::{Counts, Flows, Kind, Outcome, Peer};
-use crate::core::mask::quote;
-use crate::core::metrics::Metrics;
+use crate::core::facts::metrics::Metrics;
+use crate::core::output::mask::quote;
 
 /// The first part of the paths of each API, and parts of the names of its gRPC methods. The first match counts.
 const APIS: [(Kind, &str, &str); 12] = [

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::pod::Pod;
-use super::seen::{Seen, Unseen};
+use super::facts::pod::Pod;
+use super::facts::seen::{Seen, Unseen};
 pub use counts::{Counts, Flows, Kind, Peer};
 pub use reading::Reading;
 pub use scrape::Scrape;

@@ -2,7 +2,7 @@
 
 use super::counts::{Flows, Kind};
 use super::scrape::Scrape;
-use crate::core::seen::{Seen, Unseen};
+use crate::core::facts::seen::{Seen, Unseen};
 
 #[derive(Clone, Debug, Default)]
 pub struct Reading {

@@ -6,7 +6,7 @@ use literals::prometheus::label;
 
 use super::api;
 use super::counts::{Counts, Flows, Kind, Outcome, Peer};
-use crate::core::metrics::Metrics;
+use crate::core::facts::metrics::Metrics;
 
 /// The codes of gRPC that blame the server. A status below 100 is one of gRPC.
 const GRPC_ERRORS: [u16; 6] = [2, 4, 12, 13, 14, 15];

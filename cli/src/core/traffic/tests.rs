@@ -1,9 +1,9 @@
 //! The names and labels are those of daprd 1.16 to 1.18.
 
 use super::*;
-use crate::core::metrics::Metrics;
+use crate::core::facts::metrics::Metrics;
+use crate::core::output::view::{Colours, text};
 use crate::core::sample;
-use crate::core::view::{Colours, text};
 
 const CALLS: &str = "dapr_runtime_service_invocation";
 

@@ -3,8 +3,8 @@
 use literals::quantity;
 
 use super::{Figures, Kind, Sidecar, Traffic};
-use crate::core::view::{Block, Cell, Tone};
-use crate::core::words::{count, size, some};
+use crate::core::output::view::{Block, Cell, Tone};
+use crate::core::output::words::{count, size, some};
 
 impl Kind {
     pub fn word(self) -> &'static str {

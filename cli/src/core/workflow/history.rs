@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::status::Status;
 use super::wire::{Event, Failure, What};
-use crate::core::mask::quote;
+use crate::core::output::mask::quote;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::core::facts::sidecar::Sidecar;
 use crate::core::jobs::Job;
-use crate::core::sidecar::Sidecar;
-use crate::core::words::{items, text};
+use crate::core::output::words::{items, text};
 
 /// By namespace and app ID.
 #[derive(Debug, Default)]

@@ -8,9 +8,9 @@ use super::history::Kind;
 use super::instance::{Instance, Standstill};
 use super::status::Status;
 use super::{Host, Hosts, Step};
+use crate::core::facts::log::Log;
 use crate::core::jobs::{JANITOR, Job};
-use crate::core::log::Log;
-use crate::core::words::{count, span, when};
+use crate::core::output::words::{count, span, when};
 
 /// Fewer failures in a row may be an accident.
 const FAILURES: usize = 3;

@@ -1,11 +1,11 @@
-//! Why an instance of the app `cart` stands still. `e2e/tests/compat_stuck_workflows.rs` reads real histories.
+//! Why an instance of the app `cart` stands still. `e2e/tests/plugin/compat_stuck_workflows.rs` reads real histories.
 
 use serde_json::{Value, json};
 
 use super::wire::{Call, Child, Completed, Event, Failed, Failure, Fired, Raised, Router, State, Timer, What};
 use super::*;
+use crate::core::facts::log::Log;
 use crate::core::jobs::Job;
-use crate::core::log::Log;
 use crate::core::sample::{self, now};
 
 fn at(seconds: i64) -> prost_types::Timestamp {

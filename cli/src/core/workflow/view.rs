@@ -8,8 +8,8 @@ use super::history::Kind;
 use super::instance::Instance;
 use super::status::Status;
 use super::{Step, Workflows};
-use crate::core::view::{Block, Cell, Tone};
-use crate::core::words::{span, when};
+use crate::core::output::view::{Block, Cell, Tone};
+use crate::core::output::words::{span, when};
 
 /// The last steps that a table shows.
 const STEPS: usize = 200;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::bounds::Excess;
-use super::host::{Entry, SidecarVersion};
-use super::protocol::Protocol;
-use super::stream::StreamId;
+use super::sidecar::bounds::Excess;
+use super::sidecar::host::{Entry, SidecarVersion};
+use super::sidecar::protocol::Protocol;
+use super::sidecar::stream::StreamId;
 use super::table::Table;
 
 /// A message to a sidecar.

@@ -10,26 +10,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::absences::Absences;
-use super::admission_throttle::AdmissionThrottle;
-use super::changes::Changes;
 use super::command::{Command, EndReason, LedgerRecord, OrderId, OrderKind};
 use super::event::Event;
-use super::holds::{Hold, Holds};
-use super::host::{Entry, Host, SidecarVersion};
-use super::ledger::Ledger;
-use super::message::{Message, Operation};
 use super::moment::Moment;
-use super::pacing::Pacing;
-use super::phase::Phase;
-use super::protocol::Protocol;
 use super::round::Round;
+use super::round::admission_throttle::AdmissionThrottle;
+use super::round::pacing::Pacing;
+use super::round::phase::Phase;
+use super::round::unlocks::Unlocks;
 use super::settings::Settings;
-use super::stream::{BlockedTypes, Stage, Stream, StreamId};
-use super::streams::Streams;
+use super::sidecar::absences::Absences;
+use super::sidecar::host::{Entry, Host, SidecarVersion};
+use super::sidecar::message::{Message, Operation};
+use super::sidecar::protocol::Protocol;
+use super::sidecar::stream::{BlockedTypes, Stage, Stream, StreamId};
+use super::sidecar::streams::Streams;
 use super::table::Table;
-use super::tables::Tables;
-use super::unlocks::Unlocks;
+use super::table::changes::Changes;
+use super::table::holds::{Hold, Holds};
+use super::table::ledger::Ledger;
+use super::table::versions::Tables;
 
 /// Limit of [`Stream::early_acks`]. A round has three phases.
 const MOST_EARLY_ACKS: u32 = 64;

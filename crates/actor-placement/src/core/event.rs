@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::command::OrderId;
-use super::host::{Host, SidecarVersion};
-use super::message::Message;
-use super::replica_streams::StreamState;
-use super::stream::StreamId;
+use super::failover::replica_streams::StreamState;
+use super::sidecar::host::{Host, SidecarVersion};
+use super::sidecar::message::Message;
+use super::sidecar::stream::StreamId;
 
 /// How a stream of a 1.19 sidecar, or a leased one, ended without its last word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

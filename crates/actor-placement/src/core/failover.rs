@@ -13,18 +13,24 @@
 //! neither releases a host that is held for a newer one, nor replaces the newer stream. A new leader does not know for
 //! which stream a host is held. So the end of a stream releases the host only after a moment, in which the other
 //! replicas announce newer ones.
+//!
+//! This directory also has the leases of replicas and sidecars, which bound how long a lost one may act.
+
+pub mod renewals;
+pub mod replica_lease;
+pub mod replica_streams;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::command::{Command, EndReason};
 use super::dissemination::Dissemination;
-use super::holds::Hold;
-use super::host::SidecarVersion;
 use super::moment::Moment;
-use super::phase::Phase;
-use super::replica_streams::StreamState;
-use super::stream::{BlockedTypes, Stage, Stream, StreamId};
+use super::round::phase::Phase;
+use super::sidecar::host::SidecarVersion;
+use super::sidecar::stream::{BlockedTypes, Stage, Stream, StreamId};
+use super::table::holds::Hold;
+use replica_streams::StreamState;
 
 /// Within this time all replicas that run announce their streams to a new leader, unless they cannot reach it.
 const ANNOUNCE_LIMIT: Duration = Duration::from_millis(1500);

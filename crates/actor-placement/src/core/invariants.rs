@@ -1,9 +1,9 @@
 //! Invariants of a namespace, checked after every step in tests, in the simulation and in debug builds.
 
 use super::dissemination::Dissemination;
-use super::host::SidecarVersion;
-use super::phase::Phase;
-use super::stream::{BlockedTypes, Stage, StreamId};
+use super::round::phase::Phase;
+use super::sidecar::host::SidecarVersion;
+use super::sidecar::stream::{BlockedTypes, Stage, StreamId};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {

@@ -1,15 +1,25 @@
 //! The running round: its phase, and which streams must still acknowledge it by when.
+//!
+//! This directory also decides when a round starts, and how it moves through its phases. Start reading at `progress`.
+
+pub mod adaptive_delay;
+pub mod admission_throttle;
+pub mod drain_116;
+pub mod pacing;
+pub mod phase;
+pub mod progress;
+pub mod unlocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::command::RoundSummary;
-use super::host::SidecarVersion;
 use super::moment::Moment;
-use super::phase::Phase;
 use super::settings::Limits;
-use super::stream::StreamId;
+use super::sidecar::host::SidecarVersion;
+use super::sidecar::stream::StreamId;
+use phase::Phase;
 
 /// If a deadline is found to be overdue by more than this, the process was suspended: sidecars get the full time again.
 pub const SUSPENDED_AFTER: Duration = Duration::from_millis(50);

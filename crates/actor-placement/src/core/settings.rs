@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::bounds::Bounds;
 use super::event::Cut;
-use super::host::SidecarVersion;
-use super::phase::Phase;
-use super::replica_lease::STREAMS_GONE_AFTER;
+use super::failover::replica_lease::STREAMS_GONE_AFTER;
+use super::round::phase::Phase;
+use super::sidecar::bounds::Bounds;
+use super::sidecar::host::SidecarVersion;
 
 /// A 1.19 sidecar notices a silence of this length.
 const NOTICED_AFTER: Duration = Duration::from_secs(15);

@@ -1,9 +1,18 @@
 //! One version of the table that sidecars get, and the check for hosts whose actors they may place differently.
+//!
+//! This directory also has the hosts of the next table, and the records in which Raft replicates it.
+
+pub mod changes;
+pub mod holds;
+pub mod hosts;
+pub mod ledger;
+pub mod records;
+pub mod versions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::host::Entry;
+use super::sidecar::host::Entry;
 
 /// Digits of the largest `i64`.
 const MOST_DIGITS: usize = 19;

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 use tonic::codec::Streaming;
 use tonic::{Code, Status};
 
-use crate::core::{Cut, Operation, Protocol, SidecarVersion, StreamId, authorize};
+use crate::core::authorize;
+use crate::core::{Cut, Operation, Protocol, SidecarVersion, StreamId};
 use crate::hub::{HubHandle, Input, NamespaceHandle};
 use crate::metrics::{OfReason, Refused};
 use crate::outbox::Outbox;

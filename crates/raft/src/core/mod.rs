@@ -2,26 +2,26 @@
 //! lose their votes, when a member without a leader is ready, which follower may rest, whether a log is torn or
 //! damaged, how healthy a member is, which store is the best, and which cluster has replaced another.
 
-mod founding;
+mod batching;
+mod bootstrap;
+mod force_new_cluster;
 mod health;
 mod leader_lease;
-mod leaving;
 mod lineage;
 mod log_sizes;
+mod quorum;
 mod readiness;
-mod replacing;
 mod report;
-mod rest;
 mod torn_write;
 
-pub use founding::{Answer, ClusterView, Step, Wait, next_step};
+pub use batching::{Progress, Rest};
+pub use bootstrap::{Answer, ClusterView, Step, Wait, next_step};
+pub use force_new_cluster::{OldCluster, old_cluster};
 pub use health::{Fault, Health};
 pub use leader_lease::{Acknowledgements, Moment};
-pub use leaving::{losing_votes, majority};
 pub use lineage::Lineage;
 pub use log_sizes::{LogLimits, LogSizes};
+pub use quorum::{losing_votes, majority};
 pub use readiness::Leaderless;
-pub use replacing::{OldCluster, old_cluster};
 pub use report::{Holdings, Report, Role, best_store};
-pub use rest::{Progress, Rest};
 pub use torn_write::{BrokenRecord, IntactRow};

@@ -95,7 +95,7 @@ pub fn best_store(reports: &[Report]) -> Option<&Report> {
 mod tests {
     use super::Health::{Damaged, Replaced, Sound, Torn};
     use super::*;
-    use crate::codec::id_of;
+    use crate::transport::codec::id_of;
 
     #[test]
     fn the_best_store_is_the_one_that_loses_least() {

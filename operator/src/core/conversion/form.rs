@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::super::raw_json::{RawMap, map, present, raw_map, raw_text};
+use crate::core::encoding::raw_json::{RawMap, map, present, raw_map, raw_text};
 
 #[derive(Debug, Default, Clone)]
 pub struct Form<'a> {

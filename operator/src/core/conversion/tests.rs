@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::*;
 use crate::core::api_kind::ApiKind;
-use crate::core::object;
+use crate::core::encoding::object;
 
 fn convert_all(desired: &str, objects: &[Value]) -> (Value, Answer) {
     let review = json!({

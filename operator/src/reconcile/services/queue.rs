@@ -15,7 +15,7 @@ use kube::runtime::controller::{Action, Config, Error};
 use kube::runtime::watcher::Event;
 use kube::runtime::{Controller, WatchStreamExt as _, reflector};
 
-use crate::core::owners::ServiceKey;
+use crate::core::service::owners::ServiceKey;
 
 /// Services that are reconciled at the same time.
 const AT_ONCE: u16 = 32;

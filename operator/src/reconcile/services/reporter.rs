@@ -4,8 +4,8 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use runtime::events::{Events, Report, Severity};
 use runtime::log_limiter::LogLimiter;
 
-use crate::core::owners::{Owner, Refused, ServiceKey};
-use crate::core::pacing::Streak;
+use crate::core::service::owners::{Owner, Refused, ServiceKey};
+use crate::core::service::pacing::Streak;
 use crate::core::service::{Workload, WorkloadKey};
 
 /// Consecutive failures after which an Event is written. One or two conflicts are normal.

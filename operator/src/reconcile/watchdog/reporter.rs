@@ -9,8 +9,8 @@ use kube::{Resource, ResourceExt};
 use runtime::events::{Events, Report, Severity};
 use runtime::log_limiter::LogLimiter;
 
-use crate::core::controller::is_job;
-use crate::core::watchdog::Candidate;
+use crate::core::eviction::controller::is_job;
+use crate::core::eviction::watchdog::Candidate;
 use crate::dynamic_resource::reference_to_owner;
 use crate::uninjected_pods::EVENT_REASON;
 

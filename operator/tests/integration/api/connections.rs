@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use operator::core::api_kind::ApiKind;
-use operator::core::old_versions::Limits;
+use operator::core::distribution::old_versions::Limits;
 use proto::operator::v1::operator_client::OperatorClient;
 use proto::operator::v1::{self as pb, ResourceEventType};
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! Which grants of a WorkflowAccessPolicy a sidecar receives.
 
 use operator::core::api_kind::ApiKind;
-use operator::core::manifest::Manifest;
-use operator::core::object_problem::ObjectProblem;
-use operator::core::sidecar_version::SidecarVersion;
+use operator::core::distribution::sidecar_version::SidecarVersion;
+use operator::core::reporting::manifest::Manifest;
+use operator::core::reporting::object_problem::ObjectProblem;
 use proto::operator::v1 as pb;
 use serde_json::{Value, json};
 use testkit::api_server::Fault;

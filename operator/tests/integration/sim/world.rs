@@ -16,11 +16,11 @@ pub use checks::IMPOSSIBLE;
 use identity::{AppId, Namespace};
 use limits::Limits;
 use operator::core::api_kind::ApiKind;
-use operator::core::app_configuration;
-use operator::core::index::Caller;
-use operator::core::object::AppIdentity;
-use operator::core::object_version::Event;
-use operator::core::sidecars::StreamId;
+use operator::core::distribution::app_configuration;
+use operator::core::distribution::index::Caller;
+use operator::core::distribution::object_version::Event;
+use operator::core::distribution::sidecars::StreamId;
+use operator::core::encoding::object::AppIdentity;
 use operators::Operator;
 
 use crate::sim::daprd::{Daprd, Release};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 use proptest::prelude::*;
 use prost::Message as _;
-use scheduler::codec;
 use scheduler::core::{
     Command, Counter, Dispatcher, Event, Existing, FailurePolicy, JobRecord, Jobs, MAX_AT_ONCE, Outcome, Progress,
     Request, SIZE_AT_ONCE, Schedule, Selection, Spec, StreamId, Target, Watch,
 };
+use scheduler::storage::codec;
 
 use super::model::{HOLD, Model, app, at, every, lead, once, put, seconds, spec, start};
 

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use proto::scheduler::v1::{GetJobRequest, Job};
 use scheduler::Scheduler;
 use scheduler::core::Jobs;
-use scheduler::stopping::{self, AddressFate};
+use scheduler::replica::stopping::{self, AddressFate};
 use tonic::Code;
 
 use super::data;

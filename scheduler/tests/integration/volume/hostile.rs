@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use raft::{Durable as _, Faults, Remains};
 use scheduler::backup::file;
 use scheduler::core::Rows;
-use scheduler::replicated_state::ReplicatedState;
-use scheduler::volume::{Folder, Volume};
+use scheduler::storage::replicated_state::ReplicatedState;
+use scheduler::storage::volume::{Folder, Volume};
 use tempfile::TempDir;
 use testkit::mutation::Mutation;
 

@@ -1,12 +1,12 @@
 //! Makes a bundle of an authority's answer. Only the pinned roots are trusted, whichever root the answer contains.
 
+use crate::core::bundle::ca_certificate::CaCertificate;
+use crate::core::bundle::error::{BundleError, BundlePart};
+use crate::core::bundle::lineage::Lineage;
 use crate::core::bundle::{StoredX509, X509Bundle};
-use crate::core::bundle_error::{BundleError, BundlePart};
-use crate::core::ca_certificate::CaCertificate;
-use crate::core::issuer_failure::Failure;
+use crate::core::external::issuer_failure::Failure;
+use crate::core::issuance::validity::MIN_REMAINING_SECS;
 use crate::core::keys::PrivateKey;
-use crate::core::lineage::Lineage;
-use crate::core::validity::MIN_REMAINING_SECS;
 
 /// Certificates of an answer that are looked at.
 const MOST: usize = 16;

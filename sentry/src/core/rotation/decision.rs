@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::bundle::X509Bundle;
-use crate::core::certificate_id::CertificateId;
+use crate::core::bundle::certificate_id::CertificateId;
+use crate::core::bundle::snapshot::Snapshot;
 use crate::core::external::PinnedRoots;
-use crate::core::snapshot::Snapshot;
 
 /// The command that asks an external authority for a new issuer.
 pub const RENEW: &str = "renew";

@@ -8,13 +8,13 @@
 
 use super::decision::{Change, Phase, Step, Trigger, View};
 use super::state::{Course, State, ended_keeping, without_rotation};
-use crate::core::bundle_error::BundlePart;
-use crate::core::ca_certificate::CaCertificate;
-use crate::core::certificate_id::CertificateId;
-use crate::core::issuer_record::{IssuerRecord, Renewal};
-use crate::core::lineage::Lineage;
-use crate::core::removed_roots;
-use crate::core::snapshot::Snapshot;
+use crate::core::bundle::ca_certificate::CaCertificate;
+use crate::core::bundle::certificate_id::CertificateId;
+use crate::core::bundle::error::BundlePart;
+use crate::core::bundle::lineage::Lineage;
+use crate::core::bundle::snapshot::Snapshot;
+use crate::core::external::issuer_record::{IssuerRecord, Renewal};
+use crate::core::rotation::removed_roots;
 
 /// Whether the settings would keep an issuer like this one.
 fn is_wanted(view: View<'_>, lineage: &Lineage) -> bool {

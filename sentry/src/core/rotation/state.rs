@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::decision::{NewRoot, Phase, Settings, Trigger};
-use crate::core::certificate_id::CertificateId;
-use crate::core::snapshot::{Snapshot, StoredRotation};
+use crate::core::bundle::certificate_id::CertificateId;
+use crate::core::bundle::snapshot::{Snapshot, StoredRotation};
 
 /// Content of `root-rotation.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

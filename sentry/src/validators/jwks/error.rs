@@ -1,6 +1,6 @@
 //! The faults of the options of the validator.
 
-use crate::core::jwks::JwksError;
+use crate::core::tokens::jwks::JwksError;
 
 /// Why the validator's options are invalid.
 #[derive(Debug, thiserror::Error)]

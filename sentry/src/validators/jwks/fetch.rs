@@ -9,7 +9,7 @@ use runtime::BoxError;
 use tokio::time::timeout;
 
 use super::error::JwksOptionError;
-use crate::core::redirect;
+use crate::core::tokens::redirect;
 use crate::https;
 
 /// Size limit. Key sets normally have a few KiB.

@@ -93,7 +93,7 @@ impl<'a> OpenBao<'a> {
     }
 
     pub async fn expired_issuer(&self, namespace: &str, key: &rcgen::KeyPair) -> String {
-        let csr = sentry::core::profile::issuer_request(key).unwrap();
+        let csr = sentry::core::issuance::profile::issuer_request(key).unwrap();
         let sign =
             format!("bao write -field=certificate dapr-pki/root/sign-intermediate common_name=old ttl=2s csr='{csr}'");
         let (issuer, signed) = (self.script(namespace, &sign), sentry::clock::unix_now());

@@ -1,6 +1,6 @@
 //! What a rotation leaves for signed workflows, and for those who have only a copy of the old root.
 
-use sentry::core::snapshot::StoredRotation;
+use sentry::core::bundle::snapshot::StoredRotation;
 
 use super::*;
 

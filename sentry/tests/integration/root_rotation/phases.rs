@@ -175,7 +175,7 @@ fn the_end_of_the_old_root_is_published_only_while_the_new_issuer_signs() {
     let announce = announced(&before, now);
     let (sign, _) = written(look(&announce, now + SETTLE, PodCount::Known(1)));
     let (retired, _) = written(look(&command(&sign, "retire"), now + SETTLE, PodCount::Known(0)));
-    let end = sentry::core::validity::date(load(&before, now).chain_not_after());
+    let end = sentry::core::issuance::validity::date(load(&before, now).chain_not_after());
     let published = [&before, &announce, &sign, &retired].map(|snapshot| wanted_copy(snapshot).old_root_end);
     assert_eq!(published, [None, None, Some(end), None]);
 }

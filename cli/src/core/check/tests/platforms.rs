@@ -1,4 +1,4 @@
-//! Rendered manifests, generated budgets and hidden warnings. `e2e/tests/compat_gitops.rs` has them from the chart.
+//! Rendered manifests, generated budgets and hidden warnings. `e2e/tests/installation/compat_gitops.rs` has them from the chart.
 
 use super::*;
 

@@ -1,8 +1,8 @@
-//! Which failing requests are a fault. `e2e/tests/compat_failing_apps.rs` makes them fail on a cluster.
+//! Which failing requests are a fault. `e2e/tests/plugin/compat_failing_apps.rs` makes them fail on a cluster.
 
 use super::*;
-use crate::core::backend::Backend;
-use crate::core::metrics::Metrics;
+use crate::core::facts::backend::Backend;
+use crate::core::facts::metrics::Metrics;
 use crate::core::traffic::{Reading, Scrape};
 
 const FAILS: &str = r#"dapr_component_state_count{component="store",success="false"}"#;

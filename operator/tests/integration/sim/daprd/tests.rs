@@ -6,7 +6,7 @@ mod starting;
 use std::collections::BTreeMap;
 
 use operator::core::api_kind::ApiKind;
-use operator::core::frame;
+use operator::core::encoding::frame;
 use serde_json::{Value, json};
 use tonic::Code;
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use identity::AppId;
 use operator::core::api_kind::{ApiKind, Served as _};
-use operator::core::index::{Index, Listing, Phase, Synced};
-use operator::core::secret_index::SecretState;
-use operator::core::sidecars::SidecarId;
+use operator::core::distribution::index::{Index, Listing, Phase, Synced};
+use operator::core::distribution::secret_index::SecretState;
+use operator::core::distribution::sidecars::SidecarId;
 use serde_json::Value;
 
 use super::{APPS, Fault, NAMESPACES, OPERATORS, World, operators};

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use operator::core::api_kind::{ApiKind, Served as _};
-use operator::core::sidecars::FORGOTTEN_AFTER;
+use operator::core::distribution::sidecars::FORGOTTEN_AFTER;
 use serde_json::Value;
 
 use super::{EndedConnection, World, checks};

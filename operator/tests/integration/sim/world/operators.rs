@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use identity::Namespace;
 use operator::core::api_kind::ApiKind;
-use operator::core::index::{Effects, Index, Stored as Read, Synced};
-use operator::core::object::{self, ObjectKey};
-use operator::core::secret_fetches::{ANSWER_LIMIT, Action, Answer, Event, SecretFetches};
-use operator::core::secret_index::SecretState;
+use operator::core::distribution::index::{Effects, Index, Stored as Read, Synced};
+use operator::core::distribution::secret_fetches::{ANSWER_LIMIT, Action, Answer, Event, SecretFetches};
+use operator::core::distribution::secret_index::SecretState;
+use operator::core::encoding::object::{self, ObjectKey};
 use serde_json::Value;
 
 use super::{Fault, NAMESPACES, OPERATORS, Sidecar, World, namespace};

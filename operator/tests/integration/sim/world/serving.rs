@@ -5,11 +5,11 @@
 use std::collections::VecDeque;
 
 use operator::core::api_kind::ApiKind;
-use operator::core::frame;
-use operator::core::index::{Caller, Found, Listing, Phase, Sent};
-use operator::core::object_version::Change;
-use operator::core::sidecar_version::SidecarVersion;
-use operator::core::sidecars::{FORGOTTEN_AFTER, StreamId};
+use operator::core::distribution::index::{Caller, Found, Listing, Phase, Sent};
+use operator::core::distribution::object_version::Change;
+use operator::core::distribution::sidecar_version::SidecarVersion;
+use operator::core::distribution::sidecars::{FORGOTTEN_AFTER, StreamId};
+use operator::core::encoding::frame;
 use tonic::Code;
 
 use super::{Connection, EndedConnection, Fault, OPERATORS, Open, Sidecar, World, text};

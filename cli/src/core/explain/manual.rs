@@ -1,0 +1,99 @@
+//! The pages of the manual to which advice points. A release has no other copy of them.
+
+macro_rules! pages {
+    ($($name:literal)*) => { &[$(($name, include_str!(concat!("../../../../docs/", $name, ".md")))),*] };
+}
+
+pub const PAGES: &[(&str, &str)] = pages! {
+    "analyze" "apps" "backup" "differences" "external-issuer" "gitops" "injector" "install" "kubectl-dapr" "limits"
+    "operator" "placement" "platforms" "production" "restart" "scheduler" "security" "sentry" "support"
+    "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "former-releases" "glossary"
+};
+
+/// Topics of earlier releases, and where their text is now.
+const MOVED: [(&str, &str); 11] = [
+    ("install/eks-with-an-overlay-network", "platforms/eks-with-an-overlay-network"),
+    ("install/openshift-and-ipv6", "platforms/openshift-and-ipv6"),
+    ("install/outside-of-kubernetes", "platforms/outside-of-kubernetes"),
+    ("kubectl-dapr/backup-and-restore", "backup"),
+    ("limits/when-a-replica-of-placement-goes-silent", "placement/when-a-node-goes-silent"),
+    ("placement/replicas-outside-of-kubernetes", "platforms/several-replicas"),
+    ("production/hosts-of-actors", "placement/when-a-node-goes-silent"),
+    ("restart/what-is-skipped", "restart/which-pods-are-spared"),
+    ("upgrade/back-to-1183", "former-releases/back-to-1183"),
+    ("upgrade/from-this-projects-first-build", "former-releases/from-the-first-build"),
+    ("upgrade/what-applications-notice", "disruptions/upgrades-and-rollbacks"),
+];
+
+/// The command that shows what a link such as `docs/apps.md#health` leads to.
+pub fn command(link: &str) -> String {
+    format!("kubectl dapr explain {}", link.trim_start_matches("docs/").replace(".md", "").replace('#', "/"))
+}
+
+fn anchor(title: &str) -> String {
+    title.trim().to_lowercase().replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && c != '-', "")
+}
+
+/// `PAGE`, or `PAGE/ANCHOR` for a section with those below it.
+pub fn find(topic: &str) -> Option<String> {
+    let topic = MOVED.iter().find(|(former, _)| *former == topic).map_or(topic, |(_, present)| present);
+    let (name, wanted) = topic.split_once('/').map_or((topic, None), |(name, anchor)| (name, Some(anchor)));
+    let (_, page) = PAGES.iter().find(|(other, _)| *other == name)?;
+    let (mut section, mut level, mut is_code) = (String::new(), wanted.is_none().then_some(0), false);
+    for line in page.lines().filter(|line| !line.starts_with("<!--")) {
+        is_code ^= line.starts_with("```");
+        let heading = line.split_once("# ").filter(|(marks, _)| !is_code && marks.bytes().all(|mark| mark == b'#'));
+        match (heading, level) {
+            (Some((marks, title)), None) if Some(&*anchor(title)) == wanted => level = Some(marks.len() + 1),
+            (Some((marks, _)), Some(level)) if marks.len() < level => break,
+            _ => {}
+        }
+        section.extend(level.iter().flat_map(|_| [line, "\n"]));
+    }
+    level.map(|_| section.trim_end().to_owned() + "\n")
+}
+
+/// The row about a reason that `apps` or `workflows` prints, with a line for each of its columns.
+pub fn reason(name: &str) -> Option<String> {
+    ["apps/causes", "workflows/causes"].into_iter().find_map(|topic| {
+        let section = find(topic)?;
+        let mut rows = section
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix('|')?.split('|').map(str::trim).collect::<Vec<_>>()));
+        let head = rows.next()?;
+        let row = rows.find(|row| row[0].split(", ").any(|one| one.trim_matches('`').eq_ignore_ascii_case(name)))?;
+        let lines = head.into_iter().zip(row).filter(|(_, cell)| !cell.is_empty());
+        Some(
+            lines
+                .flat_map(|(column, cell)| [column, ": ", cell, "\n"])
+                .chain(["see: kubectl dapr explain ", topic, "\n"])
+                .collect(),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reasons_of_apps_and_workflows_are_explained() {
+        assert!(reason("appportclosed").unwrap().contains("the cause: Nothing listens"));
+        assert!(reason("NoWorker").unwrap().contains("stuck: yes") && reason("AppPort").is_none());
+    }
+
+    #[test]
+    fn the_topics_of_earlier_releases_are_found() {
+        for (former, _) in MOVED {
+            assert!(find(former).is_some(), "{former}");
+        }
+    }
+
+    #[test]
+    fn a_section_ends_before_the_next_one_of_its_level() {
+        let section = find("apps/health").unwrap();
+        assert!(section.starts_with("## Health\n") && section.contains("`idle`") && !section.contains("## Causes"));
+        assert!(find("apps").unwrap().contains("## Causes"));
+        assert_eq!([find("apps/none"), find("none")], [None, None]);
+    }
+}

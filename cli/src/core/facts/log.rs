@@ -1,0 +1,221 @@
+//! The log of a container, in Dapr's formats text and JSON. Its lines may have credentials until [`Line::quote`].
+
+use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
+
+use crate::core::output::mask;
+
+/// daprd logs this whenever its runtime starts, also after a reload within the same process.
+const START: &str = "kubernetes mode configured";
+
+#[derive(Clone, Debug, Default)]
+pub struct Log {
+    lines: Vec<Line>,
+    /// The position before which lines were left out; 0 if none were.
+    gap: usize,
+}
+
+#[derive(Clone, Debug)]
+pub struct Line {
+    pub time: Option<Timestamp>,
+    level: String,
+    /// The Component that has written it.
+    pub component: Option<String>,
+    /// With the field `error`. The whole line if it has another format.
+    pub message: String,
+}
+
+/// Reads a string as Go quotes it, from after its first quote.
+fn unquote(quoted: &str) -> Option<String> {
+    let (mut text, mut rest) = (String::new(), quoted.chars());
+    loop {
+        text.push(match rest.next()? {
+            '"' => return Some(text),
+            '\\' => match rest.next()? {
+                'n' | 'r' | 't' | 'a' | 'b' | 'f' | 'v' => ' ',
+                escape @ ('x' | 'u' | 'U') => {
+                    let digits: String = rest.by_ref().take(2 << "xuU".find(escape)?).collect();
+                    char::from_u32(u32::from_str_radix(&digits, 16).ok()?)?
+                }
+                other => other,
+            },
+            other => other,
+        });
+    }
+}
+
+impl Line {
+    /// The kubelet puts the time first.
+    fn read(line: &str) -> Self {
+        let timed = line.split_once(' ').and_then(|(time, rest)| Some((time.parse().ok()?, rest)));
+        let (time, line) = timed.map_or((None, line), |(time, rest)| (Some(time), rest));
+        let json = serde_json::from_str::<Value>(line).ok();
+        let field = |name: &str| {
+            if let Some(json) = &json {
+                return json[name].as_str().map(String::from);
+            }
+            let value = line.split_once(&format!(" {name}="))?.1;
+            value.strip_prefix('"').map_or_else(|| value.split(' ').next().map(String::from), unquote)
+        };
+        let parts: Vec<String> = ["msg", "error"].into_iter().filter_map(field).collect();
+        let message = if parts.is_empty() { line.to_owned() } else { parts.join(": ") };
+        let component = field("component").and_then(|title| title.split(' ').next().map(String::from));
+        Self { time, level: field("level").unwrap_or_default(), component, message }
+    }
+
+    /// Libraries write lines without a level, and daprd logs the errors of most requests at the level `debug`.
+    pub fn tells_of_failure(&self) -> bool {
+        match &*self.level {
+            "error" | "warning" | "fatal" => true,
+            "" | "debug" => self.has_any(&["rror", "fail"]),
+            _ => false,
+        }
+    }
+
+    /// Its first words, without those that may be IDs.
+    pub fn wording(&self) -> Vec<&str> {
+        self.message
+            .split(' ')
+            .filter(|word| word.trim_end_matches(':').chars().all(char::is_alphabetic))
+            .take(10)
+            .collect()
+    }
+
+    pub fn is_debug(&self) -> bool {
+        self.level == "debug"
+    }
+
+    pub fn has_any(&self, parts: &[&str]) -> bool {
+        parts.iter().any(|part| self.has(part))
+    }
+
+    /// Whether it has the name as a whole word.
+    pub fn names(&self, name: &str) -> bool {
+        let goes_on = |c: char| c.is_alphanumeric() || "-_".contains(c);
+        let is_whole =
+            |at: usize| !self.message[..at].ends_with(goes_on) && !self.message[at + name.len()..].starts_with(goes_on);
+        !name.is_empty() && self.message.match_indices(name).any(|(at, _)| is_whole(at))
+    }
+
+    pub fn has(&self, part: &str) -> bool {
+        self.message.contains(part)
+    }
+
+    pub fn quote(&self) -> String {
+        mask::quote(&self.message)
+    }
+
+    /// What follows the last `part`, or else the whole message.
+    pub fn quote_after(&self, part: &str) -> String {
+        mask::quote(self.message.rsplit(part).next().unwrap_or_default())
+    }
+}
+
+impl Log {
+    /// `end`: the last lines, if `beginning` is not the whole log. Only the last run of daprd is kept.
+    pub fn read(beginning: &str, end: Option<&str>) -> Self {
+        let read = |text: &str| text.lines().filter(|line| !line.trim().is_empty()).map(Line::read).collect::<Vec<_>>();
+        let (mut lines, mut gap) = (read(beginning), 0);
+        if let Some(end) = end {
+            // It is cut, perhaps within a credential.
+            lines.pop();
+            let end = read(end);
+            let first = end.first().and_then(|line| line.time);
+            let overlap = lines.iter().position(|line| first.is_some() && line.time >= first);
+            lines.truncate(overlap.unwrap_or(lines.len()));
+            gap = if overlap.is_some() { 0 } else { lines.len() };
+            lines.extend(end);
+        }
+        let start = lines.iter().rposition(|line| line.message == START).unwrap_or_default();
+        Self { lines: lines.split_off(start), gap: gap.saturating_sub(start) }
+    }
+
+    /// Whether its end has failures, and was read for less than this time.
+    pub fn fails_for_less_than(&self, time: SignedDuration) -> bool {
+        let end = &self.lines[self.gap..];
+        let length = || Some(end.last()?.time?.duration_since(end.first()?.time?));
+        self.gap > 0 && length().is_some_and(|length| length < time) && end.iter().any(Line::tells_of_failure)
+    }
+
+    /// Adds some of the lines that were left out. The last one of `part` may be cut.
+    pub fn fill(&mut self, part: &str) {
+        let Some([before, after, ..]) = self.gap.checked_sub(1).map(|at| &self.lines[at..]) else { return };
+        let mut lines: Vec<_> = part.lines().map(Line::read).collect();
+        lines.pop();
+        lines.retain(|line| before.time < line.time && line.time < after.time);
+        let at = self.gap;
+        self.gap += lines.len();
+        self.lines.splice(at..at, lines);
+    }
+
+    /// The lines that tell of failures, the last one first.
+    pub fn failures(&self) -> impl Iterator<Item = &Line> {
+        self.lines.iter().rev().filter(|line| line.tells_of_failure())
+    }
+
+    /// The lines with one of the parts, the last one first.
+    pub fn with<'a>(&'a self, parts: &[&str]) -> impl Iterator<Item = &'a Line> {
+        self.lines.iter().rev().filter(|line| line.has_any(parts))
+    }
+
+    pub fn last(&self, parts: &[&str]) -> Option<&Line> {
+        self.with(parts).next()
+    }
+
+    /// The last line with one of `faults`, if certainly none with one of `cures` follows.
+    pub fn standing(&self, faults: &[&str], cures: &[&str]) -> Option<&Line> {
+        let last = self.lines[self.gap..].iter().rfind(|line| line.has_any(faults) || line.has_any(cures));
+        last.filter(|line| line.has_any(faults))
+    }
+
+    /// The last line that tells of the worst failure.
+    pub fn failure(&self) -> Option<&Line> {
+        let crash = || self.lines.iter().rfind(|line| line.message.starts_with("panic: "));
+        let of = |level: &str| self.lines.iter().rfind(|line| line.level == level);
+        of("fatal").or_else(crash).or_else(|| of("error"))
+    }
+
+    /// The reason for an exit.
+    pub fn last_words(&self) -> Option<&Line> {
+        self.failure().or(self.lines.last())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn last_words(log: &str) -> Option<String> {
+        Log::read(log, None).last_words().map(Line::quote)
+    }
+
+    #[test]
+    fn the_last_words_are_those_of_the_failure_in_both_formats() {
+        let plain = "time=\"t\" level=fatal msg=\"no \\\"store\\\"\" error=\"refused\" a=b\nlevel=info msg=\"bye\"\n";
+        assert_eq!(last_words(plain).unwrap(), "no \"store\": refused");
+        assert_eq!(last_words("2026-01-01T12:00:00.1Z {\"level\":\"fatal\",\"msg\":\"a\\nb\"}\n").unwrap(), "a b");
+        assert_eq!(last_words("one\npanic: password=two\n\ngoroutine 1\n").unwrap(), "panic: password=***");
+        assert_eq!(last_words("\n"), None);
+        assert_eq!(last_words(r#"time="t" level=fatal msg="a\x1b\u00e9\\""#).unwrap(), "a\u{1b}é\\");
+    }
+
+    #[test]
+    fn a_flood_of_failures_is_completed_with_earlier_lines() {
+        let lines = |minutes: &[u8]| {
+            minutes.iter().map(|at| format!("2026-01-01T12:0{at}:00Z error {at}\n")).collect::<Vec<_>>().concat()
+        };
+        let mut log = Log::read(&lines(&[0, 1]), Some(&lines(&[8, 9])));
+        assert_eq!([1, 2].map(|minutes| log.fails_for_less_than(SignedDuration::from_mins(minutes))), [false, true]);
+        log.fill(&lines(&[0, 7, 8, 9]));
+        assert_eq!(log.failures().map(|line| &line.message[6..]).collect::<String>(), "9870");
+    }
+
+    #[test]
+    fn a_fault_stands_only_if_no_cure_can_have_followed() {
+        let stands = |beginning, end| Log::read(beginning, end).standing(&["ill"], &["well"]).is_some();
+        assert!(stands("well\nill\nother", None) && stands("well\ncut", Some("ill")));
+        assert!(!stands("ill\nwell", None) && !stands("ill\ncut", Some("other")));
+        assert!(!stands("ill\nkubernetes mode configured", None));
+        assert!(stands("2026-01-01T12:00:00Z ill\n2026-01-01T12:00:01Z a\ncut", Some("2026-01-01T12:00:01Z a")));
+    }
+}

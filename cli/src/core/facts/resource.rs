@@ -1,0 +1,254 @@
+//! Dapr's resources, the apps that use them, and their findings.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+
+use rules::{Finding, Inventory, Object, Severity};
+use serde::Serialize;
+
+use super::backend::Backend;
+use super::object::typed;
+use super::pod::Pod;
+use super::seen::{Seen, Unseen};
+use super::workload::Workload;
+use crate::core::output::view::{Block, Cell, Tone};
+use crate::core::output::words::{count, items, some, text};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Resource {
+    pub namespace: String,
+    pub kind: &'static str,
+    pub name: String,
+    /// Kubernetes counts the changes of its content.
+    pub generation: Option<u64>,
+    #[serde(skip)]
+    pub is_actor_store: bool,
+    #[serde(skip)]
+    pub backends: Vec<Backend>,
+    /// Of a Component.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub component_type: Option<String>,
+    /// Of a Subscription.
+    #[serde(flatten)]
+    pub topic: Option<Topic>,
+    /// Empty: all apps of the namespace.
+    pub scopes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Topic {
+    pub pubsub: String,
+    pub topic: String,
+}
+
+/// The pods and resources of some namespaces, and what is wrong with them.
+#[derive(Debug, Default)]
+pub struct Survey {
+    pub pods: Vec<Pod>,
+    pub workloads: Vec<Workload>,
+    pub resources: Vec<Resource>,
+    pub findings: Vec<Finding>,
+    pub gaps: Vec<Gap>,
+    inventory: Inventory,
+}
+
+/// A kind of objects that could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    pub plural: &'static str,
+    pub reason: Unseen,
+}
+
+impl Gap {
+    pub fn is_of_dapr(&self) -> bool {
+        rules::DaprKind::ALL.iter().any(|kind| kind.plural() == self.plural)
+    }
+
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self.reason, Unseen::Forbidden(_))
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_forbidden() { self.reason.fmt(out) } else { write!(out, "{}: {}", self.plural, self.reason) }
+    }
+}
+
+/// One line for all of them.
+pub fn incomplete(gaps: &[Gap]) -> Option<Block> {
+    let first = gaps.first()?;
+    let kinds = some(gaps.iter().map(|gap| gap.plural));
+    Some(Block::warning(format!("Incomplete, without {kinds}: {}.", first.reason)))
+}
+
+/// What to say of an empty list: `none`, unless it may be empty because of a gap.
+pub fn none_unless<'a>(gaps: &[Gap], none: &'a str) -> &'a str {
+    if gaps.is_empty() { none } else { "Not known." }
+}
+
+impl Resource {
+    /// `None` for other objects than Dapr's.
+    pub fn read(object: &Object) -> Option<Self> {
+        let (json, kind) = (object.json(), object.kind().name());
+        let spec = &json["spec"];
+        let scopes = [&json["scopes"], &spec["scopes"]].map(items).into_iter().find(|scopes| !scopes.is_empty());
+        object.kind().api_version().starts_with("dapr.io/").then(|| Self {
+            namespace: object.namespace().into(),
+            kind,
+            name: object.name().into(),
+            generation: json["metadata"]["generation"].as_u64(),
+            is_actor_store: rules::is_actor_store(object),
+            backends: Backend::all(object),
+            component_type: (kind == "Component").then(|| text(&spec["type"]).into()),
+            topic: (kind == "Subscription")
+                .then(|| Topic { pubsub: text(&spec["pubsubname"]).into(), topic: text(&spec["topic"]).into() }),
+            scopes: scopes.unwrap_or_default().iter().map(|scope| text(scope).into()).collect(),
+        })
+    }
+
+    /// Whether its scopes allow this app of its namespace. A Configuration has none, and is chosen by the pod.
+    pub fn allows(&self, app_id: &str) -> bool {
+        self.scopes.is_empty() || self.scopes.iter().any(|scope| scope == app_id)
+    }
+
+    /// Whether it is a Component whose type begins like this.
+    pub fn has_type(&self, start: &str) -> bool {
+        self.component_type.as_ref().is_some_and(|name| name.starts_with(start))
+    }
+
+    pub fn is_subject_of(&self, finding: &Finding) -> bool {
+        let object = &finding.object;
+        object.kind.name() == self.kind && object.namespace == self.namespace && object.name == self.name
+    }
+
+    /// Its name.
+    pub fn cell(&self) -> Cell {
+        Cell::from(&self.name).linked(&["resources", &self.namespace, self.kind, &self.name])
+    }
+
+    pub fn detail(&self) -> Cell {
+        let topic = self.topic.as_ref().map(|Topic { pubsub, topic }| format!("{topic} of {pubsub}"));
+        Cell::or_none(self.component_type.clone().or(topic))
+    }
+}
+
+impl Survey {
+    pub fn new(inventory: Inventory, gaps: Vec<Gap>) -> Self {
+        let pods = inventory.objects().filter(|object| object.kind().name() == "Pod");
+        let mut pods: Vec<_> = pods.filter_map(|pod| Pod::of_app(&typed(pod.json())?)).collect();
+        pods.sort_by_cached_key(|pod| (pod.namespace.clone(), pod.app_id.clone(), pod.name.clone()));
+        let mut resources: Vec<_> = inventory.objects().filter_map(Resource::read).collect();
+        resources.sort();
+        let findings = rules::analyze(&inventory);
+        let errors: Vec<_> = findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
+        let workloads = inventory.objects().filter_map(|object| Workload::read(object, &errors)).collect();
+        Self { pods, workloads, resources, findings, gaps, inventory }
+    }
+
+    /// Why the objects of a kind could not be read.
+    pub fn gap(&self, plural: &str) -> Option<&Unseen> {
+        self.gaps.iter().find(|gap| gap.plural == plural).map(|gap| &gap.reason)
+    }
+
+    /// Judges anew with what only the app's sidecars know.
+    pub fn add_actor_types(&mut self, namespace: &str, app_id: &str, types: Vec<String>) {
+        if !types.is_empty() {
+            self.inventory.add_actor_types(namespace, app_id, types);
+            self.findings = rules::analyze(&self.inventory);
+        }
+    }
+
+    /// The pods by namespace and app ID.
+    pub fn apps(&self) -> BTreeMap<(&str, &str), Vec<&Pod>> {
+        let mut apps = BTreeMap::<_, Vec<_>>::new();
+        for pod in &self.pods {
+            apps.entry((pod.namespace.as_str(), pod.app_id.as_deref().unwrap_or_default())).or_default().push(pod);
+        }
+        apps
+    }
+
+    /// The objects that have an error. That there is none is known only without gaps.
+    pub fn faulty(&self) -> Seen<Vec<String>> {
+        let errors = self.findings.iter().filter(|finding| finding.severity == Severity::Error);
+        let mut objects: Vec<_> = errors.map(|finding| finding.object.to_string()).collect();
+        objects.sort();
+        objects.dedup();
+        self.gaps.first().filter(|_| objects.is_empty()).map_or(Ok(objects), |gap| Err(gap.reason.clone()))
+    }
+
+    pub fn listed_pods(&self) -> Seen<Vec<Pod>> {
+        self.gap("pods").map_or_else(|| Ok(self.pods.clone()), |reason| Err(reason.clone()))
+    }
+
+    pub fn resources_view(&self) -> Vec<Block> {
+        let mut by_object = HashMap::<_, Vec<&Finding>>::new();
+        for finding in &self.findings {
+            let object = &finding.object;
+            by_object.entry((object.kind.name(), &*object.namespace, &*object.name)).or_default().push(finding);
+        }
+        let rows = self.resources.iter().map(|resource| {
+            let Resource { namespace, kind, name, scopes, .. } = resource;
+            let apps = match (*kind, scopes.is_empty()) {
+                ("Configuration", _) => Cell::toned("those that name it", Tone::Muted),
+                (_, true) => Cell::toned("all", Tone::Muted),
+                (_, false) => some(scopes).into(),
+            };
+            let findings = by_object.get(&(*kind, namespace.as_str(), name.as_str())).into_iter().flatten().copied();
+            vec![namespace.into(), (*kind).into(), resource.cell(), resource.detail(), apps, tally(findings)]
+        });
+        let columns = &["namespace", "kind", "name", "type or topic", "apps", "findings"];
+        let blocks = [
+            Block::Heading("Findings".into()),
+            findings_table(&self.findings, &self.gaps),
+            Block::Heading("All resources".into()),
+            Block::table(columns, rows, none_unless(&self.gaps, "There are no resources of Dapr.")),
+        ];
+        incomplete(&self.gaps).into_iter().chain(blocks).collect()
+    }
+}
+
+fn tone(severity: Severity) -> Tone {
+    match severity {
+        Severity::Error => Tone::Bad,
+        Severity::Warning => Tone::Warning,
+        Severity::Info => Tone::Muted,
+    }
+}
+
+/// "2 errors": the number of the worst ones.
+fn tally<'a>(findings: impl Iterator<Item = &'a Finding>) -> Cell {
+    let severities: Vec<_> = findings.map(|finding| finding.severity).collect();
+    severities.iter().max().map_or_else(Cell::none, |worst| {
+        let number = severities.iter().filter(|severity| *severity == worst).count();
+        Cell::toned(count(number, &worst.to_string()), tone(*worst))
+    })
+}
+
+/// The object of a finding, which leads to its own page or to that of its app.
+fn subject(finding: &Finding) -> Cell {
+    let (object, cell) = (&finding.object, Cell::from(finding.object.to_string()));
+    match finding.apps.first() {
+        _ if object.kind.is_dapr() => cell.linked(&["resources", &object.namespace, object.kind.name(), &object.name]),
+        Some(app_id) => cell.linked(&["apps", &object.namespace, app_id]),
+        None => cell,
+    }
+}
+
+/// The worst come first.
+pub fn findings_table(findings: &[Finding], gaps: &[Gap]) -> Block {
+    let mut findings: Vec<_> = findings.iter().collect();
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    let rows = findings.into_iter().map(|finding| {
+        vec![
+            Cell::toned(finding.severity.to_string(), tone(finding.severity)),
+            finding.rule.code.into(),
+            subject(finding),
+            (&finding.problem).into(),
+            (&finding.effect).into(),
+            (&finding.fix).into(),
+        ]
+    });
+    Block::table(&["severity", "code", "object", "problem", "effect", "fix"], rows, none_unless(gaps, "None."))
+}

@@ -1,0 +1,252 @@
+//! What a sidecar says about itself. Only this shows what it has loaded: it acknowledges nothing to the operator.
+
+use serde::{Deserialize, Serialize};
+
+use super::certificate::{Certificate, Trust};
+use super::pod::Pod;
+use super::resource::Resource;
+use super::seen::{self, Seen};
+use crate::core::jobs::INTERNAL;
+use crate::core::output::view::{Block, Cell, Tone};
+use crate::core::output::words::minor_version;
+
+/// The answer to `/v1.0/metadata`, without the fields in which an app may have put values.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Metadata {
+    pub runtime_version: String,
+    pub enabled_features: Vec<String>,
+    pub components: Vec<Named>,
+    pub http_endpoints: Vec<Named>,
+    pub mcp_servers: Vec<Named>,
+    pub resiliencies: Vec<Named>,
+    pub workflow_access_policies: Vec<Named>,
+    pub subscriptions: Vec<Subscription>,
+    pub actor_runtime: ActorRuntime,
+    pub scheduler: SchedulerLink,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Named {
+    pub name: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Subscription {
+    pub pubsubname: String,
+    pub topic: String,
+    /// `DECLARATIVE`, `PROGRAMMATIC` or `STREAMING`.
+    #[serde(rename = "type")]
+    pub origin: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ActorRuntime {
+    pub runtime_status: String,
+    pub active_actors: Vec<ActiveActors>,
+    pub placement: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct ActiveActors {
+    #[serde(rename = "type")]
+    pub actor_type: String,
+    pub count: u64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct SchedulerLink {
+    #[serde(alias = "connected_addresses")]
+    pub connected_addresses: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Sidecar {
+    pub namespace: String,
+    pub app_id: String,
+    pub pod: String,
+    /// The address under which placement knows it.
+    pub host: Option<String>,
+    pub version: Option<String>,
+    pub is_running: bool,
+    pub ready: bool,
+    pub restarts: u64,
+    pub problem: Option<String>,
+    pub roots: Option<Trust>,
+    pub configuration: Option<String>,
+    #[serde(serialize_with = "seen::serialize")]
+    pub reported: Seen<Metadata>,
+}
+
+impl ActiveActors {
+    /// Whether it is one of the types that run an app's workflows.
+    pub fn is_internal(&self) -> bool {
+        self.actor_type.starts_with(INTERNAL)
+    }
+}
+
+impl Metadata {
+    /// Whether it lists the resource; `None` if its release does not list this kind.
+    pub fn has(&self, resource: &Resource) -> Option<bool> {
+        let list = match resource.kind {
+            "Component" => &self.components,
+            "HTTPEndpoint" => &self.http_endpoints,
+            "MCPServer" if self.is_since_1_18() => &self.mcp_servers,
+            "Resiliency" if self.is_since_1_18() => &self.resiliencies,
+            "WorkflowAccessPolicy" if self.is_since_1_18() => &self.workflow_access_policies,
+            _ => {
+                let wanted = resource.topic.as_ref()?;
+                let is_it = |one: &Subscription| one.pubsubname == wanted.pubsub && one.topic == wanted.topic;
+                return Some(self.subscriptions.iter().any(|one| is_it(one) && one.origin == "DECLARATIVE"));
+            }
+        };
+        Some(list.iter().any(|named| named.name == resource.name))
+    }
+
+    /// A build without a number is taken for a new one.
+    pub fn is_since_1_18(&self) -> bool {
+        minor_version(&self.runtime_version).is_none_or(|version| version >= (1, 18))
+    }
+
+    /// Whether it loads resources that are created after its start. The list includes features that are on by default.
+    pub fn reloads(&self) -> bool {
+        self.enabled_features.iter().any(|feature| feature == "HotReload")
+    }
+
+    /// Whether the app has not yet opened its port and passed its first health check.
+    pub fn awaits_app(&self) -> bool {
+        self.actor_runtime.runtime_status == "INITIALIZING"
+    }
+
+    pub fn is_placed(&self) -> bool {
+        self.actor_runtime.placement == "placement: connected"
+    }
+}
+
+impl Sidecar {
+    pub fn new(pod: &Pod, reported: Seen<Metadata>, published: &[Certificate]) -> Self {
+        let container = pod.container.as_ref();
+        let host = pod.address.as_ref().zip(container).map(|(address, container)| {
+            let port = container.internal_port();
+            if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
+        });
+        let problem = match (container, &pod.skipped) {
+            (None, Some(reason)) => Some(format!("no sidecar: {reason}")),
+            (None, None) => Some("no sidecar was injected".into()),
+            (Some(_), _) => pod.trouble.clone(),
+        };
+        let configuration = container.and_then(|container| container.flag("--config")?.split(',').next());
+        Self {
+            namespace: pod.namespace.clone(),
+            app_id: pod.app_id.clone().unwrap_or_default(),
+            pod: pod.name.clone(),
+            host,
+            version: pod.version().map(Into::into),
+            is_running: pod.running().is_some(),
+            ready: pod.is_ready && container.is_some(),
+            restarts: container.map_or(0, |container| container.restarts),
+            problem,
+            roots: container.and_then(|container| Trust::of(&container.anchors, published)),
+            configuration: configuration.filter(|name| !name.is_empty()).map(Into::into),
+            reported,
+        }
+    }
+
+    /// The types that its app has announced, also if it does not host them.
+    pub fn actor_types(&self) -> impl Iterator<Item = &ActiveActors> {
+        self.reported.iter().flat_map(|reported| &reported.actor_runtime.active_actors)
+    }
+
+    /// Whether it has actor types, but none of `components` is its actor state store.
+    pub fn lacks_actor_store(&self, components: &[Resource]) -> bool {
+        let is_its = |store: &Resource| store.namespace == self.namespace && store.allows(&self.app_id);
+        self.actor_types().next().is_some() && !components.iter().any(|one| one.is_actor_store && is_its(one))
+    }
+
+    /// Whether placement gives it actors. daprd 1.18 lists its types also while it takes none for lack of a store.
+    pub fn is_host(&self, components: Option<&[Resource]>) -> bool {
+        let has_no_store = || components.is_some_and(|components| self.lacks_actor_store(components));
+        self.reported.as_ref().is_ok_and(|it| it.is_placed() && !(it.is_since_1_18() && has_no_store()))
+    }
+
+    pub fn readiness(&self) -> Cell {
+        if self.ready { Cell::toned("yes", Tone::Good) } else { Cell::toned("no", Tone::Bad) }
+    }
+
+    pub fn placement(&self) -> Cell {
+        match &self.reported {
+            Ok(reported) if reported.is_placed() => "connected".into(),
+            Ok(reported) if reported.actor_runtime.runtime_status == "DISABLED" => Cell::toned("off", Tone::Muted),
+            Ok(_) => Cell::toned("not connected", Tone::Warning),
+            Err(_) => Cell::none(),
+        }
+    }
+
+    /// The number of the scheduler's replicas that it knows.
+    pub fn schedulers(&self) -> Cell {
+        Cell::or_none(
+            self.reported.as_ref().ok().map(|reported| reported.scheduler.connected_addresses.len().to_string()),
+        )
+    }
+
+    /// What is wrong with it, or why it does not report.
+    pub fn complaint(&self) -> Option<Cell> {
+        let silence =
+            self.reported.as_ref().err().map(|reason| Cell::toned(format!("no report: {reason}"), Tone::Warning));
+        self.problem.as_ref().map(|problem| Cell::toned(problem, Tone::Bad)).or(silence)
+    }
+}
+
+const COLUMNS: [&str; 13] = [
+    "namespace",
+    "app",
+    "pod",
+    "daprd",
+    "ready",
+    "roots",
+    "components",
+    "placement",
+    "schedulers",
+    "problem",
+    "restarts",
+    "address",
+    "configuration",
+];
+/// The others are only in the wide table.
+const NARROW: usize = 10;
+
+fn table(sidecars: &[Sidecar], columns: &'static [&'static str]) -> Vec<Block> {
+    let rows = sidecars.iter().map(|sidecar| {
+        let cells = [
+            (&sidecar.namespace).into(),
+            Cell::app(&sidecar.namespace, &sidecar.app_id),
+            (&sidecar.pod).into(),
+            Cell::or_none(sidecar.version.as_ref()),
+            sidecar.readiness(),
+            Trust::cell(sidecar.roots),
+            Cell::or_none(sidecar.reported.as_ref().ok().map(|reported| reported.components.len().to_string())),
+            sidecar.placement(),
+            sidecar.schedulers(),
+            sidecar.complaint().unwrap_or_else(Cell::none),
+            sidecar.restarts.to_string().into(),
+            Cell::or_none(sidecar.host.as_ref()),
+            Cell::or_none(sidecar.configuration.as_ref()),
+        ];
+        cells.into_iter().take(columns.len()).collect()
+    });
+    vec![Block::table(columns, rows, "No pod uses Dapr.")]
+}
+
+pub fn view(sidecars: &[Sidecar]) -> Vec<Block> {
+    table(sidecars, &COLUMNS[..NARROW])
+}
+
+pub fn wide_view(sidecars: &[Sidecar]) -> Vec<Block> {
+    table(sidecars, &COLUMNS)
+}

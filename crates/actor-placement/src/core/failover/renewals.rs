@@ -1,0 +1,278 @@
+//! The leases of sidecars: repeated LOCKs make a sidecar stop its actors by itself when its replica goes silent
+//! (docs/compatibility/placement.md#a-repeated-lock-is-a-lease).
+//!
+//! In daprd 1.18 a LOCK blocks nothing, and restarts a timer at whose end the sidecar stops its actors. An UPDATE stops
+//! that timer. So the replica that carries a stream sends a *renewal* after each UPDATE and UNLOCK, and then every few
+//! seconds: a LOCK with the version that the sidecar has. The sidecar ignores an UNLOCK unless it follows an UPDATE, so
+//! the UPDATE is sent again before it.
+//!
+//! The leader sees none of this. It gets only the acknowledgements of its own orders.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::replica_streams::StreamState;
+use crate::core::command::{OrderId, OrderKind};
+use crate::core::moment::Moment;
+use crate::core::sidecar::host::SidecarVersion;
+use crate::core::sidecar::message::Operation;
+use crate::core::sidecar::stream::StreamId;
+use crate::core::times::Times;
+
+/// Interval of renewals. The shortest timer that is supported has 10 s.
+pub const RENEWAL: Duration = Duration::from_secs(3);
+/// A sidecar that has answered nothing for this long may have missed renewals.
+const UNANSWERED: Duration = Duration::from_secs(4);
+/// A timer that is shorter than [`RENEWAL`] ends the stream before it has had so many renewals of its own.
+const PROVEN_AFTER: u8 = 2;
+/// For so long after an expiry, a host gets no lease on this replica. It may first try the others.
+const REMEMBERED: Duration = Duration::from_mins(1);
+
+/// What a stream is sent. `F` is an encoded order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outgoing<F> {
+    Order(F),
+    /// A LOCK with this version.
+    Renewal(u64),
+}
+
+/// Whether a new stream gets a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grant {
+    Leased,
+    /// A LOCK would block this client, or it is no sidecar.
+    Unfit,
+    /// The last stream of this host expired although it was renewed. Another lease would stop its actors again.
+    Withdrawn,
+}
+
+/// Namespace, app id and name of a host.
+type HostKey = [Arc<str>; 3];
+
+#[derive(Clone, Debug)]
+struct ActorLease<F> {
+    host: HostKey,
+    /// The version that the sidecar has, and when its timer was last restarted. `None` before the first order.
+    locked: Option<(u64, Moment)>,
+    /// The UPDATE that the next UNLOCK must follow.
+    update: Option<F>,
+    /// LOCKs and UPDATEs so far, which the sidecar acknowledges in this order.
+    sent: u64,
+    acknowledged: u64,
+    /// The numbers of those that are the leader's, and not acknowledged yet.
+    of_leader: VecDeque<u64>,
+    answered: Moment,
+    renewals: u8,
+}
+
+/// The leased streams of one replica.
+#[derive(Clone, Debug)]
+pub struct Renewals<F> {
+    streams: BTreeMap<StreamId, ActorLease<F>>,
+    /// Until when each of these hosts gets no lease.
+    expired: Times<HostKey>,
+    /// The open streams that got none for that reason.
+    withdrawn: BTreeSet<StreamId>,
+}
+
+impl<F> Default for Renewals<F> {
+    fn default() -> Self {
+        Self { streams: BTreeMap::new(), expired: Times::default(), withdrawn: BTreeSet::new() }
+    }
+}
+
+fn key(namespace: &Arc<str>, state: &StreamState) -> HostKey {
+    [namespace.clone(), state.host.id.clone(), state.host.name.clone()]
+}
+
+impl<F: Clone> Renewals<F> {
+    /// Leases a new stream, if its sidecar is fit for that.
+    pub fn open(&mut self, namespace: &Arc<str>, state: &StreamState) -> Grant {
+        // A client without API level is a test client of upstream.
+        if state.sidecar_version != SidecarVersion::V118 || state.host.api_level == 0 {
+            return Grant::Unfit;
+        }
+        let host = key(namespace, state);
+        if self.expired.get(&host).is_some_and(|until| state.opened < *until) {
+            self.withdrawn.insert(state.stream);
+            return Grant::Withdrawn;
+        }
+        let (locked, update, sent, acknowledged, of_leader, renewals) = Default::default();
+        let leased =
+            ActorLease { host, locked, update, sent, acknowledged, of_leader, answered: state.opened, renewals };
+        self.streams.insert(state.stream, leased);
+        Grant::Leased
+    }
+
+    pub fn contains(&self, stream: StreamId) -> bool {
+        self.streams.contains_key(&stream)
+    }
+
+    pub fn count(&self) -> usize {
+        self.streams.len()
+    }
+
+    pub fn count_withdrawn(&self) -> usize {
+        self.withdrawn.len()
+    }
+
+    /// What to send for an order of the leader; `None` if the stream has no lease.
+    pub fn order(&mut self, now: Moment, stream: StreamId, order: OrderId, frame: F) -> Option<Vec<Outgoing<F>>> {
+        let leased = self.streams.get_mut(&stream)?;
+        let version = leased.locked.map_or(0, |(version, _)| version);
+        Some(match order.kind {
+            OrderKind::Lock => {
+                (leased.locked, leased.update) = (Some((order.version, now)), None);
+                vec![leased.pass_on(frame)]
+            }
+            OrderKind::Update => {
+                leased.update = Some(frame.clone());
+                vec![leased.pass_on(frame), leased.renew(now, version)]
+            }
+            OrderKind::Unlock => {
+                let update = leased.update.take().map(Outgoing::Order);
+                leased.sent += u64::from(update.is_some());
+                update
+                    .into_iter()
+                    .chain([Outgoing::Order(frame), leased.renew(now, order.version.max(version))])
+                    .collect()
+            }
+        })
+    }
+
+    /// The renewals that are due, with their versions. `has_room`: whether a stream has written all earlier orders.
+    pub fn due(&mut self, now: Moment, has_room: impl Fn(StreamId) -> bool) -> Vec<(StreamId, u64)> {
+        self.expired.expire(now);
+        let mut due = Vec::new();
+        for (stream, leased) in &mut self.streams {
+            if let Some((version, _)) = leased.locked.filter(|(_, at)| *at + RENEWAL <= now && has_room(*stream)) {
+                leased.renewals = leased.renewals.saturating_add(1);
+                leased.renew(now, version);
+                due.push((*stream, version));
+            }
+        }
+        due
+    }
+
+    /// Notes a message of a sidecar. Returns whether it acknowledges something that the leader has not sent.
+    pub fn answers_renewal(&mut self, now: Moment, stream: StreamId, operation: Operation) -> bool {
+        let is_counted = matches!(operation, Operation::Lock | Operation::Update);
+        let Some(leased) = self.streams.get_mut(&stream).filter(|_| is_counted) else { return false };
+        (leased.acknowledged, leased.answered) = (leased.sent.min(leased.acknowledged + 1), now);
+        leased.of_leader.pop_front_if(|number| *number == leased.acknowledged).is_none()
+    }
+
+    /// The sidecar has closed its stream. It does not say why, but its timer is the likely reason if the stream was
+    /// young or had missed renewals.
+    pub fn closed_by_sidecar(&mut self, now: Moment, stream: StreamId) {
+        let Some(leased) = self.streams.remove(&stream).filter(|leased| leased.locked.is_some()) else { return };
+        if leased.renewals < PROVEN_AFTER || leased.answered + UNANSWERED <= now {
+            self.expired.insert(leased.host, now + REMEMBERED);
+        }
+    }
+
+    pub fn remove(&mut self, stream: StreamId) {
+        self.streams.remove(&stream);
+        self.withdrawn.remove(&stream);
+    }
+}
+
+impl<F> ActorLease<F> {
+    fn pass_on(&mut self, frame: F) -> Outgoing<F> {
+        self.sent += 1;
+        self.of_leader.push_back(self.sent);
+        Outgoing::Order(frame)
+    }
+
+    fn renew(&mut self, now: Moment, version: u64) -> Outgoing<F> {
+        self.sent += 1;
+        self.locked = Some((version, now));
+        Outgoing::Renewal(version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Outgoing::{Order, Renewal};
+    use super::*;
+    use crate::core::Host;
+
+    const STREAM: StreamId = StreamId { replica: 1, seq: 1 };
+
+    fn at(seconds: u64) -> Moment {
+        Moment::at(Duration::from_secs(seconds))
+    }
+
+    fn open(renewals: &mut Renewals<&str>, (version, api_level): (SidecarVersion, u32), seconds: u64) -> Grant {
+        let host = Host { name: "h".into(), id: "app".into(), port: 0, api_level, leased: false, entities: vec![] };
+        renewals.open(&"ns".into(), &StreamState::new(STREAM, host, version, at(seconds)))
+    }
+
+    /// A leased stream, and what it was sent for a round of version 7.
+    fn after_a_round() -> (Renewals<&'static str>, Vec<Outgoing<&'static str>>) {
+        let mut renewals = Renewals::default();
+        assert_eq!(open(&mut renewals, (SidecarVersion::V118, 20), 0), Grant::Leased);
+        assert_eq!(renewals.due(at(9), |_| true), [], "a sidecar without a table runs no actors");
+        let orders = [(OrderKind::Lock, "lock"), (OrderKind::Update, "update"), (OrderKind::Unlock, "unlock")];
+        let send = |(kind, frame)| renewals.order(at(0), STREAM, OrderId { kind, version: 7 }, frame).expect("leased");
+        let sent = orders.into_iter().flat_map(send).collect();
+        (renewals, sent)
+    }
+
+    #[test]
+    fn only_a_sidecar_whose_lock_blocks_nothing_is_leased() {
+        let others = SidecarVersion::ALL.into_iter().filter(|version| *version != SidecarVersion::V118);
+        for client in others.map(|version| (version, 20)).chain([(SidecarVersion::V118, 0)]) {
+            let mut renewals = Renewals::default();
+            assert_eq!((open(&mut renewals, client, 0), renewals.count()), (Grant::Unfit, 0));
+        }
+    }
+
+    #[test]
+    fn the_timer_runs_after_every_order_and_the_unlock_follows_an_update() {
+        let (mut renewals, sent) = after_a_round();
+        assert_eq!(sent, [Order("lock"), Order("update"), Renewal(7), Order("update"), Order("unlock"), Renewal(7)]);
+        let due = [(2, true), (3, false), (4, true), (6, true)].map(|(now, room)| renewals.due(at(now), |_| room));
+        assert_eq!(due, [vec![], vec![], vec![(STREAM, 7)], vec![]]);
+    }
+
+    #[test]
+    fn the_leader_gets_only_the_acknowledgements_of_its_own_orders() {
+        use Operation::{Lock, Report, Unlock, Update};
+        let (mut renewals, _) = after_a_round();
+        renewals.order(at(1), STREAM, OrderId { kind: OrderKind::Lock, version: 8 }, "lock");
+        let answers = [Lock, Update, Report, Lock, Update, Unlock, Lock, Lock, Lock];
+        let are_own = answers.map(|operation| renewals.answers_renewal(at(1), STREAM, operation));
+        assert_eq!(are_own, [false, false, false, true, true, false, true, false, true]);
+    }
+
+    #[test]
+    fn a_host_that_expires_while_it_is_renewed_gets_no_further_lease_for_a_while() {
+        let comes_back = |renewed: &[u64], closed: u64, again: u64| {
+            let (mut renewals, _) = after_a_round();
+            for now in renewed {
+                renewals.due(at(*now), |_| true);
+                renewals.answers_renewal(at(*now), STREAM, Operation::Lock);
+            }
+            renewals.closed_by_sidecar(at(closed), STREAM);
+            open(&mut renewals, (SidecarVersion::V118, 20), again)
+        };
+        assert_eq!(comes_back(&[], 2, 3), Grant::Withdrawn, "its timer is too short");
+        assert_eq!(comes_back(&[3, 6], 16, 17), Grant::Withdrawn, "it was too busy");
+        assert_eq!(comes_back(&[3, 6], 8, 9), Grant::Leased, "it has only restarted");
+        assert_eq!(comes_back(&[], 2, 62), Grant::Leased);
+    }
+
+    #[test]
+    fn a_withdrawn_lease_is_counted_for_as_long_as_its_stream_lasts() {
+        let (mut renewals, _) = after_a_round();
+        renewals.closed_by_sidecar(at(2), STREAM);
+        assert_eq!(renewals.count_withdrawn(), 0, "the sidecar may be gone");
+        open(&mut renewals, (SidecarVersion::V118, 20), 3);
+        renewals.due(at(3600), |_| true);
+        assert_eq!((renewals.count(), renewals.count_withdrawn()), (0, 1));
+        renewals.remove(STREAM);
+        assert_eq!(renewals.count_withdrawn(), 0);
+    }
+}

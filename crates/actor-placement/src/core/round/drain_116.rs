@@ -1,0 +1,103 @@
+//! Defers the UNLOCK of hosts that gain actors from a 1.16 sidecar.
+//!
+//! At a LOCK, a 1.16 sidecar lets its running turns end for up to 2 s, and does not acknowledge. A host that gains its
+//! actors is unlocked after that time, so that no actor runs twice. All other hosts get their UNLOCK at once, and the
+//! next round may start meanwhile, with these hosts (docs/compatibility/placement.md#turns-that-116-still-runs).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::phase::Phase;
+use crate::core::command::Command;
+use crate::core::dissemination::Dissemination;
+use crate::core::moment::Moment;
+use crate::core::sidecar::host::{Entry, SidecarVersion};
+use crate::core::sidecar::stream::StreamId;
+use crate::core::table::versions::Hosts;
+
+/// Turns of an actor type that 1.16 sidecars may still run.
+struct Turns {
+    until: Moment,
+    /// A 1.16 sidecar gives the type up, so every host of the type gains some of its actors.
+    given_up: bool,
+}
+
+impl Turns {
+    fn until(until: Moment) -> Self {
+        Self { until, given_up: false }
+    }
+}
+
+impl Dissemination {
+    /// Defers the UNLOCK of the hosts that gain actors from 1.16 sidecars by the table of the running round. `after`:
+    /// hosts of this table.
+    pub(in crate::core) fn defer_unlocks(&mut self, after: &Hosts) {
+        let before = self.tables.current().clone();
+        let turns = self.running_turns(&before.hosts, after);
+        if turns.is_empty() {
+            return;
+        }
+        for (name, entry) in after {
+            let had = before.hosts.get(name).filter(|had| had.id == entry.id && had.port == entry.port);
+            let new = |entity| !had.is_some_and(|had| hosts(had, entity));
+            let gained = |entity| turns.get(entity).filter(|turns| turns.given_up || new(entity));
+            let Some(until) = entry.entities.iter().filter_map(gained).map(|turns| turns.until).max() else { continue };
+            let streams = self.streams.of_host(name);
+            for id in streams.iter().filter(|id| self.streams[id].sidecar_version.is_sidecar()) {
+                self.unlocks.defer(*id, until);
+            }
+            if streams.is_empty() {
+                self.unlocks.defer_absent(name.clone(), until);
+            }
+        }
+        let given_up = turns.into_iter().filter(|(_, turns)| turns.given_up);
+        self.unlocks.remember_given_up(given_up.map(|(name, turns)| (name, turns.until)));
+    }
+
+    /// Actor types whose turns may still run on a 1.16 sidecar of this round, or on one that gave the type up shortly
+    /// before.
+    fn running_turns(&mut self, before: &Hosts, after: &Hosts) -> BTreeMap<Arc<str>, Turns> {
+        let remembered = self.unlocks.given_up(self.round.phase_started).iter();
+        let mut turns: BTreeMap<_, _> = remembered.map(|(name, until)| (name.clone(), Turns::until(*until))).collect();
+        let until = self.round.v116_locked + self.settings.limits.v116_drain;
+        for name in self.round.v116.iter().map(|id| &self.streams[id].host.name) {
+            let keeps = after.get(name);
+            for entity in before.get(name).iter().flat_map(|entry| &entry.entities) {
+                let turns = turns.entry(entity.clone()).or_insert(Turns::until(until));
+                turns.until = until;
+                turns.given_up |= !keeps.is_some_and(|entry| hosts(entry, entity));
+            }
+        }
+        turns
+    }
+
+    /// Ends the round for streams with a deferred UNLOCK. A 1.16 sidecar among them must get its UNLOCK before its next
+    /// LOCK.
+    pub(in crate::core) fn leave_locked(&mut self, deferred: Vec<StreamId>) {
+        for id in deferred {
+            let sidecar_version = self.streams[&id].sidecar_version;
+            self.round.forget(id, sidecar_version);
+            if sidecar_version == SidecarVersion::V116 {
+                self.round.v116.remove(&id);
+                self.unlocks.owe(id, self.round.started);
+            }
+        }
+    }
+
+    /// Sends the deferred UNLOCKs whose time has come. During a round they wait for the round's own UNLOCK.
+    pub(in crate::core) fn send_deferred_unlocks(&mut self, now: Moment, out: &mut Vec<Command>) {
+        if self.round.phase == Phase::Idle {
+            let due = self.unlocks.expire(now).into_iter();
+            let locked = due.filter(|id| self.streams.get(id).is_some_and(|s| s.locked.is_some())).collect();
+            self.unlock_streams(locked, out);
+        }
+    }
+
+    pub(in crate::core) fn deferred_unlock_deadline(&self) -> Option<Moment> {
+        self.unlocks.first_deferred().filter(|_| self.round.phase == Phase::Idle)
+    }
+}
+
+fn hosts(entry: &Entry, entity: &Arc<str>) -> bool {
+    entry.entities.binary_search(entity).is_ok()
+}

@@ -1,0 +1,399 @@
+//! Moves a namespace through its rounds: when a round starts, when a phase is complete, and which streams are ended
+//! because they are late.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Round;
+use super::phase::Phase;
+use crate::core::command::{Command, EndReason, LedgerRecord, Order};
+use crate::core::dissemination::Dissemination;
+use crate::core::event::Cut;
+use crate::core::moment::Moment;
+use crate::core::sidecar::host::SidecarVersion;
+use crate::core::sidecar::stream::{BlockedTypes, Stage, StreamId};
+use crate::core::table::Table;
+use crate::core::table::records::HostChange;
+
+impl Dissemination {
+    /// Acts on expired deadlines. Only [`Event::Tick`](crate::core::Event::Tick) does this, so that acknowledgements that
+    /// arrived in time are read first.
+    pub(in crate::core) fn expire(&mut self, now: Moment, out: &mut Vec<Command>) {
+        self.expire_holds(now);
+        self.expire_limits(now, out);
+        self.expire_owed_unlocks(now, out);
+    }
+
+    /// Advances until the next step needs an acknowledgement, a commit or time.
+    pub(in crate::core) fn advance(&mut self, now: Moment, out: &mut Vec<Command>) {
+        loop {
+            self.send_deferred_unlocks(now, out);
+            let done = self.round.is_acknowledged();
+            let moved = match self.round.phase {
+                Phase::Idle => self.leave_idle(now, out),
+                Phase::Lock if done => self.propose_table(now, out),
+                Phase::Update if done => self.unlock(now, out),
+                Phase::Unlock if done => self.finish(now, out),
+                Phase::Lock | Phase::Commit | Phase::Update | Phase::Unlock => false,
+            };
+            if !moved {
+                return;
+            }
+        }
+    }
+
+    /// When a round must start for the oldest change that can be acted on now.
+    fn due(&self) -> Option<Moment> {
+        self.pacing.due(self.changes.oldest(self.may_grow()), self.changes.oldest_departure())
+    }
+
+    /// Whether an absent or waiting host may act by a table that this leader does not know.
+    fn must_await_hosts(&self) -> bool {
+        self.tables.has_unknown_predecessor()
+            && (!self.holds.is_empty() || self.streams.stale().iter().any(|id| self.must_wait(*id)))
+    }
+
+    /// Whether the next round must wait until the proposed table is committed. A forced round does not wait, because it
+    /// unlocks locked sidecars.
+    fn must_await_commit(&self) -> bool {
+        self.tables.is_proposing() && !self.pacing.is_forced()
+    }
+
+    /// Whether the UNLOCK of this stream is deferred, and no LOCK of an earlier round requires it sooner.
+    fn must_wait(&self, id: StreamId) -> bool {
+        self.unlocks.is_deferred(id) && !self.unlocks.owes(id)
+    }
+
+    pub(in crate::core) fn idle_deadline(&self) -> Option<Moment> {
+        if self.must_await_hosts() || self.must_await_commit() {
+            return None;
+        }
+        let admission =
+            || (!self.streams.queued().is_empty()).then(|| self.admission_throttle.due().unwrap_or_default());
+        let due = self.due().or_else(admission)?;
+        // A queued stream that cannot be admitted yet waits for an event, not for a time.
+        if due == Moment::default() && self.pacing.open_window().is_none() {
+            return None;
+        }
+        Some(self.pacing.open_window().map_or(due, |window| window.max(due)))
+    }
+
+    fn leave_idle(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
+        if self.must_await_hosts() || self.must_await_commit() {
+            return false;
+        }
+        let may_enter = !self.streams.queued().is_empty()
+            && self.admission_throttle.may_enter(now, self.streams.load().table_bytes());
+        let is_ledger_wrong = self.tables.is_ledger_wrong() || !self.is_protocol_recorded();
+        if !self.tables.is_settled() || is_ledger_wrong || (may_enter && self.expects_a_round()) {
+            self.pacing.force();
+        }
+        if self.pacing.must_wait(now) {
+            return false;
+        }
+        match self.due() {
+            Some(due) if due <= now => {
+                self.start(now, out);
+                true
+            }
+            Some(_) => false,
+            None => may_enter && self.push_to_queued(out),
+        }
+    }
+
+    /// Op-less clients with actor types get a table only after they acknowledged a LOCK, even if the table names them
+    /// already. Upstream's clients expect a LOCK as the answer to their second message.
+    fn expects_a_round(&self) -> bool {
+        let hosts = |id: &StreamId| !self.streams[id].host.entities.is_empty();
+        let is_op_less = |id: &&StreamId| self.streams[*id].sidecar_version == SidecarVersion::OpLess;
+        self.streams.queued().iter().filter(is_op_less).any(|id| hosts(id) && self.may_join(*id))
+    }
+
+    /// Whether the stream can join a round or get the current table now.
+    fn may_join(&self, id: StreamId) -> bool {
+        if self.must_wait(id) || !self.is_protocol_settled() {
+            return false;
+        }
+        let host = &self.streams[&id].host;
+        if self.tables.is_removing(&host.name) {
+            // The next leader may not know the host, and would not wait until it is locked.
+            return false;
+        }
+        let known = self.tables.host(&host.name);
+        self.may_grow() || self.streams.stale().contains(&id) || host.entry().is_none_or(|e| !e.gains_over(known))
+    }
+
+    fn admit(&mut self, except: &BTreeSet<StreamId>) -> Vec<StreamId> {
+        let joining = self.streams.queued().difference(except).copied().filter(|id| self.may_join(*id));
+        let joining: Vec<_> = joining.collect();
+        for id in &joining {
+            self.streams.admit(id);
+        }
+        joining
+    }
+
+    /// Sends the current table to queued streams, outside a round: the table does not change.
+    fn push_to_queued(&mut self, out: &mut Vec<Command>) -> bool {
+        // These streams are unlocked at once, so those with a deferred UNLOCK must wait.
+        let deferred = self.unlocks.deferred().collect();
+        let streams = self.admit(&deferred);
+        if streams.is_empty() {
+            return false;
+        }
+        let table = self.tables.current().clone();
+        let version = table.version;
+        self.send(self.without_lock(&streams), Order::Lock(version), out);
+        self.send_types(&streams, out);
+        for id in &streams {
+            self.unlocks.sent(*id);
+            if let Some(stream) = self.streams.get_mut(id) {
+                stream.pushed_version = Some(version);
+                stream.table = Some(version);
+                stream.early_acks = 0;
+                stream.blocked_types = BlockedTypes::None;
+            }
+        }
+        self.send(streams.clone(), Order::Update(table), out);
+        self.send(streams, Order::Unlock(version), out);
+        true
+    }
+
+    fn start(&mut self, now: Moment, out: &mut Vec<Command>) {
+        self.admit(&BTreeSet::new());
+        self.version = self.version.max(self.version_floor) + 1;
+        self.pacing.started();
+        let version = self.version;
+        let mut members = Vec::new();
+        for (id, stream) in self.streams.all_mut().filter(|(_, s)| s.stage == Stage::Admitted) {
+            stream.in_round = true;
+            stream.locked = Some(version);
+            stream.pushed_version = None;
+            members.push(*id);
+        }
+        self.round = Round::start(now, members.len());
+        self.round.v116 =
+            members.iter().filter(|id| self.streams[id].sidecar_version == SidecarVersion::V116).copied().collect();
+        self.expect_acks();
+        self.send(self.without_lock(&members), Order::Lock(version), out);
+    }
+
+    /// Filters out 1.16 sidecars that still need an UNLOCK. They count LOCKs and UNLOCKs, and would stay blocked after
+    /// a second LOCK.
+    fn without_lock(&self, streams: &[StreamId]) -> Vec<StreamId> {
+        streams.iter().filter(|id| !self.unlocks.owes(**id)).copied().collect()
+    }
+
+    /// Waits for the streams of the round, except for op-less clients that acknowledged early. 1.16 sidecars are waited
+    /// for only until the LOCK is delivered, and not at all if they are locked already.
+    fn expect_acks(&mut self) {
+        let is_lock = self.round.phase == Phase::Lock;
+        for (id, stream) in self.streams.all_mut().filter(|(_, s)| s.in_round) {
+            let early = stream.sidecar_version == SidecarVersion::OpLess && stream.early_acks > 0;
+            if early {
+                stream.early_acks -= 1;
+            }
+            let acknowledges = stream.sidecar_version != SidecarVersion::V116 || (is_lock && !self.unlocks.owes(*id));
+            if !early && acknowledges {
+                self.round.wait_for(*id, stream.sidecar_version);
+            } else if is_lock {
+                stream.lock_acked = self.version;
+            }
+        }
+    }
+
+    fn send(&self, streams: Vec<StreamId>, order: Order, out: &mut Vec<Command>) {
+        debug_assert!(order.version() <= self.version);
+        if !streams.is_empty() {
+            out.push(Command::Send { streams, order });
+        }
+    }
+
+    /// All LOCKs are acknowledged: computes the table and proposes it.
+    fn propose_table(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
+        if self.no_table_is_safe() {
+            self.abandon_round();
+            return true;
+        }
+        self.round.enter(Phase::Commit, now);
+        self.pacing.locked(self.round.lock_took());
+        let changes = self.host_changes();
+        if self.tables.is_proposing() {
+            // Raft has not committed the previous table, and the sidecars are locked.
+            let changed = changes.iter().map(|(name, _)| name.clone()).collect();
+            let table = self.tables.interim(self.version, changes);
+            self.send_table(now, table, changed, out);
+            return true;
+        }
+        let records =
+            self.tables.propose(now, (self.version, self.protocol), changes, self.settings.bounds.record_bytes);
+        out.extend(records.into_iter().map(Command::Propose));
+        false
+    }
+
+    /// Differences between the current table and the next one.
+    fn host_changes(&self) -> Vec<HostChange> {
+        let may_grow = self.next_table_may_grow();
+        let mut names: BTreeSet<_> = self.changes.keys().cloned().collect();
+        if !may_grow {
+            names.extend(self.tables.grown());
+        }
+        let change = |name: Arc<str>| {
+            let before = self.tables.host(&name);
+            let wanted = if self.has_stale_stream(&name) { before.cloned() } else { self.desired(&name, false) };
+            let entry = if may_grow { wanted } else { self.tables.narrowed(&name, wanted) };
+            (entry.as_ref() != before).then_some((name, entry))
+        };
+        names.into_iter().filter_map(change).collect()
+    }
+
+    /// A record of the proposed table is committed. After the last one the table is sent to the streams of the round.
+    pub(in crate::core) fn committed(&mut self, now: Moment, version: u64, out: &mut Vec<Command>) {
+        let Some(proposal) = self.tables.replicated(version) else { return };
+        let is_awaited = self.round.phase == Phase::Commit && version == self.version;
+        if is_awaited && !self.round.doubtful {
+            return self.send_table(now, proposal.table, proposal.names, out);
+        }
+        self.tables.discard(proposal);
+        if is_awaited {
+            self.abandon_round();
+        }
+    }
+
+    /// Sends `table` to the streams of the round. `changed`: hosts whose entry may differ.
+    fn send_table(&mut self, now: Moment, table: Arc<Table>, mut changed: Vec<Arc<str>>, out: &mut Vec<Command>) {
+        self.defer_unlocks(&table.hosts);
+        self.tables.replace(table);
+        changed.extend(self.changes.keys().cloned());
+        for name in &changed {
+            self.recheck(now, name);
+        }
+        self.round.enter(Phase::Update, now);
+        self.expect_acks();
+        let members = self.members();
+        self.send_types(&members, out);
+        self.send(members, Order::Update(self.tables.current().clone()), out);
+    }
+
+    /// Sends the actor types without hosts to 1.18 sidecars that may have types blocked by an earlier stream
+    /// (docs/compatibility/placement.md#actor-types-that-stay-blocked).
+    fn send_types(&mut self, streams: &[StreamId], out: &mut Vec<Command>) {
+        let mut unsure = Vec::new();
+        for id in streams {
+            if let Some(stream) = self.streams.get_mut(id).filter(|s| s.blocked_types == BlockedTypes::Possible) {
+                stream.blocked_types = BlockedTypes::ClearSent;
+                unsure.push(*id);
+            }
+        }
+        self.send(unsure, Order::Types(self.tables.current().clone()), out);
+    }
+
+    fn members(&self) -> Vec<StreamId> {
+        self.streams.iter().filter(|(_, s)| s.in_round).map(|(id, _)| *id).collect()
+    }
+
+    fn unlock(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
+        self.tables.settle();
+        // Any other record would be ignored, and on a slow disk it would make the next table late again.
+        if self.tables.is_replicated() {
+            out.push(Command::Propose(LedgerRecord::Settled { version: self.version }));
+        }
+        self.round.enter(Phase::Unlock, now);
+        self.expect_acks();
+        let (deferred, locked) = self.members().into_iter().partition(|id| self.unlocks.is_too_early(now, *id));
+        self.leave_locked(deferred);
+        self.unlock_streams(locked, out);
+        true
+    }
+
+    /// Sends each of these streams the UNLOCK that it still needs, and never a second one.
+    pub(in crate::core) fn unlock_streams(&mut self, streams: Vec<StreamId>, out: &mut Vec<Command>) {
+        let version = self.version;
+        let mut owed = Vec::new();
+        for id in streams {
+            self.round.v116.remove(&id);
+            self.unlocks.sent(id);
+            if let Some(stream) = self.streams.get_mut(&id).filter(|s| s.locked.is_some()) {
+                stream.locked = None;
+                stream.table = Some(version);
+                if stream.blocked_types == BlockedTypes::Cleared {
+                    stream.blocked_types = BlockedTypes::None;
+                }
+                owed.push(id);
+            }
+        }
+        self.send(owed, Order::Unlock(version), out);
+    }
+
+    fn finish(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
+        self.round.enter(Phase::Idle, now);
+        out.push(Command::Finished(self.round.summary(self.version)));
+        self.end_round();
+        self.pacing.finished(now);
+        true
+    }
+
+    pub(in crate::core) fn end_round(&mut self) {
+        self.round = Round::default();
+        for (_, stream) in self.streams.all_mut() {
+            stream.in_round = false;
+            if stream.blocked_types != BlockedTypes::None && stream.locked.is_none() {
+                stream.blocked_types = BlockedTypes::Possible;
+            }
+        }
+    }
+
+    /// Ends the streams that exceeded their limit. The round continues without them.
+    fn expire_limits(&mut self, now: Moment, out: &mut Vec<Command>) {
+        if self.round.phase == Phase::Idle {
+            return;
+        }
+        let limits = self.settings.limits;
+        if self.round.commit_deadline(&limits).is_some_and(|deadline| deadline <= now) {
+            return self.abandon_round();
+        }
+        let (phase, version) = (self.round.phase, self.version);
+        let mut op_less = false;
+        for (sidecar_version, late) in self.round.overdue(now, &limits) {
+            op_less |= !sidecar_version.is_sidecar();
+            let limit = limits.of(phase, sidecar_version);
+            // Other sidecars never notice that they are cut off, so no time would be long enough.
+            let notices = |id: &StreamId| {
+                sidecar_version == SidecarVersion::V119 || self.streams.get(id).is_some_and(|s| s.host.leased)
+            };
+            let held: Vec<_> = late.iter().copied().filter(notices).collect();
+            self.hold(now, &held, limits.after(Cut::Silent));
+            self.end(now, late, EndReason::DisseminationTimeout { sidecar_version, limit, version }, out);
+        }
+        if self.round.started + limits.v116_unlock <= now {
+            self.release_v116(now, out);
+        }
+        if op_less && !self.streams.values().any(|s| s.in_round && s.sidecar_version.is_sidecar()) {
+            self.restart();
+        }
+    }
+
+    /// A 1.16 sidecar unlocks itself 15 s after a LOCK. Shortly before, it gets its UNLOCK, or its stream ends if there
+    /// is no table for it yet.
+    fn release_v116(&mut self, now: Moment, out: &mut Vec<Command>) {
+        let streams: Vec<_> = self.round.v116.iter().copied().collect();
+        if self.round.phase == Phase::Update {
+            return self.unlock_early(streams, out);
+        }
+        self.end(now, streams, EndReason::UnlockOverdue { version: self.version }, out);
+    }
+
+    /// Unlocks 1.16 sidecars that have the table of the round, before all other streams have it.
+    pub(in crate::core) fn unlock_early(&mut self, streams: Vec<StreamId>, out: &mut Vec<Command>) {
+        self.round.has_unlocked_early |= !streams.is_empty();
+        self.unlock_streams(streams, out);
+    }
+
+    /// After a timeout upstream's test clients expect a new LOCK at once.
+    fn restart(&mut self) {
+        for (_, stream) in self.streams.all_mut().filter(|(_, s)| s.in_round) {
+            stream.locked = None;
+        }
+        self.end_round();
+        self.pacing.force_at_once();
+    }
+}

@@ -1,0 +1,137 @@
+//! Hosts that stay in the table although their replica was lost.
+//!
+//! After the loss of a replica or leader there may be thousands of held hosts, and every message needs their totals. So
+//! the totals are kept up to date instead of computed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::core::moment::Moment;
+use crate::core::sidecar::host::Entry;
+use crate::core::sidecar::stream::StreamId;
+
+#[derive(Clone, Debug)]
+pub(in crate::core) struct Hold {
+    pub entry: Entry,
+    pub until: Moment,
+    /// The lost stream and when it was opened; `None` if only an earlier leader knew the stream.
+    pub lost: Option<(StreamId, Moment)>,
+}
+
+impl Hold {
+    /// Whether `stream` is the lost stream or a later one of the host.
+    pub fn is_answered_by(&self, stream: StreamId, opened: Moment) -> bool {
+        self.lost.is_none_or(|(lost, since)| stream == lost || opened > since)
+    }
+}
+
+/// Holds by host name.
+#[derive(Clone, Debug, Default)]
+pub(in crate::core) struct Holds {
+    of_host: BTreeMap<Arc<str>, Hold>,
+    ends: BTreeSet<(Moment, Arc<str>)>,
+    table_bytes: usize,
+}
+
+impl Deref for Holds {
+    type Target = BTreeMap<Arc<str>, Hold>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.of_host
+    }
+}
+
+impl FromIterator<(Arc<str>, Hold)> for Holds {
+    fn from_iter<I: IntoIterator<Item = (Arc<str>, Hold)>>(holds: I) -> Self {
+        let mut all = Self::default();
+        holds.into_iter().for_each(|(name, hold)| all.insert(name, hold));
+        all
+    }
+}
+
+impl Holds {
+    pub fn insert(&mut self, name: Arc<str>, hold: Hold) {
+        self.remove(&name);
+        self.table_bytes += hold.entry.table_bytes(&name);
+        self.ends.insert((hold.until, name.clone()));
+        self.of_host.insert(name, hold);
+    }
+
+    pub fn remove(&mut self, name: &Arc<str>) {
+        if let Some(hold) = self.of_host.remove(name) {
+            self.table_bytes -= hold.entry.table_bytes(name);
+            self.ends.remove(&(hold.until, name.clone()));
+        }
+    }
+
+    /// Ends the hold of a host at `until`, unless it ends before.
+    pub fn shorten(&mut self, name: &Arc<str>, until: Moment) {
+        if let Some(hold) = self.get(name).filter(|hold| until < hold.until).cloned() {
+            self.insert(name.clone(), Hold { until, ..hold });
+        }
+    }
+
+    /// Removes a host whose hold is over, and returns its name.
+    pub fn expire(&mut self, now: Moment) -> Option<Arc<str>> {
+        let (_, name) = self.ends.first().filter(|(until, _)| *until <= now)?.clone();
+        self.remove(&name);
+        Some(name)
+    }
+
+    pub fn prolong(&mut self, gap: Duration) {
+        let holds = std::mem::take(self).of_host.into_iter();
+        *self = holds.map(|(name, hold)| (name, Hold { until: hold.until + gap, ..hold })).collect();
+    }
+
+    /// When the first hold ends.
+    pub fn first_end(&self) -> Option<Moment> {
+        self.ends.first().map(|(until, _)| *until)
+    }
+
+    /// Table bytes of all held hosts except `name`.
+    pub fn table_bytes_beside(&self, name: &Arc<str>) -> usize {
+        self.table_bytes - self.get(name).map_or(0, |hold| hold.entry.table_bytes(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Moment {
+        Moment::at(Duration::from_secs(seconds))
+    }
+
+    fn hold(seconds: u64) -> Hold {
+        let entry = Entry { id: "app".into(), port: 0, api_level: 20, leased: false, entities: vec!["a".into()] };
+        Hold { entry, until: at(seconds), lost: None }
+    }
+
+    #[test]
+    fn totals_follow_every_change() {
+        let [one, other, third] = ["host-1", "host-2", "host-3"].map(Arc::<str>::from);
+        let mut holds: Holds =
+            [(one.clone(), hold(9)), (other.clone(), hold(2)), (one.clone(), hold(1))].into_iter().collect();
+        let each = hold(0).entry.table_bytes(&one);
+        assert_eq!((holds.len(), holds.first_end()), (2, Some(at(1))));
+        assert_eq!([&one, &third].map(|name| holds.table_bytes_beside(name)), [each, 2 * each]);
+        holds.prolong(Duration::from_secs(5));
+        assert_eq!((holds.expire(at(5)), holds.expire(at(6)), holds.expire(at(6))), (None, Some(one), None));
+        assert_eq!((holds.table_bytes_beside(&third), holds.first_end()), (each, Some(at(7))));
+        holds.remove(&other);
+        assert_eq!((holds.table_bytes_beside(&third), holds.first_end()), (0, None));
+    }
+
+    #[test]
+    fn a_hold_can_be_shortened_but_not_extended() {
+        let host: Arc<str> = "host".into();
+        let mut holds: Holds = [(host.clone(), hold(5))].into_iter().collect();
+        let mut end_after = |until| {
+            holds.shorten(&host, at(until));
+            holds.first_end()
+        };
+        assert_eq!([9, 2, 4].map(&mut end_after), [5, 2, 2].map(|end| Some(at(end))));
+    }
+}

@@ -1,0 +1,181 @@
+//! Decides which hosts the next table names. Joins, reports, ends and holds are kept as the difference from the current
+//! table.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::changes::Change;
+use crate::core::command::{Command, EndReason};
+use crate::core::dissemination::Dissemination;
+use crate::core::moment::Moment;
+use crate::core::sidecar::absences::{Absence, SidecarName};
+use crate::core::sidecar::bounds::{Bounds, Excess, STREAMS_OF_HOST};
+use crate::core::sidecar::host::Entry;
+use crate::core::sidecar::protocol::Protocol;
+use crate::core::sidecar::stream::{Stage, Stream, StreamId};
+
+impl Dissemination {
+    pub(in crate::core) fn open(&mut self, now: Moment, id: StreamId, stream: Stream, out: &mut Vec<Command>) {
+        if self.enter(now, id, &stream, out) {
+            self.holds.remove(&stream.host.name);
+            self.insert(now, id, stream);
+        }
+    }
+
+    /// Returns false and ends the stream if its host name is taken, a bound is exceeded, or its protocol is not that of
+    /// the namespace. Ends older streams of the same sidecar.
+    pub(in crate::core) fn enter(
+        &mut self,
+        now: Moment,
+        id: StreamId,
+        stream: &Stream,
+        out: &mut Vec<Command>,
+    ) -> bool {
+        let host = &stream.host;
+        if let Some(other) = self.streams.namesake(stream) {
+            let (name, by) = (host.name.clone(), other.host.id.clone());
+            out.push(Command::End { streams: vec![id], reason: EndReason::NameTaken { name, by } });
+            return false;
+        }
+        let older = self.streams.of_sidecar(host, stream.sidecar_version);
+        if !older.is_empty() {
+            for older in &older {
+                self.forget(*older);
+            }
+            out.push(Command::End { streams: older, reason: EndReason::Superseded });
+        }
+        // Only test clients share a host name.
+        let sharing = if stream.sidecar_version.is_sidecar() { 0 } else { self.streams.of_host(&host.name).len() };
+        let room = Excess::check("streams of this host name", sharing + 1, STREAMS_OF_HOST)
+            .and_then(|()| self.streams.load().check(host, self.holds.table_bytes_beside(&host.name), &self.bounds()));
+        let reason = match room {
+            Ok(()) if self.negotiate(now, stream.sidecar_version, out) => return true,
+            Ok(()) => EndReason::OtherProtocol,
+            Err(excess) => EndReason::Excess(excess),
+        };
+        out.push(Command::End { streams: vec![id], reason });
+        self.recheck(now, &host.name);
+        false
+    }
+
+    fn bounds(&self) -> Bounds {
+        self.settings.bounds.beside(self.other_tables)
+    }
+
+    pub(in crate::core) fn insert(&mut self, now: Moment, id: StreamId, stream: Stream) {
+        let name = stream.host.name.clone();
+        self.unlocks.connected(now, id, &name);
+        self.absences.end(&stream);
+        self.streams.insert(id, stream);
+        self.recheck(now, &name);
+    }
+
+    pub(in crate::core) fn report(
+        &mut self,
+        now: Moment,
+        id: StreamId,
+        mut entities: Vec<Arc<str>>,
+        out: &mut Vec<Command>,
+    ) {
+        entities.sort_unstable();
+        entities.dedup();
+        let Some(stream) = self.streams.get(&id).filter(|stream| stream.host.entities != entities) else { return };
+        let (name, admitted) = (stream.host.name.clone(), stream.stage == Stage::Admitted);
+        let (held_bytes, bounds) = (self.holds.table_bytes_beside(&name), self.bounds());
+        if let Err(excess) = self.streams.retype(id, entities, held_bytes, &bounds) {
+            return self.end(now, vec![id], EndReason::Excess(excess), out);
+        }
+        self.recheck(now, &name);
+        if admitted && self.changes.contains_key(&name) {
+            self.pacing.skip_window();
+        }
+    }
+
+    /// The sidecar's end of the stream was seen.
+    pub(in crate::core) fn close(&mut self, now: Moment, id: StreamId) {
+        let Some(stream) = self.forget(id) else { return };
+        self.note_absence(now, &stream);
+        let joining = stream.stage == Stage::Queued && !stream.host.entities.is_empty();
+        // Upstream still runs the round for a queued stream that ended, and its test clients wait for it.
+        if joining && self.pacing.has_window() {
+            self.pacing.force();
+        }
+        self.recheck(now, &stream.host.name);
+    }
+
+    pub(in crate::core) fn forget(&mut self, id: StreamId) -> Option<Stream> {
+        let stream = self.streams.remove(id)?;
+        self.unlocks.disconnected(id, &stream.host.name);
+        self.round.forget(id, stream.sidecar_version);
+        self.round.v116.remove(&id);
+        Some(stream)
+    }
+
+    pub(in crate::core) fn expire_holds(&mut self, now: Moment) {
+        while let Some(name) = self.holds.expire(now) {
+            self.recheck(now, &name);
+        }
+    }
+
+    /// The entry that the next table should have for this host. `with_queued`: include streams that are not admitted
+    /// yet.
+    pub(in crate::core) fn desired(&self, name: &Arc<str>, with_queued: bool) -> Option<Entry> {
+        let ids = self.streams.of_host(name).iter().rev();
+        let mut streams = ids.map(|id| &self.streams[id]).filter(|s| with_queued || s.stage == Stage::Admitted);
+        streams.find_map(|s| s.host.entry()).or_else(|| self.holds.get(name).map(|h| h.entry.clone()))
+    }
+
+    /// No host may gain actors while another one may still run them by an older table, or while UNLOCKs are deferred.
+    /// Otherwise the drains of successive rounds would add up for a 1.16 sidecar.
+    pub(in crate::core) fn may_grow(&self) -> bool {
+        self.holds.is_empty() && self.unlocks.deferred().next().is_none()
+    }
+
+    /// Compares a host with its entry in the current table and records the difference.
+    pub(in crate::core) fn recheck(&mut self, now: Moment, name: &Arc<str>) {
+        let desired = self.desired(name, true);
+        let current = self.tables.host(name);
+        // The next leader must know how long to hold the host. That can wait like a gain.
+        let is_new = |d: &Entry| d.gains_over(current) || current.is_some_and(|c| c.leased != d.leased);
+        let grows = desired.as_ref().is_some_and(is_new);
+        let departs = current.is_some_and(|c| c.gains_over(desired.as_ref()));
+        if !grows && !departs {
+            self.changes.remove(name);
+            return;
+        }
+        let known = self.changes.get(name).copied();
+        if known.is_none_or(|c| c.left.is_none() && departs) {
+            self.pacing.changed(now);
+        }
+        let since = known.map_or(now, |c| c.since);
+        let left = departs.then(|| known.and_then(|c| c.left).unwrap_or(now));
+        self.changes.insert(name.clone(), Change { since, left, grows });
+    }
+
+    /// A stream was just forgotten.
+    pub(in crate::core) fn note_absence(&mut self, now: Moment, stream: &Stream) {
+        let (host, version) = (&stream.host, stream.sidecar_version);
+        if version.is_sidecar() && version.protocol() == Protocol::Ring && self.streams.of_host(&host.name).is_empty() {
+            self.absences.begin(now, (host.id.clone(), host.name.clone()), &host.entities);
+        }
+        self.absences.trim(now, self.streams.len() + self.holds.len());
+    }
+
+    pub fn absences(&self, now: Moment) -> impl Iterator<Item = Absence<'_>> {
+        let hosted = LazyCell::new(|| {
+            let connected =
+                self.tables.current().hosts.iter().filter(|(name, _)| !self.streams.of_host(name).is_empty());
+            connected.flat_map(|(_, entry)| &entry.entities).collect::<BTreeSet<_>>()
+        });
+        self.absences.remembered(now, move |name, kind| self.tables.host(name).is_none() && hosted.contains(kind))
+    }
+
+    pub fn has_streams(&self) -> bool {
+        !self.streams.is_empty()
+    }
+
+    pub fn is_connected(&self, (app_id, name): &SidecarName) -> bool {
+        self.streams.of_host(name).iter().any(|id| self.streams[id].host.id == *app_id)
+    }
+}

@@ -1,0 +1,260 @@
+//! The current table, by which sidecars act, and the proposed one that Raft replicates to replace it.
+//!
+//! Sidecars get a table after all of its records are committed. If no sidecar gets a committed table, it is
+//! discarded, and the next record corrects the replicated state. Until every host has installed the current table it is
+//! *unsettled*: some may still act by an older one. What the possible older tables have in common is known only if they
+//! were sent by this leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::Table;
+use super::ledger::{Ledger, Settled};
+use super::records::{HostChange, into_records};
+use crate::core::command::LedgerRecord;
+use crate::core::moment::Moment;
+use crate::core::sidecar::host::Entry;
+use crate::core::sidecar::protocol::Protocol;
+
+/// Hosts of a table by name.
+pub(in crate::core) type Hosts = BTreeMap<Arc<str>, Arc<Entry>>;
+
+#[derive(Clone, Debug)]
+pub(in crate::core) struct Proposal {
+    pub table: Arc<Table>,
+    /// Hosts that the table's records name.
+    pub names: Vec<Arc<str>>,
+    protocol: Protocol,
+    since: Moment,
+    /// Records that are not committed yet.
+    missing: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::core) struct Tables {
+    table: Arc<Table>,
+    settled: Settled,
+    /// What hosts may have by older tables. `None` if the table is settled, or was sent by another leader.
+    before: Option<Hosts>,
+    proposal: Option<Proposal>,
+    /// Hosts whose replicated entry may be that of a discarded table.
+    discarded: BTreeSet<Arc<str>>,
+    /// Version of the replicated table.
+    replicated: u64,
+    /// Protocol of the replicated table.
+    protocol: Protocol,
+    /// Whether a new leader may conclude that every host acts by the replicated table.
+    is_relied_on: bool,
+}
+
+impl Tables {
+    pub fn restore(ledger: &Ledger) -> Self {
+        Self {
+            table: Arc::new(Table { version: ledger.version, hosts: ledger.hosts.clone() }),
+            settled: ledger.settled,
+            before: None,
+            proposal: None,
+            discarded: BTreeSet::new(),
+            replicated: ledger.version,
+            protocol: ledger.protocol,
+            is_relied_on: ledger.settled == Settled::Yes,
+        }
+    }
+
+    pub fn current(&self) -> &Arc<Table> {
+        &self.table
+    }
+
+    pub fn version(&self) -> u64 {
+        self.table.version
+    }
+
+    /// The protocol in the replicated state.
+    pub fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    pub fn host(&self, name: &Arc<str>) -> Option<&Entry> {
+        self.table.hosts.get(name).map(AsRef::as_ref)
+    }
+
+    pub fn is_settled(&self) -> bool {
+        self.settled == Settled::Yes
+    }
+
+    /// Every connected host of the round installed the current table.
+    pub fn settle(&mut self) {
+        self.settled = Settled::Yes;
+        self.before = None;
+        self.is_relied_on |= self.is_replicated();
+    }
+
+    /// Whether the current table is the replicated one, and no interim table.
+    pub fn is_replicated(&self) -> bool {
+        self.replicated == self.version()
+    }
+
+    /// Whether hosts may act by an older table that this leader does not know.
+    pub fn has_unknown_predecessor(&self) -> bool {
+        !self.is_settled() && self.before.is_none()
+    }
+
+    /// From now on, what the possible older tables have in common with the current one counts as unknown.
+    pub fn forget_predecessor(&mut self) {
+        self.before = None;
+    }
+
+    /// Reduces `wanted` to what the host has both in the current table and in the one before.
+    pub fn narrowed(&self, name: &Arc<str>, wanted: Option<Entry>) -> Option<Entry> {
+        let entry = wanted.and_then(|e| e.without_gains(self.host(name)))?;
+        match &self.before {
+            Some(before) => entry.without_gains(before.get(name).map(AsRef::as_ref)),
+            None => Some(entry),
+        }
+    }
+
+    /// Hosts that have more actor types than in the table before.
+    pub fn grown(&self) -> Vec<Arc<str>> {
+        let Some(before) = &self.before else { return Vec::new() };
+        let gains = |(name, entry): &(&Arc<str>, &Arc<Entry>)| entry.gains_over(before.get(*name).map(AsRef::as_ref));
+        self.table.hosts.iter().filter(gains).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether a table is being replicated. Another one can be proposed only after that.
+    pub fn is_proposing(&self) -> bool {
+        self.proposal.is_some()
+    }
+
+    /// Whether the table that is being replicated lacks this host, which the current one has.
+    pub fn is_removing(&self, name: &Arc<str>) -> bool {
+        self.table.hosts.contains_key(name)
+            && self.proposal.as_ref().is_some_and(|proposal| !proposal.table.hosts.contains_key(name))
+    }
+
+    /// Since when a table is being replicated.
+    pub fn proposing_since(&self) -> Option<Moment> {
+        self.proposal.as_ref().map(|proposal| proposal.since)
+    }
+
+    /// Proposes a table that differs from the current one by `changes`. Returns the records to replicate.
+    pub fn propose(
+        &mut self,
+        now: Moment,
+        (version, protocol): (u64, Protocol),
+        mut changes: Vec<HostChange>,
+        record_bytes: usize,
+    ) -> Vec<LedgerRecord> {
+        let mut hosts = self.table.hosts.clone();
+        for (name, entry) in &changes {
+            self.discarded.remove(name);
+            match entry {
+                Some(entry) => drop(hosts.insert(name.clone(), Arc::new(entry.clone()))),
+                None => drop(hosts.remove(name)),
+            }
+        }
+        for name in std::mem::take(&mut self.discarded) {
+            let entry = hosts.get(&name).map(|entry| (**entry).clone());
+            changes.push((name, entry));
+        }
+        let names = changes.iter().map(|(name, _)| name.clone()).collect();
+        let records = into_records(changes, record_bytes);
+        let table = Arc::new(Table { version, hosts });
+        self.proposal = Some(Proposal { table, names, protocol, since: now, missing: records.len() });
+        records.into_iter().map(|changes| LedgerRecord::Table { version, changes, protocol }).collect()
+    }
+
+    /// One record of the proposed table is committed. Returns the table after the last one.
+    pub fn replicated(&mut self, version: u64) -> Option<Proposal> {
+        let proposal = self.proposal.as_mut().filter(|proposal| proposal.table.version == version)?;
+        proposal.missing = proposal.missing.saturating_sub(1);
+        (self.replicated, self.protocol, self.is_relied_on) = (version, proposal.protocol, false);
+        self.proposal.take_if(|proposal| proposal.missing == 0)
+    }
+
+    /// No sidecar gets the committed table.
+    pub fn discard(&mut self, proposal: Proposal) {
+        self.discarded.extend(proposal.names);
+    }
+
+    /// Whether the replicated state may be that of a discarded table. The next leader would start from it.
+    pub fn is_ledger_wrong(&self) -> bool {
+        !self.discarded.is_empty()
+    }
+
+    /// `table` is about to be sent to sidecars.
+    pub fn replace(&mut self, table: Arc<Table>) {
+        self.before = match self.settled {
+            Settled::Yes => Some(self.table.hosts.clone()),
+            Settled::No => self.before.take().map(|before| common(&before, &self.table.hosts)),
+        };
+        self.table = table;
+        self.settled = Settled::No;
+    }
+
+    /// A table that may be sent while another one is being replicated: the next leader does not know it.
+    ///
+    /// If that leader may conclude that every host acts by the replicated table, this one has the same hosts. Otherwise
+    /// it has `changes`, except for gains.
+    pub fn interim(&mut self, version: u64, changes: Vec<HostChange>) -> Arc<Table> {
+        let changes = if self.is_relied_on { Vec::new() } else { changes };
+        let mut hosts = self.table.hosts.clone();
+        for (name, wanted) in changes {
+            match wanted.and_then(|entry| entry.without_gains(self.host(&name))) {
+                Some(entry) => drop(hosts.insert(name.clone(), Arc::new(entry))),
+                None => drop(hosts.remove(&name)),
+            }
+            self.discarded.insert(name);
+        }
+        Arc::new(Table { version, hosts })
+    }
+}
+
+fn common(a: &Hosts, b: &Hosts) -> Hosts {
+    let both = |(name, entry): (&Arc<str>, &Arc<Entry>)| {
+        let common = entry.without_gains(b.get(name).map(AsRef::as_ref))?;
+        Some((name.clone(), if common == **entry { entry.clone() } else { Arc::new(common) }))
+    };
+    a.iter().filter_map(both).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn joins(name: &str) -> HostChange {
+        (
+            name.into(),
+            Some(Entry { id: "app".into(), port: 0, api_level: 20, leased: false, entities: vec!["a".into()] }),
+        )
+    }
+
+    #[test]
+    fn a_table_is_replicated_once_all_of_its_records_are() {
+        let mut tables = Tables::restore(&Ledger::default());
+        let changes = vec![joins("h1"), joins("h2")];
+        assert_eq!(tables.propose(Moment::default(), (1, Protocol::Ring), changes, 1).len(), 2);
+        assert!(tables.replicated(1).is_none() && tables.is_proposing());
+        assert!(tables.replicated(7).is_none(), "a record of another table");
+        let proposal = tables.replicated(1).unwrap();
+        assert_eq!((proposal.table.hosts.len(), tables.current().hosts.len()), (2, 0));
+    }
+
+    #[test]
+    fn the_record_after_a_discarded_table_sets_the_ledger_right() {
+        let (mut tables, mut ledger) = (Tables::restore(&Ledger::default()), Ledger::default());
+        let mut replicate = |tables: &mut Tables, version, changes| {
+            let records = tables.propose(Moment::default(), (version, Protocol::Ring), changes, 1000);
+            for record in &records {
+                ledger.apply(record);
+            }
+            (tables.replicated(version).unwrap(), ledger.hosts.clone())
+        };
+        let (first, _) = replicate(&mut tables, 1, vec![joins("h1")]);
+        tables.replace(first.table);
+        let (given_to_nobody, _) = replicate(&mut tables, 2, vec![("h1".into(), None), joins("h2")]);
+        tables.discard(given_to_nobody);
+        let (third, replicated) = replicate(&mut tables, 3, vec![joins("h3")]);
+        assert_eq!(third.table.hosts.keys().map(|name| &**name).collect::<Vec<_>>(), ["h1", "h3"]);
+        assert_eq!(third.table.hosts, replicated);
+    }
+}

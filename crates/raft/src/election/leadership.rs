@@ -1,0 +1,195 @@
+//! Determines from Raft's state whether this node is proven to lead and has applied all entries that may have been
+//! committed before.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver as _;
+use runtime::{BoxError, CancellationToken};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::core::Health;
+use crate::election::liveness::Liveness;
+use crate::log::store::Store;
+use crate::membership::local_node::LocalNode;
+use crate::node::status::{Leadership, STATE_EXPIRES};
+use crate::snapshot::compaction::Compaction;
+use crate::state_machine::Raft;
+use crate::transport::network::Peers;
+use crate::types::{ClusterId, Metrics};
+use crate::{HEARTBEAT, LEADER_LEASE};
+
+/// Interval of checks whether the proof of leadership has expired.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// With a durable state, the task reads the progress of the log at most so often, and not for each entry.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
+/// Checks without a sign of the core, in total 30 s, after which the node gives up: its disk hangs. Counts checks
+/// instead of time, because a suspended process makes none.
+const MAX_SILENT_CHECKS: u32 = 300;
+/// If a node is alone in its cluster and another cluster claims it for longer, it gives up its own.
+const CLAIM_LIMIT: Duration = Duration::from_secs(3);
+
+/// Why a node stops itself.
+#[derive(Debug, thiserror::Error)]
+pub enum Unhealthy {
+    #[error("raft's core has been silent for {for_secs} s: its log store hangs")]
+    Silent { for_secs: u64 },
+    #[error("cluster {other} has this member, but it founded cluster {own} alone: its list of members is too short")]
+    Claimed {
+        /// The cluster that this node founded.
+        own: String,
+        /// The cluster that has this node as a member.
+        other: ClusterId,
+    },
+}
+
+/// Derives [`Leadership`] from Raft's state. Nothing else writes it. For a durable state, the task also
+/// begins checkpoints and purges the log.
+pub struct LeadershipTask {
+    raft: Raft,
+    liveness: Liveness,
+    local: Arc<LocalNode>,
+    store: Store,
+    leadership: watch::Sender<Leadership>,
+    compaction: Option<Compaction>,
+}
+
+impl LeadershipTask {
+    pub(crate) fn new(raft: Raft, Peers { liveness, local, store, .. }: Peers) -> (Self, watch::Receiver<Leadership>) {
+        let (leadership, rx) = watch::channel(Leadership::default());
+        (Self { raft, liveness, local, store, leadership, compaction: None }, rx)
+    }
+
+    pub(crate) fn with(self, compaction: Option<Compaction>) -> Self {
+        Self { compaction, ..self }
+    }
+
+    /// Runs until stopped. Fails if Raft fails or does not respond, or if the store must leave it.
+    pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
+        let compaction = async {
+            let Some(compaction) = &self.compaction else { return std::future::pending().await };
+            compaction.run().await
+        };
+        tokio::select! {
+            biased;
+            ended = self.watch(stop) => ended,
+            failed = self.ping_core() => match failed? {},
+            failed = compaction => match failed? {},
+        }
+    }
+
+    fn core_reported(&self) {
+        if !self.store.hangs() {
+            self.liveness.core_reported();
+        }
+    }
+
+    /// Two nodes with one id would both count as that voter. A member may be renamed, though.
+    async fn refuse_copied_log(&self, metrics: &Metrics) {
+        if let Some(owner) = metrics.membership_config.membership().get_node(&self.local.id)
+            && owner.name != self.local.member.name
+            && self.local.addresses.lists(&owner.name)
+        {
+            self.store.condemn(Health::LostEntries, format!("this log was copied from member {}", owner.name)).await;
+        }
+    }
+
+    /// An idle core publishes nothing.
+    async fn ping_core(&self) -> Result<Infallible, BoxError> {
+        loop {
+            self.raft.with_raft_state(|_| ()).await?;
+            self.core_reported();
+            // Its answer is the only sign that its disk does not hang.
+            self.liveness.tick(HEARTBEAT).await;
+        }
+    }
+
+    async fn watch(&self, stop: CancellationToken) -> Result<(), BoxError> {
+        let (mut metrics, mut roles) = (self.raft.metrics(), self.raft.watch_vote_progress());
+        let mut silent_checks = 0;
+        loop {
+            let now = metrics.borrow_and_update().clone();
+            now.running_state.clone()?;
+            self.refuse_copied_log(&now).await;
+            self.store.check_verdict().inspect_err(|_| self.set(Leadership::Unknown))?;
+            self.check_health(&now, silent_checks)?;
+            self.liveness.set_members(now.membership_config.clone());
+            self.update(&now).await;
+            if self.compaction.is_some() && *self.leadership.borrow() != Leadership::Unknown {
+                drop(tokio::time::timeout(PROGRESS_INTERVAL, roles.changed()).await);
+            }
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(()),
+                changed = metrics.changed() => {
+                    changed?;
+                    self.core_reported();
+                }
+                // Raft's state does not change when a proof expires, or while a disk hangs.
+                () = self.liveness.tick(CHECK_INTERVAL) => {}
+            }
+            silent_checks = if self.liveness.core_silence() < STATE_EXPIRES { 0 } else { silent_checks + 1 };
+        }
+    }
+
+    fn check_health(&self, metrics: &Metrics, silent_checks: u32) -> Result<(), Unhealthy> {
+        if silent_checks > MAX_SILENT_CHECKS {
+            return Err(Unhealthy::Silent { for_secs: self.liveness.core_silence().as_secs() });
+        }
+        match self.liveness.claim() {
+            Some((other, lasts)) if lasts > CLAIM_LIMIT && is_alone(metrics) => {
+                let own = self.local.cluster().map(|id| id.to_string()).unwrap_or_default();
+                Err(Unhealthy::Claimed { own, other })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn update(&self, metrics: &Metrics) {
+        let claimed = is_alone(metrics) && self.liveness.claim().is_some();
+        if claimed || self.liveness.leads_until(metrics).is_none() {
+            let other = metrics.current_leader.is_some_and(|id| id != metrics.id);
+            return self.set(if other { Leadership::Following } else { Leadership::Unknown });
+        }
+        let leading = Leadership::Leading { term: metrics.current_term };
+        if *self.leadership.borrow() == leading {
+            return;
+        }
+        self.set(Leadership::Unknown);
+        let asked = Instant::now();
+        match tokio::time::timeout(LEADER_LEASE, self.catch_up()).await {
+            // If the process was suspended meanwhile, the answer is outdated.
+            Ok(Ok(())) if asked.elapsed() < LEADER_LEASE => self.set(leading),
+            Ok(Err(error)) => tracing::debug!(%error, "leadership is not confirmed yet"),
+            Ok(Ok(())) | Err(_) => tracing::debug!("leadership is not confirmed yet"),
+        }
+    }
+
+    /// Returns when this node has applied all entries that earlier leaders committed, and all in its own log. After a
+    /// short failure it may lead again in the same term, and entries that it appended before may be committed only now.
+    async fn catch_up(&self) -> Result<(), BoxError> {
+        self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await?;
+        let mut metrics = self.raft.metrics();
+        let last = metrics.borrow_watched().last_log_index;
+        metrics.wait_until(|now| now.last_applied.map(|id| id.index) >= last).await?;
+        Ok(())
+    }
+
+    fn set(&self, new: Leadership) {
+        let changed = self.leadership.send_if_modified(|current| std::mem::replace(current, new) != new);
+        if changed {
+            match new {
+                Leadership::Leading { term } => tracing::info!(term, "this node is the leader"),
+                Leadership::Following => tracing::info!("another node is the leader"),
+                Leadership::Unknown => tracing::info!("there is no leader"),
+            }
+        }
+    }
+}
+
+fn is_alone(metrics: &Metrics) -> bool {
+    metrics.membership_config.membership().voter_ids().count() == 1
+}

@@ -1,0 +1,48 @@
+//! Lets this node stand for election only while a majority has no leader.
+//!
+//! A candidate begins a new term, and the current leader steps down when it hears of it. So a member that was suspended
+//! or cut off would replace a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote. Members of
+//! earlier releases do not answer openraft's, so this task asks with probes.
+
+use std::time::Duration;
+
+use openraft::ServerState;
+use runtime::{BoxError, CancellationToken};
+
+use crate::election::abstention::Comparison;
+use crate::node::Node;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Switches openraft's elections on and off.
+pub struct CandidacyTask {
+    node: Node,
+}
+
+impl CandidacyTask {
+    pub(crate) fn new(node: Node) -> Self {
+        Self { node }
+    }
+
+    /// Runs until stopped. Fails if the log cannot be read.
+    pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => Ok(()),
+            failed = self.switch_elections() => failed,
+        }
+    }
+
+    async fn switch_elections(&self) -> Result<(), BoxError> {
+        let mut comparison = Comparison::new();
+        loop {
+            comparison.attempt(&self.node).await?;
+            let leads = self.node.metrics().state == ServerState::Leader;
+            // Comes last, because the node may begin to stop while the others answer.
+            let may_stand = !leads && self.node.majority_lacks_leader().await && self.node.is_eligible();
+            self.node.raft().runtime_config().elect(may_stand);
+            // A lost leader announces nothing: its messages only stop.
+            self.node.tick(CHECK_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,585 @@
+//! Log, vote and snapshot in an embedded database (redb): in a file, or in memory if there is no path.
+//! From format 2 on, the log of a file is in the folder `<file>.d/log`.
+//!
+//! Everything that Raft relies on is durable when a call returns, or when the [`writer`] reports it. Two values need no
+//! fsync of their own and become durable with the next write: a snapshot of entries that are still in the log, and the
+//! commit index, which is only a hint. File I/O runs on blocking threads, so a hanging disk delays only its caller.
+
+mod entries;
+mod format;
+mod log;
+mod overlay;
+mod queue;
+mod salvage;
+mod tail;
+mod torn_tail;
+mod verdict;
+mod verify;
+mod wal;
+mod wal_files;
+mod writer;
+
+use std::fmt::{self, Debug};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use prost::Message;
+use proto::raft::v1 as wire;
+use redb::{
+    Builder, Database, Durability, ReadableDatabase, ReadableTable, RepairSession, StorageBackend, TableDefinition,
+    WriteTransaction,
+};
+use tokio::task::JoinError;
+
+use self::overlay::Overlay;
+use self::queue::Queue;
+pub use self::salvage::{Remains, Salvaged};
+use self::tail::Tail;
+use self::wal::Wal;
+use self::wal_files::StoppedWal;
+use crate::async_runtime::random::random_id;
+use crate::core::{Fault, Holdings, Lineage, Progress};
+use crate::log::faults::Faults;
+use crate::transport::codec;
+use crate::types::{ClusterId, LogId, NodeId, StorageError, Work};
+
+const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
+const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+/// Cache of redb. The whole state is usually smaller.
+const CACHE_BYTES: usize = 1 << 20;
+/// On a disk that needs longer for a sync, a second one for each vote could make elections fail.
+const SLOW_SYNC: Duration = Duration::from_millis(100);
+/// redb reports this progress of its recovery only when it drops its last commit.
+const GOES_BACK: std::ops::Range<f64> = 0.2..0.4;
+
+// Keys of `META`.
+const NODE: &str = "node";
+const CLUSTER: &str = "cluster";
+/// Exists if the last start was with `--force-new-cluster`.
+const FORCED: &str = "replaced";
+const VOTE: &str = "vote";
+const PURGED: &str = "purged";
+const COMMITTED: &str = "committed";
+const SNAPSHOT: &str = "snapshot";
+/// Missing in format 1.
+const FORMAT: &str = "format";
+/// Exists while the log may lack acknowledged entries, because its torn tail was dropped.
+const TORN: &str = "torn";
+/// When a torn tail was last given up that may have been acknowledged, in seconds since 1970.
+const POSSIBLE_LOSS: &str = "possible loss";
+/// The fault for which this store never takes part in Raft again.
+const VERDICT: &str = "verdict";
+const LINEAGE: &str = "lineage";
+/// The write-ahead log was synced up to this byte at least.
+const LOG_END: &str = "log end";
+
+/// Why the database cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The folder cannot be created.
+    #[error("cannot create raft log folder {path}")]
+    Folder {
+        /// Path of the folder.
+        path: String,
+        /// Error of the file system.
+        #[source]
+        source: io::Error,
+    },
+    /// The file cannot be opened, or is not a database.
+    #[error("cannot open raft log {path}")]
+    Database {
+        /// Path of the file, or `memory`.
+        path: String,
+        /// Error of the database.
+        #[source]
+        source: Box<redb::Error>,
+    },
+    /// The log has a fault that no crash explains.
+    #[error("raft log {path} is damaged: {what}")]
+    Damaged {
+        /// Path of the folder.
+        path: String,
+        /// The file and the place.
+        what: String,
+    },
+    /// The store must not take part in Raft.
+    #[error(transparent)]
+    Condemned(#[from] Fault),
+    /// A later release wrote the store.
+    #[error("the store has format {found}, and this release reads only up to format {supported}: use a later release")]
+    Format {
+        /// Format of the store.
+        found: u32,
+        /// The newest format of this release.
+        supported: u32,
+    },
+    /// The file was copied or restored without its folder.
+    #[error("the store has format {format}, but its log {path} is missing")]
+    LogMissing {
+        /// Path of the folder.
+        path: String,
+        /// Format of the store.
+        format: u32,
+    },
+}
+
+impl OpenError {
+    /// Notes this error, if it means a fault.
+    pub fn note_in(&self, faults: &Faults) {
+        match self {
+            Self::Damaged { path, what } => faults.damaged(format!("{path}: {what}")),
+            Self::Condemned(fault) => faults.found(fault.clone()),
+            Self::LogMissing { path, .. } => faults.damaged(format!("{path} is missing")),
+            Self::Database { path, source } => match &**source {
+                redb::Error::Io(error) => faults.note_at(Path::new(path), error),
+                redb::Error::Corrupted(what) => faults.damaged(format!("{path}: {what}")),
+                // No release has written an older version of redb's format, so a bit of that number has flipped.
+                error @ redb::Error::UpgradeRequired(_) => faults.damaged(format!("{path}: {error}")),
+                _ => {}
+            },
+            Self::Folder { source, .. } if source.kind() != io::ErrorKind::NotFound => faults.note(source),
+            Self::Folder { .. } | Self::Format { .. } => {}
+        }
+    }
+}
+
+/// The member that a log belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// Node id of the member.
+    pub node: NodeId,
+    /// `None` if the member has no log yet.
+    pub cluster: Option<ClusterId>,
+}
+
+/// What came before a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// No other store, or one that was replaced completely. The member may found a cluster.
+    Own,
+    /// A damaged store that was set aside. The member joins a cluster, but founds none.
+    Replacement,
+    /// A store that cannot be used now. The member only answers probes, and may retire.
+    StandIn,
+}
+
+/// Waits until a simulated disk has finished its work.
+pub type Settling = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
+#[derive(Clone)]
+enum Medium {
+    Memory,
+    File,
+    /// A file that is only read.
+    Overlay,
+    Simulated(Settling),
+}
+
+/// The database. Clones share it.
+#[derive(Clone)]
+pub struct Store {
+    db: Arc<Database>,
+    medium: Medium,
+    shared: Arc<Shared>,
+    faults: Faults,
+    origin: Origin,
+    done: Option<Arc<dyn Fn(Work, Duration) + Send + Sync>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    /// Commit index, which is written with the next append.
+    committed: Mutex<Option<LogId>>,
+    format: AtomicU32,
+    /// Folder of the write-ahead log. Without one, the log stays in redb in all formats.
+    folder: Option<PathBuf>,
+    wal: OnceLock<Wal>,
+    /// Takes the place of `wal` if the store is only read. With the bytes of its torn tail.
+    stopped_wal: OnceLock<(StoppedWal, Option<usize>)>,
+    tail: Mutex<Tail>,
+    queue: Mutex<Queue>,
+    /// The last sync took longer than [`SLOW_SYNC`].
+    is_slow: AtomicBool,
+    /// redb has dropped its last commit when it was opened.
+    went_back: AtomicBool,
+    possible_loss: AtomicU64,
+    lineage: Mutex<Lineage>,
+    /// Those of the store for which this one stands in.
+    holdings: Mutex<Option<Holdings>>,
+}
+
+impl Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Store")
+    }
+}
+
+type Io<T> = Result<T, redb::Error>;
+
+impl Store {
+    /// Opens the database `file`, or creates one in memory.
+    pub fn open(file: Option<&Path>) -> Result<Self, OpenError> {
+        let Some(file) = file else {
+            let memory = redb::backends::InMemoryBackend::new();
+            return Self::prepare("memory", builder().create_with_backend(memory), Medium::Memory, None);
+        };
+        if let Some(folder) = file.parent() {
+            std::fs::create_dir_all(folder)
+                .map_err(|source| OpenError::Folder { path: folder.display().to_string(), source })?;
+        }
+        let went_back = Arc::new(AtomicBool::new(false));
+        let note = went_back.clone();
+        let watch = move |repair: &mut RepairSession| {
+            note.fetch_or(GOES_BACK.contains(&repair.progress()), Ordering::Relaxed);
+        };
+        let opened = builder().set_repair_callback(watch).create(file);
+        let store = Self::prepare(&file.display().to_string(), opened, Medium::File, Some(Self::log_folder(file)))?;
+        store.shared.went_back.store(went_back.load(Ordering::Relaxed), Ordering::Relaxed);
+        Ok(store)
+    }
+
+    /// Opens the store of a member that does not run, for [`Machine::read_stopped`](crate::Machine::read_stopped).
+    /// Changes no file.
+    pub fn open_to_read(file: &Path) -> Result<Self, OpenError> {
+        let opened = Overlay::open(file).and_then(|overlay| builder().create_with_backend(overlay));
+        let store = Self::prepare(&file.display().to_string(), opened, Medium::Overlay, Some(Self::log_folder(file)))?;
+        if file.metadata().is_ok_and(|file| file.len() == 0) {
+            store.open_wal_without_file()?;
+        }
+        Ok(store)
+    }
+
+    /// Where the store with this file has its log, from format 2 on.
+    pub fn log_folder(file: &Path) -> PathBuf {
+        file.with_added_extension("d").join("log")
+    }
+
+    /// Opens the database on a simulated disk.
+    pub fn open_on(disk: impl StorageBackend, settling: Settling) -> Result<Self, OpenError> {
+        Self::prepare("simulated", builder().create_with_backend(disk), Medium::Simulated(settling), None)
+    }
+
+    fn prepare(
+        path: &str,
+        opened: Result<Database, redb::DatabaseError>,
+        medium: Medium,
+        folder: Option<PathBuf>,
+    ) -> Result<Self, OpenError> {
+        let fail = |source: redb::Error| OpenError::Database { path: path.to_owned(), source: Box::new(source) };
+        let db = opened.map_err(|e| fail(e.into()))?;
+        let tables = || -> Io<()> {
+            let write = db.begin_write()?;
+            write.open_table(LOG)?;
+            write.open_table(META)?;
+            Ok(write.commit()?)
+        };
+        let began = Instant::now();
+        tables().map_err(fail)?;
+        let shared = Arc::new(Shared { folder, is_slow: (began.elapsed() > SLOW_SYNC).into(), ..Shared::default() });
+        let store =
+            Self { db: Arc::new(db), medium, shared, faults: Faults::default(), origin: Origin::Own, done: None };
+        store.read_format().map_err(fail)?;
+        store.recall().map_err(fail)?;
+        // Further damage does not lift a verdict.
+        store.open_known_wal().map_err(|error| store.check_verdict().err().map_or(error, OpenError::from))?;
+        Ok(store)
+    }
+
+    /// Calls `tell` with the duration of each append and snapshot.
+    #[must_use]
+    pub fn when_done(self, tell: impl Fn(Work, Duration) + Send + Sync + 'static) -> Self {
+        Self { done: Some(Arc::new(tell)), ..self }
+    }
+
+    /// Notes errors in `faults`.
+    #[must_use]
+    pub fn watched_by(self, faults: Faults) -> Self {
+        faults.take_from(&self.faults);
+        Self { faults, ..self }
+    }
+
+    /// Says what came before this store.
+    #[must_use]
+    pub fn with_origin(self, origin: Origin) -> Self {
+        Self { origin, ..self }
+    }
+
+    pub(crate) fn faults(&self) -> &Faults {
+        &self.faults
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    fn failed(&self, error: redb::Error) -> StorageError {
+        let error = io_error(error);
+        self.faults.note(&error);
+        error
+    }
+
+    pub(crate) fn done(&self, work: Work, since: Instant) {
+        if work == Work::Append {
+            self.shared.is_slow.store(since.elapsed() > SLOW_SYNC, Ordering::Relaxed);
+        }
+        if let Some(tell) = &self.done {
+            tell(work, since.elapsed());
+        }
+    }
+
+    /// Whether the log survives the process.
+    pub(crate) fn lasts(&self) -> bool {
+        !matches!(self.medium, Medium::Memory)
+    }
+
+    /// Whether the log belongs to a durable state.
+    pub(crate) fn is_tracked(&self) -> bool {
+        self.shared.tail.lock().sizes.is_some()
+    }
+
+    /// How far the log is, for a follower whose last entry is `matched`; `None` unless the log is tracked.
+    pub(crate) fn progress(&self, matched: u64) -> Option<Progress> {
+        let last = self.shared.tail.lock().last();
+        let last = last.filter(|_| self.is_tracked())?;
+        Some(Progress { last, committed: self.committed()?.index, lacking_bytes: self.log_bytes(Some(matched), last) })
+    }
+
+    /// Bytes of the entries after `after`, up to `last`; 0 unless the log is tracked.
+    pub(crate) fn log_bytes(&self, after: Option<u64>, last: u64) -> u64 {
+        self.shared.tail.lock().sizes.as_ref().map_or(0, |sizes| sizes.between(after, last))
+    }
+
+    /// See [`LogSizes::last_to_purge`](crate::core::LogSizes::last_to_purge).
+    pub(crate) fn last_to_purge(&self, snapshot: u64, needed: Option<u64>) -> Option<u64> {
+        self.shared.tail.lock().sizes.as_ref()?.last_to_purge(snapshot, needed)
+    }
+
+    /// The last entry that is known to be committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        *self.shared.committed.lock()
+    }
+
+    /// Reads the identity of the log. If the log is empty, creates a new member without a cluster.
+    pub fn identify(&self) -> Result<Identity, StorageError> {
+        let identify = || -> Io<_> {
+            *self.shared.committed.lock() = self.stored_commit()?;
+            if !self.holds_nothing()? {
+                let node = self.number(NODE)?.ok_or_else(|| corrupted("a log without the number of its member"))?;
+                return Ok(Identity { node, cluster: self.cluster()? });
+            }
+            let node = random_id();
+            self.write(Durability::Immediate, |write| {
+                let mut meta = write.open_table(META)?;
+                meta.remove(CLUSTER)?;
+                meta.insert(NODE, node.to_be_bytes().as_slice())?;
+                Ok(())
+            })?;
+            Ok(Identity { node, cluster: None })
+        };
+        identify().map_err(|e| self.failed(e))
+    }
+
+    /// The log belongs to `cluster` from now on.
+    pub async fn join(&self, cluster: ClusterId) -> Result<(), StorageError> {
+        let put = move |store: &Self| store.put(CLUSTER, &cluster.bytes(), Durability::Immediate);
+        self.run(put).await.map_err(|e| self.failed(e))
+    }
+
+    /// Like [`Store::join`], during the start.
+    pub(crate) fn set_cluster(&self, cluster: ClusterId) -> Result<(), StorageError> {
+        self.put(CLUSTER, &cluster.bytes(), Durability::Immediate).map_err(|e| self.failed(e))
+    }
+
+    /// Whether this member has no vote, log entry or snapshot: it is new, or lost its disk.
+    pub(crate) async fn is_blank(&self) -> Result<bool, StorageError> {
+        self.run(Self::holds_nothing).await.map_err(|e| self.failed(e))
+    }
+
+    fn holds_nothing(&self) -> Io<bool> {
+        Ok(self.raw(VOTE)?.is_none() && self.raw(SNAPSHOT)?.is_none() && self.last()?.is_none())
+    }
+
+    fn raw(&self, key: &str) -> Io<Option<Vec<u8>>> {
+        let table = self.db.begin_read()?.open_table(META)?;
+        Ok(table.get(key)?.map(|bytes| bytes.value().to_vec()))
+    }
+
+    fn number(&self, key: &str) -> Io<Option<u64>> {
+        Ok(self.raw(key)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
+    }
+
+    fn cluster(&self) -> Io<Option<ClusterId>> {
+        Ok(self.raw(CLUSTER)?.and_then(|bytes| ClusterId::parse(&bytes)))
+    }
+
+    fn get<T: Message + Default>(&self, key: &str) -> Io<Option<T>> {
+        self.raw(key)?.map(|bytes| decode(&bytes)).transpose()
+    }
+
+    /// Commits in two phases, unless the disk is slow. Otherwise redb takes a flipped bit in its last commit for a power
+    /// cut, and silently goes back to the commit before.
+    fn write(&self, durability: Durability, run: impl FnOnce(&WriteTransaction) -> Io<()>) -> Io<()> {
+        let mut write = self.db.begin_write()?;
+        write.set_two_phase_commit(matches!(self.medium, Medium::File) && !self.shared.is_slow.load(Ordering::Relaxed));
+        write.set_durability(durability)?;
+        run(&write)?;
+        Ok(write.commit()?)
+    }
+
+    fn put(&self, key: &'static str, value: &[u8], durability: Durability) -> Io<()> {
+        self.write(durability, |write| {
+            write.open_table(META)?.insert(key, value)?;
+            Ok(())
+        })
+    }
+
+    pub(crate) async fn snapshot(&self) -> Result<Option<wire::Snapshot>, StorageError> {
+        self.run(|store| store.get(SNAPSHOT)).await.map_err(|e| self.failed(e))
+    }
+
+    /// Reads the stored snapshot during the start, when blocking is allowed.
+    pub(crate) fn first_snapshot(&self) -> Result<Option<wire::Snapshot>, StorageError> {
+        self.get(SNAPSHOT).map_err(|e| self.failed(e))
+    }
+
+    /// Replaces the snapshot. `received`: the snapshot came from a leader and must be durable, because this member
+    /// never had its entries. It also replaces the log up to its last entry.
+    ///
+    /// Does nothing if the log begins later: the member received a newer snapshot while it made this one.
+    pub(crate) async fn save_snapshot(&self, snapshot: wire::Snapshot, received: bool) -> Result<(), StorageError> {
+        let save = move |store: &Self| store.put_snapshot(&snapshot, received);
+        self.run(save).await.map_err(|e| self.failed(e))
+    }
+
+    /// Like [`Store::save_snapshot`], on a thread that may block.
+    pub(crate) fn write_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Result<(), StorageError> {
+        self.put_snapshot(snapshot, received).map_err(|e| self.failed(e))
+    }
+
+    fn put_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Io<()> {
+        let durability = if received { Durability::Immediate } else { Durability::None };
+        let last = snapshot.meta.as_ref().and_then(|meta| meta.last);
+        let bytes = snapshot.encode_to_vec();
+        self.write(durability, |write| {
+            let mut meta = write.open_table(META)?;
+            let purged = meta.get(PURGED)?.map(|id| decode::<wire::LogId>(id.value())).transpose()?;
+            if purged.map(|id| id.index) > last.map(|id| id.index) {
+                return Ok(());
+            }
+            if let Some(last) = last.filter(|_| received) {
+                write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;
+                meta.insert(PURGED, last.encode_to_vec().as_slice())?;
+            }
+            meta.insert(SNAPSHOT, bytes.as_slice())?;
+            Ok(())
+        })?;
+        self.finish_purge()
+    }
+
+    /// Whether the last start was with `--force-new-cluster`.
+    pub(crate) fn was_forced(&self) -> Result<bool, StorageError> {
+        self.raw(FORCED).map(|mark| mark.is_some()).map_err(|e| self.failed(e))
+    }
+
+    /// Notes whether this start is with `--force-new-cluster`.
+    pub fn set_forced(&self, is_forced: bool) -> Result<(), StorageError> {
+        self.mark(FORCED, is_forced).map_err(|e| self.failed(e))
+    }
+
+    /// Durably adds or removes a key that has no value.
+    fn mark(&self, key: &'static str, is_set: bool) -> Io<()> {
+        self.write(Durability::Immediate, |write| {
+            let mut meta = write.open_table(META)?;
+            if is_set {
+                meta.insert(key, [].as_slice())?;
+            } else {
+                meta.remove(key)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Makes this the log of a new cluster that starts after `last`, the last of all entries. If there were none, the log
+    /// belongs to a new member again. `snapshot` is `None` if a checkpoint has the entries.
+    pub(crate) fn replace_cluster(
+        &self,
+        cluster: ClusterId,
+        last: Option<LogId>,
+        snapshot: Option<&wire::Snapshot>,
+    ) -> Result<(), StorageError> {
+        let last = last.map(|last| codec::log_id(&last).encode_to_vec());
+        let replaced = self.write(Durability::Immediate, |write| {
+            write.open_table(LOG)?.retain(|_, _| false)?;
+            let mut meta = write.open_table(META)?;
+            let Some(last) = last else {
+                meta.remove(VOTE)?;
+                return Ok(());
+            };
+            if let Some(snapshot) = snapshot {
+                meta.insert(SNAPSHOT, snapshot.encode_to_vec().as_slice())?;
+            }
+            meta.insert(PURGED, last.as_slice())?;
+            meta.insert(COMMITTED, last.as_slice())?;
+            meta.insert(CLUSTER, cluster.bytes().as_ref())?;
+            meta.insert(FORCED, [].as_slice())?;
+            Ok(())
+        });
+        replaced.and_then(|()| self.finish_purge()).map_err(|e| self.failed(e))
+    }
+
+    /// Computes something that takes long, on a blocking thread. A simulation must not have a second thread, because
+    /// the order of events would depend on it.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        run: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        match self.medium {
+            Medium::Simulated(_) => Ok(run()),
+            Medium::Memory | Medium::File | Medium::Overlay => tokio::task::spawn_blocking(run).await,
+        }
+    }
+
+    /// Runs a transaction, on a blocking thread if it may wait for a disk.
+    async fn run<T: Send + 'static>(&self, run: impl FnOnce(&Self) -> Io<T> + Send + 'static) -> Io<T> {
+        match &self.medium {
+            Medium::Memory => run(self),
+            Medium::File | Medium::Overlay => {
+                let store = self.clone();
+                let result = tokio::task::spawn_blocking(move || run(&store)).await;
+                result.unwrap_or_else(|error| Err(redb::Error::Io(io::Error::other(error))))
+            }
+            Medium::Simulated(settling) => {
+                let result = run(self);
+                settling().await;
+                result
+            }
+        }
+    }
+}
+
+fn builder() -> Builder {
+    let mut builder = Builder::new();
+    builder.set_cache_size(CACHE_BYTES);
+    builder
+}
+
+fn io_error(error: redb::Error) -> io::Error {
+    match error {
+        redb::Error::Io(error) => error,
+        redb::Error::Corrupted(_) => io::Error::new(io::ErrorKind::InvalidData, error),
+        other => io::Error::other(other),
+    }
+}
+
+fn corrupted(what: &str) -> redb::Error {
+    redb::Error::Corrupted(what.to_owned())
+}
+
+fn decode<T: Message + Default>(bytes: &[u8]) -> Io<T> {
+    T::decode(bytes).map_err(|e| corrupted(&e.to_string()))
+}

@@ -1,0 +1,123 @@
+//! The format of a store. From format 2 on, new entries are in a write-ahead log, and the state has the snapshot.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use prost::Message as _;
+use proto::raft::v1 as wire;
+use redb::Durability;
+
+use super::torn_tail::TornTail;
+use super::verdict::lost;
+use super::wal::Wal;
+use super::wal_files::{StoppedWal, list};
+use super::{FORMAT, Io, LOG_END, META, Medium, OpenError, SNAPSHOT, Store, corrupted};
+use crate::core::Health;
+use crate::log::faults::Faults;
+use crate::types::StorageError;
+
+/// The first format with a write-ahead log.
+const WITH_WAL: u32 = 2;
+
+impl Store {
+    /// The format of the stored state and log.
+    pub fn format(&self) -> u32 {
+        self.shared.format.load(Ordering::Acquire)
+    }
+
+    pub(super) fn read_format(&self) -> Io<()> {
+        let stored = self.raw(FORMAT)?.map(|bytes| bytes.try_into().map_err(|_| corrupted("the format is no number")));
+        self.shared.format.store(stored.transpose()?.map_or(1, u32::from_be_bytes), Ordering::Release);
+        Ok(())
+    }
+
+    /// Opens the write-ahead log, unless the format is above `newest`.
+    pub(super) fn open_wal(&self, newest: u32) -> Result<(), OpenError> {
+        let is_open = self.wal().is_some() || self.shared.stopped_wal.get().is_some();
+        let is_due = (WITH_WAL..=newest).contains(&self.format()) && !is_open;
+        let Some(folder) = self.shared.folder.as_ref().filter(|_| is_due) else { return Ok(()) };
+        let path = folder.display().to_string();
+        let fail = |source: redb::Error| match source {
+            redb::Error::Io(error) if Faults::kind_of(&error) == Some(Health::Damaged) => {
+                OpenError::Damaged { path: path.clone(), what: error.to_string() }
+            }
+            source => OpenError::Database { path: path.clone(), source: Box::new(source) },
+        };
+        if !Wal::exists(folder).map_err(|e| fail(e.into()))? {
+            return Err(OpenError::LogMissing { path, format: self.format() });
+        }
+        let tail = TornTail::find(folder).map_err(|e| fail(e.into()))?;
+        let missing = self.missing_bytes(folder, tail.as_ref()).map_err(fail)?;
+        if missing > 0 && !matches!(self.medium, Medium::Overlay) {
+            return Err(lost(format!("{path} lacks its last {missing} bytes, which were synced")).into());
+        }
+        self.open_wal_in(folder, tail, missing).map_err(fail)
+    }
+
+    /// How far the readable log ends before its recorded end.
+    fn missing_bytes(&self, folder: &Path, tail: Option<&TornTail>) -> Io<u64> {
+        let Some(last) = list(folder)?.0.pop() else { return Ok(0) };
+        let end = last.start + last.path.metadata()?.len() - tail.map_or(0, |tail| tail.bytes.len() as u64);
+        Ok(self.number(LOG_END)?.unwrap_or_default().saturating_sub(end))
+    }
+
+    fn open_wal_in(&self, folder: &Path, tail: Option<TornTail>, missing: u64) -> Io<()> {
+        let torn = tail.as_ref().map(|tail| tail.bytes.len());
+        if matches!(self.medium, Medium::Overlay) {
+            let stopped = StoppedWal::read(folder, torn.unwrap_or_default())?;
+            let missing = usize::try_from(missing).ok().filter(|missing| *missing > 0);
+            self.shared.stopped_wal.get_or_init(|| (stopped, torn.max(missing)));
+            return Ok(());
+        }
+        if let Some(tail) = tail {
+            // A log that is also damaged stays as it is.
+            StoppedWal::read(folder, torn.unwrap_or_default())?;
+            self.drop_tail(&tail, folder)?;
+        }
+        let wal = Wal::open(folder)?;
+        self.shared.wal.get_or_init(|| wal);
+        self.finish_purge()
+    }
+
+    /// For a store whose file has lost its content. The folder has all entries, once a checkpoint has those that came
+    /// during the raise.
+    pub(super) fn open_wal_without_file(&self) -> Result<(), OpenError> {
+        self.shared.format.store(WITH_WAL, Ordering::Release);
+        self.open_known_wal()
+    }
+
+    /// Like [`Store::open_wal`], for a format that this crate knows by itself.
+    pub(super) fn open_known_wal(&self) -> Result<(), OpenError> {
+        self.open_wal(WITH_WAL)
+    }
+
+    /// Fails if the format is above `newest`.
+    pub fn admit(&self, newest: u32) -> Result<(), OpenError> {
+        if self.format() > newest {
+            return Err(OpenError::Format { found: self.format(), supported: newest });
+        }
+        self.open_wal(newest)
+    }
+
+    /// Raises the format, and removes the snapshot. The state must have a checkpoint that replaces it. Blocks.
+    pub fn raise_format(&self, format: u32) -> Result<(), StorageError> {
+        let raise = || -> Io<()> {
+            let folder = self.shared.folder.as_deref().filter(|_| self.wal().is_none());
+            let wal = folder.map(Wal::create).transpose()?;
+            // Releases that know no formats refuse a snapshot without metadata, before they change anything.
+            let unreadable = wire::Snapshot { meta: None, state: format!("format {format}").into() };
+            self.write(Durability::Immediate, |write| {
+                let mut meta = write.open_table(META)?;
+                meta.insert(FORMAT, format.to_be_bytes().as_slice())?;
+                meta.insert(SNAPSHOT, unreadable.encode_to_vec().as_slice())?;
+                Ok(())
+            })?;
+            if let Some(wal) = wal {
+                self.shared.wal.get_or_init(|| wal);
+            }
+            self.shared.format.store(format, Ordering::Release);
+            Ok(())
+        };
+        raise().map_err(|e| self.failed(e))
+    }
+}

@@ -1,0 +1,148 @@
+//! openraft's view of the store: log entries and the vote.
+//!
+//! `append` returns before the disk has the entries. openraft demands ordered writes, so a vote and a truncation wait
+//! for them.
+
+use std::fmt::Debug;
+use std::ops::{Bound, Range, RangeBounds};
+
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
+use prost::Message;
+use redb::Durability;
+
+use super::entries::BATCH_BYTES;
+use super::wal::Flushed;
+use super::{Io, PURGED, Store, VOTE};
+use crate::transport::codec;
+use crate::types::{Entry, LogId, StorageError, Types, Vote};
+
+impl Store {
+    /// Reads the entries of a range, until they have at least `most` bytes.
+    async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry>, StorageError> {
+        let recent = self.shared.tail.lock().read(&range, most);
+        let older = range.start..recent.first().map_or(range.end, |entry| entry.log_id.index);
+        if older.is_empty() && !recent.is_empty() {
+            return Ok(recent);
+        }
+        let read = self.run(move |store| store.entries(older, most)).await;
+        let mut entries = read.map_err(|e| self.failed(e))?;
+        if most == usize::MAX || entries.is_empty() {
+            entries.extend(recent);
+        }
+        Ok(entries)
+    }
+
+    pub(super) fn log_state(&self) -> Io<LogState<Types>> {
+        let purged = self.get(PURGED)?.map(codec::read_log_id);
+        Ok(LogState { last_purged_log_id: purged, last_log_id: self.last()?.map(|entry| entry.log_id).or(purged) })
+    }
+}
+
+fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
+impl RaftLogReader<Types> for Store {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: R,
+    ) -> Result<Vec<Entry>, StorageError> {
+        let range = half_open(&range);
+        self.read(range, usize::MAX).await
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+        self.read(start..end, BATCH_BYTES).await
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
+        Ok(self.run(|store| store.get(VOTE)).await.map_err(|e| self.failed(e))?.map(codec::read_vote))
+    }
+}
+
+impl RaftLogStorage<Types> for Store {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
+        self.flush().await?;
+        self.run(Self::log_state).await.map_err(|e| self.failed(e))
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+        self.flush().await?;
+        let vote = codec::vote(vote).encode_to_vec();
+        let save = move |store: &Self| store.put(VOTE, &vote, Durability::Immediate);
+        self.run(save).await.map_err(|e| self.failed(e))
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+        *self.shared.committed.lock() = committed;
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+        Ok(self.committed())
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), StorageError>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let entries = entries.into_iter().collect();
+        self.begin_append(entries, Flushed(Box::new(|synced| callback.io_completed(synced)))).await;
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), StorageError> {
+        self.flush().await?;
+        self.shared.queue.lock().flushed = last;
+        self.run(move |store| store.drop_since(last.map_or(0, |id| id.index + 1))).await.map_err(|e| self.failed(e))
+    }
+
+    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        self.begin_purge(log_id).await;
+        // A durable state is purged every few seconds under load, and its checkpoint does not depend on that.
+        if self.is_tracked() { Ok(()) } else { self.flush().await }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::raft::v1 as wire;
+
+    use super::*;
+
+    fn id(index: u64) -> LogId {
+        codec::id_of(1, 1, index)
+    }
+
+    fn snapshot(last: u64) -> wire::Snapshot {
+        let meta = wire::SnapshotMeta { last: Some(codec::log_id(&id(last))), ..wire::SnapshotMeta::default() };
+        wire::Snapshot { meta: Some(meta), ..wire::Snapshot::default() }
+    }
+
+    #[tokio::test]
+    async fn a_received_snapshot_is_not_replaced_by_an_older_one() {
+        let store = Store::open(None).expect("memory");
+        for (last, received) in [(2, false), (9, true), (3, false)] {
+            store.save_snapshot(snapshot(last), received).await.expect("written");
+        }
+        assert_eq!(store.snapshot().await.expect("readable"), Some(snapshot(9)));
+    }
+}

@@ -1,0 +1,192 @@
+//! What a store remembers of its health, and whether its files belong together.
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::UNIX_EPOCH;
+
+use prost::Message as _;
+use proto::raft::v1 as wire;
+use redb::Durability::Immediate;
+
+use super::wal::Wal;
+use super::{COMMITTED, Io, LINEAGE, LOG_END, META, Origin, POSSIBLE_LOSS, PURGED, Store, TORN, VERDICT, VOTE};
+use crate::core::{Fault, Health, Holdings, Lineage};
+use crate::transport::codec;
+use crate::types::{ClusterId, LogId, StorageError};
+
+pub(super) fn lost(what: String) -> Fault {
+    Fault { health: Health::LostEntries, what }
+}
+
+fn torn() -> Fault {
+    Fault { health: Health::Torn, what: "the end of the log was dropped".into() }
+}
+
+impl Store {
+    /// Reads what earlier processes have found.
+    pub(super) fn recall(&self) -> Io<()> {
+        let verdict = self.raw(VERDICT)?.and_then(|text| Fault::parse(&String::from_utf8_lossy(&text)));
+        verdict.into_iter().chain(self.raw(TORN)?.map(|_| torn())).for_each(|fault| self.faults.found(fault));
+        self.shared.possible_loss.store(self.number(POSSIBLE_LOSS)?.unwrap_or_default(), Ordering::Relaxed);
+        *self.shared.lineage.lock() = Lineage::parse(&self.raw(LINEAGE)?.unwrap_or_default());
+        Ok(())
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        self.faults.health(self.origin != Origin::StandIn)
+    }
+
+    /// Fails if this store must not take part in Raft.
+    pub(crate) fn check_verdict(&self) -> Result<(), Fault> {
+        self.faults
+            .worst()
+            .filter(|fault| fault.health.is_final() && self.origin != Origin::StandIn)
+            .map_or(Ok(()), Err)
+    }
+
+    /// Keeps this store out of Raft for good. Nobody sees the fault before it is stored, so no crash takes it back.
+    pub(crate) async fn condemn(&self, health: Health, what: String) {
+        let condemn = move |store: &Self| {
+            let fault = Fault { health, what };
+            let stored = store.write(Immediate, |write| {
+                let mut meta = write.open_table(META)?;
+                meta.insert(VERDICT, fault.to_string().as_bytes())?;
+                // Earlier releases know only this mark.
+                meta.insert(TORN, [].as_slice())?;
+                Ok(())
+            });
+            store.faults.found(fault);
+            stored
+        };
+        if self.check_verdict().is_ok()
+            && let Err(error) = self.run(condemn).await
+        {
+            tracing::warn!(%error, "cannot store that this log must not be used again");
+        }
+    }
+
+    /// Whether the log may lack entries that this member has acknowledged, because its tail was dropped.
+    pub(crate) fn is_torn(&self) -> bool {
+        self.faults.has(Health::Torn)
+    }
+
+    pub(super) fn set_torn(&self) -> Io<()> {
+        self.mark(TORN, true).map(|()| self.faults.found(torn()))
+    }
+
+    /// Takes a commit that redb has dropped for a torn write. Blocks.
+    pub(crate) fn doubt_last_commit(&self) -> Result<(), StorageError> {
+        if self.shared.went_back.swap(false, Ordering::Relaxed) && !self.holds_nothing().map_err(|e| self.failed(e))? {
+            tracing::warn!("dropped an incomplete write at the end of the database");
+            self.set_torn().map_err(|e| self.failed(e))?;
+        }
+        Ok(())
+    }
+
+    /// The log has all acknowledged entries again that any member has. Returns false if that was known.
+    pub(crate) async fn mended(&self) -> bool {
+        let was_torn = self.faults.forget(Health::Torn);
+        if was_torn && let Err(error) = self.run(|store| store.mark(TORN, false)).await {
+            tracing::warn!(%error, "cannot store that the log is complete: its next start compares it again");
+        }
+        was_torn
+    }
+
+    pub(crate) async fn note_possible_loss(&self) -> Result<(), StorageError> {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        self.shared.possible_loss.store(now, Ordering::Relaxed);
+        self.run(move |store| store.put(POSSIBLE_LOSS, &now.to_be_bytes(), Immediate)).await.map_err(|e| self.failed(e))
+    }
+
+    pub(crate) fn possible_loss(&self) -> u64 {
+        self.shared.possible_loss.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn lineage(&self) -> Lineage {
+        self.shared.lineage.lock().clone()
+    }
+
+    /// The cluster of this store replaces these too. Blocks.
+    pub fn replaces(&self, clusters: &[ClusterId]) -> Result<(), StorageError> {
+        // Only one transaction writes at a time, so no other call changes the lineage in between.
+        let stored = self.write(Immediate, |write| {
+            let lineage = self.lineage().with(clusters.iter().copied());
+            write.open_table(META)?.insert(LINEAGE, &*lineage.bytes())?;
+            *self.shared.lineage.lock() = lineage;
+            Ok(())
+        });
+        stored.map_err(|e| self.failed(e))
+    }
+
+    /// Like [`Store::replaces`], without blocking.
+    pub async fn extend_lineage(&self, clusters: Vec<ClusterId>) -> Result<(), StorageError> {
+        self.run(move |store| Ok(store.replaces(&clusters)?)).await.map_err(super::io_error)
+    }
+
+    /// Lets a stand-in tell the other members what its closed store has.
+    pub fn stand_in_for(&self, holdings: Holdings, lineage: Lineage) {
+        *self.shared.lineage.lock() = lineage;
+        *self.shared.holdings.lock() = Some(holdings);
+    }
+
+    /// See [`Store::stand_in_for`].
+    pub fn closed_holdings(&self) -> Option<Holdings> {
+        *self.shared.holdings.lock()
+    }
+
+    /// Stores how far the log is synced, so that a loss before that does not pass as a torn write. Blocks.
+    pub(super) fn record_end(&self) -> Io<()> {
+        let flushed = self.shared.queue.lock().flushed;
+        let Some(end) = self.wal().map(|wal| wal.end(true)).transpose()? else { return Ok(()) };
+        self.write(Immediate, |write| {
+            let mut meta = write.open_table(META)?;
+            meta.insert(LOG_END, end.to_be_bytes().as_slice())?;
+            if let Some(committed) = self.committed().min(flushed) {
+                meta.insert(COMMITTED, codec::log_id(&committed).encode_to_vec().as_slice())?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The last call of a member that stops in order.
+    pub(crate) async fn close(&self) -> Result<(), StorageError> {
+        self.flush().await?;
+        self.run(Self::record_end).await.map_err(super::io_error)
+    }
+
+    /// Notes a fault if vote, purge mark and log are of different times. Blocks.
+    pub(crate) fn compare_files(&self) -> Result<(), StorageError> {
+        let compare = || -> Io<_> {
+            let vote = self.get::<wire::Vote>(VOTE)?.unwrap_or_default().term;
+            let term = self.last()?.map_or(0, |last| last.log_id.leader_id.term);
+            let next = self.get::<wire::LogId>(PURGED)?.map_or(0, |id| id.index + 1);
+            let first = self.entries(0..u64::MAX, 1)?.first().map(|first| first.log_id.index);
+            let first = first.max(self.wal().and_then(Wal::purged).map(|index| index + 1)).unwrap_or_default();
+            Ok(if vote < term {
+                Some(format!("the vote is of term {vote}, but the log has entries of term {term}"))
+            } else {
+                (first > next).then(|| format!("the log should begin with entry {next}, but begins with {first}"))
+            })
+        };
+        if let Some(what) = compare().map_err(|e| self.failed(e))? {
+            self.faults.found(lost(format!("{what}: a file is damaged, or older than the others")));
+        }
+        Ok(())
+    }
+
+    /// Removes all entries if the state is ahead of them. A crash does that while a checkpoint is installed, or while
+    /// the others have committed what this disk still writes. But so does an older copy of the log, so it counts as torn.
+    /// The only voter applies nothing before its log has it.
+    pub(crate) fn catch_up_with(&self, applied: LogId, is_only_voter: bool) -> Result<(), StorageError> {
+        let last = self.log_state().map_err(|e| self.failed(e))?.last_log_id.map(|last| last.index);
+        match last.filter(|last| *last < applied.index) {
+            Some(last) if is_only_voter => {
+                let what = format!("the log ends with entry {last}, but it had entry {} before", applied.index);
+                self.faults.found(lost(what.clone()));
+                Err(io::Error::other(what))
+            }
+            Some(_) => self.set_torn().and_then(|()| self.drop_until(applied)).map_err(|e| self.failed(e)),
+            None => Ok(()),
+        }
+    }
+}

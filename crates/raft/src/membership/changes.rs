@@ -1,0 +1,291 @@
+//! Changes of the cluster's members. The leader makes one at a time, and only adds or removes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::{ChangeMembers, ServerState};
+use tokio::sync::Mutex;
+use tonic::Status;
+
+use crate::LEADER_LEASE;
+use crate::core::{losing_votes, majority};
+use crate::membership::format_guard::FormatGuard;
+use crate::node::options::Shrinking;
+use crate::state_machine::Raft;
+use crate::transport::network::Peers;
+use crate::types::{Member, Membership, Metrics, NodeId};
+
+/// Interval of checks which members have answered.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// Checks without an answer, in total 2 s, after which a voter is lost. After an election, a slow disk needs a part of
+/// this time to store the vote and the first entry. Counts checks instead of time, because a suspended process makes
+/// none.
+const MAX_SILENT_CHECKS: u32 = 100;
+/// Time for a new member to catch up. If it takes longer it asks again, and continues where it was.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(30);
+const CONFIRM_LIMIT: Duration = Duration::from_secs(1);
+/// A change of voters needs two commits. A leader that cannot commit stops leading earlier.
+const COMMIT_LIMIT: Duration = Duration::from_secs(10);
+
+type Change = ChangeMembers<NodeId, Member>;
+
+/// Clones share the lock.
+#[derive(Clone)]
+pub struct MembershipChanges {
+    raft: Raft,
+    peers: Peers,
+    /// Held from reading the members until the change is committed.
+    changing: Arc<Mutex<()>>,
+    formats: FormatGuard,
+}
+
+impl MembershipChanges {
+    pub(crate) fn new(raft: Raft, peers: Peers) -> Self {
+        Self { raft, formats: FormatGuard::new(peers.store.clone()), peers, changing: Arc::default() }
+    }
+
+    /// See [`Node::common_format`](crate::Node::common_format).
+    pub(crate) async fn common_format(&self) -> Option<u32> {
+        let (format, members) = self.readable_format().await?;
+        // A member that joins later is checked by the guard.
+        (self.formats.expect(format) && self.members().await.ok()? == members).then_some(format)
+    }
+
+    /// The newest format that all read, and the members that were asked.
+    pub(crate) async fn readable_format(&self) -> Option<(u32, Membership)> {
+        let (peers, local, members) = (&self.peers, &self.peers.local, self.members().await.ok()?);
+        let others = members.nodes().filter(|(id, _)| **id != local.id);
+        let of_members = join_all(others.map(|(id, member)| peers.probe_node(*id, member)));
+        let listed = local.addresses.others();
+        let outside = listed.iter().filter(|other| members.nodes().all(|(_, member)| member.name != other.name));
+        let (of_members, of_others) = tokio::join!(of_members, join_all(outside.map(|other| peers.probe(other))));
+        let of_members: Vec<_> = of_members.into_iter().collect::<Option<_>>()?;
+        let states = of_members.iter().chain(of_others.iter().flatten());
+        let format = states.map(|state| state.newest_format.max(1)).fold(local.newest_format, u32::min);
+        Some((format, members))
+    }
+
+    /// Reads the members from Raft's core, because metrics may be outdated.
+    async fn members(&self) -> Result<Membership, Status> {
+        let members = self.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        members.await.map_err(|e| Status::unavailable(e.to_string()))
+    }
+
+    /// Fails if this node does not lead. A leader that has just lost its majority would otherwise send log entries that
+    /// the next leader does not keep.
+    async fn confirm_leadership(&self) -> Result<(), Status> {
+        let leads = tokio::time::timeout(CONFIRM_LIMIT, self.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
+        leads.map_err(|_elapsed| Status::deadline_exceeded("no majority answers"))?.map_err(refused)?;
+        Ok(())
+    }
+
+    /// Brings a member up to date, then gives it a vote and removes its predecessors.
+    pub(crate) async fn add(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
+        self.confirm_leadership().await?;
+        drop(self.formats.admit(&member.name, newest_format).await?);
+        self.update_address(node, &member).await?;
+        let name = member.name.clone();
+        self.remove_learning_predecessors(node, &name).await?;
+        let caught_up = tokio::time::timeout(CATCH_UP_LIMIT, self.catch_up(node, member, newest_format)).await;
+        caught_up.map_err(|_elapsed| Status::deadline_exceeded("the member has not caught up yet"))??;
+        drop(self.formats.admit(&name, newest_format).await?);
+
+        let _changing = self.changing.lock().await;
+        let members = self.members().await?;
+        let predecessors = predecessors(&members, node, &name);
+        let voters: BTreeSet<_> = members.voter_ids().filter(|id| !predecessors.contains(id)).chain([node]).collect();
+        if voters != members.voter_ids().collect() {
+            self.commit(Change::ReplaceAllVoters(voters)).await?;
+        }
+        tracing::info!(node, name, "member added");
+        Ok(())
+    }
+
+    /// Removes predecessors without a vote. They would otherwise add up if the member never catches up.
+    async fn remove_learning_predecessors(&self, node: NodeId, name: &str) -> Result<(), Status> {
+        let _changing = self.changing.lock().await;
+        let members = self.members().await?;
+        let predecessors = predecessors(&members, node, name);
+        let learners: BTreeSet<_> = members.non_write_voter_ids().filter(|id| predecessors.contains(id)).collect();
+        if !learners.is_empty() {
+            self.commit(Change::RemoveNodes(learners)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns when the member has all entries up to its own addition, and answers. That proves that the leader reaches
+    /// it: a voter that does not answer could cost the majority.
+    async fn catch_up(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
+        let asked = self.peers.liveness.now();
+        // A member asks again while it gets a snapshot, and a change of members could interrupt that.
+        if self.members().await?.get_node(&node).is_none() {
+            let _admitted = self.formats.admit(&member.name, newest_format).await?;
+            self.raft.add_learner(node, member, false).await.map_err(refused)?;
+        }
+        let changed = self.raft.with_raft_state(|state| *state.membership_state.effective().log_id());
+        let changed = changed.await.map_err(|e| Status::unavailable(e.to_string()))?;
+        let mut metrics = self.raft.metrics();
+        let has_it = |m: &Metrics| {
+            let matched = m.replication.as_ref().and_then(|members| members.get(&node).copied().flatten());
+            let answers = self.peers.liveness.followers(asked).contains(&node);
+            (answers && matched >= changed) || m.state != ServerState::Leader
+        };
+        let state = metrics.wait_until(has_it).await.map_err(refused)?.state;
+        if state == ServerState::Leader { Ok(()) } else { Err(Status::failed_precondition("leadership is lost")) }
+    }
+
+    /// Does nothing for an unknown node id.
+    pub(crate) async fn update_address(&self, node: NodeId, member: &Member) -> Result<(), Status> {
+        let _changing = self.changing.lock().await;
+        if self.members().await?.get_node(&node).is_some_and(|known| known != member) {
+            self.commit(Change::SetNodes(BTreeMap::from([(node, member.clone())]))).await?;
+        }
+        Ok(())
+    }
+
+    /// A member is about to stop. Removes it and lost members, as far as [`Shrinking`] allows.
+    pub(crate) async fn remove_stopping(&self, node: NodeId) -> Result<(), Status> {
+        match self.peers.local.shrinking {
+            Shrinking::WhenMembersStop => self.remove_lost(node).await,
+            Shrinking::WhenUnlisted | Shrinking::WhenUnwanted(_) => self.remove_unwanted(node).await,
+        }
+    }
+
+    /// Removes those of the lost voters that are not wanted any more.
+    async fn remove_unwanted(&self, node: NodeId) -> Result<(), Status> {
+        let members = self.members().await?.nodes().map(|(id, member)| (*id, member.clone())).collect();
+        let unwanted = self.peers.local.unwanted(&members).await;
+        if unwanted.is_empty() {
+            return Ok(());
+        }
+        let gone = &unwanted & &self.lost_voters(node).await?;
+        if gone.is_empty() { Ok(()) } else { self.remove(&gone).await }
+    }
+
+    /// Removes all lost voters if the cluster then survives one more loss: see [`losing_votes`].
+    async fn remove_lost(&self, node: NodeId) -> Result<(), Status> {
+        let lost = self.lost_voters(node).await?;
+        let _changing = self.changing.lock().await;
+        // Others may have joined meanwhile, and continue.
+        let members = self.members().await?;
+        let gone = losing_votes(&members.voter_ids().collect(), &lost);
+        if gone.is_empty() { Ok(()) } else { self.remove_from(&members, &gone).await }
+    }
+
+    /// Other voters that are about to stop or do not follow this leader. `leaving` asked to be removed.
+    ///
+    /// Only their current answers count. Earlier ones may be outdated, and a leader that was just elected has none.
+    async fn lost_voters(&self, leaving: NodeId) -> Result<BTreeSet<NodeId>, Status> {
+        let (peers, members) = (&self.peers, self.members().await?);
+        let others = members.voter_ids().filter(|id| *id != peers.local.id);
+        let others = others.filter_map(|id| Some((id, members.get_node(&id)?.clone())));
+        let answers = others.map(|(id, member)| async move {
+            // The request may be older than the last start of its sender.
+            let stops = peers.probe_node(id, &member).await.map_or(id == leaving, |state| state.stops);
+            (id, stops)
+        });
+        let (stopping, others): (Vec<_>, Vec<_>) = join_all(answers).await.into_iter().partition(|(_, stops)| *stops);
+        let mut silent: BTreeSet<_> = others.into_iter().map(|(id, _)| id).collect();
+        let asked = peers.liveness.now();
+        // Sends a heartbeat to all voters.
+        self.confirm_leadership().await?;
+        for _ in 0..MAX_SILENT_CHECKS {
+            silent = &silent - &peers.liveness.followers(asked);
+            if silent.is_empty() {
+                break;
+            }
+            // Nothing reports the answers to this task.
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        Ok(stopping.into_iter().map(|(id, _)| id).chain(silent).collect())
+    }
+
+    /// Removes all members with the name of `damaged`, so that it may give its store up. Refuses unless the others
+    /// that vote are a majority of all, those under repair included.
+    pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
+        let (peers, _changing) = (&self.peers, self.changing.lock().await);
+        let asked = peers.liveness.now();
+        self.confirm_leadership().await?;
+        if peers.store.faults().damage().is_some() {
+            return Err(Status::failed_precondition("the store of the leader is damaged too"));
+        }
+        let members = self.members().await?;
+        let gone = predecessors(&members, 0, &damaged.name);
+        if gone.is_empty() {
+            // The last leader may have ended before its removal was committed.
+            return self.raft.write_blank().await.map(drop).map_err(refused);
+        }
+        // The request may be older than the last repair of its sender.
+        if !peers.probe(damaged).await.is_some_and(|state| state.damaged) {
+            return Err(Status::failed_precondition(format!("{} does not say that it is damaged", damaged.name)));
+        }
+        let present = peers.liveness.followers(asked.saturating_sub(LEADER_LEASE));
+        let is_present = |id: &NodeId| *id == peers.local.id || present.contains(id);
+        let name_of = |id: NodeId| members.get_node(&id).map(|member| &member.name);
+        let sound: BTreeSet<_> = members.voter_ids().filter(is_present).filter_map(name_of).collect();
+        let all: BTreeSet<_> = members.voter_ids().filter_map(name_of).chain(peers.local.addresses.listed()).collect();
+        let (voting, missing): (Vec<&String>, Vec<_>) =
+            all.iter().filter(|name| ***name != damaged.name).partition(|name| sound.contains(*name));
+        if let Some(missing) = missing.first().filter(|_| voting.len() < majority(all.len())) {
+            return Err(Status::failed_precondition(format!("{missing} does not vote, and the rest is no majority")));
+        }
+        self.remove_from(&members, &gone).await
+    }
+
+    /// Removes these members. The last voter always stays.
+    pub(crate) async fn remove(&self, gone: &BTreeSet<NodeId>) -> Result<(), Status> {
+        let _changing = self.changing.lock().await;
+        let members = self.members().await?;
+        self.remove_from(&members, gone).await
+    }
+
+    /// The caller holds the lock since it read `members`.
+    async fn remove_from(&self, members: &Membership, gone: &BTreeSet<NodeId>) -> Result<(), Status> {
+        let (voters, gone_voters): (BTreeSet<_>, BTreeSet<_>) = members.voter_ids().partition(|id| !gone.contains(id));
+        if voters.is_empty() {
+            return Err(Status::failed_precondition("the last member with a vote cannot be removed"));
+        }
+        if !gone_voters.is_empty() {
+            self.commit(Change::ReplaceAllVoters(voters)).await?;
+        }
+        let learners: BTreeSet<_> = members.non_write_voter_ids().filter(|id| gone.contains(id)).collect();
+        if !learners.is_empty() {
+            self.commit(Change::RemoveNodes(learners)).await?;
+        }
+        let names: Vec<_> = gone.iter().filter_map(|id| Some(&members.get_node(id)?.name)).collect();
+        tracing::info!(?gone, ?names, "members removed");
+        Ok(())
+    }
+
+    /// Finishes a change of voters that an earlier leader began. Until then each commit needs a majority of both the
+    /// old and the new voters.
+    pub(crate) async fn finish_interrupted(&self) -> Result<(), Status> {
+        let _changing = self.changing.lock().await;
+        if self.members().await?.get_joint_config().len() > 1 {
+            self.commit(Change::AddVoterIds(BTreeSet::new())).await?;
+            tracing::info!("change of members finished");
+        }
+        Ok(())
+    }
+
+    async fn commit(&self, change: Change) -> Result<(), Status> {
+        let changed = tokio::time::timeout(COMMIT_LIMIT, self.raft.change_membership(change, false)).await;
+        changed
+            .map_err(|_elapsed| Status::deadline_exceeded("the members could not be changed in time"))?
+            .map_err(refused)?;
+        Ok(())
+    }
+}
+
+/// Members that had the name `name` before `node`. Each lost its log, and with it its node id.
+fn predecessors(members: &Membership, node: NodeId, name: &str) -> BTreeSet<NodeId> {
+    members.nodes().filter(|(id, member)| **id != node && member.name == name).map(|(id, _)| *id).collect()
+}
+
+fn refused(error: impl std::error::Error) -> Status {
+    Status::failed_precondition(error.to_string())
+}

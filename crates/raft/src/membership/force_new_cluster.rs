@@ -1,0 +1,62 @@
+//! `--force-new-cluster` for a member with a log: asks the others first, so that it does not split a living cluster.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto::raft::v1::ProbeReply;
+use tokio::time::Instant;
+
+use crate::LEADER_LEASE;
+use crate::core::{Answer, OldCluster, old_cluster};
+use crate::transport::network::Peers;
+use crate::types::{ClusterId, Membership, NodeId};
+
+/// Pause after each round of probes.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// Whether the cluster with these members cannot continue. Silent members count as lost once they had time to answer.
+pub async fn is_lost(peers: &Peers, members: &Membership) -> bool {
+    let began = Instant::now();
+    loop {
+        let waited = began.elapsed();
+        match ask(peers, members).await {
+            OldCluster::Lost => return true,
+            // A leader that has just lost its majority says for so long that it leads.
+            OldCluster::Lives if waited > LEADER_LEASE => return false,
+            OldCluster::Unknown if waited >= peers.local.addresses.patience() => return true,
+            // No event signals that a member is found.
+            OldCluster::Lives | OldCluster::Unknown => tokio::time::sleep(RETRY).await,
+        }
+    }
+}
+
+async fn ask(peers: &Peers, members: &Membership) -> OldCluster {
+    let local = &peers.local;
+    let known = members.nodes().map(|(_, member)| member.clone()).chain(local.addresses.others());
+    let mut others: BTreeMap<_, _> = known.map(|member| (member.name.clone(), member)).collect();
+    others.remove(&local.member.name);
+    peers.probe_any().await;
+    let probes = others.iter().map(|(name, member)| async move { Some((name, peers.find(member).await?)) });
+    let states: BTreeMap<&String, ProbeReply> = join_all(probes).await.into_iter().flatten().collect();
+    if states.values().any(|state| state.leads) {
+        return OldCluster::Lives;
+    }
+    let answer = |voter: &NodeId| match members.get_node(voter).and_then(|member| states.get(&member.name)) {
+        // One that abstains helps no majority.
+        _ if *voter == local.id => {
+            if peers.store.is_torn() {
+                Answer::Silent
+            } else {
+                Answer::Belongs
+            }
+        }
+        Some(state) if ClusterId::parse(&state.cluster) != local.cluster() => Answer::Blank,
+        Some(state) if state.node == *voter && !state.abstains => Answer::Belongs,
+        // A member with another id may have got its vote after the end of this log.
+        _ => Answer::Silent,
+    };
+    let configs = members.get_joint_config().iter();
+    let states = configs.map(|voters| old_cluster(&voters.iter().map(answer).collect::<Vec<_>>()));
+    states.max().unwrap_or(OldCluster::Unknown)
+}

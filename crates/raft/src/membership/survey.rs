@@ -1,0 +1,63 @@
+//! Asks all members about their stores.
+
+use futures::future::join_all;
+use proto::raft::v1::{self as wire, ProbeReply};
+
+use crate::core::{Health, Lineage, Report, Role};
+use crate::node::Node;
+use crate::transport::codec;
+use crate::types::{ClusterId, Member};
+
+impl Node {
+    /// The health of this member.
+    pub fn health(&self) -> Health {
+        self.store().health()
+    }
+
+    /// When this member last gave up a torn write that may have been acknowledged, in seconds since 1970; 0 if never.
+    pub fn possible_loss(&self) -> u64 {
+        self.store().possible_loss()
+    }
+
+    /// The reports of all members, this one first.
+    pub async fn survey(&self) -> Vec<Report> {
+        let ask = |member: Member| async move { (member.name.clone(), self.peers().probe(&member).await) };
+        let mut states = join_all(self.local().addresses.others().into_iter().map(ask)).await;
+        states.insert(0, (self.member().name.clone(), Some(self.service().state())));
+        let answers = || states.iter().filter_map(|(_, state)| state.as_ref());
+        let has_replaced =
+            |state, cluster| cluster_of(state) != Some(cluster) && Lineage::parse(&state.replaced).has(cluster);
+        // A leader without a majority still has followers.
+        let has_failed = |leader: &wire::Member| answers().any(|other| other.name == leader.name && !other.leads);
+        let report = |(name, state): &(String, Option<ProbeReply>)| {
+            let Some(state) = state else { return Report { name: name.clone(), ..Report::default() } };
+            let health = Health::named(&state.health).or(state.damaged.then_some(Health::Damaged)).unwrap_or_default();
+            let (cluster, holdings) = (cluster_of(state), state.holdings.as_ref().map(codec::read_holdings));
+            let is_outdated = health == Health::Replaced
+                || cluster.is_some_and(|cluster| answers().any(|other| has_replaced(other, cluster)));
+            Report {
+                name: name.clone(),
+                role: role(state, state.leader.as_ref().is_some_and(|leader| !has_failed(leader))),
+                health,
+                cluster,
+                holdings,
+                is_outdated,
+            }
+        };
+        states.iter().map(report).collect()
+    }
+}
+
+fn cluster_of(state: &ProbeReply) -> Option<ClusterId> {
+    ClusterId::parse(state.holdings.as_ref().map_or(&state.cluster, |holdings| &holdings.cluster))
+}
+
+fn role(state: &ProbeReply, has_leader: bool) -> Role {
+    match state {
+        ProbeReply { leads: true, .. } => Role::Leads,
+        // An earlier release never reads its closed store, so nobody must wait for that.
+        ProbeReply { had_log: true, stops: true, .. } if !state.health.is_empty() => Role::Closed,
+        _ if has_leader && state.voters.contains_key(&state.node) => Role::Follows,
+        _ => Role::Waits,
+    }
+}

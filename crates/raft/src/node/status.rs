@@ -1,0 +1,80 @@
+//! What a node tells about itself: whether it leads, and its state for operators.
+
+use std::time::Duration;
+
+use openraft::ServerState;
+
+use crate::VOTER_LEASE;
+use crate::election::liveness::Liveness;
+use crate::membership::local_node::LocalNode;
+use crate::types::{Member, Metrics};
+
+/// If the core is silent for longer, its state is outdated.
+pub(crate) const STATE_EXPIRES: Duration = Duration::from_secs(1);
+
+/// Whether this node leads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Leadership {
+    /// No leader is known.
+    #[default]
+    Unknown,
+    /// Another node leads, as far as this one knows.
+    Following,
+    /// This node leads, and has applied all entries that may have been committed before.
+    Leading {
+        /// Raft term. A new term is a new leadership, even if this node led before.
+        term: u64,
+    },
+}
+
+/// State of a node for operators.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct Status {
+    /// `None` before the node belongs to a cluster.
+    pub cluster: Option<String>,
+    /// Raft term. Each election begins a new one.
+    pub term: u64,
+    /// Name of the current leader, if there is one.
+    pub leader: Option<String>,
+    /// Number of members with a vote.
+    pub voters: usize,
+    /// Whether this node has a vote. It has none while it catches up.
+    pub votes: bool,
+    /// Names of listed members that have no vote or do not answer; empty on followers.
+    pub missing: Vec<String>,
+    /// Whether the node is proven to lead, or follows a leader.
+    pub quorum: bool,
+    /// Entries that the slowest member lacks; 0 on followers.
+    pub lag: u64,
+    /// Entries in the log, without those that a snapshot replaced.
+    pub log: u64,
+    /// Whether this node stays out of elections, because it dropped the end of its log.
+    #[serde(skip)]
+    pub abstains: bool,
+}
+
+impl Status {
+    pub(crate) fn read(metrics: &Metrics, liveness: &Liveness, local: &LocalNode, abstains: bool) -> Self {
+        let members = metrics.membership_config.membership();
+        let leader = metrics.current_leader.and_then(|id| members.get_node(&id));
+        let last = metrics.last_log_index.unwrap_or_default();
+        let slowest = metrics.replication.iter().flat_map(|r| r.values()).map(|at| at.map_or(0, |id| id.index)).min();
+        let follows = leader.is_some() && liveness.follows_leader() && liveness.core_silence() < STATE_EXPIRES;
+        let leads = metrics.state == ServerState::Leader;
+        let followers = liveness.followers(liveness.now().saturating_sub(VOTER_LEASE));
+        let present = || members.voter_ids().filter(|id| *id == metrics.id || followers.contains(id));
+        let is_missing = |name: &&String| !present().any(|id| members.get_node(&id).is_some_and(|m| m.name == **name));
+        Self {
+            missing: local.addresses.listed().filter(|name| leads && is_missing(name)).cloned().collect(),
+            cluster: local.cluster().map(|id| id.to_string()),
+            term: metrics.current_term,
+            leader: leader.map(|leader: &Member| leader.name.clone()),
+            voters: members.voter_ids().count(),
+            votes: members.voter_ids().any(|id| id == metrics.id),
+            quorum: if leads { liveness.leads_until(metrics).is_some() } else { follows },
+            lag: last.saturating_sub(slowest.unwrap_or(last)),
+            log: last.saturating_sub(metrics.purged.map_or(0, |id| id.index)),
+            abstains,
+        }
+    }
+}

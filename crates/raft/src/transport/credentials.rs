@@ -1,0 +1,92 @@
+//! How members authenticate each other, and their connections.
+
+use std::time::Duration;
+
+use identity::client::{Connector, endpoint};
+use identity::server::Incoming;
+use identity::workload::WorkloadOptions;
+use identity::{PeerRule, Security, SpiffeId};
+use runtime::health::{Health, Target};
+use runtime::{BoxError, CancellationToken, TaskSet};
+use tonic::Status;
+use tonic::transport::Channel;
+
+/// Interval of HTTP/2 PINGs. A machine that lost power closes no connection, and without PINGs the kernel would wait
+/// for a quarter of an hour.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+const PING_LIMIT: Duration = Duration::from_secs(2);
+/// Members in the same Kubernetes cluster accept connections within milliseconds.
+const DIAL_LIMIT: Duration = Duration::from_secs(1);
+
+/// The certificate of this member, and what it demands of the others.
+#[derive(Clone)]
+pub struct Credentials {
+    /// Certificate and trust anchors, unless mTLS is off.
+    pub security: Security,
+    /// The SPIFFE ID that all members must have, unless mTLS is off.
+    pub identity: SpiffeId,
+}
+
+impl Credentials {
+    /// Starts the task `name`, which renews the certificate. `workload` is `None` without mTLS.
+    pub fn start(
+        tasks: &mut TaskSet,
+        name: &'static str,
+        identity: SpiffeId,
+        workload: Option<WorkloadOptions>,
+        health: &Health,
+    ) -> Result<Self, BoxError> {
+        let (security, renewal) = Security::start(workload)?;
+        let own = security.clone();
+        health.certificate(move || own.not_after());
+        tasks.spawn(name, |stop| async move { Ok(renewal.run(stop).await?) });
+        Ok(Self { security, identity })
+    }
+
+    /// Runs `work` once there is a certificate, or at once without mTLS. Returns if it is told to stop before.
+    pub async fn when_ready(
+        self,
+        stop: CancellationToken,
+        work: impl Future<Output = Result<(), BoxError>>,
+    ) -> Result<(), BoxError> {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return Ok(()),
+            ready = self.security.ready() => ready?,
+        }
+        work.await
+    }
+
+    /// Waits for a certificate, and opens the port for other members at this member's `address`. Each step makes its
+    /// target ready. Returns `None` if it is told to stop before.
+    pub async fn listen(
+        &self,
+        address: &str,
+        [certificate, port]: &[Target; 2],
+        stop: &CancellationToken,
+    ) -> Result<Option<Incoming>, BoxError> {
+        let open = async {
+            self.security.ready().await?;
+            certificate.ready();
+            let listener = crate::transport::server::bind(address).await?;
+            port.ready();
+            Ok(Incoming::new(listener, self.security.server(PeerRule::Exactly(self.identity.clone()))))
+        };
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => Ok(None),
+            incoming = open => incoming.map(Some),
+        }
+    }
+
+    /// Connects to a member when the first request is sent.
+    pub fn channel(&self, address: &str) -> Result<Channel, Status> {
+        let endpoint = endpoint(address).map_err(|error| Status::unavailable(error.to_string()))?;
+        let endpoint = endpoint
+            .connect_timeout(DIAL_LIMIT)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_LIMIT)
+            .keep_alive_while_idle(true);
+        Ok(endpoint.connect_with_connector_lazy(Connector::new(self.security.client(self.identity.clone()))))
+    }
+}

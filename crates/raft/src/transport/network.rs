@@ -1,0 +1,519 @@
+//! Sends requests to other members: for openraft, and for the rest of this crate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::Stream;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use openraft::OptionalSend;
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use proto::raft::v1::{self as wire, reply, request};
+use tonic::Status;
+
+use crate::HEARTBEAT;
+use crate::core::{Health, Lineage, Moment};
+use crate::election::liveness::Liveness;
+use crate::log::append::last_of_only_records;
+use crate::log::store::Store;
+use crate::membership::local_node::LocalNode;
+use crate::snapshot::data::{Meta, Snapshot, SnapshotData};
+use crate::state_machine::durable::Parts;
+use crate::transport::Transport;
+use crate::transport::batching::Pace;
+use crate::transport::codec::{self, Appended, Missing};
+use crate::types::{ClusterId, Contact, LogId, Member, NodeId, Types, Vote};
+
+/// Members in the same Kubernetes cluster answer within milliseconds.
+const PROBE_LIMIT: Duration = Duration::from_secs(1);
+/// An append has one heartbeat interval, and this additional time for each [`APPEND_STEP`] of its bytes.
+const APPEND_MORE: Duration = Duration::from_millis(100);
+const APPEND_STEP: usize = 128 << 10;
+/// Size and time limit of one part of a snapshot.
+const PART_BYTES: usize = 1 << 20;
+const PART_LIMIT: Duration = Duration::from_secs(10);
+/// After the last part the member installs the snapshot. It has one more second for each [`INSTALL_STEP`] of all bytes.
+const INSTALL_STEP: u64 = 8 << 20;
+/// For so long after an append with records, a new commit index gets no message of its own. The next append or
+/// heartbeat has it.
+const COMMIT_WAITS: Duration = Duration::from_millis(100);
+/// Pause before an unreachable member is tried again.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// Sends requests to all members. Clones share the connections.
+#[derive(Clone)]
+pub struct Peers {
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) liveness: Liveness,
+    pub(crate) store: Store,
+    pub(crate) transport: Arc<dyn Transport>,
+}
+
+impl Peers {
+    pub(crate) fn new(local: Arc<LocalNode>, liveness: Liveness, transport: Arc<dyn Transport>, store: Store) -> Self {
+        Self { local, liveness, store, transport }
+    }
+
+    pub(crate) async fn call(&self, to: &Contact, body: request::Body, limit: Duration) -> Result<reply::Body, Status> {
+        let address = self.local.addresses.of(&to.member);
+        within(limit, self.transport.send(&address, self.local.request_to(to, body))).await
+    }
+
+    /// Like [`Peers::call`], for requests without data in the reply.
+    pub(crate) async fn ask(&self, to: &Contact, body: request::Body, limit: Duration) -> Result<(), Status> {
+        match self.call(to, body, limit).await? {
+            reply::Body::Done(wire::Done {}) => Ok(()),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Asks for a vote that the member must refuse, because members of all releases then name their last entry.
+    pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId>, Status> {
+        let request = VoteRequest::new(Vote::new(0, self.local.id), None);
+        Ok(self.ask_vote(member, &request, PROBE_LIMIT).await?.last_log_id)
+    }
+
+    async fn ask_vote(
+        &self,
+        to: &Contact,
+        rpc: &VoteRequest<Types>,
+        limit: Duration,
+    ) -> Result<VoteResponse<Types>, Status> {
+        match self.call(to, request::Body::Vote(codec::vote_request(rpc)), limit).await? {
+            reply::Body::Vote(reply) => codec::read_vote_reply(reply).map_err(incomplete),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Whether this member answers, and belongs to no other cluster than this node.
+    async fn reaches(&self, to: &Contact) -> bool {
+        let state = self.probe_node(to.node, &to.member).await;
+        state.is_some_and(|state| state.cluster.is_empty() || ClusterId::parse(&state.cluster) == self.local.cluster())
+    }
+
+    /// Like [`Peers::probe`], but returns `None` if another node has the address.
+    pub(crate) async fn probe_node(&self, node: NodeId, member: &Member) -> Option<wire::ProbeReply> {
+        self.probe(member).await.filter(|state| state.node == node)
+    }
+
+    /// Asks the member at this address for its state. Returns `None` if it does not answer.
+    pub(crate) async fn probe(&self, member: &Member) -> Option<wire::ProbeReply> {
+        self.probe_at(member, &self.local.addresses.of(member)).await
+    }
+
+    /// Like [`Peers::probe`]. Also tries the member's other address, and uses it from now on if only that one works.
+    pub(crate) async fn find(&self, member: &Member) -> Option<wire::ProbeReply> {
+        let spare = self.local.addresses.spare(member);
+        if let Some(state) = self.probe(member).await {
+            return Some(state);
+        }
+        let spare = spare?;
+        let state = self.probe_at(member, &spare).await?;
+        self.local.addresses.prefer(member, &spare);
+        Some(state)
+    }
+
+    /// Exchanges direct addresses with whichever member answers at the address of all, if there is one.
+    pub(crate) async fn probe_any(&self) {
+        if let Some(address) = &self.local.any_member {
+            let request = self.probe_request(&Member::default());
+            self.read_state(address, self.transport.send_apart(address, request)).await;
+        }
+    }
+
+    async fn probe_at(&self, member: &Member, address: &str) -> Option<wire::ProbeReply> {
+        self.read_state(address, self.transport.send(address, self.probe_request(member))).await
+    }
+
+    fn probe_request(&self, member: &Member) -> wire::Request {
+        let to = Contact { node: 0, member: member.clone() };
+        self.local.request_to(&to, request::Body::Probe(wire::ProbeRequest { replaced: self.store.lineage().bytes() }))
+    }
+
+    /// Takes the cluster of another member, and those that it has replaced.
+    pub(crate) async fn hear_of(&self, cluster: &[u8], replaced: &[u8]) {
+        let Some((own, other)) = self.local.cluster().zip(ClusterId::parse(cluster)) else { return };
+        let (ours, theirs) = (self.store.lineage(), Lineage::parse(replaced));
+        if ours.gives_way(own, other, &theirs) && self.store.is_blank().await.is_ok_and(|is_blank| !is_blank) {
+            self.store
+                .condemn(Health::Replaced, format!("the new cluster {other} has replaced its cluster {own}"))
+                .await;
+        } else if own == other
+            && !theirs.clusters().iter().all(|cluster| ours.has(*cluster))
+            && let Err(error) = self.store.extend_lineage(theirs.clusters().to_vec()).await
+        {
+            tracing::warn!(%error, "cannot store which clusters this one has replaced");
+        }
+    }
+
+    /// Fails while this node must neither lead nor follow.
+    pub(crate) fn check_store(&self) -> Result<(), Status> {
+        self.store.check_verdict().map_err(|fault| Status::unavailable(fault.to_string()))?;
+        if self.store.hangs() { Err(Status::unavailable("the disk hangs")) } else { Ok(()) }
+    }
+
+    async fn read_state(&self, address: &str, reply: Reply<'_>) -> Option<wire::ProbeReply> {
+        match within(PROBE_LIMIT, reply).await {
+            Ok(reply::Body::Probe(state)) => {
+                self.local.addresses.told(&state.name, &state.direct);
+                self.hear_of(&state.cluster, &state.replaced).await;
+                Some(state)
+            }
+            Ok(_) => None,
+            Err(error) => {
+                tracing::debug!(%error, address, "member does not answer");
+                None
+            }
+        }
+    }
+}
+
+type Reply<'a> = BoxFuture<'a, Result<wire::Reply, Status>>;
+
+async fn within(limit: Duration, reply: Reply<'_>) -> Result<reply::Body, Status> {
+    let answer = tokio::time::timeout(limit, reply).await;
+    let reply = answer.map_err(|_elapsed| Status::deadline_exceeded("no answer from the peer"))??;
+    reply.body.ok_or_else(unexpected)
+}
+
+fn unexpected() -> Status {
+    Status::internal("the peer sent an unexpected answer")
+}
+
+/// The refusal of a snapshot that the member `name` cannot read.
+pub(crate) fn too_new(format: u32, name: &str, newest: u32) -> Status {
+    Status::failed_precondition(format!(
+        "the snapshot has format {format}, and {name} reads only up to format {newest}"
+    ))
+}
+
+fn incomplete(error: Missing) -> Status {
+    Status::internal(error.to_string())
+}
+
+impl RaftNetworkFactory<Types> for Peers {
+    type Network = Peer;
+
+    async fn new_client(&mut self, target: NodeId, member: &Member) -> Peer {
+        Peer { target: Contact { node: target, member: member.clone() }, peers: self.clone(), last_records: None }
+    }
+}
+
+pub struct Peer {
+    target: Contact,
+    peers: Peers,
+    /// The last request, if it had only records of a durable state and succeeded.
+    /// Heartbeats have their own `Peer`, which has none.
+    last_records: Option<SentRecords>,
+}
+
+struct SentRecords {
+    sent: Moment,
+    last: LogId,
+    committed: Option<LogId>,
+}
+
+type Failure = RPCError<Types>;
+
+/// openraft repeats a request at once after a `NetworkError`, and after a pause after `Unreachable`. A member that
+/// refuses requests answers at once, so only a timeout needs no pause.
+fn failure(status: &Status) -> Failure {
+    match status.code() {
+        tonic::Code::DeadlineExceeded => NetworkError::new(status).into(),
+        _ => Unreachable::new(status).into(),
+    }
+}
+
+impl Peer {
+    async fn call(&self, body: request::Body, limit: Duration) -> Result<reply::Body, Status> {
+        self.peers.call(&self.target, body, limit).await
+    }
+
+    async fn replicate(&mut self, mut rpc: AppendEntriesRequest<Types>) -> Result<Appended, Status> {
+        let (sent, committed) = (self.peers.liveness.now(), rpc.leader_commit);
+        if let Some(before) = &mut self.last_records
+            && rpc.entries.is_empty()
+            && rpc.prev_log_id == Some(before.last)
+            && committed > before.committed
+            && sent < before.sent + COMMIT_WAITS
+        {
+            before.committed = committed;
+            return Ok(Appended::All);
+        }
+        self.last_records = None;
+        let reply = self.append_unless_lost(&mut rpc).await?;
+        if reply == Appended::All && self.peers.store.is_tracked() {
+            self.last_records = last_of_only_records(&rpc).map(|last| SentRecords { sent, last, committed });
+        }
+        Ok(reply)
+    }
+
+    /// Fails if the member lacks entries that it has acknowledged. openraft must not hear of that.
+    async fn append_unless_lost(&self, rpc: &mut AppendEntriesRequest<Types>) -> Result<Appended, Status> {
+        let (liveness, term, node) = (&self.peers.liveness, rpc.vote.leader_id.term, self.target.node);
+        let (matched, sent) = (liveness.matched(term, node), liveness.now());
+        let reply = self.exchange(rpc).await?;
+        let last = match &reply {
+            Appended::HigherVote(_) => return Ok(reply),
+            Appended::All => rpc.last_log_id(),
+            Appended::Partly(last) => *last,
+            Appended::Conflict if rpc.prev_log_id.map(|id| id.index) > matched => None,
+            Appended::Conflict => {
+                tracing::warn!(member = self.target.member.name, "member lacks entries that it has acknowledged");
+                // A heartbeat that does not fit its log makes the member stop.
+                rpc.entries.clear();
+                self.exchange(rpc).await?;
+                return Err(Status::data_loss("the member lacks entries that it has acknowledged"));
+            }
+        };
+        liveness.accepted(term, node, sent);
+        if let Some(last) = last {
+            liveness.matches(term, node, last.index);
+        }
+        Ok(reply)
+    }
+
+    async fn exchange(&self, rpc: &AppendEntriesRequest<Types>) -> Result<Appended, Status> {
+        self.peers.check_store()?;
+        let request = codec::append(rpc);
+        let limit = append_limit(prost::Message::encoded_len(&request));
+        let reply::Body::Append(reply) = self.call(request::Body::Append(request), limit).await? else {
+            return Err(unexpected());
+        };
+        codec::read_append_reply(reply).map_err(incomplete)
+    }
+
+    /// Sends all parts of a snapshot, each after the answer to the one before. Returns the member's vote.
+    async fn send(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
+        match snapshot.snapshot {
+            SnapshotData::Whole(data) => self.send_whole(vote, &snapshot.meta, &data).await,
+            SnapshotData::Outgoing { format, parts } => self.send_checkpoint(vote, &snapshot.meta, format, parts).await,
+            SnapshotData::Arrived(_) => Err(Status::internal("the snapshot is not installed")),
+        }
+    }
+
+    async fn send_whole(&self, vote: Vote, meta: &Meta, data: &Bytes) -> Result<Vote, Status> {
+        let mut offset = 0;
+        loop {
+            let end = data.len().min(offset + PART_BYTES);
+            let last = end == data.len();
+            let part =
+                wire::SnapshotPart { offset: offset as u64, data: data.slice(offset..end), last, ..part(vote, meta) };
+            let (theirs, next) = self.send_part(part).await?;
+            let next = usize::try_from(next).unwrap_or_default();
+            if theirs > vote || (last && next == data.len()) {
+                return Ok(theirs);
+            }
+            if next > data.len() {
+                return Err(unexpected());
+            }
+            offset = next;
+        }
+    }
+
+    /// An empty part is the last. Parts are read only once, so a member that has lost some needs another attempt.
+    async fn send_checkpoint(&self, vote: Vote, meta: &Meta, format: u32, mut parts: Parts) -> Result<Vote, Status> {
+        // A release that knows no formats would take the parts for format 1.
+        let state = self.peers.probe_node(self.target.node, &self.target.member).await;
+        let newest = state.ok_or_else(|| Status::unavailable("no answer from the peer"))?.newest_format.max(1);
+        if newest < format {
+            return Err(too_new(format, &self.target.member.name, newest));
+        }
+        let mut offset = 0;
+        loop {
+            let read = self.peers.store.compute(move || (parts.next().transpose(), parts)).await;
+            let (data, rest) = read.map_err(|error| Status::internal(error.to_string()))?;
+            parts = rest;
+            let data = data.map_err(|error| Status::internal(runtime::error_chain(&*error)))?.unwrap_or_default();
+            let (last, end) = (data.is_empty(), offset + data.len() as u64);
+            let (theirs, next) =
+                self.send_part(wire::SnapshotPart { offset, data, last, format, ..part(vote, meta) }).await?;
+            if theirs > vote || (last && next == end) {
+                return Ok(theirs);
+            }
+            if next != end {
+                return Err(Status::aborted("the member has lost the earlier parts of the snapshot"));
+            }
+            offset = end;
+        }
+    }
+
+    /// Returns the member's vote, and the offset that it expects next.
+    async fn send_part(&self, part: wire::SnapshotPart) -> Result<(Vote, u64), Status> {
+        let limit = if part.last { install_limit(part.offset + part.data.len() as u64) } else { PART_LIMIT };
+        match self.call(request::Body::Snapshot(part), limit).await? {
+            reply::Body::Snapshot(reply) => Ok((codec::read_vote(reply.vote.unwrap_or_default()), reply.next)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Sends a snapshot. If that fails, returns only when the member answers again: openraft reads the whole snapshot
+    /// for each attempt, and applies no entry meanwhile.
+    async fn send_or_wait(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
+        let sent = self.send(vote, snapshot).await;
+        while sent.is_err() && !self.peers.reaches(&self.target).await {
+            // A member that returns announces nothing.
+            tokio::time::sleep(RETRY).await;
+        }
+        sent
+    }
+}
+
+fn part(vote: Vote, meta: &Meta) -> wire::SnapshotPart {
+    wire::SnapshotPart {
+        vote: Some(codec::vote(&vote)),
+        meta: Some(codec::meta(meta)),
+        ..wire::SnapshotPart::default()
+    }
+}
+
+/// Time limit of an append.
+fn append_limit(bytes: usize) -> Duration {
+    let steps = u32::try_from(bytes / APPEND_STEP).unwrap_or(u32::MAX);
+    HEARTBEAT + APPEND_MORE.saturating_mul(steps)
+}
+
+/// Time limit of the last part of a snapshot with this size.
+fn install_limit(bytes: u64) -> Duration {
+    PART_LIMIT + Duration::from_secs(bytes / INSTALL_STEP)
+}
+
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<Types>,
+        _option: RPCOption,
+    ) -> Result<AppendResult<Types>, Failure> {
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        Ok(match self.replicate(rpc).await.map_err(|status| failure(&status))? {
+            Appended::All => Ok(last),
+            Appended::Partly(last) => Ok(last),
+            Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+            Appended::Conflict => {
+                Err(AppendError::Conflict { log_id: previous.ok_or_else(|| failure(&unexpected()))?, hint: None })
+            }
+        })
+    }
+
+    fn stream_append<S>(
+        &mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'_, Result<BoxStream<'_, Result<AppendResult<Types>, Failure>>, Failure>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        let Peers { liveness, store, .. } = self.peers.clone();
+        let appends = Pace { follower: self.target.node, liveness, store }.apply(appends);
+        stream_append_sequential(self, appends, option)
+    }
+
+    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Failure> {
+        self.peers.ask_vote(&self.target, &rpc, option.hard_ttl()).await.map_err(|status| failure(&status))
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = self.send_or_wait(vote, snapshot) => {
+                sent.map(SnapshotResponse::new).map_err(|status| Unreachable::new(&status).into())
+            }
+        }
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRY)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::log::store::Identity;
+    use crate::node::options::{Discovery, Options, Shrinking};
+    use crate::snapshot::incoming::{IncomingSnapshot, Progress};
+
+    /// A member that gets a snapshot. It restarts before the second part, and then has only the later ones.
+    #[derive(Default)]
+    struct Receiver {
+        incoming: Mutex<IncomingSnapshot>,
+        parts: AtomicUsize,
+        whole: Mutex<Option<Bytes>>,
+        /// The term in which it votes, if that is not the leader's.
+        later_term: Option<u64>,
+    }
+
+    impl Receiver {
+        fn answer(&self, request: wire::Request) -> Result<wire::Reply, Status> {
+            let Some(request::Body::Snapshot(part)) = request.body else { return Err(unexpected()) };
+            if self.parts.fetch_add(1, Ordering::Relaxed) == 1 {
+                *self.incoming.lock() = IncomingSnapshot::default();
+            }
+            let mut vote = part.vote.unwrap_or_default();
+            let Progress { next, whole } = self.incoming.lock().add(codec::read_vote(vote), "1-1", &part)?;
+            if let Some(SnapshotData::Whole(whole)) = whole {
+                *self.whole.lock() = Some(whole);
+            }
+            vote.term = self.later_term.unwrap_or(vote.term);
+            Ok(wire::Reply { body: Some(reply::Body::Snapshot(wire::SnapshotReply { vote: Some(vote), next })) })
+        }
+    }
+
+    impl Transport for Receiver {
+        fn send(&self, _address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>> {
+            Box::pin(std::future::ready(self.answer(request)))
+        }
+    }
+
+    /// Sends a snapshot in term 1. Returns the term that the answer has.
+    async fn send(receiver: Arc<Receiver>, data: &Bytes) -> Result<u64, Status> {
+        let me = Member { name: "a".into(), address: "a:1".into() };
+        let options = Options {
+            me: me.clone(),
+            members: [].into(),
+            discovery: Discovery::default(),
+            shrinking: Shrinking::WhenUnlisted,
+            founding_delay: Duration::ZERO,
+            force_new_cluster: false,
+            snapshot_after: None,
+        };
+        let local = Arc::new(LocalNode::new(Identity { node: 1, cluster: None }, &options, 1));
+        let peers = Peers::new(local, Liveness::start(), receiver, Store::open(None).expect("memory"));
+        let peer = Peer { target: Contact { node: 2, member: me }, peers, last_records: None };
+        let snapshot = Snapshot { meta: Meta::default(), snapshot: SnapshotData::Whole(data.clone()) };
+        Ok(peer.send(Vote::new_committed(1, 1), snapshot).await?.leader_id.term)
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_arrives_whole_although_its_receiver_restarts_meanwhile() {
+        for size in [0, 1, PART_BYTES, PART_BYTES + 1, 3 * PART_BYTES] {
+            let data: Bytes = (0..size).map(|at| u8::try_from(at / 1000 % 251).expect("small")).collect();
+            let receiver = Arc::new(Receiver::default());
+            assert_eq!(send(receiver.clone(), &data).await.expect("it is sent"), 1);
+            assert!(receiver.whole.lock().as_ref() == Some(&data), "{size} bytes");
+        }
+    }
+
+    #[tokio::test]
+    async fn no_more_parts_are_sent_to_a_member_that_has_another_leader() {
+        let receiver = Arc::new(Receiver { later_term: Some(2), ..Receiver::default() });
+        let data: Bytes = vec![0; 3 * PART_BYTES].into();
+        assert_eq!(send(receiver.clone(), &data).await.expect("an answer"), 2);
+        assert_eq!(receiver.parts.load(Ordering::Relaxed), 1);
+    }
+}

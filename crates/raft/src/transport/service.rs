@@ -1,0 +1,372 @@
+//! Handles requests of other members.
+//!
+//! Every request names its cluster, and the node id and name of its receiver. Raft trusts all requests, so those for
+//! another member are refused here: an address may later belong to another member, and a member that lost its log must
+//! not answer for the old one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::AppendError;
+use proto::raft::v1::raft_server::{Raft as RaftPort, RaftServer};
+use proto::raft::v1::{self as wire, reply, request};
+use tokio::sync::RwLockReadGuard;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::MAX_MESSAGE;
+use crate::core::{Health, Holdings};
+use crate::election::liveness::Liveness;
+use crate::election::write_gate::WriteGate;
+use crate::log::append::completes_log;
+use crate::log::store::{Origin, Store};
+use crate::membership::changes::MembershipChanges;
+use crate::membership::local_node::LocalNode;
+use crate::snapshot::data::Snapshot;
+use crate::snapshot::incoming::{IncomingSnapshot, Progress};
+use crate::snapshot::incoming_checkpoint::IncomingCheckpoint;
+use crate::state_machine::{Checkpoints, Raft};
+use crate::transport::codec::{self, Appended, Missing};
+use crate::transport::network::{Peers, too_new};
+use crate::types::{ClusterId, Entry, LogId, NodeId, Vote};
+
+/// Committed bytes that wait in memory to be applied, above which a member takes no more entries.
+const MAX_BACKLOG: u64 = 16 << 20;
+/// Pause before the leader hears that its entries were not taken. It sends them again at once.
+const BACKLOG_PAUSE: Duration = Duration::from_millis(50);
+
+/// The service of the Raft port. Clones share the node.
+#[derive(Clone)]
+pub struct PeerService {
+    pub(crate) raft: Raft,
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) liveness: Liveness,
+    pub(crate) gate: Arc<WriteGate>,
+    pub(crate) changes: MembershipChanges,
+    store: Store,
+    peers: Peers,
+    incoming: IncomingSnapshot,
+    /// Only for a durable state.
+    checkpoint: Option<IncomingCheckpoint>,
+}
+
+impl PeerService {
+    pub(crate) fn new(raft: Raft, peers: &Peers, gate: Arc<WriteGate>, durable: Option<Arc<dyn Checkpoints>>) -> Self {
+        let store = peers.store.clone();
+        let checkpoint = durable.map(|state| IncomingCheckpoint::new(state, store.clone()));
+        let (local, liveness) = (peers.local.clone(), peers.liveness.clone());
+        let changes = MembershipChanges::new(raft.clone(), peers.clone());
+        Self {
+            raft,
+            local,
+            liveness,
+            gate,
+            changes,
+            store,
+            peers: peers.clone(),
+            incoming: IncomingSnapshot::default(),
+            checkpoint,
+        }
+    }
+
+    /// Removes the parts of a snapshot whose leader has sent no more for so long.
+    pub(crate) async fn drop_snapshots_older_than(&self, age: Duration) {
+        self.incoming.drop_older_than(age);
+        if let Some(checkpoint) = &self.checkpoint {
+            checkpoint.drop_older_than(age).await;
+        }
+    }
+
+    /// Returns the tonic service.
+    pub fn into_server(self) -> RaftServer<Self> {
+        RaftServer::new(self).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE)
+    }
+
+    /// Handles one request. Any member may probe this one or retire; all other requests must come from its cluster.
+    pub async fn answer(&self, request: wire::Request) -> Result<wire::Reply, Status> {
+        let is_probe = matches!(request.body, Some(request::Body::Probe(_)));
+        let is_for_any = is_probe && request.to_name.is_empty();
+        if !is_for_any && request.to_name != self.local.member.name {
+            return Err(Status::not_found(format!("this is {}, not {}", self.local.member.name, request.to_name)));
+        }
+        if let Some(from) = &request.from {
+            self.local.addresses.told(&from.name, &request.direct);
+        }
+        let needs_no_cluster = is_probe || matches!(request.body, Some(request::Body::Retire(_)));
+        let _member = if needs_no_cluster { None } else { Some(self.admit(&request).await?) };
+        let body = match request.body.ok_or_else(|| Status::invalid_argument("request without body"))? {
+            request::Body::Probe(probe) => {
+                self.peers.hear_of(&request.cluster, &probe.replaced).await;
+                reply::Body::Probe(self.state())
+            }
+            request::Body::Append(rpc) => reply::Body::Append(self.append(rpc).await?),
+            request::Body::Vote(rpc) => reply::Body::Vote(self.vote(rpc).await?),
+            request::Body::Snapshot(part) => reply::Body::Snapshot(self.snapshot(part).await?),
+            request::Body::Join(join) => self.change(self.join(join)).await?,
+            request::Body::Leave(leave) => self.change(self.changes.remove_stopping(leave.node)).await?,
+            request::Body::Retire(wire::RetireRequest {}) => {
+                let member = codec::read_member(request.from.unwrap_or_default());
+                self.change(self.changes.remove_damaged(&member)).await?
+            }
+            request::Body::TimeoutNow(wire::TimeoutNow {}) => self.take_over(request.from).await?,
+        };
+        Ok(wire::Reply { body: Some(body) })
+    }
+
+    /// Accepts requests of this cluster for this member. The member stays in the cluster while the guard is held.
+    async fn admit(&self, request: &wire::Request) -> Result<RwLockReadGuard<'_, ()>, Status> {
+        let staying = self.local.stay_in_cluster().await;
+        let (theirs, ours) = (ClusterId::parse(&request.cluster), self.local.cluster());
+        if theirs.is_some() && theirs == ours && request.to_node == self.local.id {
+            return self.peers.check_store().map(|()| staying);
+        }
+        // The leader of another cluster has this node as a member. If this node founded its own cluster alone, because
+        // its list was too short, it gives that one up.
+        if let (Some(theirs), Some(request::Body::Append(_))) = (theirs, &request.body) {
+            if let Some(leader) = &request.from {
+                self.local.addresses.remember(codec::read_member(leader.clone()));
+            }
+            let lineage = self.store.lineage();
+            let is_replaced = lineage.has(theirs) || lineage.has(ClusterId::UNKNOWN);
+            if self.local.may_be_claimed() && !is_replaced && ours.is_some_and(|ours| ours != theirs) {
+                self.liveness.claimed(theirs);
+            }
+        }
+        let named = |id: Option<ClusterId>| id.map_or_else(|| "no cluster".to_owned(), |id| format!("cluster {id}"));
+        let (me, to, theirs, ours) = (self.local.id, request.to_node, named(theirs), named(ours));
+        Err(Status::not_found(format!("this is member {me} of {ours}, not {to} of {theirs}")))
+    }
+
+    pub(crate) fn state(&self) -> wire::ProbeReply {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let members = metrics.membership_config.membership();
+        let has_log = self.local.had_log() || metrics.last_log_index.is_some() || metrics.snapshot.is_some();
+        let leader = metrics.current_leader.filter(|_| self.liveness.follows_leader());
+        let known = |id: NodeId| members.get_node(&id).map(codec::member);
+        wire::ProbeReply {
+            node: self.local.id,
+            cluster: self.local.cluster().filter(|_| has_log).map(ClusterId::bytes).unwrap_or_default(),
+            leads: self.liveness.leads_until(&metrics).is_some() && !self.gate.is_closed(),
+            leader: leader.and_then(known),
+            voters: members.voter_ids().filter_map(|id| Some((id, known(id)?))).collect::<BTreeMap<_, _>>(),
+            stops: self.gate.is_shut() || self.store.origin() == Origin::StandIn,
+            name: self.local.member.name.clone(),
+            direct: self.local.direct.clone(),
+            newest_format: self.local.newest_format,
+            damaged: self.store.faults().damage().is_some(),
+            had_log: self.store.origin() != Origin::Own && !has_log,
+            replaced: self.store.lineage().bytes(),
+            health: self.store.health().name().into(),
+            abstains: self.store.is_torn(),
+            holdings: self.holdings().map(codec::holdings),
+        }
+    }
+
+    fn holdings(&self) -> Option<Holdings> {
+        if self.store.origin() == Origin::StandIn {
+            return self.store.closed_holdings();
+        }
+        let metrics = self.raft.data_metrics();
+        let log = metrics.borrow_watched();
+        // Only the checkpoint has the purged entries, and it may be what is damaged.
+        let missing = log.purged.filter(|_| self.store.health().needs_repair()).map_or(0, |id| id.index + 1);
+        Some(Holdings { cluster: self.local.cluster().filter(|_| log.last_log.is_some()), last: log.last_log, missing })
+    }
+
+    /// Refuses a leader that has other entries in the place of committed ones. It was elected by a member whose volume
+    /// went back in time unnoticed. Raft would take them for equal, and this store may have the only copy of its own.
+    async fn compare_history(&self, vote: Vote, previous: Option<LogId>, entries: &[Entry]) -> Result<(), Status> {
+        let Some(committed) = self.store.committed() else { return Ok(()) };
+        let may_differ = |id: &LogId| id.index <= committed.index && id.leader_id != committed.leader_id;
+        let theirs: Vec<_> =
+            previous.into_iter().chain(entries.iter().map(|it| it.log_id)).filter(may_differ).collect();
+        if theirs.is_empty() {
+            return Ok(());
+        }
+        let contradicted = self.raft.with_raft_state(move |state| {
+            let differs = |id: &LogId| state.log_ids.get(id.index).map_or(*id > committed, |own| own != *id);
+            theirs.into_iter().find(differs).filter(|_| vote >= *state.vote_ref())
+        });
+        if let Some(LogId { index, .. }) = contradicted.await.map_err(stopped)? {
+            let what = format!(
+                "the leader lacks the acknowledged entries {index} to {}, which this store has",
+                committed.index
+            );
+            self.store.condemn(Health::Replaced, what).await;
+        }
+        self.peers.check_store()
+    }
+
+    async fn append(&self, rpc: wire::AppendRequest) -> Result<wire::AppendReply, Status> {
+        let mut rpc = codec::read_append(rpc).map_err(incomplete)?;
+        self.refuse_own_vote(&rpc.vote)?;
+        let (committed, previous) = (rpc.leader_commit.map(|id| id.index), rpc.prev_log_id);
+        self.compare_history(rpc.vote, previous, &rpc.entries).await?;
+        let is_heartbeat = rpc.entries.is_empty();
+        let postpones = !is_heartbeat && previous.is_some() && self.backlog() > MAX_BACKLOG;
+        if postpones {
+            rpc.entries.clear();
+            // Limits how often the leader sends them.
+            tokio::time::sleep(BACKLOG_PAUSE).await;
+        }
+        let mends = self.store.is_torn() && completes_log(&rpc);
+        let last = rpc.last_log_id();
+        let reply = match self.raft.append_entries(rpc).await.map_err(stopped)? {
+            Ok(matched) if postpones || matched < last => Appended::Partly(matched),
+            Ok(_) => Appended::All,
+            Err(AppendError::HigherVote(vote)) => return Ok(codec::append_reply(&Appended::HigherVote(vote))),
+            Err(AppendError::Conflict { log_id, .. }) => {
+                // A heartbeat names the last entry that this member has acknowledged.
+                if is_heartbeat {
+                    let cause = "the volume was restored from an older copy, or lost data";
+                    let what = format!("the log lacks entry {}, which it once had: {cause}", log_id.index);
+                    self.store.condemn(Health::LostEntries, what).await;
+                }
+                Appended::Conflict
+            }
+        };
+        self.liveness.leader_contacted(committed);
+        if mends && reply == Appended::All && self.store.mended().await {
+            tracing::info!("the leader has completed the log, and this member votes again");
+        }
+        Ok(codec::append_reply(&reply))
+    }
+
+    /// Bytes of the committed entries that a durable state has not applied yet.
+    fn backlog(&self) -> u64 {
+        let applied = self.raft.metrics().borrow_watched().last_applied.map(|id| id.index);
+        self.store.committed().map_or(0, |committed| self.store.log_bytes(applied, committed.index))
+    }
+
+    async fn vote(&self, rpc: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
+        let mut rpc = codec::read_vote_request(rpc).map_err(incomplete)?;
+        let _voting = self.liveness.ballot().read().await;
+        self.refuse_own_vote(&rpc.vote)?;
+        self.refuse_while_leading()?;
+        if self.store.is_torn() {
+            // Raft refuses a candidate without a log.
+            rpc.last_log_id = rpc.last_log_id.filter(|last| self.liveness.is_longest_log(*last));
+        }
+        let own = self.raft.metrics().borrow_watched().vote;
+        if self.gate.is_closed() && own.is_committed() && own.leader_id.node_id == self.local.id {
+            // Otherwise a leader votes for nobody while a majority follows it.
+            rpc.leadership_transfer_from = Some(own);
+        }
+        let reply = self.raft.vote(rpc).await.map_err(stopped)?;
+        Ok(codec::vote_reply(&reply))
+    }
+
+    /// Raft would take its own vote in a request as proof that it leads, and panic.
+    fn refuse_own_vote(&self, vote: &Vote) -> Result<(), Status> {
+        if vote.leader_id.node_id == self.local.id {
+            return Err(Status::invalid_argument("the request has the vote of its own receiver"));
+        }
+        Ok(())
+    }
+
+    /// A member that reaches the leader, but is not reached, must not replace it. A leader that hands leadership over
+    /// votes for its successor.
+    fn refuse_while_leading(&self) -> Result<(), Status> {
+        let leads = self.liveness.leads_until(&self.raft.metrics().borrow_watched()).is_some();
+        if leads && !self.gate.is_closed() {
+            return Err(Status::failed_precondition("this member leads"));
+        }
+        Ok(())
+    }
+
+    /// Takes one part of a snapshot. Installs the snapshot after the last part.
+    async fn snapshot(&self, part: wire::SnapshotPart) -> Result<wire::SnapshotReply, Status> {
+        let vote = codec::read_vote(part.vote.ok_or_else(|| Status::invalid_argument("snapshot without vote"))?);
+        self.refuse_own_vote(&vote)?;
+        let meta = part.meta.clone().unwrap_or_default();
+        let (id, meta) = (meta.id.clone(), codec::read_meta(meta).map_err(incomplete)?);
+        self.compare_history(vote, meta.last_log_id, &[]).await?;
+        let (format, newest) = (part.format, self.local.newest_format);
+        let Progress { next, whole } = match &self.checkpoint {
+            _ if format <= 1 => self.incoming.add(vote, &id, &part)?,
+            Some(checkpoint) if format <= newest => checkpoint.add(vote, id, part).await?,
+            _ => return Err(too_new(format, &self.local.member.name, newest)),
+        };
+        let mut current = self.raft.metrics().borrow_watched().vote;
+        if let Some(data) = whole {
+            let snapshot = Snapshot { meta, snapshot: data };
+            let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+            current = installed.map_err(|e| Status::unavailable(e.to_string()))?.vote;
+        }
+        if current == vote {
+            self.liveness.leader_contacted(None);
+        }
+        Ok(wire::SnapshotReply { vote: Some(codec::vote(&current)), next })
+    }
+
+    async fn join(&self, request: wire::JoinRequest) -> Result<(), Status> {
+        let member = request.member.ok_or_else(|| Status::invalid_argument("request to join without member"))?;
+        self.changes.add(request.node, codec::read_member(member), request.newest_format.max(1)).await
+    }
+
+    /// Stands for election if the leader `from` hands leadership over. Its request may arrive after another member was
+    /// elected. An election would end that leadership, and this node would break its promise to vote for nobody else.
+    ///
+    /// The last leader repeats its request until it hears of the next one. If this is the next one, Raft ignores that.
+    async fn take_over(&self, from: Option<wire::Member>) -> Result<reply::Body, Status> {
+        // A member that is about to stop would become a leader that writes nothing.
+        let _writing = self.may_write().await?;
+        if self.store.is_torn() {
+            return Err(Status::failed_precondition("the log of this member is not complete yet"));
+        }
+        if let Some(leader) = self.state().leader
+            && leader.name != self.local.member.name
+            && from.is_none_or(|from| from.name != leader.name)
+        {
+            return Err(Status::failed_precondition(format!("{} leads", leader.name)));
+        }
+        self.raft.trigger().elect(false).await.map_err(|e| Status::unavailable(e.to_string()))?;
+        Ok(reply::Body::Done(wire::Done {}))
+    }
+
+    async fn may_write(&self) -> Result<RwLockReadGuard<'_, ()>, Status> {
+        let entered = self.gate.enter().await;
+        entered.ok_or_else(|| Status::failed_precondition("this member is about to stop"))
+    }
+
+    /// Runs a change of members, unless this node is handing leadership over.
+    async fn change(&self, change: impl Future<Output = Result<(), Status>>) -> Result<reply::Body, Status> {
+        let _writing = self.may_write().await?;
+        change.await?;
+        Ok(reply::Body::Done(wire::Done {}))
+    }
+}
+
+fn incomplete(error: Missing) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
+fn stopped(error: impl std::error::Error) -> Status {
+    Status::unavailable(error.to_string())
+}
+
+#[tonic::async_trait]
+impl RaftPort for PeerService {
+    async fn deliver(&self, request: Request<wire::Request>) -> Result<Response<wire::Reply>, Status> {
+        self.answer(request.into_inner()).await.map(Response::new)
+    }
+
+    type DeliverEachStream = BoxStream<wire::Reply>;
+
+    async fn deliver_each(
+        &self,
+        requests: Request<Streaming<wire::Request>>,
+    ) -> Result<Response<Self::DeliverEachStream>, Status> {
+        let (service, mut roles) = (Arc::new(self.clone()), self.raft.server_metrics());
+        // An open stream would delay the end of the process.
+        let has_stopped = async move { while roles.changed().await.is_ok() {} };
+        let answer = move |request| {
+            let service = Arc::clone(&service);
+            async move { service.answer(request).await }
+        };
+        Ok(Response::new(requests.into_inner().take_until(has_stopped).and_then(answer).boxed()))
+    }
+}

@@ -1,0 +1,5 @@
+//! Upgrades from upstream and from former releases, their hooks, and the ways back.
+
+pub mod compat_hooks;
+pub mod compat_upgrade;
+pub mod compat_way_back;

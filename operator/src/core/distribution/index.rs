@@ -1,0 +1,268 @@
+//! The index of one namespace. Objects, Secrets, pods and sidecars go in; events for streams come out.
+//!
+//! Every input returns [`Effects`]. Invariants:
+//!
+//! - A sidecar receives an event only if its app is in the object's scopes, or has just left them.
+//! - Only a deletion removes an object. A missing Secret, an object that can no longer be read and the end of a
+//!   watch do not.
+//! - A change of metadata alone sends no event, and no version is sent twice.
+//! - The first list of a kind sends no events.
+//! - Any order of inputs that ends with the same objects ends with the same index.
+
+mod delivery;
+mod effects;
+mod objects;
+mod queries;
+pub mod receipts;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use identity::Namespace;
+
+use self::objects::Objects;
+use super::app_configuration::{AppConfigurations, DaprPod};
+use super::object_version::{Event, ObjectVersion};
+use super::secret_index::SecretState;
+use super::sidecars::{SidecarId, Sidecars, StreamId};
+use crate::core::Uptime;
+use crate::core::api_kind::{ApiKind, Served as _};
+use crate::core::encoding::object::{AppIdentity, ObjectKey};
+
+pub use effects::Effects;
+pub use objects::Stored;
+
+/// A sidecar that calls the API.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Caller {
+    /// Namespace in the sidecar's certificate.
+    pub namespace: Namespace,
+    pub sidecar: SidecarId,
+}
+
+impl Caller {
+    pub fn new(app: AppIdentity, address: Option<IpAddr>) -> Self {
+        Self { namespace: app.namespace, sidecar: SidecarId { app_id: app.app_id, address } }
+    }
+
+    pub fn app(&self) -> AppIdentity {
+        AppIdentity { namespace: self.namespace.clone(), app_id: self.sidecar.app_id.clone() }
+    }
+}
+
+/// Sidecars treat the same reply differently in these phases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// Starting: loads what it gets.
+    Start,
+    /// Running: compares what it gets with what it has loaded.
+    Running,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Listing {
+    /// The objects that the sidecar gets, sorted by name.
+    Shown(Vec<Arc<ObjectVersion>>),
+    /// The first list, or a Secret, is still awaited.
+    Waiting,
+    /// This object was never completely resolved since the process started, so it is unknown which version the running
+    /// sidecar has. Any list could make it replace or close the object.
+    Unresolved(ObjectKey),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Found {
+    Version(Arc<ObjectVersion>),
+    /// The object cannot be served, for this reason.
+    Refused(Arc<str>),
+    Nothing,
+    /// The first list, or a Secret, is still awaited.
+    Waiting,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Sent<'a> {
+    pub stream: StreamId,
+    pub event: &'a Event,
+    pub now: Uptime,
+}
+
+/// Which resources have been listed once.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Synced {
+    /// In the order of [`ApiKind::ALL`].
+    pub kinds: [bool; ApiKind::ALL.len()],
+    pub pods: bool,
+}
+
+#[derive(Debug)]
+pub struct Index {
+    objects: Objects,
+    pods: AppConfigurations,
+    pods_synced: bool,
+    sidecars: Sidecars,
+}
+
+impl Index {
+    pub fn new(synced: Synced) -> Self {
+        Self {
+            objects: Objects::new(synced.kinds),
+            pods: AppConfigurations::default(),
+            pods_synced: synced.pods,
+            sidecars: Sidecars::default(),
+        }
+    }
+
+    pub fn apply(&mut self, kind: ApiKind, stored: Stored, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        let change = self.objects.set(kind, stored, &mut effects);
+        self.deliver(kind, change, &mut effects);
+        effects
+    }
+
+    pub fn delete(&mut self, kind: ApiKind, name: &str, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        let change = self.objects.remove(kind, name, &mut effects);
+        self.deliver(kind, change, &mut effects);
+        effects
+    }
+
+    /// Replaces all objects of `kind` by the result of a list.
+    pub fn reset(&mut self, kind: ApiKind, stored: Vec<Stored>, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        for name in self.objects.unlisted(kind, &stored) {
+            let change = self.objects.remove(kind, &name, &mut effects);
+            self.deliver(kind, change, &mut effects);
+        }
+        for stored in stored {
+            let change = self.objects.set(kind, stored, &mut effects);
+            self.deliver(kind, change, &mut effects);
+        }
+        if self.objects.mark_synced(kind) {
+            self.catch_up_all(kind, &mut effects);
+            effects.wakes.insert(kind);
+        }
+        effects
+    }
+
+    pub fn observe_secret(&mut self, secret: &str, observed: SecretState, now: Uptime) -> Effects {
+        self.observe_secrets(vec![(secret.to_owned(), observed)], now)
+    }
+
+    /// Renders each object once, however many of these Secrets it refers to.
+    pub fn observe_secrets(&mut self, observed: Vec<(String, SecretState)>, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        let mut referrers = BTreeSet::new();
+        for (secret, observed) in observed {
+            referrers.extend(self.objects.observe_secret(&secret, observed));
+        }
+        for (kind, name) in referrers {
+            let change = self.objects.render(kind, &name, &mut effects);
+            self.deliver(kind, change, &mut effects);
+        }
+        effects
+    }
+
+    /// Adds or updates a pod; `None` if Dapr is not enabled on it.
+    pub fn apply_pod(&mut self, pod: &str, dapr_pod: Option<DaprPod>, now: Uptime) -> Effects {
+        let changed = self.pods.apply(pod, dapr_pod);
+        self.send_configurations(&changed, now)
+    }
+
+    /// Replaces all pods by the result of a list.
+    pub fn reset_pods(&mut self, pods: BTreeMap<String, DaprPod>, now: Uptime) -> Effects {
+        let changed = self.pods.reset(pods);
+        if self.pods_synced {
+            return self.send_configurations(&changed, now);
+        }
+        self.pods_synced = true;
+        let mut effects = Effects::at(now);
+        self.catch_up_all(ApiKind::Configuration, &mut effects);
+        effects.wakes.insert(ApiKind::Configuration);
+        effects
+    }
+
+    pub fn subscribe(&mut self, kind: ApiKind, id: &SidecarId, stream: StreamId, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        let was_connected = self.sidecars.get(id).is_some_and(|sidecar| sidecar.has_stream(kind));
+        self.sidecars.open(id, kind, stream, now);
+        if !was_connected {
+            self.mark_unknown(kind, id);
+        }
+        self.catch_up(kind, id, &mut effects);
+        effects
+    }
+
+    /// The events left in the stream's queue are lost.
+    pub fn unsubscribe(&mut self, kind: ApiKind, id: &SidecarId, stream: StreamId, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        self.record_received(kind, id);
+        self.sidecars.close(id, kind, stream, now);
+        self.catch_up(kind, id, &mut effects);
+        effects
+    }
+
+    /// To be called when an event was handed to the connection.
+    pub fn sent(&mut self, kind: ApiKind, id: &SidecarId, sent: Sent<'_>) {
+        if kind.is_remembered()
+            && let Some(sidecar) = self.sidecars.get_mut(id)
+        {
+            sidecar.sent(kind, sent.stream, sent.event, sent.now);
+        }
+    }
+
+    /// To be called if a connection ended without an orderly close.
+    pub fn connection_broke(&mut self, id: &SidecarId, connection: u64, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        if let Some(sidecar) = self.sidecars.get_mut(id) {
+            sidecar.connection_broke(connection, now);
+        }
+        for kind in ApiKind::ALL {
+            self.catch_up(kind, id, &mut effects);
+        }
+        effects
+    }
+
+    /// Frees the memory of deleted objects that no sidecar needs any more.
+    pub fn forget_deleted(&mut self, now: Uptime) {
+        let objects = &self.objects;
+        self.sidecars.forget_deleted(now, |kind, name| objects.entries(kind).contains_key(name));
+    }
+
+    /// Frees the memory of old versions that sidecars have. These sidecars are then served like those that come from
+    /// another replica.
+    pub fn forget_old_versions(&mut self) {
+        let objects = &self.objects;
+        self.sidecars.forget_versions(|kind, version| {
+            let entry = objects.entries(kind).get(version.name());
+            entry.is_none_or(|entry| entry.versions().all(|own| own.json.as_ptr() != version.json.as_ptr()))
+        });
+    }
+
+    /// Forgets sidecars that left long ago.
+    pub fn forget_idle_sidecars(&mut self, now: Uptime) {
+        self.sidecars.forget_idle(now);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.objects.is_empty() && self.pods.is_empty() && self.sidecars.is_empty()
+    }
+
+    fn is_ready(&self, kind: ApiKind) -> bool {
+        self.objects.is_synced(kind) && (kind != ApiKind::Configuration || self.pods_synced)
+    }
+
+    /// The Configuration that the sidecar requested, or the one that the pods of its app agree on. A request that may
+    /// come from a former sidecar at the same address only counts while a pod names that Configuration.
+    fn configuration_of(&self, id: &SidecarId) -> Option<&str> {
+        let requested = self.sidecars.get(id).and_then(|sidecar| {
+            let is_valid = |name: &&str| !sidecar.is_inherited() || self.pods.is_named(&id.app_id, name);
+            sidecar.configuration().filter(is_valid)
+        });
+        requested.or_else(|| self.pods.of(&id.app_id))
+    }
+}
+
+#[cfg(test)]
+mod tests;

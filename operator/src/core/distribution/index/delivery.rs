@@ -1,0 +1,209 @@
+//! Decides which sidecars receive an event, and which events a sidecar missed while it was disconnected.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use identity::AppId;
+
+use super::objects::ObjectChange;
+use super::{Effects, Index};
+use crate::core::Uptime;
+use crate::core::api_kind::{ApiKind, Served as _};
+use crate::core::distribution::entry::{State, Transition};
+use crate::core::distribution::object_version::{Change, Event, ObjectVersion};
+use crate::core::distribution::sidecars::{SidecarCopy, SidecarId};
+
+impl Index {
+    pub(super) fn deliver(&mut self, kind: ApiKind, change: Option<ObjectChange>, effects: &mut Effects) {
+        let Some(ObjectChange { name, transition, ends_unresolved, was_unreadable }) = change else {
+            return;
+        };
+        if ends_unresolved {
+            self.sidecars.forget_unresolved(kind, &name);
+        }
+        if let Some(transition) = transition {
+            self.announce(kind, &name, &transition, effects);
+        }
+        if was_unreadable {
+            self.send_again(kind, &name, effects);
+        }
+    }
+
+    /// Sends a change to every sidecar that is concerned.
+    fn announce(&mut self, kind: ApiKind, name: &Arc<str>, transition: &Transition, effects: &mut Effects) {
+        if !kind.is_remembered() {
+            for (id, sidecar) in self.sidecars.iter() {
+                let Some((change, version)) = transition.for_app(&id.app_id) else {
+                    continue;
+                };
+                for stream in sidecar.streams(kind) {
+                    effects.events.push((stream, Event { change, version: Arc::clone(version), at: effects.now }));
+                }
+            }
+            return;
+        }
+        for id in self.connected(kind) {
+            let is_of_others =
+                kind == ApiKind::Configuration && self.configuration_of(&id).is_some_and(|own| own != &**name);
+            if let Some(sidecar) = self.sidecars.get_mut(&id)
+                && !is_of_others
+            {
+                // The sidecar was connected all the time, so it has the version that was sent before.
+                sidecar.assume(kind, name, transition.had_by(&id.app_id));
+            }
+            self.send_difference(kind, &id, name, effects);
+        }
+    }
+
+    /// Called when an object can be read again. Meanwhile no sidecar was sent it a second time, so some may have
+    /// missed the last change.
+    fn send_again(&mut self, kind: ApiKind, name: &Arc<str>, effects: &mut Effects) {
+        for id in self.connected(kind).into_iter().filter(|_| kind.is_remembered()) {
+            self.send_difference(kind, &id, name, effects);
+        }
+    }
+
+    /// Called when a stream ends. Until now the sidecar received every change, so it has the last version sent,
+    /// also if another operator sent it.
+    pub(super) fn record_received(&mut self, kind: ApiKind, id: &SidecarId) {
+        if !kind.is_remembered() || !self.is_ready(kind) {
+            return;
+        }
+        let own = self.configuration_of(id).filter(|_| kind == ApiKind::Configuration).map(ToOwned::to_owned);
+        let Some(sidecar) = self.sidecars.get_mut(id).filter(|sidecar| sidecar.has_stream(kind)) else {
+            return;
+        };
+        for (name, entry) in self.objects.entries(kind).iter().filter(|(_, entry)| entry.is_for(&id.app_id)) {
+            let was_sent = match own.as_deref() {
+                Some(own) => own == &**name,
+                // While the pods disagree, a sidecar is sent no Configuration. It may need the current one later.
+                None => kind != ApiKind::Configuration || !entry.object.is_repeatable,
+            };
+            if entry.is_unreadable() || !was_sent {
+                sidecar.mark_unknown(kind, name);
+            } else {
+                sidecar.assume(kind, name, entry.announced_to(&id.app_id));
+            }
+        }
+        sidecar.mark_listed(kind);
+    }
+
+    /// Called when a stream opens, and at the first list after that. Another replica may have listed unresolved
+    /// objects to the sidecar that this process never sent.
+    pub(super) fn mark_unknown(&mut self, kind: ApiKind, id: &SidecarId) {
+        let Some(sidecar) = self.sidecars.get_mut(id).filter(|sidecar| sidecar.has_stream(kind)) else {
+            return;
+        };
+        for (name, entry) in self.objects.entries(kind) {
+            if entry.is_for(&id.app_id) && entry.announced_to(&id.app_id).is_none() {
+                sidecar.mark_unknown(kind, name);
+            }
+        }
+    }
+
+    fn connected(&self, kind: ApiKind) -> Vec<SidecarId> {
+        let connected = self.sidecars.iter().filter(|(_, sidecar)| sidecar.has_stream(kind));
+        connected.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Sends sidecars of these apps their Configuration if the pods now name another one.
+    pub(super) fn send_configurations(&mut self, apps: &BTreeSet<String>, now: Uptime) -> Effects {
+        let mut effects = Effects::at(now);
+        if apps.is_empty() {
+            return effects;
+        }
+        effects.wakes.insert(ApiKind::Configuration);
+        let of_apps = self.sidecars.iter().filter(|(id, _)| apps.contains(id.app_id.as_str()));
+        let ids: Vec<SidecarId> = of_apps.map(|(id, _)| id.clone()).collect();
+        for id in ids {
+            self.catch_up(ApiKind::Configuration, &id, &mut effects);
+        }
+        effects
+    }
+
+    pub(super) fn catch_up_all(&mut self, kind: ApiKind, effects: &mut Effects) {
+        let ids: Vec<SidecarId> = self.sidecars.iter().map(|(id, _)| id.clone()).collect();
+        for id in ids {
+            self.mark_unknown(kind, &id);
+            self.catch_up(kind, &id, effects);
+        }
+    }
+
+    pub(super) fn catch_up(&mut self, kind: ApiKind, id: &SidecarId, effects: &mut Effects) {
+        for name in self.differences(kind, id) {
+            self.send_difference(kind, id, &name, effects);
+        }
+    }
+
+    /// Names of the objects of which the sidecar lacks the current version.
+    pub(super) fn differences(&self, kind: ApiKind, id: &SidecarId) -> Vec<Arc<str>> {
+        let Some(sidecar) = self.sidecars.get(id).filter(|_| kind.is_remembered() && self.is_ready(kind)) else {
+            return Vec::new();
+        };
+        let mut names: BTreeSet<Arc<str>> = sidecar.names(kind).cloned().collect();
+        names.extend(self.objects.entries(kind).keys().cloned());
+        names.into_iter().filter(|name| self.difference(kind, id, name).is_some()).collect()
+    }
+
+    fn send_difference(&mut self, kind: ApiKind, id: &SidecarId, name: &Arc<str>, effects: &mut Effects) {
+        let Some((change, version)) = self.difference(kind, id, name) else {
+            return;
+        };
+        let Some(sidecar) = self.sidecars.get_mut(id).filter(|sidecar| sidecar.has_stream(kind)) else {
+            return;
+        };
+        for stream in sidecar.streams(kind) {
+            effects.events.push((stream, Event { change, version: Arc::clone(&version), at: effects.now }));
+        }
+        sidecar.push(kind, name, change, version);
+    }
+
+    /// The event that brings the sidecar up to date on one object of a remembered kind.
+    fn difference(&self, kind: ApiKind, id: &SidecarId, name: &str) -> Option<(Change, Arc<ObjectVersion>)> {
+        if kind == ApiKind::Configuration && self.configuration_of(id) != Some(name) {
+            return None;
+        }
+        let entry = self.objects.entries(kind).get(name);
+        let in_scope = entry.filter(|entry| entry.is_for(&id.app_id));
+        let copy = self.sidecars.get(id)?.copy_of(kind, name);
+        let Some(entry) = in_scope else {
+            return match copy {
+                SidecarCopy::Version(old) | SidecarCopy::Uncertain(old) => Some((Change::Deleted, old)),
+                SidecarCopy::Absent | SidecarCopy::Unknown => None,
+            };
+        };
+        // While references are being resolved, a sidecar keeps what it has.
+        let State::Whole(whole) = &entry.state else {
+            return None;
+        };
+        let change = match copy {
+            SidecarCopy::Version(old) if old.object.has_same_spec(&whole.object) => return None,
+            SidecarCopy::Version(_) | SidecarCopy::Uncertain(_) => Change::Updated,
+            SidecarCopy::Absent => Change::Created,
+            // Replicas serve different forms of an object that cannot be read: the last good one, or one without
+            // the unreadable fields.
+            SidecarCopy::Unknown if whole.object.is_repeatable && !entry.is_unreadable() => Change::Created,
+            SidecarCopy::Unknown => return None,
+        };
+        Some((change, Arc::clone(whole)))
+    }
+}
+
+impl Transition {
+    fn had_by(&self, app: &AppId) -> Option<&Arc<ObjectVersion>> {
+        self.old.iter().chain(&self.listed).find(|version| version.scopes.include(app))
+    }
+
+    /// The event depends on whether the app was in scope before and is now.
+    fn for_app(&self, app: &AppId) -> Option<(Change, &Arc<ObjectVersion>)> {
+        let old = self.had_by(app);
+        let new = self.new.as_ref().filter(|version| version.scopes.include(app));
+        match (old, new) {
+            (None, None) => None,
+            (None, Some(new)) => Some((Change::Created, new)),
+            (Some(old), None) => Some((Change::Deleted, old)),
+            (Some(_), Some(_)) if self.withdraws_only => None,
+            (Some(_), Some(new)) => Some((Change::Updated, new)),
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Answers the calls of sidecars, and counts objects for metrics.
+
+use std::sync::Arc;
+
+use identity::AppId;
+
+use super::{Found, Index, Listing, Phase};
+use crate::core::Uptime;
+use crate::core::api_kind::{ApiKind, Served as _};
+use crate::core::distribution::app_configuration::{Assignment, DaprPod};
+use crate::core::distribution::entry::State;
+use crate::core::distribution::object_version::ObjectVersion;
+use crate::core::distribution::old_versions::Memory;
+use crate::core::distribution::sidecars::{SidecarCopy, SidecarId, Sidecars};
+use crate::core::encoding::object::Object;
+use crate::core::reporting::object_problem::ObjectProblem;
+
+impl Index {
+    /// The reply to a list call of a sidecar.
+    pub fn list(&mut self, kind: ApiKind, id: &SidecarId, phase: Phase, now: Uptime) -> Listing {
+        if !self.objects.is_synced(kind) {
+            return Listing::Waiting;
+        }
+        let sidecar = self.sidecars.get(id);
+        let (mut shown, mut unresolved) = (Vec::new(), Vec::new());
+        for (name, entry) in self.objects.entries(kind).iter().filter(|(_, entry)| entry.is_for(&id.app_id)) {
+            let partial = match &entry.state {
+                State::Whole(version) if entry.is_complete() => {
+                    shown.push(Arc::clone(version));
+                    continue;
+                }
+                State::Waiting => return Listing::Waiting,
+                State::Refused(_) => continue,
+                State::Whole(version) | State::Partial(version) => version,
+            };
+            let had_it_so = sidecar.is_some_and(|sidecar| sidecar.has_unresolved(kind, name));
+            match (phase, entry.announced_to(&id.app_id)) {
+                (Phase::Start, _) => {
+                    unresolved.push(Arc::clone(name));
+                    shown.push(Arc::clone(partial));
+                }
+                (Phase::Running, _) if had_it_so => shown.push(Arc::clone(partial)),
+                (Phase::Running, Some(sent)) => shown.push(Arc::clone(sent)),
+                (Phase::Running, None) if sidecar.is_some_and(|sidecar| sidecar.lacks_unannounced(kind, name)) => {}
+                (Phase::Running, None) => return Listing::Unresolved(entry.object.key.clone()),
+            }
+        }
+        let sidecar = self.sidecars.get_or_add(id, now);
+        if phase == Phase::Start {
+            sidecar.set_unresolved(kind, unresolved);
+            sidecar.timeline_mut(kind).started(now);
+        } else if !kind.is_remembered() {
+            sidecar.timeline_mut(kind).listed(now);
+        }
+        match (kind.is_remembered(), phase) {
+            (true, Phase::Start) => sidecar.receive_first_list(kind, &shown),
+            (true, Phase::Running) => {}
+            (false, _) => sidecar.mark_listed(kind),
+        }
+        Listing::Shown(shown)
+    }
+
+    /// `None` until the pods are listed.
+    pub fn assignment(&self, app: &AppId, configuration: &str) -> Option<Assignment> {
+        self.pods_synced.then(|| self.pods.assignment(app, configuration))
+    }
+
+    /// Number of the app's pods; `None` until the pods are listed.
+    pub fn pods_of(&self, app: &AppId) -> Option<usize> {
+        self.pods_synced.then(|| self.pods.count(app))
+    }
+
+    /// Whether neither a request of the sidecar nor a pod tells which Configuration it has.
+    pub fn lacks_pod(&self, id: &SidecarId) -> bool {
+        // The watch does not see the flags of a sidecar that was not injected.
+        let has_own_sidecar = || self.pods.iter().any(|pod| !pod.is_injected && pod.app_id() == id.app_id.as_str());
+        self.configuration_of(id).is_none() && (self.pods_of(&id.app_id) == Some(0) || has_own_sidecar())
+    }
+
+    /// An object whose scopes lack the app is not found.
+    pub fn get(&self, kind: ApiKind, name: &str, app: &AppId) -> Found {
+        if !self.objects.is_synced(kind) {
+            return Found::Waiting;
+        }
+        let Some(entry) = self.objects.entries(kind).get(name).filter(|entry| entry.is_for(app)) else {
+            return Found::Nothing;
+        };
+        match (&entry.state, entry.announced_version()) {
+            (State::Waiting, _) => Found::Waiting,
+            // For a sidecar that starts, the last complete version is better than none.
+            (State::Partial(_) | State::Refused(_), Some(version))
+            | (State::Whole(version), _)
+            | (State::Partial(version), None) => Found::Version(Arc::clone(version)),
+            (State::Refused(reason), None) => Found::Refused(Arc::clone(reason)),
+        }
+    }
+
+    pub fn is_synced(&self, kind: ApiKind) -> bool {
+        self.objects.is_synced(kind)
+    }
+
+    /// Also if its Secrets are missing.
+    pub fn stored(&self, kind: ApiKind, name: &str) -> Option<&Arc<Object>> {
+        self.objects.entries(kind).get(name).map(|entry| &entry.object)
+    }
+
+    pub fn names(&self, kind: ApiKind) -> impl Iterator<Item = &str> {
+        self.objects.entries(kind).keys().map(|name| &**name)
+    }
+
+    pub fn problem(&self, kind: ApiKind, name: &str) -> Option<ObjectProblem> {
+        self.objects.problem(kind, name)
+    }
+
+    /// Whether a Secret of the object is being looked up.
+    pub fn is_waiting(&self, kind: ApiKind, name: &str) -> bool {
+        self.objects.entries(kind).get(name).is_some_and(|entry| entry.state == State::Waiting)
+    }
+
+    /// `None` until the pods are listed.
+    pub fn pods(&self) -> Option<Vec<DaprPod>> {
+        self.pods_synced.then(|| self.pods.iter().cloned().collect())
+    }
+
+    /// To be called when a sidecar got its Configuration at its start.
+    pub fn configured(&mut self, id: &SidecarId, name: &str, given: Option<&Arc<ObjectVersion>>, now: Uptime) {
+        let sidecar = self.sidecars.get_or_add(id, now);
+        sidecar.request_configuration(name);
+        if let Some(version) = given {
+            sidecar.receive(ApiKind::Configuration, version);
+            sidecar.timeline_mut(ApiKind::Configuration).started(now);
+        }
+    }
+
+    pub fn refers_to_secret(&self, secret: &str) -> bool {
+        self.objects.refers_to_secret(secret)
+    }
+
+    /// Number of stored objects, except those of which only the name can be read.
+    pub fn objects(&self, kind: ApiKind) -> usize {
+        self.objects.entries(kind).len()
+    }
+
+    /// Number of stored objects that cannot be read.
+    pub fn unreadable(&self, kind: ApiKind) -> usize {
+        self.objects.unreadable(kind)
+    }
+
+    /// Counts all versions of the namespace, also those that only connections still need.
+    pub fn memory(&self) -> &Memory {
+        self.objects.memory()
+    }
+
+    /// Memory of versions that the index itself no longer needs, in bytes.
+    pub fn old_versions(&self) -> usize {
+        self.objects.old_versions()
+    }
+
+    pub fn sidecars(&self) -> &Sidecars {
+        &self.sidecars
+    }
+
+    /// Number of objects of which the sidecar lacks the current version, as far as is known. Always 0 for kinds
+    /// that are not remembered.
+    pub fn lag(&self, kind: ApiKind, id: &SidecarId) -> usize {
+        let copy_of = |name: &str| self.sidecars.get(id).map(|sidecar| sidecar.copy_of(kind, name));
+        let differences = self.differences(kind, id);
+        differences.iter().filter(|name| copy_of(name) != Some(SidecarCopy::Unknown)).count()
+    }
+}

@@ -1,0 +1,90 @@
+//! Tells what a sidecar was sent and when, and what it does not get and why.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Index;
+use crate::core::Uptime;
+use crate::core::api_kind::{ApiKind, Served as _};
+use crate::core::distribution::entry::{Entry, State};
+use crate::core::distribution::sidecars::{Sidecar, SidecarCopy, SidecarId};
+
+/// What this process knows about one object and one sidecar.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Receipt {
+    /// Sidecars do not tell whether they loaded it.
+    Sent { generation: i64, at: Option<Uptime> },
+    /// The sidecar lacks the object as it is stored, or a value in it.
+    Withheld { reason: &'static str, since: Option<Uptime> },
+    /// Another process may have sent it.
+    Unknown,
+}
+
+impl Index {
+    /// The receipts of the objects that are meant for the sidecar, by name. An object has two if the sidecar was sent
+    /// another version of it. `queued`: objects with an event that the sidecar has not read.
+    pub fn receipts(&self, kind: ApiKind, id: &SidecarId, queued: &BTreeSet<String>) -> Vec<(Arc<str>, Receipt)> {
+        let Some(sidecar) = self.sidecars.get(id) else {
+            return Vec::new();
+        };
+        let mut receipts = Vec::new();
+        for (name, entry) in self.objects.entries(kind).iter().filter(|(_, entry)| entry.is_for(&id.app_id)) {
+            let own = self.configuration_of(id);
+            let [first, second] = if kind == ApiKind::Configuration && own != Some(name) {
+                let is_disputed = own.is_none() && self.pods.is_named(&id.app_id, name);
+                [is_disputed.then_some(Receipt::Withheld { reason: "PodsDisagree", since: None }), None]
+            } else if queued.contains(&**name) {
+                [Some(Receipt::Withheld { reason: "Queued", since: Some(entry.changed_at) }), None]
+            } else {
+                let [sent, behind] = if kind.is_remembered() {
+                    remembered(kind, name, entry, sidecar)
+                } else {
+                    polled(kind, name, entry, sidecar)
+                };
+                [sent, problem(entry).or(behind)]
+            };
+            receipts.extend(first.into_iter().chain(second).map(|receipt| (Arc::clone(name), receipt)));
+        }
+        receipts
+    }
+}
+
+fn problem(entry: &Entry) -> Option<Receipt> {
+    match entry.problem() {
+        Some(problem) => Some(Receipt::Withheld { reason: problem.reason(), since: Some(entry.reported_at) }),
+        None => (entry.state == State::Waiting).then_some(Receipt::Withheld { reason: "SecretAwaited", since: None }),
+    }
+}
+
+fn no_stream(entry: &Entry) -> Receipt {
+    Receipt::Withheld { reason: "NoStream", since: Some(entry.changed_at) }
+}
+
+/// What the sidecar has, and why that is not the last version.
+fn remembered(kind: ApiKind, name: &str, entry: &Entry, sidecar: &Sidecar) -> [Option<Receipt>; 2] {
+    match sidecar.copy_of(kind, name) {
+        SidecarCopy::Version(version) => {
+            let at = sidecar.event_sent_at(kind, name).or(sidecar.timeline(kind).first_list());
+            let is_behind = !version.object.has_same_spec(&entry.object);
+            [Some(Receipt::Sent { generation: version.object.generation, at }), is_behind.then(|| no_stream(entry))]
+        }
+        SidecarCopy::Absent => [None, Some(no_stream(entry))],
+        SidecarCopy::Unknown | SidecarCopy::Uncertain(_) => [Some(Receipt::Unknown), None],
+    }
+}
+
+/// Like [`remembered`]. Every list and every open stream has the last version, so their times tell.
+fn polled(kind: ApiKind, name: &Arc<str>, entry: &Entry, sidecar: &Sidecar) -> [Option<Receipt>; 2] {
+    let timeline = sidecar.timeline(kind);
+    if sidecar.has_unresolved(kind, name) {
+        return [Some(Receipt::Sent { generation: entry.object.generation, at: timeline.first_list() }), None];
+    }
+    let Some(version) = entry.announced_version() else {
+        return [None, None];
+    };
+    match timeline.sent_at(entry.changed_at) {
+        at @ Some(_) => [Some(Receipt::Sent { generation: version.object.generation, at }), None],
+        None if timeline.first_list().is_some() => [None, Some(no_stream(entry))],
+        None => [Some(Receipt::Unknown), None],
+    }
+}

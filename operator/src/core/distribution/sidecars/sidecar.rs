@@ -1,0 +1,338 @@
+//! What one sidecar has, as far as the operator knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use identity::AppId;
+
+use super::timeline::Timeline;
+use crate::core::Uptime;
+use crate::core::api_kind::{ApiKind, Served as _};
+use crate::core::distribution::object_version::{Change, Event, ObjectVersion};
+
+/// Longest time until a broken connection is noticed: HTTP/2 pings every 30 s, 20 s to answer.
+const RECEIVED_AFTER: Duration = Duration::from_mins(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StreamId {
+    pub connection: u64,
+    /// Unique among all streams of the process.
+    pub number: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SidecarId {
+    /// App id in the sidecar's certificate.
+    pub app_id: AppId,
+    /// Distinguishes the replicas of an app.
+    pub address: Option<IpAddr>,
+}
+
+/// An event in the queue of a stream, or sent on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Delivery {
+    stream: StreamId,
+    /// `None` while the event is queued.
+    sent_at: Option<Uptime>,
+}
+
+impl Delivery {
+    /// The connection outlived the event.
+    fn is_received(&self, now: Uptime) -> bool {
+        self.sent_at.is_some_and(|sent_at| now.saturating_sub(sent_at) > RECEIVED_AFTER)
+    }
+}
+
+/// Whether the sidecar has received what it was sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Certainty {
+    /// Received in a list, or the connection outlived the event.
+    Sure,
+    /// Queued or recently sent on these streams.
+    InFlight(Vec<Delivery>),
+    /// All these streams broke.
+    Lost,
+    /// Another operator may have sent the sidecar anything.
+    Unknown,
+}
+
+/// The last version of an object that a sidecar was sent.
+#[derive(Debug, Clone)]
+struct Known {
+    version: Option<Arc<ObjectVersion>>,
+    is_deleted: bool,
+    certainty: Certainty,
+}
+
+impl Known {
+    fn certain(version: Option<Arc<ObjectVersion>>) -> Self {
+        Self { is_deleted: version.is_none(), version, certainty: Certainty::Sure }
+    }
+
+    fn unknown() -> Self {
+        Self { version: None, is_deleted: true, certainty: Certainty::Unknown }
+    }
+
+    fn is_received_deletion(&self, now: Uptime) -> bool {
+        let Certainty::InFlight(deliveries) = &self.certainty else {
+            return false;
+        };
+        self.is_deleted && deliveries.iter().any(|delivery| delivery.is_received(now))
+    }
+
+    fn forget_version(&mut self) {
+        let is_lacking = self.is_deleted && self.certainty != Certainty::Lost;
+        *self = if is_lacking { Self::certain(None) } else { Self::unknown() };
+    }
+
+    /// Drops deliveries that fail.
+    fn retain(&mut self, may_arrive: impl Fn(&Delivery) -> bool) {
+        if let Certainty::InFlight(deliveries) = &mut self.certainty {
+            deliveries.retain(may_arrive);
+            if deliveries.is_empty() {
+                self.certainty = Certainty::Lost;
+            }
+        }
+    }
+}
+
+/// A sidecar's copy of an object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SidecarCopy {
+    /// Served by another replica, or before this process started.
+    Unknown,
+    Absent,
+    /// The sidecar has this version, or will have it after the queued events.
+    Version(Arc<ObjectVersion>),
+    /// The event with this version, or of its deletion, may be lost.
+    Uncertain(Arc<ObjectVersion>),
+}
+
+#[derive(Debug, Default)]
+pub struct Sidecar {
+    streams: Vec<(ApiKind, StreamId)>,
+    known: BTreeMap<ApiKind, BTreeMap<Arc<str>, Known>>,
+    /// Kinds of which the sidecar received a whole list. For remembered kinds only lists at its start count.
+    listed: BTreeSet<ApiKind>,
+    /// Objects that the sidecar got at its start with unresolved references.
+    unresolved: BTreeSet<(ApiKind, Arc<str>)>,
+    configuration: Option<String>,
+    /// Whether a stream of Configurations was opened since `configuration` was requested.
+    has_opened_stream: bool,
+    /// Whether a former sidecar at the same address may have requested `configuration`.
+    is_inherited: bool,
+    /// Since when there is no stream; without meaning while there is one.
+    idle_since: Uptime,
+    /// In the order of [`ApiKind::ALL`].
+    timelines: Box<[Timeline; ApiKind::ALL.len()]>,
+}
+
+impl Sidecar {
+    /// A sidecar without streams.
+    pub fn new(now: Uptime) -> Self {
+        Self { idle_since: now, ..Self::default() }
+    }
+
+    /// Open streams of `kind`.
+    pub fn streams(&self, kind: ApiKind) -> impl Iterator<Item = StreamId> {
+        self.streams.iter().filter(move |(of_kind, _)| *of_kind == kind).map(|(_, stream)| *stream)
+    }
+
+    pub fn has_stream(&self, kind: ApiKind) -> bool {
+        self.streams(kind).next().is_some()
+    }
+
+    pub fn timeline(&self, kind: ApiKind) -> &Timeline {
+        &self.timelines[kind.index()]
+    }
+
+    pub fn timeline_mut(&mut self, kind: ApiKind) -> &mut Timeline {
+        &mut self.timelines[kind.index()]
+    }
+
+    /// When the last event about an object of a remembered kind was handed to a connection.
+    pub fn event_sent_at(&self, kind: ApiKind, name: &str) -> Option<Uptime> {
+        let Certainty::InFlight(deliveries) = &self.known.get(&kind)?.get(name)?.certainty else {
+            return None;
+        };
+        deliveries.iter().filter_map(|delivery| delivery.sent_at).min()
+    }
+
+    /// Name of the Configuration that the sidecar requested from this replica.
+    pub fn configuration(&self) -> Option<&str> {
+        self.configuration.as_deref()
+    }
+
+    /// Whether a former sidecar at the same address may have requested [`Sidecar::configuration`].
+    pub fn is_inherited(&self) -> bool {
+        self.is_inherited
+    }
+
+    /// The sidecar starts and requests this Configuration.
+    pub fn request_configuration(&mut self, name: &str) {
+        self.configuration = Some(name.to_owned());
+        (self.has_opened_stream, self.is_inherited) = (false, false);
+    }
+
+    pub fn copy_of(&self, kind: ApiKind, name: &str) -> SidecarCopy {
+        let Some(known) = self.known.get(&kind).and_then(|of_kind| of_kind.get(name)) else {
+            return if self.listed.contains(&kind) { SidecarCopy::Absent } else { SidecarCopy::Unknown };
+        };
+        match (&known.version, known.is_deleted, &known.certainty) {
+            (.., Certainty::Unknown) => SidecarCopy::Unknown,
+            (Some(version), _, Certainty::Lost) => SidecarCopy::Uncertain(Arc::clone(version)),
+            (Some(version), false, _) => SidecarCopy::Version(Arc::clone(version)),
+            (Some(_), true, _) | (None, ..) => SidecarCopy::Absent,
+        }
+    }
+
+    /// Names of objects that the sidecar has or may have.
+    pub fn names(&self, kind: ApiKind) -> impl Iterator<Item = &Arc<str>> {
+        let of_kind = self.known.get(&kind).into_iter().flatten();
+        of_kind.filter(|(_, known)| !known.is_deleted || known.certainty == Certainty::Lost).map(|(name, _)| name)
+    }
+
+    /// Fills in an unknown state: the sidecar was connected all the time, so it has the version that was sent
+    /// before.
+    pub fn assume(&mut self, kind: ApiKind, name: &Arc<str>, has: Option<&Arc<ObjectVersion>>) {
+        if self.copy_of(kind, name) == SidecarCopy::Unknown && (has.is_some() || !self.is_marked_unknown(kind, name)) {
+            self.of_kind(kind).insert(Arc::clone(name), Known::certain(has.cloned()));
+        }
+    }
+
+    fn is_marked_unknown(&self, kind: ApiKind, name: &str) -> bool {
+        let known = self.known.get(&kind).and_then(|of_kind| of_kind.get(name));
+        known.is_some_and(|known| known.certainty == Certainty::Unknown)
+    }
+
+    /// Whether the sidecar certainly lacks an object that this process never sent: a complete list lacked it, or
+    /// the sidecar was connected when the object was created.
+    pub fn lacks_unannounced(&self, kind: ApiKind, name: &str) -> bool {
+        self.listed.contains(&kind) || self.has_stream(kind) && !self.is_marked_unknown(kind, name)
+    }
+
+    /// Another replica may have sent the object to the sidecar.
+    pub fn mark_unknown(&mut self, kind: ApiKind, name: &Arc<str>) {
+        if self.copy_of(kind, name) == SidecarCopy::Unknown {
+            self.of_kind(kind).insert(Arc::clone(name), Known::unknown());
+        }
+    }
+
+    /// The sidecar received these at its start as the complete list of `kind`. It requests its Configuration before
+    /// and opens streams afterwards.
+    pub fn receive_first_list(&mut self, kind: ApiKind, versions: &[Arc<ObjectVersion>]) {
+        self.is_inherited |= self.has_opened_stream;
+        self.of_kind(kind).clear();
+        self.mark_listed(kind);
+        for version in versions {
+            self.receive(kind, version);
+        }
+    }
+
+    /// The sidecar has received a whole list of `kind`.
+    pub fn mark_listed(&mut self, kind: ApiKind) {
+        self.listed.insert(kind);
+    }
+
+    /// The sidecar received this version in a reply.
+    pub fn receive(&mut self, kind: ApiKind, version: &Arc<ObjectVersion>) {
+        self.of_kind(kind).insert(version.name().into(), Known::certain(Some(Arc::clone(version))));
+    }
+
+    /// Records an event that was put into the queues of all streams of `kind`.
+    pub fn push(&mut self, kind: ApiKind, name: &Arc<str>, change: Change, version: Arc<ObjectVersion>) {
+        let deliveries = self.streams(kind).map(|stream| Delivery { stream, sent_at: None }).collect();
+        let is_deleted = change == Change::Deleted;
+        let known = Known { version: Some(version), is_deleted, certainty: Certainty::InFlight(deliveries) };
+        self.of_kind(kind).insert(Arc::clone(name), known);
+    }
+
+    /// Records that an event was handed to the connection.
+    pub fn sent(&mut self, kind: ApiKind, stream: StreamId, event: &Event, now: Uptime) {
+        let is_deleted = event.change == Change::Deleted;
+        if let Some(known) = self.of_kind(kind).get_mut(event.version.name())
+            && known.is_deleted == is_deleted
+            && known.version.as_ref().is_some_and(|version| Arc::ptr_eq(version, &event.version))
+            && let Certainty::InFlight(deliveries) = &mut known.certainty
+        {
+            for delivery in deliveries.iter_mut().filter(|delivery| delivery.stream == stream) {
+                delivery.sent_at = Some(now);
+            }
+        }
+    }
+
+    fn of_kind(&mut self, kind: ApiKind) -> &mut BTreeMap<Arc<str>, Known> {
+        self.known.entry(kind).or_default()
+    }
+
+    pub fn open_stream(&mut self, kind: ApiKind, stream: StreamId) {
+        self.streams.push((kind, stream));
+        self.has_opened_stream |= kind == ApiKind::Configuration;
+    }
+
+    /// Queued events of the stream are lost.
+    pub fn close_stream(&mut self, kind: ApiKind, stream: StreamId, now: Uptime) {
+        self.streams.retain(|(_, open)| *open != stream);
+        if kind.is_remembered() {
+            for known in self.of_kind(kind).values_mut() {
+                known.retain(|delivery| delivery.stream != stream || delivery.sent_at.is_some());
+            }
+        }
+        self.idle_since = now;
+    }
+
+    /// Whether the sidecar has had no stream since then.
+    pub fn is_idle_since(&self, since: Uptime) -> bool {
+        self.is_idle() && self.idle_since == since
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.streams.is_empty()
+    }
+
+    /// Events that were sent shortly before the connection broke may be lost.
+    pub fn connection_broke(&mut self, connection: u64, now: Uptime) {
+        for known in self.known.values_mut().flat_map(BTreeMap::values_mut) {
+            known.retain(|delivery| delivery.stream.connection != connection || delivery.is_received(now));
+        }
+    }
+
+    /// Forgets deleted objects once the sidecar has certainly received the deletion, or if it was never sent them. It
+    /// then counts as lacking them, like any object that is created while it is connected. Configurations that it was
+    /// sent stay: an unknown one may not be sent, and a sidecar receives only its own.
+    pub fn forget_deleted(&mut self, now: Uptime, exists: &impl Fn(ApiKind, &str) -> bool) {
+        let Self { streams, known, .. } = self;
+        for (kind, of_kind) in known {
+            let is_connected = streams.iter().any(|(of_stream, _)| of_stream == kind);
+            let forgets_sent = is_connected && *kind != ApiKind::Configuration;
+            of_kind.retain(|name, known| match known.version {
+                Some(_) => !(forgets_sent && known.is_received_deletion(now)),
+                None => exists(*kind, name),
+            });
+        }
+    }
+
+    /// Forgets that the sidecar has the versions that `is_old` selects.
+    pub fn forget_versions(&mut self, is_old: &impl Fn(ApiKind, &ObjectVersion) -> bool) {
+        for (kind, of_kind) in &mut self.known {
+            let is_old = |known: &&mut Known| known.version.as_ref().is_some_and(|version| is_old(*kind, version));
+            of_kind.values_mut().filter(is_old).for_each(Known::forget_version);
+        }
+    }
+
+    /// Records which objects the sidecar got at its start with unresolved references.
+    pub fn set_unresolved(&mut self, kind: ApiKind, names: Vec<Arc<str>>) {
+        self.unresolved.retain(|(of_kind, _)| *of_kind != kind);
+        self.unresolved.extend(names.into_iter().map(|name| (kind, name)));
+    }
+
+    pub fn forget_unresolved(&mut self, kind: ApiKind, name: &Arc<str>) {
+        self.unresolved.remove(&(kind, Arc::clone(name)));
+    }
+
+    pub fn has_unresolved(&self, kind: ApiKind, name: &Arc<str>) -> bool {
+        self.unresolved.contains(&(kind, Arc::clone(name)))
+    }
+}

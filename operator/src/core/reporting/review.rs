@@ -1,0 +1,129 @@
+//! Finds the problems of all resources of a namespace: those that the operator meets, and the findings of the rules.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use identity::Namespace;
+use rules::rule::{self, Rule};
+use rules::{Finding, Inventory, Severity};
+
+use super::apps::Apps;
+use super::condition::{Checked, NAMED, Problem, Status, StatusMode};
+use super::manifest::Manifest;
+use super::object_problem::ObjectProblem;
+use crate::core::api_kind::ApiKind;
+use crate::core::encoding::object::Object;
+
+/// Bytes of the manifests that are parsed at the same time. That takes up to forty times as much memory. In a namespace
+/// with more, each resource is checked alone.
+const TOGETHER: usize = 1 << 20;
+
+/// The API server has accepted the object, so these come from CRDs of another release. The operator itself knows more
+/// about Secrets.
+static IGNORED: [&Rule; 6] = [
+    &rule::UNKNOWN_FIELD,
+    &rule::UNKNOWN_API,
+    &rule::MISSING_FIELD,
+    &rule::WRONG_TYPE,
+    &rule::ROUTE_FORMS,
+    &rule::MISSING_SECRET,
+];
+
+/// Kind and name of a resource.
+pub type Name = (ApiKind, Arc<str>);
+
+/// A namespace at one moment.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub namespace: Namespace,
+    pub apps: Apps,
+    pub resources: Vec<Resource>,
+}
+
+#[derive(Debug)]
+pub struct Resource {
+    pub name: Name,
+    pub manifest: Arc<Manifest>,
+    /// The last version that could be read.
+    pub object: Option<Arc<Object>>,
+    pub problem: Option<ObjectProblem>,
+    /// Whether one of its Secrets is being looked up.
+    pub is_waiting: bool,
+}
+
+#[derive(Debug)]
+pub struct Verdict {
+    pub name: Name,
+    pub manifest: Arc<Manifest>,
+    /// The worst first.
+    pub problems: Vec<Problem>,
+    /// `None` while it is not known yet.
+    pub status: Option<Status>,
+}
+
+pub fn review(snapshot: Snapshot, mode: StatusMode) -> Vec<Verdict> {
+    let Snapshot { namespace, apps, resources } = snapshot;
+    let parse = |resource: &Resource| {
+        rules::Object::accepted(serde_json::from_str(&resource.manifest.json).ok()?, namespace.as_str())
+    };
+    let size: usize = resources.iter().map(|resource| resource.manifest.json.len()).sum();
+    let is_small = |resource: &Resource| rules::is_checkable(&resource.manifest.json);
+    let mut together = (size <= TOGETHER && resources.iter().all(is_small))
+        .then(|| analyze(&namespace, &apps, resources.iter().filter_map(parse)));
+    let sidecars = apps.sidecars();
+    let verdict = |resource: Resource| {
+        let (kind, name) = &resource.name;
+        let (found, checked) = match &mut together {
+            Some(all) => (all.remove(&(kind.kind(), name.to_string())).unwrap_or_default(), Checked::Together),
+            None if !is_small(&resource) => (Vec::new(), Checked::Not),
+            None => (problems(&parse(&resource).as_ref().map(rules::check).unwrap_or_default()), Checked::Alone),
+        };
+        let own = resource.problem.as_ref().filter(|own| !resource.manifest.suppresses(own));
+        let own = own.map(ObjectProblem::to_problem);
+        let problems: Vec<Problem> = own.into_iter().chain(found).collect();
+        let count = resource.object.as_ref().map_or(0, |object| sidecars.in_scope(*kind, object));
+        let status = Status::new(mode, &problems, checked, resource.manifest.generation, count);
+        let status = (!resource.is_waiting).then_some(status);
+        Verdict { name: resource.name, manifest: resource.manifest, problems, status }
+    };
+    resources.into_iter().map(verdict).collect()
+}
+
+/// Returns the problems by kind and name.
+fn analyze(
+    namespace: &Namespace,
+    apps: &Apps,
+    objects: impl Iterator<Item = rules::Object>,
+) -> BTreeMap<(rules::Kind, String), Vec<Problem>> {
+    let mut inventory = Inventory::default();
+    inventory.always_check_scopes();
+    objects.for_each(|object| inventory.add(object));
+    for kind in ApiKind::ALL {
+        inventory.mark_listed(kind.kind(), Some(namespace.as_str()));
+    }
+    apps.add_to(&mut inventory, namespace.as_str());
+    let mut found = BTreeMap::new();
+    rules::analyze_each(&inventory, rules::Kind::is_dapr, |object, findings| {
+        found.insert((object.kind(), object.name().to_owned()), problems(&findings));
+    });
+    found
+}
+
+/// The worst first, and one more than a message names.
+fn problems(findings: &[Finding]) -> Vec<Problem> {
+    let of =
+        |severity| findings.iter().filter(move |found| found.severity == severity && !IGNORED.contains(&found.rule));
+    let problem = |found: &Finding| Problem {
+        is_error: found.severity == Severity::Error,
+        reason: reason(found.rule),
+        note: found.summary(),
+    };
+    of(Severity::Error).chain(of(Severity::Warning)).take(NAMED + 1).map(problem).collect()
+}
+
+/// Events take only reasons that live for ever.
+fn reason(rule: &Rule) -> &'static str {
+    static REASONS: LazyLock<BTreeMap<&str, String>> =
+        LazyLock::new(|| rule::ALL.iter().map(|rule| (rule.code, rule.reason())).collect());
+    &REASONS[rule.code]
+}

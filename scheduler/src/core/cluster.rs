@@ -1,0 +1,10 @@
+//! Decisions about the replicas: which of them sidecars get, whose clock counts, who places actors, and when a store is
+//! repaired, cleaned up or raised to a new format.
+
+pub(crate) mod authority;
+pub(crate) mod clock_skew;
+pub(crate) mod hosts;
+pub(crate) mod orphans;
+pub mod recovery;
+pub(crate) mod rollback_window;
+pub(crate) mod room;

@@ -1,0 +1,268 @@
+//! The list of replicas that sidecars get from `WatchHosts`.
+//!
+//! After each change, every sidecar closes all its connections and opens new ones. So the list changes rarely: a
+//! replica that reconnects in time stays in it. But if it has restarted,
+//! [some sidecars](needs_repeats) need the same list again. A replica whose address ends with it
+//! [withdraws](Hosts::withdraw) before it stops.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::scheduler::v1::Host;
+
+use super::authority::{Addresses, Authority, HostList, Listed, OfferState};
+
+/// How long a replica stays in the list after its connection was lost.
+const GRACE: Duration = Duration::from_secs(2);
+/// The same if it only fell silent, as on a busy node. With the silence until then, that makes 8 s.
+const GRACE_OF_SILENT: Duration = Duration::from_millis(6500);
+/// How long the first list waits for all configured replicas.
+const REPLICAS_WAIT_LIMIT: Duration = Duration::from_secs(3);
+
+/// The minor version of grpc-go in a user agent.
+fn grpc_go(user_agent: &str) -> Option<u32> {
+    let version = user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/1."))?;
+    version.split('.').next()?.parse().ok()
+}
+
+/// Whether a sidecar opens no streams before it gets the next list, once a single one has ended: those of 1.16 up to
+/// 1.16.12 and of 1.17 up to 1.17.3. All of them have grpc-go before 1.80, as do some later ones.
+fn needs_repeats(user_agent: &str) -> bool {
+    grpc_go(user_agent).is_some_and(|minor| minor < 80)
+}
+
+/// The list that one sidecar was sent last.
+#[derive(Debug)]
+pub struct SentHosts {
+    needs_repeats: bool,
+    /// Whether it is of 1.19 or later, which has grpc-go 1.83; `None` for other clients.
+    is_of_1_19: Option<bool>,
+    namespace: Option<Arc<str>>,
+    last: Vec<Host>,
+    generations: Vec<u64>,
+}
+
+impl SentHosts {
+    /// `user_agent` of the sidecar, and the `namespace` in its certificate.
+    pub fn new(user_agent: &str, namespace: Option<Arc<str>>) -> Self {
+        let (needs_repeats, is_of_1_19) = (needs_repeats(user_agent), grpc_go(user_agent).map(|minor| minor >= 83));
+        Self { needs_repeats, is_of_1_19, namespace, last: Vec::new(), generations: Vec::new() }
+    }
+
+    /// Returns the hosts that the sidecar gets now; `None` if it gets no message.
+    pub fn next(&mut self, list: &HostList) -> Option<Vec<Host>> {
+        if list.is_stand_in && self.is_of_1_19 == Some(true) {
+            // It would deactivate its actors if the list named another leader.
+            return None;
+        }
+        let hosts = self.hosts(list);
+        let generations =
+            list.replicas.values().map(|replica| replica.generation).filter(|_| self.needs_repeats).collect();
+        let is_due = !hosts.is_empty() && (hosts != self.last || generations != self.generations);
+        (self.last, self.generations) = (hosts, generations);
+        is_due.then(|| self.last.clone())
+    }
+
+    fn hosts(&self, list: &HostList) -> Vec<Host> {
+        // Older sidecars would reconnect for news that they ignore.
+        let reads_authority = self.is_of_1_19 != Some(false);
+        let authority = if reads_authority { list.authority(self.namespace.as_deref()) } else { Authority::Ring };
+        let replicas = list.replicas.iter().map(|(address, replica)| (address, replica.offer.state != OfferState::Off));
+        // Listed whoever places actors, because a change of the addresses cancels the running jobs.
+        let shared = list.shared_address().filter(|address| reads_authority && !list.replicas.contains_key(*address));
+        let host = |(address, has_flag): (&Arc<str>, bool)| Host {
+            address: address.to_string(),
+            leader: authority == Authority::Scheduler(Some(address)),
+            scheduler_placement_enabled: has_flag && authority != Authority::Ring,
+        };
+        replicas.chain(shared.map(|address| (address, true))).map(host).collect()
+    }
+}
+
+/// The list at the leader. Times are uptimes.
+#[derive(Clone, Debug)]
+pub struct Hosts {
+    published: Addresses,
+    /// Replicas that were connected recently: how they are listed, and when.
+    last_seen: BTreeMap<Arc<str>, (Listed, Duration)>,
+    /// Those of them that were lost by silence.
+    silent: BTreeSet<Arc<str>>,
+    /// Whether a replica that has withdrawn is still in `published`.
+    is_urgent: bool,
+    /// Number of replicas in the configuration.
+    configured: usize,
+    started: Duration,
+}
+
+impl Hosts {
+    /// Starts with the list that sidecars have already. `configured` is the number of replicas in the configuration.
+    pub fn new(published: Addresses, configured: usize, now: Duration) -> Self {
+        let last_seen = published.iter().map(|(address, listed)| (address.clone(), (listed.clone(), now))).collect();
+        Self { published, last_seen, silent: BTreeSet::new(), is_urgent: false, configured, started: now }
+    }
+
+    /// The next update leaves this address out, and waits neither for it nor for another replica to return.
+    pub fn withdraw(&mut self, address: &str) {
+        self.last_seen.remove(address);
+        self.is_urgent |= self.published.contains_key(address);
+    }
+
+    /// The replica at this address has not closed its connection, but says nothing.
+    pub fn fell_silent(&mut self, address: Arc<str>) {
+        self.silent.insert(address);
+    }
+
+    /// Updates the list with the connected replicas. Returns it if it changed.
+    pub fn update(
+        &mut self,
+        present: impl IntoIterator<Item = (Arc<str>, Listed)>,
+        now: Duration,
+    ) -> Option<&Addresses> {
+        for (address, listed) in present {
+            self.silent.remove(&address);
+            self.last_seen.insert(address, (listed, now));
+        }
+        let grace = |address: &Arc<str>| if self.silent.contains(address) { GRACE_OF_SILENT } else { GRACE };
+        self.last_seen.retain(|address, (_, seen)| now.saturating_sub(*seen) < grace(address));
+        self.silent.retain(|address| self.last_seen.contains_key(address));
+        let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_LIMIT;
+        // If several replicas have ended their streams, one change is enough.
+        let is_missing_one = self.last_seen.values().any(|(_, seen)| *seen < now);
+        let may_wait = !std::mem::take(&mut self.is_urgent);
+        if self.last_seen.is_empty()
+            || (is_missing_one && may_wait)
+            || (is_early && self.last_seen.len() < self.configured)
+        {
+            return None;
+        }
+        let list: Addresses =
+            self.last_seen.iter().map(|(address, (listed, _))| (address.clone(), listed.clone())).collect();
+        if list == self.published {
+            return None;
+        }
+        self.published = list;
+        Some(&self.published)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::cluster::authority::Offer;
+
+    fn at(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    fn listed(generation: u64) -> Listed {
+        Listed { generation, offer: Offer::default() }
+    }
+
+    fn list(addresses: &[&str]) -> Addresses {
+        addresses.iter().map(|address| ((*address).into(), listed(1))).collect()
+    }
+
+    #[test]
+    fn the_first_list_waits_for_all_replicas_or_for_three_seconds() {
+        let mut hosts = Hosts::new(list(&[]), 3, at(0));
+        assert_eq!(hosts.update(list(&["a"]), at(0)), None);
+        assert_eq!(hosts.update(list(&["a", "b"]), at(2900)), None);
+        assert_eq!(hosts.clone().update(list(&["a", "b", "c"]), at(2950)), Some(&list(&["a", "b", "c"])));
+        assert_eq!(hosts.update(list(&["a", "b"]), at(3000)), Some(&list(&["a", "b"])));
+        assert_eq!(hosts.update(list(&["a", "b"]), at(3100)), None);
+        assert_eq!(hosts.update(list(&["a", "b", "c"]), at(3200)), Some(&list(&["a", "b", "c"])), "one more");
+    }
+
+    #[test]
+    fn a_replica_that_reconnects_in_time_stays_in_the_list() {
+        let mut hosts = Hosts::new(list(&["a", "b"]), 2, at(0));
+        assert_eq!(hosts.update(list(&["a"]), at(1900)), None);
+        assert_eq!(hosts.update(list(&["a", "b"]), at(1950)), None);
+        assert_eq!(hosts.update(list(&["a"]), at(3900)), None);
+        assert_eq!(hosts.update(list(&["a"]), at(3950)), Some(&list(&["a"])));
+    }
+
+    #[test]
+    fn a_silent_replica_stays_longer() {
+        let mut hosts = Hosts::new(list(&["a", "b"]), 2, at(0));
+        hosts.fell_silent("b".into());
+        assert_eq!(hosts.update(list(&["a"]), at(6400)), None);
+        assert_eq!(hosts.clone().update(list(&["a"]), at(6500)), Some(&list(&["a"])));
+        assert_eq!(hosts.update(list(&["a", "b"]), at(6450)), None);
+        assert_eq!(hosts.update(list(&["a"]), at(8450)), Some(&list(&["a"])), "it has closed its connection");
+    }
+
+    #[test]
+    fn a_replica_that_withdraws_leaves_the_list_at_once_unless_it_is_the_last() {
+        let mut hosts = Hosts::new(list(&["a", "b"]), 2, at(0));
+        hosts.withdraw("b");
+        assert_eq!(hosts.update(list(&["a"]), at(1)), Some(&list(&["a"])));
+        hosts.withdraw("a");
+        assert_eq!(hosts.update(list(&[]), at(2)), None);
+    }
+
+    #[test]
+    fn a_withdrawal_does_not_wait_for_another_replica_to_reconnect() {
+        let mut hosts = Hosts::new(list(&["a", "b", "c"]), 3, at(0));
+        hosts.withdraw("b");
+        assert_eq!(hosts.update(list(&["a"]), at(1)), Some(&list(&["a", "c"])));
+    }
+
+    #[test]
+    fn a_replica_that_returns_with_another_address_causes_one_change() {
+        let mut hosts = Hosts::new(list(&["a", "b", "c"]), 3, at(0));
+        assert_eq!(hosts.update(list(&["a", "b", "d"]), at(1000)), None);
+        assert_eq!(hosts.update(list(&["a", "b", "d"]), at(2000)), Some(&list(&["a", "b", "d"])));
+        assert_eq!(hosts.update(list(&[]), at(9000)), None, "sidecars never get an empty list");
+    }
+
+    #[test]
+    fn sidecars_that_need_the_same_list_again_are_recognised() {
+        assert!(needs_repeats("grpc-go/1.73.0") && needs_repeats("grpc-go/1.79.3"));
+        assert!(!needs_repeats("grpc-go/1.82.1") && !needs_repeats("tonic/0.14.9"));
+    }
+
+    #[test]
+    fn only_sidecars_that_need_it_get_the_same_list_again_and_none_gets_an_empty_one() {
+        let messages = |user_agent| {
+            let mut sent = SentHosts::new(user_agent, None);
+            let [first, restarted] = [1, 2].map(|generation| Addresses::from([("a".into(), listed(generation))]));
+            let lists = [list(&[]), first, restarted, list(&["a", "b"])];
+            lists
+                .map(|replicas| sent.next(&HostList { replicas, ..HostList::default() }).map_or(0, |hosts| hosts.len()))
+        };
+        assert_eq!(messages("grpc-go/1.73.0"), [0, 1, 1, 2]);
+        assert_eq!(messages("grpc-go/1.82.1"), [0, 1, 0, 2]);
+    }
+
+    #[test]
+    fn only_sidecars_of_1_19_are_told_who_places_actors() {
+        let messages = |user_agent| {
+            let mut sent = SentHosts::new(user_agent, Some("ns".into()));
+            [OfferState::Waiting, OfferState::Serving, OfferState::Yielded].map(|state| {
+                let replica = Listed { generation: 1, offer: Offer { state, address: Some("any".into()) } };
+                let hosts = sent.next(&HostList { replicas: [("a".into(), replica)].into(), ..HostList::default() });
+                let mark = |is_set, mark| if is_set { mark } else { "" };
+                let show =
+                    |h: Host| [&h.address, mark(h.scheduler_placement_enabled, "+"), mark(h.leader, "!")].concat();
+                hosts.unwrap_or_default().into_iter().map(show).collect::<Vec<_>>().join(" ")
+            })
+        };
+        assert_eq!(messages("grpc-go/1.83.2"), ["a+ any+", "a+ any+!", "a any"]);
+        assert_eq!([messages("grpc-go/1.82.1"), messages("grpc-go/1.73.0")], [["a", "", ""]; 2]);
+        let stand_in = HostList { replicas: list(&["a"]), is_stand_in: true, ..HostList::default() };
+        let gets_it = |user_agent| SentHosts::new(user_agent, None).next(&stand_in).is_some();
+        assert_eq!(["grpc-go/1.83.2", "grpc-go/1.73.0"].map(gets_it), [false, true]);
+    }
+
+    #[test]
+    fn the_same_list_is_sent_once_more_after_replicas_have_ended_their_streams() {
+        let mut hosts = Hosts::new(list(&["a", "b", "c"]), 3, at(0));
+        let mut present = Addresses::from([("a".into(), listed(2))]);
+        assert_eq!(hosts.update(present.clone(), at(250)), None);
+        present.extend([("b".into(), listed(1)), ("c".into(), listed(2))]);
+        assert_eq!(hosts.update(present.clone(), at(500)), Some(&present));
+        assert_eq!(hosts.update(present, at(750)), None);
+    }
+}

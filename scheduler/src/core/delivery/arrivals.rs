@@ -1,0 +1,69 @@
+//! When jobs were stored. daprd dates the steps of a workflow back to its start, so their due times do not tell how long
+//! they have waited. The store has no such time, but the versions of jobs only rise.
+
+use jiff::Timestamp;
+
+use crate::core::model::job::Version;
+
+/// The time of a job is later than the true one by at most its age divided by this, and the time between two notes.
+const PRECISION: i32 = 16;
+
+/// Versions with a time by which they were stored, in ascending order. A year needs a few hundred.
+#[derive(Debug, Default)]
+pub struct Arrivals(Vec<(Version, Timestamp)>);
+
+impl Arrivals {
+    /// `last` is the version of the job that was stored last.
+    pub fn note(&mut self, last: Version, now: Timestamp) {
+        // The store was replaced, or the clock went back.
+        self.0.retain(|(version, time)| *version <= last && *time <= now);
+        if self.0.last().is_none_or(|(version, _)| *version < last) {
+            self.0.push((last, now));
+        }
+        // The jobs of a dropped note get the time of the next one.
+        let mut at = 1;
+        while let Some(&[(_, before), _, (_, next)]) = self.0.get(at - 1..at + 2) {
+            if next.duration_since(before) < now.duration_since(next) / PRECISION {
+                self.0.remove(at);
+            } else {
+                at += 1;
+            }
+        }
+    }
+
+    pub fn all(&self) -> &[(Version, Timestamp)] {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> Timestamp {
+        Timestamp::from_second(second.cast_signed()).unwrap()
+    }
+
+    #[test]
+    fn few_notes_tell_the_age_of_every_job_of_a_day_and_never_overstate_it() {
+        let (mut arrivals, end) = (Arrivals::default(), 86_400);
+        for second in (0..=end).step_by(5) {
+            arrivals.note(Version(second), at(second));
+        }
+        assert!(arrivals.all().len() < 300, "{}", arrivals.all().len());
+        for second in (0..=end).step_by(7) {
+            let (_, time) = arrivals.all().iter().find(|(version, _)| version.0 >= second).unwrap();
+            assert!((at(second)..=at(second + 5 + (end - second) / 16)).contains(time), "{second}: {time}");
+        }
+    }
+
+    #[test]
+    fn an_idle_store_keeps_its_first_time_and_a_replaced_one_loses_it() {
+        let mut arrivals = Arrivals::default();
+        arrivals.note(Version(7), at(1));
+        arrivals.note(Version(7), at(900));
+        assert_eq!(arrivals.all(), [(Version(7), at(1))]);
+        arrivals.note(Version(3), at(905));
+        assert_eq!(arrivals.all(), [(Version(3), at(905))]);
+    }
+}

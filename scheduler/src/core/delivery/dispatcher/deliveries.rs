@@ -1,0 +1,106 @@
+//! Deliveries under way, on the streams of all replicas. A job usually has one at a time.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use crate::core::delivery::streams::StreamId;
+use crate::core::model::job::{Job, Trigger, Version};
+use crate::core::model::key::Audience;
+use crate::core::state::sizes::subtract;
+
+#[derive(Debug)]
+pub struct Delivery {
+    /// A [stub](Job::stub).
+    pub job: Arc<Job>,
+    pub stream: StreamId,
+    /// The job was replaced, deleted or settled meanwhile. The result only makes room for other jobs.
+    pub is_stale: bool,
+}
+
+/// A job that is under way.
+#[derive(Debug, Default)]
+struct Running {
+    /// Number of its deliveries.
+    deliveries: usize,
+    /// The current state of the job in the log, if it is due. It waits until the deliveries have ended.
+    next: Option<Arc<Job>>,
+}
+
+#[derive(Debug, Default)]
+pub struct Deliveries {
+    under_way: BTreeMap<Trigger, Delivery>,
+    running: HashMap<Version, Running>,
+    by_audience: HashMap<Audience, usize>,
+    by_namespace: HashMap<Arc<str>, usize>,
+}
+
+impl Deliveries {
+    pub fn start(&mut self, delivery: Delivery) {
+        let trigger = delivery.job.trigger();
+        self.running.entry(trigger.version).or_default().deliveries += 1;
+        let audience = &delivery.job.spec.target.audience;
+        *self.by_audience.entry(audience.clone()).or_default() += 1;
+        *self.by_namespace.entry(audience.namespace.clone()).or_default() += 1;
+        self.under_way.insert(trigger, delivery);
+    }
+
+    /// Ends a delivery. Also returns the current state of its job, if that waited for this end.
+    pub fn finish(&mut self, trigger: &Trigger) -> Option<(Delivery, Option<Arc<Job>>)> {
+        let delivery = self.under_way.remove(trigger)?;
+        let audience = &delivery.job.spec.target.audience;
+        subtract(&mut self.by_audience, audience, 1);
+        subtract(&mut self.by_namespace, &audience.namespace, 1);
+        let Entry::Occupied(mut running) = self.running.entry(trigger.version) else { return Some((delivery, None)) };
+        running.get_mut().deliveries -= 1;
+        let next = if running.get().deliveries == 0 { running.remove().next } else { None };
+        Some((delivery, next))
+    }
+
+    pub fn count(&self) -> usize {
+        self.under_way.len()
+    }
+
+    /// Number of the deliveries of an audience, and of its namespace.
+    pub fn count_of(&self, audience: &Audience) -> (usize, usize) {
+        let own = self.by_audience.get(audience).copied().unwrap_or_default();
+        (own, self.by_namespace.get(&audience.namespace).copied().unwrap_or_default())
+    }
+
+    pub fn has(&self, trigger: &Trigger) -> bool {
+        self.under_way.contains_key(trigger)
+    }
+
+    /// The job has changed in the log. Returns whether this delivery is under way.
+    pub fn set_stale(&mut self, trigger: &Trigger) -> bool {
+        let Some(delivery) = self.under_way.get_mut(trigger) else { return false };
+        (delivery.job, delivery.is_stale) = (delivery.job.emptied(), true);
+        true
+    }
+
+    /// Whether a job has any delivery.
+    pub fn is_running(&self, version: Version) -> bool {
+        self.running.contains_key(&version)
+    }
+
+    /// Keeps a due job until its deliveries have ended.
+    pub fn set_next(&mut self, job: Arc<Job>) {
+        let running = self.running.entry(job.version).or_default();
+        running.next = Some(job);
+    }
+
+    /// Removes a job that waits for the end of its deliveries. Returns whether it did.
+    pub fn remove_next(&mut self, job: &Job) -> bool {
+        let next = self.running.get_mut(&job.version).map(|running| &mut running.next);
+        next.and_then(|next| next.take_if(|next| next.trigger() == job.trigger())).is_some()
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Delivery> {
+        self.under_way.values()
+    }
+
+    /// Jobs that wait for the end of their deliveries.
+    pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.running.values().filter_map(|running| running.next.as_ref())
+    }
+}

@@ -1,0 +1,84 @@
+//! Conditions that hold after every step. Tests and the simulation check them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use super::Dispatcher;
+use crate::core::delivery::limiter::LimitKey;
+use crate::core::delivery::streams::StreamId;
+use crate::core::model::job::{Job, Version};
+use crate::core::model::key::Audience;
+
+/// An invariant that does not hold.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Violation {
+    #[error("{0:?} waits in two places, or while it is under way")]
+    Twice(Version),
+    #[error("the deliveries of {0:?} differ from those that are under way")]
+    UnderWay(StreamId),
+    #[error("the queue of {0:?} does not become ready although the job could be delivered")]
+    Forgotten(Version),
+    #[error("limits count {counted} deliveries instead of {under_way}")]
+    Count { counted: usize, under_way: usize },
+    #[error("{0} has room, but jobs wait for it")]
+    HeldBack(String),
+}
+
+impl Dispatcher {
+    /// All jobs that wait in memory.
+    pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.held.values().chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
+    }
+
+    /// All jobs that are under way.
+    pub fn delivered(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.deliveries.all().map(|delivery| &delivery.job)
+    }
+
+    pub fn check(&self) -> Result<(), Violation> {
+        let mut seen = BTreeSet::new();
+        let under_way = self.deliveries.all().filter(|delivery| !delivery.is_stale).map(|delivery| &delivery.job);
+        for job in self.waiting().chain(under_way) {
+            if !seen.insert(job.version) {
+                return Err(Violation::Twice(job.version));
+            }
+        }
+        let of_streams: BTreeSet<_> = self.streams.under_way().collect();
+        let of_deliveries: BTreeSet<_> =
+            self.deliveries.all().map(|delivery| (delivery.stream, delivery.job.trigger())).collect();
+        if let Some((stream, _)) = of_streams.symmetric_difference(&of_deliveries).next() {
+            return Err(Violation::UnderWay(*stream));
+        }
+        self.check_turns()?;
+        self.check_limits()
+    }
+
+    fn check_turns(&self) -> Result<(), Violation> {
+        let has_stream = |audience: &Audience| self.streams.next(audience).is_some();
+        let is_served = |audience: &Audience| {
+            let awaits_import = self.import.as_ref().is_some_and(|(_, waiting)| waiting.contains(audience));
+            let is_crowded = self.crowded.get(&audience.namespace).is_some_and(|all| all.contains(audience));
+            has_stream(audience) && self.limiter.has_room(&LimitKey::of_type(audience)) && !awaits_import && !is_crowded
+        };
+        self.queues.forgotten(is_served).map_or(Ok(()), |version| Err(Violation::Forgotten(version)))
+    }
+
+    fn check_limits(&self) -> Result<(), Violation> {
+        let mut under_way = HashMap::<LimitKey, usize>::new();
+        for limit in self.deliveries.all().flat_map(|delivery| LimitKey::all(&delivery.job.spec)) {
+            *under_way.entry(limit).or_default() += 1;
+        }
+        let counts = self.limiter.counts();
+        if counts != under_way {
+            return Err(Violation::Count { counted: counts.values().sum(), under_way: under_way.values().sum() });
+        }
+        // Jobs may wait although there is room: an earlier one was admitted, and its delivery admits the next.
+        for (limit, first) in self.limiter.with_room() {
+            let is_admitted = |job: &Arc<Job>| LimitKey::of_job(job) == *limit && job.trigger() < *first;
+            if !self.queues.jobs().any(is_admitted) {
+                return Err(Violation::HeldBack(format!("{limit:?}")));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! Jobs that wait for their time, for a stream, or for the limit of their actor type.
+//!
+//! Each audience has its own queue. A queue becomes ready when its first job is due, and when a stream or a limit for
+//! which it may wait has changed. Namespaces take turns with their ready queues. So an app or a namespace with many due
+//! jobs delays others only by one delivery at a time.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+use super::fair_queue::FairQueue;
+use crate::core::model::job::{Job, Trigger, Version};
+use crate::core::model::key::Audience;
+use crate::core::state::sizes::subtract;
+
+/// Jobs by their next delivery, the earliest first.
+pub(in crate::core) type Queue = BTreeMap<Trigger, Arc<Job>>;
+
+#[derive(Debug, Default)]
+struct AudienceQueue {
+    jobs: Queue,
+    /// Of `jobs`, in bytes.
+    size: usize,
+    /// Key of its entry in `timers`.
+    timer: Option<Timestamp>,
+    is_ready: bool,
+}
+
+impl AudienceQueue {
+    fn remove(&mut self, trigger: &Trigger, sizes: &mut HashMap<Arc<str>, usize>) -> Option<Arc<Job>> {
+        let job = self.jobs.remove(trigger)?;
+        self.size -= job.spec.inline_size();
+        subtract(sizes, &job.spec.target.audience.namespace, job.spec.inline_size());
+        Some(job)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(in crate::core) struct JobQueues {
+    queues: HashMap<Audience, AudienceQueue>,
+    /// Of the queues of each namespace, in bytes.
+    sizes: HashMap<Arc<str>, usize>,
+    /// When queues become ready.
+    timers: BTreeSet<(Timestamp, Audience)>,
+    /// Audiences of the ready queues, by namespace.
+    ready: FairQueue<Audience>,
+}
+
+impl JobQueues {
+    pub fn insert(&mut self, job: Arc<Job>) {
+        let (audience, due) = (job.spec.target.audience.clone(), job.progress.due);
+        let queue = self.queues.entry(audience.clone()).or_default();
+        queue.remove(&job.trigger(), &mut self.sizes);
+        queue.size += job.spec.inline_size();
+        *self.sizes.entry(audience.namespace.clone()).or_default() += job.spec.inline_size();
+        queue.jobs.insert(job.trigger(), job);
+        self.wake_at(&audience, due);
+    }
+
+    /// Removes a job, and returns whether it was here.
+    pub fn remove(&mut self, job: &Job) -> bool {
+        let audience = &job.spec.target.audience;
+        let queue = self.queues.get_mut(audience);
+        let was_here = queue.is_some_and(|queue| queue.remove(&job.trigger(), &mut self.sizes).is_some());
+        self.tidy(audience);
+        was_here
+    }
+
+    /// Removes all jobs of an audience.
+    pub fn clear(&mut self, audience: &Audience) {
+        if let Some(queue) = self.queues.get_mut(audience) {
+            subtract(&mut self.sizes, &audience.namespace, queue.size);
+            (queue.jobs, queue.size) = (Queue::new(), 0);
+        }
+        self.tidy(audience);
+    }
+
+    /// Takes the last job of a queue, if the others have at least `most` bytes.
+    pub fn take_excess(&mut self, audience: &Audience, most: usize) -> Option<Arc<Job>> {
+        let queue = self.queues.get_mut(audience).filter(|queue| queue.size > most)?;
+        let last = queue.jobs.last_key_value().filter(|(_, job)| queue.size - job.spec.inline_size() >= most);
+        queue.remove(&last.map(|(last, _)| *last)?, &mut self.sizes)
+    }
+
+    pub fn first(&self, audience: &Audience) -> Option<&Arc<Job>> {
+        Some(self.queues.get(audience)?.jobs.first_key_value()?.1)
+    }
+
+    /// Size of the jobs of an audience in bytes.
+    pub fn size(&self, audience: &Audience) -> usize {
+        self.queues.get(audience).map_or(0, |queue| queue.size)
+    }
+
+    /// Size of the jobs of a namespace in bytes.
+    pub fn size_of_namespace(&self, namespace: &str) -> usize {
+        self.sizes.get(namespace).copied().unwrap_or_default()
+    }
+
+    /// Makes a queue ready at `due`, unless it becomes ready earlier.
+    fn wake_at(&mut self, audience: &Audience, due: Timestamp) {
+        let Some(queue) = self.queues.get_mut(audience) else { return };
+        if queue.is_ready || queue.timer.is_some_and(|at| at <= due) {
+            return;
+        }
+        if let Some(at) = queue.timer.replace(due) {
+            self.timers.remove(&(at, audience.clone()));
+        }
+        self.timers.insert((due, audience.clone()));
+    }
+
+    /// Makes a queue ready now, because something changed for it.
+    pub fn wake(&mut self, audience: &Audience) {
+        let Some(queue) = self.queues.get_mut(audience) else { return };
+        if !mem::replace(&mut queue.is_ready, true) {
+            self.ready.push(&audience.namespace, 1, audience.clone());
+        }
+    }
+
+    /// The audience of the next ready queue. The queue is not ready again until one of its jobs is taken, or until
+    /// [`Self::wake`].
+    pub fn next(&mut self, now: Timestamp) -> Option<Audience> {
+        while self.timers.first().is_some_and(|(at, _)| *at <= now)
+            && let Some((_, audience)) = self.timers.pop_first()
+        {
+            if let Some(queue) = self.queues.get_mut(&audience) {
+                queue.timer = None;
+            }
+            self.wake(&audience);
+        }
+        let audience = self.ready.pop()?;
+        if let Some(queue) = self.queues.get_mut(&audience) {
+            queue.is_ready = false;
+        }
+        self.tidy(&audience);
+        Some(audience)
+    }
+
+    /// Takes the first job of a queue if it is due, and plans when the queue is ready again.
+    pub fn take_due(&mut self, audience: &Audience, now: Timestamp) -> Option<Arc<Job>> {
+        let queue = self.queues.get_mut(audience)?;
+        let first = queue.jobs.first_key_value().map(|(first, _)| *first);
+        let due = first.filter(|first| first.due <= now).and_then(|first| queue.remove(&first, &mut self.sizes));
+        match queue.jobs.first_key_value().map(|(next, _)| next.due) {
+            Some(next) if next <= now => self.wake(audience),
+            Some(next) => self.wake_at(audience, next),
+            None => self.tidy(audience),
+        }
+        due
+    }
+
+    /// Forgets a queue without jobs. A ready one is forgotten when [`Self::next`] returns it.
+    fn tidy(&mut self, audience: &Audience) {
+        let is_over = |queue: &AudienceQueue| queue.jobs.is_empty() && !queue.is_ready;
+        if self.queues.get(audience).is_some_and(is_over)
+            && let Some(AudienceQueue { timer: Some(at), .. }) = self.queues.remove(audience)
+        {
+            self.timers.remove(&(at, audience.clone()));
+        }
+    }
+
+    /// When the next queue is ready; in the past if there is one already.
+    pub fn next_at(&self) -> Option<Timestamp> {
+        if self.ready.is_empty() { self.timers.first().map(|(at, _)| *at) } else { Some(Timestamp::MIN) }
+    }
+
+    /// How many jobs of an audience are due.
+    pub fn count_due(&self, audience: &Audience, now: Timestamp) -> usize {
+        let Some(queue) = self.queues.get(audience) else { return 0 };
+        queue.jobs.keys().take_while(|next| next.due <= now).count()
+    }
+
+    pub fn jobs(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.queues.values().flat_map(|queue| queue.jobs.values())
+    }
+
+    /// A job whose queue never becomes ready although its audience could be served.
+    pub fn forgotten(&self, is_served: impl Fn(&Audience) -> bool) -> Option<Version> {
+        self.queues.iter().find_map(|(audience, queue)| {
+            let (first, _) = queue.jobs.first_key_value()?;
+            let becomes_ready = queue.is_ready || queue.timer.is_some_and(|at| at <= first.due);
+            (!becomes_ready && is_served(audience)).then_some(first.version)
+        })
+    }
+}

@@ -1,0 +1,276 @@
+//! Concurrency limits. Reminders under way are counted for their actor type and for their concurrency key.
+//!
+//! While the limit of an actor type is reached, its jobs wait in their [queue](super::job_queues). A job whose
+//! concurrency key has reached its limit waits here, so that it does not delay jobs with other keys. Only the first
+//! ones wait as stubs. Of the others just the triggers are in memory, and they are read again when their turn comes.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::{iter, mem};
+
+use jiff::Timestamp;
+
+use super::job_queues::Queue;
+use super::streams::{Limit, Watch};
+use crate::core::model::job::{Job, Spec, Trigger};
+use crate::core::model::key::{Audience, Recipients};
+use crate::core::state::job_view::{Limited, Portion, Read};
+use crate::core::state::sizes::subtract;
+
+/// Jobs that wait for one limit as stubs. More are read when half of them have started.
+const HEAD: usize = 64;
+
+/// What a limit counts: the reminders of an actor type, or only those with a concurrency key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(in crate::core) struct LimitKey {
+    pub audience: Audience,
+    pub concurrency_key: Option<Arc<str>>,
+}
+
+impl LimitKey {
+    pub fn of_type(audience: &Audience) -> Self {
+        Self { audience: audience.clone(), concurrency_key: None }
+    }
+
+    /// The limit of a job's concurrency key. Without one, it is the limit of the actor type.
+    pub fn of_job(job: &Job) -> Self {
+        Self { audience: job.spec.target.audience.clone(), concurrency_key: job.spec.concurrency_key.clone() }
+    }
+
+    /// All limits that count a job. Jobs of apps have none.
+    pub fn all(spec: &Spec) -> impl Iterator<Item = Self> {
+        let audience = spec.target.audience.clone();
+        let count = if matches!(audience.recipients, Recipients::ActorType(_)) { 2 } else { 0 };
+        let keys = iter::once(None).chain(spec.concurrency_key.clone().map(Some));
+        keys.take(count).map(move |concurrency_key| Self { audience: audience.clone(), concurrency_key })
+    }
+}
+
+impl From<&Limit> for LimitKey {
+    fn from(Limit { audience, concurrency_key, most: _ }: &Limit) -> Self {
+        Self { audience: audience.clone(), concurrency_key: concurrency_key.clone() }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    /// How many streams declare each limit. The lowest one counts: while a limit is changed, sidecars differ.
+    limits: BTreeMap<u32, usize>,
+    under_way: usize,
+    waiting: Queue,
+    /// The jobs that come after those in `waiting`.
+    overflow: BTreeSet<Trigger>,
+    is_reading: bool,
+    /// When the limit was reached last.
+    full_until: Option<Timestamp>,
+    throttled: u64,
+}
+
+impl Usage {
+    fn count_waiting(&self) -> usize {
+        self.waiting.len() + self.overflow.len()
+    }
+
+    fn is_full(&self) -> bool {
+        self.limits.first_key_value().is_some_and(|(most, _)| self.under_way >= *most as usize)
+    }
+}
+
+/// The state of a concurrency limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LimitState {
+    /// The actor type. For the limit of a concurrency key, a colon and the key follow.
+    pub name: String,
+    /// Number of counted deliveries under way.
+    pub under_way: usize,
+    /// Number of due jobs that wait because of the limit.
+    pub waiting: usize,
+    /// Number of deliveries so far that had to wait.
+    pub throttled: u64,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::core) struct Limiter {
+    usage: BTreeMap<LimitKey, Usage>,
+    /// Number of the waiting jobs.
+    sizes: HashMap<Audience, usize>,
+    /// No limited job may start, because it is not known yet how many are under way.
+    is_closed: bool,
+}
+
+impl Limiter {
+    /// Lets no limited job start before [`Self::open`].
+    pub fn closed() -> Self {
+        Self { is_closed: true, ..Self::default() }
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// Lets limited jobs start, and returns the limits for which some may wait.
+    pub fn open(&mut self) -> Vec<LimitKey> {
+        if mem::take(&mut self.is_closed) { self.usage.keys().cloned().collect() } else { Vec::new() }
+    }
+
+    /// Adds the limits of a stream.
+    pub fn add_limits(&mut self, watch: &Watch) {
+        for limit in &watch.limits {
+            *self.usage.entry(limit.into()).or_default().limits.entry(limit.most).or_default() += 1;
+        }
+    }
+
+    /// Removes the limits of a stream. [`Self::next`] then returns what may start.
+    pub fn remove_limits(&mut self, watch: &Watch) {
+        for limit in &watch.limits {
+            let key = LimitKey::from(limit);
+            let Some(usage) = self.usage.get_mut(&key) else { continue };
+            let streams = usage.limits.entry(limit.most).or_default();
+            *streams = streams.saturating_sub(1);
+            usage.limits.retain(|_, streams| *streams > 0);
+            self.tidy(&key);
+        }
+    }
+
+    pub fn has_room(&self, key: &LimitKey) -> bool {
+        self.usage.get(key).is_none_or(|usage| usage.limits.is_empty() || !(self.is_closed || usage.is_full()))
+    }
+
+    /// Counts a delivery that starts.
+    pub fn start(&mut self, job: &Job) {
+        for key in LimitKey::all(&job.spec) {
+            let usage = self.usage.entry(key).or_default();
+            usage.under_way += 1;
+            usage.throttled += u64::from(usage.full_until.is_some_and(|until| job.progress.due < until));
+        }
+    }
+
+    /// Stops counting a delivery.
+    pub fn finish(&mut self, spec: &Spec, now: Timestamp) {
+        for key in LimitKey::all(spec) {
+            if let Some(usage) = self.usage.get_mut(&key) {
+                if usage.is_full() {
+                    usage.full_until = Some(now);
+                }
+                usage.under_way -= 1;
+            }
+            self.tidy(&key);
+        }
+    }
+
+    /// Keeps a job whose concurrency key has reached its limit.
+    pub fn hold_back(&mut self, job: &Arc<Job>) {
+        *self.sizes.entry(job.spec.target.audience.clone()).or_default() += 1;
+        let Usage { waiting, overflow, .. } = self.usage.entry(LimitKey::of_job(job)).or_default();
+        if overflow.first().is_some_and(|first| *first < job.trigger()) {
+            overflow.insert(job.trigger());
+            return;
+        }
+        waiting.insert(job.trigger(), job.stub());
+        if waiting.len() > HEAD {
+            overflow.extend(waiting.pop_last().map(|(last, _)| last));
+        }
+    }
+
+    /// Asks for the next jobs of a limit, if few of them are in memory.
+    pub fn plan_read(&mut self, key: &LimitKey) -> Option<Read> {
+        let usage = self.usage.get_mut(key).filter(|usage| !usage.is_reading && usage.waiting.len() <= HEAD / 2)?;
+        let from = *usage.overflow.first()?;
+        usage.is_reading = true;
+        let triggers = usage.overflow.iter().take(HEAD - usage.waiting.len()).copied().collect();
+        let only = Some(Limited { concurrency_key: key.concurrency_key.clone(), triggers });
+        Some(Read { audience: key.audience.clone(), number: 0, from, until: Timestamp::MAX, most: usize::MAX, only })
+    }
+
+    /// Takes the answer to [`Self::plan_read`]. Returns its limit.
+    pub fn received(&mut self, Portion { read, jobs, .. }: Portion) -> Option<LimitKey> {
+        let key = LimitKey { audience: read.audience, concurrency_key: read.only?.concurrency_key };
+        let usage = self.usage.get_mut(&key)?;
+        usage.is_reading = false;
+        // Those that have changed meanwhile are in `overflow` no more.
+        for job in jobs.into_iter().filter(|job| usage.overflow.remove(&job.trigger())) {
+            usage.waiting.insert(job.trigger(), job);
+        }
+        Some(key)
+    }
+
+    /// Number of the waiting jobs of an audience.
+    pub fn size(&self, audience: &Audience) -> usize {
+        self.sizes.get(audience).copied().unwrap_or_default()
+    }
+
+    /// Removes a waiting job. Returns whether there was one.
+    pub fn remove(&mut self, job: &Job) -> bool {
+        let key = LimitKey::of_job(job);
+        let Some(usage) = self.usage.get_mut(&key) else { return false };
+        if usage.waiting.remove(&job.trigger()).is_none() && !usage.overflow.remove(&job.trigger()) {
+            return false;
+        }
+        subtract(&mut self.sizes, &key.audience, 1);
+        self.tidy(&key);
+        true
+    }
+
+    /// Removes all waiting jobs of an audience.
+    pub fn clear(&mut self, audience: &Audience) {
+        self.sizes.remove(audience);
+        let own = self.usage.range_mut(LimitKey::of_type(audience)..).take_while(|(key, _)| key.audience == *audience);
+        let clear = |(key, usage): (&LimitKey, &mut Usage)| {
+            usage.waiting.clear();
+            usage.overflow.clear();
+            key.clone()
+        };
+        for key in own.map(clear).collect::<Vec<_>>() {
+            self.tidy(&key);
+        }
+    }
+
+    /// The first job that waits for a limit, if there is room again.
+    pub fn next(&mut self, key: &LimitKey) -> Option<Arc<Job>> {
+        if !self.has_room(key) {
+            return None;
+        }
+        let (_, job) = self.usage.get_mut(key)?.waiting.pop_first()?;
+        subtract(&mut self.sizes, &key.audience, 1);
+        self.tidy(key);
+        Some(job)
+    }
+
+    fn tidy(&mut self, key: &LimitKey) {
+        let is_unused = |usage: &Usage| usage.under_way == 0 && usage.limits.is_empty() && usage.count_waiting() == 0;
+        if self.usage.get(key).is_some_and(is_unused) {
+            self.usage.remove(key);
+        }
+    }
+
+    /// All limits. `due` counts the jobs of an actor type that wait in their queue.
+    pub fn states(&self, due: impl Fn(&Audience) -> usize) -> Vec<LimitState> {
+        let limited = self.usage.iter().filter(|(_, usage)| !usage.limits.is_empty());
+        let state = |(LimitKey { audience, concurrency_key }, usage): (&LimitKey, &Usage)| {
+            let (Recipients::ActorType(kind) | Recipients::App(kind)) = &audience.recipients;
+            let Usage { under_way, throttled, .. } = *usage;
+            let (name, waiting) = match concurrency_key {
+                Some(key) => (format!("{kind}:{key}"), usage.count_waiting()),
+                None => (kind.to_string(), if usage.is_full() { due(audience) } else { 0 }),
+            };
+            LimitState { name, under_way, waiting, throttled }
+        };
+        limited.map(state).collect()
+    }
+
+    pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.usage.values().flat_map(|usage| usage.waiting.values())
+    }
+
+    /// Limits that have room although jobs wait for them, with the first of these jobs.
+    pub fn with_room(&self) -> impl Iterator<Item = (&LimitKey, &Trigger)> {
+        let with_room = self.usage.iter().filter(|(key, _)| self.has_room(key));
+        with_room.filter_map(|(key, usage)| Some((key, usage.waiting.first_key_value()?.0)))
+    }
+
+    /// How many deliveries each limit counts.
+    pub fn counts(&self) -> HashMap<LimitKey, usize> {
+        let counts = self.usage.iter().map(|(key, usage)| (key.clone(), usage.under_way));
+        counts.filter(|(_, under_way)| *under_way > 0).collect()
+    }
+}

@@ -1,0 +1,268 @@
+//! The streams of all replicas, and which of them gets the next delivery.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
+use std::time::Duration;
+
+use actor_owner::{Actor, ActorHost, REPLICATION_FACTOR};
+
+use crate::core::cluster::authority::{Authority, HostList};
+use crate::core::model::job::Trigger;
+use crate::core::model::key::{Audience, Recipients, Target};
+
+/// With more hosts, finding the owner of an actor would delay other jobs for too long.
+const MOST_HOSTS: usize = 1024;
+
+/// Identifies a stream in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StreamId {
+    /// Raft node id of the replica that serves it.
+    pub replica: u64,
+    /// Counts the streams of the replica since its process started.
+    pub number: u64,
+}
+
+/// Limits how many jobs of an audience are under way at the same time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limit {
+    pub audience: Audience,
+    /// If given, the limit only counts jobs with this key.
+    pub concurrency_key: Option<Arc<str>>,
+    /// For all streams of all replicas together.
+    pub most: u32,
+}
+
+/// What a sidecar accepts on a stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Watch {
+    pub audiences: Vec<Audience>,
+    pub limits: Vec<Limit>,
+    /// Where the sidecar hosts actors. Those before 1.19 do not tell.
+    pub actor_address: Option<Arc<str>>,
+}
+
+#[derive(Debug)]
+pub(in crate::core) struct Stream {
+    pub watch: Arc<Watch>,
+    pub under_way: BTreeSet<Trigger>,
+    is_paused: bool,
+    /// The uptime from which it counts as ended, unless its replica reports it again.
+    lost_until: Option<Duration>,
+}
+
+/// Streams that take jobs one after another.
+#[derive(Debug, Default)]
+struct RoundRobin {
+    streams: BTreeSet<StreamId>,
+    /// The one that got the last delivery.
+    last: Option<StreamId>,
+}
+
+impl RoundRobin {
+    fn next(&self, congested: &BTreeSet<u64>) -> Option<StreamId> {
+        let after_last = self.last.map_or(Bound::Unbounded, Bound::Excluded);
+        self.first_from(after_last, congested).or_else(|| self.first_from(Bound::Unbounded, congested))
+    }
+
+    fn first_from(&self, mut from: Bound<StreamId>, congested: &BTreeSet<u64>) -> Option<StreamId> {
+        loop {
+            let next = self.streams.range::<StreamId, _>((from, Bound::Unbounded)).next().copied()?;
+            if !congested.contains(&next.replica) {
+                return Some(next);
+            }
+            from = Bound::Excluded(*ids_of(next.replica).end());
+        }
+    }
+}
+
+/// The streams that take the jobs of an audience now.
+#[derive(Debug, Default)]
+struct Takers {
+    all: RoundRobin,
+    /// For an actor type: those with an address, by address.
+    hosts: BTreeMap<Arc<str>, (Arc<ActorHost>, RoundRobin)>,
+    /// Number of the streams in `hosts`.
+    addressed: usize,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::core) struct Streams {
+    open: BTreeMap<StreamId, Stream>,
+    orders: HashMap<Audience, Takers>,
+    /// With the number of streams that name each.
+    hosts: HashMap<Arc<str>, (Arc<ActorHost>, usize)>,
+    /// Tells by which hash the actors of a namespace are placed.
+    list: HostList,
+    /// Replicas that get no deliveries for now.
+    congested: BTreeSet<u64>,
+}
+
+impl Streams {
+    /// Adds a paused stream. Returns the earlier state of a stream with the same id.
+    pub fn open(&mut self, id: StreamId, watch: &Arc<Watch>) -> Option<Stream> {
+        let known = self.close(id);
+        let stream = Stream { watch: watch.clone(), under_way: BTreeSet::new(), is_paused: true, lost_until: None };
+        self.open.insert(id, stream);
+        if let Some(address) = &watch.actor_address {
+            self.hosts
+                .entry(address.clone())
+                .or_insert_with(|| (ActorHost::new(address.clone(), REPLICATION_FACTOR).into(), 0))
+                .1 += 1;
+        }
+        known
+    }
+
+    pub fn close(&mut self, id: StreamId) -> Option<Stream> {
+        let stream = self.open.remove(&id)?;
+        for audience in &stream.watch.audiences {
+            leave(&mut self.orders, audience, id, &stream.watch);
+        }
+        if let Some(address) = &stream.watch.actor_address
+            && let Some((_, streams)) = self.hosts.get_mut(address)
+        {
+            *streams -= 1;
+            if *streams == 0 {
+                self.hosts.remove(address);
+            }
+        }
+        Some(stream)
+    }
+
+    /// Lets a stream take its turns if it takes jobs now, and no turns otherwise.
+    fn update_order(&mut self, id: StreamId) {
+        let Some(stream) = self.open.get(&id) else { return };
+        for audience in &stream.watch.audiences {
+            if stream.is_paused || stream.lost_until.is_some() {
+                leave(&mut self.orders, audience, id, &stream.watch);
+            } else {
+                let Takers { all, hosts, addressed } = self.orders.entry(audience.clone()).or_default();
+                all.streams.insert(id);
+                let host = stream.watch.actor_address.as_ref().and_then(|address| self.hosts.get_key_value(address));
+                if let (Recipients::ActorType(_), Some((address, (host, _)))) = (&audience.recipients, host) {
+                    let (_, own) =
+                        hosts.entry(address.clone()).or_insert_with(|| (host.clone(), RoundRobin::default()));
+                    *addressed += usize::from(own.streams.insert(id));
+                }
+            }
+        }
+    }
+
+    /// Stops deliveries to a stream.
+    pub fn pause(&mut self, id: StreamId) {
+        if let Some(stream) = self.open.get_mut(&id) {
+            stream.is_paused = true;
+            self.update_order(id);
+        }
+    }
+
+    /// Allows deliveries to a stream. Returns what it accepts.
+    pub fn resume(&mut self, id: StreamId) -> Option<Arc<Watch>> {
+        let stream = self.open.get_mut(&id)?;
+        stream.is_paused = false;
+        let watch = stream.watch.clone();
+        self.update_order(id);
+        Some(watch)
+    }
+
+    /// Adds a delivery to a stream.
+    pub fn add_delivery(&mut self, id: StreamId, trigger: Trigger) {
+        if let Some(stream) = self.open.get_mut(&id) {
+            stream.under_way.insert(trigger);
+        }
+    }
+
+    /// Removes a delivery from a stream.
+    pub fn remove_delivery(&mut self, id: StreamId, trigger: &Trigger) {
+        if let Some(stream) = self.open.get_mut(&id) {
+            stream.under_way.remove(trigger);
+        }
+    }
+
+    /// The stream whose turn it is for an audience.
+    pub fn next(&self, audience: &Audience) -> Option<StreamId> {
+        self.orders.get(audience)?.all.next(&self.congested)
+    }
+
+    /// Whether there are streams for an audience, also at congested replicas.
+    pub fn has_any(&self, audience: &Audience) -> bool {
+        self.orders.contains_key(audience)
+    }
+
+    pub fn set_list(&mut self, list: HostList) {
+        self.list = list;
+    }
+
+    pub fn set_congested(&mut self, replica: u64, is_congested: bool) {
+        if is_congested {
+            self.congested.insert(replica);
+        } else {
+            self.congested.remove(&replica);
+        }
+    }
+
+    /// Returns the stream that gets a job: one of the host that owns its actor, or else `next`. Any other host would
+    /// forward the reminder. Records the choice, so that the next job goes to another stream.
+    pub fn take_turn(&mut self, target: &Target, next: StreamId) -> StreamId {
+        let Some(Takers { all, hosts, addressed }) = self.orders.get_mut(&target.audience) else { return next };
+        if (2..=MOST_HOSTS).contains(&hosts.len()) && *addressed == all.streams.len() {
+            let actor = match self.list.authority(Some(&target.audience.namespace)) {
+                Authority::Ring => Actor::on_ring(&target.actor_id),
+                Authority::Scheduler(_) => Actor::Rendezvous(&target.actor_id),
+            };
+            if let Some((_, own)) = hosts.values_mut().min_by_key(|(host, _)| host.rank(actor))
+                && let Some(stream) = own.next(&self.congested)
+            {
+                return *own.last.insert(stream);
+            }
+        }
+        *all.last.insert(next)
+    }
+
+    /// Stops deliveries to the streams of a replica until it reports them again, and returns them. They may stay open
+    /// for a while after each loss of the connection, so the last loss counts.
+    pub fn lose(&mut self, replica: u64, until: Duration) -> BTreeSet<StreamId> {
+        self.congested.remove(&replica);
+        let lost = self.of_replica(replica);
+        for id in &lost {
+            if let Some(stream) = self.open.get_mut(id) {
+                stream.lost_until = Some(until);
+            }
+            self.update_order(*id);
+        }
+        lost
+    }
+
+    pub fn of_replica(&self, replica: u64) -> BTreeSet<StreamId> {
+        self.open.range(ids_of(replica)).map(|(id, _)| *id).collect()
+    }
+
+    pub fn is_lost(&self, id: StreamId, until: Duration) -> bool {
+        self.open.get(&id).is_some_and(|stream| stream.lost_until == Some(until))
+    }
+
+    pub fn under_way(&self) -> impl Iterator<Item = (StreamId, Trigger)> {
+        self.open.iter().flat_map(|(id, stream)| stream.under_way.iter().map(move |trigger| (*id, *trigger)))
+    }
+}
+
+fn leave(orders: &mut HashMap<Audience, Takers>, audience: &Audience, id: StreamId, watch: &Watch) {
+    let Some(Takers { all, hosts, addressed }) = orders.get_mut(audience) else { return };
+    all.streams.remove(&id);
+    if let Some(address) = &watch.actor_address
+        && let Some((_, own)) = hosts.get_mut(address)
+        && own.streams.remove(&id)
+    {
+        *addressed -= 1;
+        if own.streams.is_empty() {
+            hosts.remove(address);
+        }
+    }
+    if all.streams.is_empty() {
+        orders.remove(audience);
+    }
+}
+
+fn ids_of(replica: u64) -> RangeInclusive<StreamId> {
+    StreamId { replica, number: 0 }..=StreamId { replica, number: u64::MAX }
+}

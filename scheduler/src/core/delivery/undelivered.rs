@@ -1,0 +1,94 @@
+//! Counts due jobs that no sidecar can take. They stay on the disk, so the dispatcher does not know them.
+
+use std::collections::{BTreeMap, HashMap};
+
+use jiff::Timestamp;
+
+use crate::core::model::key::{Audience, Recipients};
+use crate::core::model::reserved_types::app_of_workflows;
+use crate::core::state::job_view::JobView;
+
+/// Largest number of jobs that are counted for an audience, and for all together.
+const MOST_EACH: usize = 10_000;
+const MOST: usize = 100_000;
+/// The most apps and actor types that are reported for a namespace, and for all. Tenants choose their names.
+const NAMED_EACH: usize = 100;
+const NAMED: usize = 2_000;
+
+/// Due jobs of an app, or due reminders of an actor type. The steps of workflows count as jobs of their app.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    pub audience: Audience,
+    pub jobs: usize,
+}
+
+/// The due jobs of each audience without a stream, at the last count.
+#[derive(Debug, Default)]
+pub struct Undelivered(HashMap<Audience, usize>);
+
+impl Undelivered {
+    /// Returns how many more jobs than at the last count are due for each of the `audiences`, which have no stream.
+    pub fn count(&mut self, jobs: &JobView, audiences: Vec<Audience>, now: Timestamp) -> Vec<(Audience, usize)> {
+        let (known, mut room, mut added) = (std::mem::take(&mut self.0), MOST, Vec::new());
+        for audience in audiences {
+            let before = known.get(&audience).copied().unwrap_or_default();
+            let due = if room > 0 { jobs.due(&audience, now).take(MOST_EACH).count() } else { before };
+            room = room.saturating_sub(due);
+            if due > before {
+                added.push((audience.clone(), due - before));
+            }
+            self.0.insert(audience, due);
+        }
+        added
+    }
+
+    /// If there are too many, each namespace keeps those with the most jobs.
+    pub fn waiting(&self) -> Vec<Waiting> {
+        let mut sums = BTreeMap::<Audience, usize>::new();
+        for (audience, due) in self.0.iter().filter(|(_, due)| **due > 0) {
+            let recipients = match app_of_workflows(audience) {
+                Some((_, "retentioner")) => continue,
+                Some((app_id, _)) => Recipients::App(app_id.into()),
+                None => audience.recipients.clone(),
+            };
+            *sums.entry(Audience { namespace: audience.namespace.clone(), recipients }).or_default() += due;
+        }
+        let mut all: Vec<_> = sums.into_iter().map(|(audience, jobs)| Waiting { audience, jobs }).collect();
+        let mut ranked = Vec::new();
+        for of_namespace in all.chunk_by_mut(|one, next| one.audience.namespace == next.audience.namespace) {
+            of_namespace.sort_by_key(|waiting| std::cmp::Reverse(waiting.jobs));
+            ranked.extend(of_namespace.iter().take(NAMED_EACH).cloned().enumerate());
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().take(NAMED).map(|(_, waiting)| waiting).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_type(namespace: &str, name: &str) -> Audience {
+        Audience { namespace: namespace.into(), recipients: Recipients::ActorType(name.into()) }
+    }
+
+    #[test]
+    fn the_steps_of_workflows_count_for_their_app_but_their_clean_up_does_not() {
+        let cart = Audience { namespace: "shop".into(), recipients: Recipients::App("cart".into()) };
+        let internal = |kind| of_type("shop", &format!("dapr.internal.shop.cart.{kind}"));
+        let due =
+            [(cart.clone(), 1), (internal("workflow"), 2), (internal("activity"), 4), (internal("retentioner"), 8)];
+        let due = due.into_iter().chain([(of_type("shop", "Cart"), 3), (of_type("shop", "Idle"), 0)]);
+        let expected = [Waiting { audience: cart, jobs: 7 }, Waiting { audience: of_type("shop", "Cart"), jobs: 3 }];
+        assert_eq!(Undelivered(due.collect()).waiting(), expected);
+    }
+
+    #[test]
+    fn invented_actor_types_hide_no_other_namespace() {
+        let invented = (0..30).flat_map(|at| (0..150).map(move |name| of_type(&format!("a{at}"), &name.to_string())));
+        let due = invented.map(|audience| (audience, 9)).chain([(of_type("z", "Cart"), 1)]);
+        let waiting = Undelivered(due.collect()).waiting();
+        assert_eq!(waiting.len(), NAMED);
+        assert!(waiting.iter().any(|one| &*one.audience.namespace == "z"));
+    }
+}

@@ -1,0 +1,9 @@
+//! What a job is: the request for it, its key, and the plan of its ticks. Start reading at `job`.
+
+pub mod job;
+pub mod key;
+pub mod plan;
+pub mod point_in_time;
+pub mod request;
+pub mod reserved_types;
+pub mod selection;

@@ -1,0 +1,60 @@
+//! Who may use the reminders of workflows, whose actor types are reserved for one app.
+
+use identity::may_host;
+
+use super::key::{Audience, Recipients};
+
+/// Beginning of these actor types.
+const RESERVED: &str = "dapr.internal.";
+/// The last parts of the actor types that the workflow engine of daprd registers for an app.
+const OF_WORKFLOWS: [&str; 4] = ["workflow", "activity", "executor", "retentioner"];
+/// Beginning of the name of a reminder that carries the result of an activity.
+const ACTIVITY_RESULT: &str = "activity-result-";
+
+/// The text is upstream's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("actor type {actor_type} is not allowed for app ID {app_id} in namespace {namespace}")]
+pub struct ForeignType {
+    actor_type: String,
+    app_id: String,
+    namespace: String,
+}
+
+impl ForeignType {
+    /// Fails if the type is reserved for another app.
+    pub fn check(actor_type: &str, namespace: &str, app_id: &str) -> Result<(), Self> {
+        if may_host(actor_type, namespace, app_id) {
+            return Ok(());
+        }
+        let cut = |text| runtime::log_limiter::cut(text).to_owned();
+        Err(Self { actor_type: cut(actor_type), app_id: cut(app_id), namespace: cut(namespace) })
+    }
+}
+
+/// Whether these are the reminders that drive the workflows and activities of an app.
+pub(in crate::core) fn is_of_workflows(audience: &Audience) -> bool {
+    let Recipients::ActorType(name) = &audience.recipients else { return false };
+    name.starts_with(RESERVED) && name.rsplit_once('.').is_some_and(|(_, kind)| OF_WORKFLOWS.contains(&kind))
+}
+
+/// The audiences of the turns and activities of an app's workflows. Their other reminders only clean up.
+pub fn workflow_audiences(namespace: &str, app_id: &str) -> [Audience; 2] {
+    ["workflow", "activity"].map(|kind| {
+        let recipients = Recipients::ActorType(format!("{RESERVED}{namespace}.{app_id}.{kind}").into());
+        Audience { namespace: namespace.into(), recipients }
+    })
+}
+
+/// The app that such a type belongs to, and its last part.
+pub(in crate::core) fn app_of_workflows(audience: &Audience) -> Option<(&str, &str)> {
+    let Recipients::ActorType(name) = &audience.recipients else { return None };
+    name.strip_prefix(RESERVED)?.strip_prefix(&*audience.namespace)?.strip_prefix('.')?.rsplit_once('.')
+}
+
+/// Whether every app of the namespace may create this reminder, unless it exists. An activity of one app leaves its
+/// result in this way for a workflow of another (docs/compatibility/scheduler.md#keys).
+pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str) -> bool {
+    let of_app = actor_type.strip_prefix(RESERVED).and_then(|rest| rest.strip_prefix(namespace));
+    let app_id = of_app.and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".workflow"));
+    app_id.is_some() && name.starts_with(ACTIVITY_RESULT)
+}

@@ -1,0 +1,373 @@
+//! All jobs and their progress.
+//!
+//! Raft's state machine applies [`JobRecord`]s in log order. Everything that depends on a clock, a parser or random
+//! numbers is decided before a record is proposed, so that replicas of different builds have the same state.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use prost::Message as _;
+use proto::jobs::v1::{Header, UnusedUpload};
+
+use super::idempotency::{RecentRequests, RequestId};
+use super::job_view::JobView;
+use super::rows::Rows;
+use super::sizes::{NoRoom, Quotas, Sizes, Usage, subtract};
+use super::{encoding, layout};
+use crate::core::model::job::{Job, PART, Spec, Trigger, Upload, UploadId, Version};
+use crate::core::model::key::{self, Audience, Target};
+use crate::core::model::plan::{Begin, Plan, Progress};
+use crate::core::model::request::Request;
+
+/// What happens to a job that already has the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Existing {
+    /// The new job replaces it.
+    Replace,
+    /// The new job is refused.
+    Keep,
+}
+
+/// A change that all replicas apply in the same order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JobRecord {
+    Put {
+        spec: Arc<Spec>,
+        /// The first tick. `None` if there is none; then nothing is stored.
+        progress: Option<Progress>,
+        existing: Existing,
+        /// If a record with this id has stored a job before, this one changes nothing.
+        request: Option<RequestId>,
+    },
+    /// The key of a job.
+    Delete(Arc<str>),
+    /// A delivery has ended. This has an effect only if it is the current delivery of the job.
+    Settle {
+        key: Arc<str>,
+        trigger: Trigger,
+        /// The next delivery; `None` deletes the job.
+        progress: Option<Progress>,
+    },
+    /// The next part of the content of a large job, whose `Put` follows the last one.
+    Part { upload: UploadId, namespace: Arc<str>, data: Arc<[u8]> },
+    /// No job will have these parts.
+    Discard(UploadId),
+}
+
+impl JobRecord {
+    /// Key of the changed job.
+    pub fn key(&self) -> Option<&str> {
+        match self {
+            Self::Put { spec, .. } => Some(&spec.key),
+            Self::Delete(key) | Self::Settle { key, .. } => Some(key),
+            Self::Part { .. } | Self::Discard(_) => None,
+        }
+    }
+
+    /// The job that is stored.
+    pub fn spec(&self) -> Option<&Arc<Spec>> {
+        let Self::Put { spec, progress, .. } = self else { return None };
+        // A deletion needs no room.
+        (progress.is_some() || !spec.content.is_empty() || spec.upload.is_some()).then_some(spec)
+    }
+
+    /// The same change, which has no effect when `request` is repeated.
+    ///
+    /// Only a `Put` has an id in all releases. So a deletion becomes the `Put` of an empty job without a tick.
+    #[must_use]
+    pub fn once(mut self, request: RequestId) -> Self {
+        if let Self::Delete(key) = &self
+            && let Some(target) = Target::before(key)
+        {
+            let plan = Plan { request: Request::default(), begin: Begin::After(Timestamp::UNIX_EPOCH), expiry: None };
+            let spec =
+                Spec { key: key.clone(), target, concurrency_key: None, plan, content: Arc::default(), upload: None };
+            self = Self::Put { spec: spec.into(), progress: None, existing: Existing::Replace, request: None };
+        }
+        if let Self::Put { spec, request: id, .. } = &mut self {
+            id.get_or_insert(request.for_job(&spec.key));
+        }
+        self
+    }
+
+    /// Namespace of the changed job.
+    pub fn namespace(&self) -> &str {
+        if let Self::Part { namespace, .. } = self { namespace } else { key::namespace(self.key().unwrap_or_default()) }
+    }
+
+    /// Takes the content out of a `Put`, and returns the records that must come before it instead.
+    pub fn take_parts(&mut self, id: UploadId) -> impl Iterator<Item = Self> + use<> {
+        let (mut content, mut namespace): (Arc<[u8]>, Arc<str>) = Default::default();
+        if let Self::Put { spec, .. } = self {
+            let spec = Arc::make_mut(spec);
+            (content, namespace) = (std::mem::take(&mut spec.content), spec.target.audience.namespace.clone());
+            spec.upload = Some(Upload { id, size: content.len() }).filter(|upload| upload.size > 0);
+        }
+        (0..content.len()).step_by(PART).map(move |from| {
+            let data = content[from..content.len().min(from + PART)].into();
+            Self::Part { upload: id, namespace: namespace.clone(), data }
+        })
+    }
+}
+
+/// A job before and after a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub before: Option<Arc<Job>>,
+    pub after: Option<Arc<Job>>,
+}
+
+impl Change {
+    /// The change without the content that was stored before it.
+    #[must_use]
+    pub fn without_old_content(self) -> Self {
+        let is_old = |job: &Job| self.before.as_ref().is_some_and(|before| before.version == job.version);
+        let after = self.after.map(|job| if is_old(&job) { job.stub() } else { job });
+        Self { before: self.before.as_ref().map(Job::stub), after }
+    }
+}
+
+/// The key is taken, and the request does not overwrite.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("job already exists: '{0}'")]
+pub struct AlreadyExists(pub Arc<str>);
+
+/// Reads like a [`JobView`].
+#[derive(Clone, Debug, Default)]
+pub struct Jobs {
+    view: JobView,
+    requests: RecentRequests,
+    /// Size of the jobs and of the unused uploads, by namespace and in total.
+    sizes: HashMap<Arc<str>, usize>,
+    size: usize,
+    /// Namespace and size of the uploads that no job has yet.
+    uploads: BTreeMap<UploadId, (Arc<str>, usize)>,
+}
+
+impl Deref for Jobs {
+    type Target = JobView;
+
+    fn deref(&self) -> &JobView {
+        &self.view
+    }
+}
+
+impl Jobs {
+    /// Continues with the rows that there were when [`Self::header`] was called.
+    pub fn open(rows: Rows, header: Header) -> Self {
+        let size = |(namespace, size): (String, u64)| (namespace.into(), size.try_into().unwrap_or(usize::MAX));
+        let sizes: HashMap<_, _> = header.sizes.into_iter().map(size).collect();
+        let upload = |UnusedUpload { upload, namespace }| {
+            let Upload { id, size } = encoding::read_upload(upload.unwrap_or_default());
+            (id, (namespace.into(), size))
+        };
+        Self {
+            view: JobView { rows, last_version: Version(header.last_version) },
+            requests: header.requests.into_iter().map(RequestId).collect(),
+            size: sizes.values().sum(),
+            sizes,
+            uploads: header.uploads.into_iter().map(upload).collect(),
+        }
+    }
+
+    /// Everything that is not in the rows.
+    pub fn header(&self) -> Header {
+        let upload = |(id, (namespace, size)): (&UploadId, &(Arc<str>, usize))| UnusedUpload {
+            upload: Some(encoding::write_upload(Upload { id: *id, size: *size })),
+            namespace: namespace.to_string(),
+        };
+        Header {
+            last_version: self.view.last_version.0,
+            requests: self.requests.ids().map(|request| request.0).collect(),
+            sizes: self.sizes.iter().map(|(namespace, size)| (namespace.to_string(), *size as u64)).collect(),
+            uploads: self.uploads.iter().map(upload).collect(),
+            ..Header::default()
+        }
+    }
+
+    /// Adds a job of a snapshot in format 1.
+    pub fn restore(&mut self, job: Job) {
+        self.change(None, Some(job));
+    }
+
+    /// The jobs as they are now.
+    pub fn view(&self) -> JobView {
+        self.view.clone()
+    }
+
+    /// For checkpoints.
+    pub fn rows_mut(&mut self) -> &mut Rows {
+        &mut self.view.rows
+    }
+
+    /// The size of all jobs; see [`Spec::size`].
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    /// All namespaces with jobs.
+    pub fn namespaces(&self) -> BTreeSet<Arc<str>> {
+        self.sizes.keys().cloned().collect()
+    }
+
+    /// The uploads that no job has yet.
+    pub fn unused_uploads(&self) -> impl Iterator<Item = UploadId> {
+        self.uploads.keys().copied()
+    }
+
+    /// Whether all parts of the job's content are there, if it has any.
+    pub fn has_parts(&self, spec: &Spec) -> bool {
+        spec.upload.is_none_or(|upload| self.uploads.get(&upload.id).is_some_and(|(_, size)| *size == upload.size))
+    }
+
+    /// Checks whether there is room for jobs besides `others`, which are stored with them. Adds all of them to
+    /// `others`, or none. A job that replaces another one needs only the difference.
+    pub fn make_room<'a>(
+        &self,
+        specs: impl IntoIterator<Item = &'a Spec>,
+        others: &mut Sizes,
+        quotas: &Quotas,
+    ) -> Result<(), NoRoom> {
+        let mut added = Vec::new();
+        for spec in specs {
+            let audience = &spec.target.audience;
+            let used = Usage {
+                total: self.size,
+                namespace: self.sizes.get(&audience.namespace).copied().unwrap_or_default(),
+                audience: if quotas.limits_each() { self.size_of(audience) } else { 0 },
+            };
+            let used = used + others.usage(audience);
+            let is_largest = || self.sizes.values().all(|size| *size <= used.namespace);
+            // The parts of an upload already count for the store.
+            let check = |former: usize| {
+                let more = |size: usize| size.saturating_sub(former);
+                quotas.check(spec, (used, is_largest), more(spec.inline_size()), more(spec.size()))
+            };
+            let room = check(0).or_else(|no_room| check(self.get(&spec.key).ok_or(no_room)?.spec.size()));
+            if let Err(no_room) = room {
+                for (audience, size) in added {
+                    others.subtract(audience, size);
+                }
+                return Err(no_room);
+            }
+            others.add(audience, spec.inline_size());
+            added.push((audience, spec.inline_size()));
+        }
+        Ok(())
+    }
+
+    /// Applies a record. A repeated request, and a late or repeated settlement, change nothing.
+    pub fn apply(&mut self, record: JobRecord) -> Result<Option<Change>, AlreadyExists> {
+        match record {
+            JobRecord::Put { spec, progress, existing, request } => {
+                let upload = spec.upload;
+                let stored = self.put(spec, progress, existing, request);
+                if let Some(unused) = upload {
+                    self.discard(unused.id);
+                }
+                stored
+            }
+            JobRecord::Delete(key) => Ok(self.change(self.get(&key), None)),
+            JobRecord::Settle { key, trigger, progress } => {
+                let Some(job) = self.get(&key).filter(|job| job.trigger() == trigger) else { return Ok(None) };
+                let after = progress.map(|progress| Job { progress, ..Job::clone(&job) });
+                Ok(self.change(Some(job), after))
+            }
+            JobRecord::Part { upload, namespace, data } => {
+                let (namespace, size) = self.uploads.entry(upload).or_insert((namespace, 0));
+                *self.sizes.entry(namespace.clone()).or_default() += data.len();
+                let part = *size / PART;
+                (*size, self.size) = (*size + data.len(), self.size + data.len());
+                self.view.rows.set(layout::part(upload, part).into(), Some(data), false);
+                Ok(None)
+            }
+            JobRecord::Discard(upload) => {
+                self.discard(upload);
+                Ok(None)
+            }
+        }
+    }
+
+    fn put(
+        &mut self,
+        spec: Arc<Spec>,
+        progress: Option<Progress>,
+        existing: Existing,
+        request: Option<RequestId>,
+    ) -> Result<Option<Change>, AlreadyExists> {
+        if request.is_some_and(|request| self.requests.has(request)) || !self.has_parts(&spec) {
+            return Ok(None);
+        }
+        let before = self.get(&spec.key);
+        if before.is_some() && existing == Existing::Keep {
+            return Err(AlreadyExists(spec.key.clone()));
+        }
+        if let Some(request) = request {
+            self.requests.add(request);
+        }
+        if let Some(used) = spec.upload.filter(|_| progress.is_some()) {
+            self.take_upload(used.id);
+        }
+        self.view.last_version.0 += 1;
+        let version = self.view.last_version;
+        Ok(self.change(before, progress.map(|progress| Job { spec, version, progress, omitted: 0 })))
+    }
+
+    /// Removes an upload from the unused ones.
+    fn take_upload(&mut self, id: UploadId) -> Option<Upload> {
+        let (namespace, size) = self.uploads.remove(&id)?;
+        self.size -= size;
+        subtract(&mut self.sizes, &namespace, size);
+        Some(Upload { id, size })
+    }
+
+    fn discard(&mut self, id: UploadId) {
+        if let Some(upload) = self.take_upload(id) {
+            self.remove_parts(upload);
+        }
+    }
+
+    fn remove_parts(&mut self, Upload { id, size }: Upload) {
+        for part in 0..size.div_ceil(PART) {
+            self.view.rows.set(layout::part(id, part).into(), None, true);
+        }
+    }
+
+    /// Replaces the rows of a job.
+    fn change(&mut self, before: Option<Arc<Job>>, after: Option<Job>) -> Option<Change> {
+        let after = after.map(Arc::new);
+        let rows = &mut self.view.rows;
+        let value = after.as_ref().map(|job| encoding::write_job(job).encode_to_vec().into());
+        rows.set(layout::job(&before.as_ref().or(after.as_ref())?.spec.key).into(), value, before.is_some());
+        let due = |job: &Job| layout::due(&job.spec.target.audience, &job.trigger()).into();
+        if let Some(job) = &before {
+            rows.set(due(job), None, true);
+        }
+        if let Some(job) = &after {
+            rows.set(due(job), Some(job.spec.key.as_bytes().into()), false);
+        }
+        let version = |job: &Option<Arc<Job>>| job.as_ref().map(|job| job.version);
+        if version(&before) != version(&after) {
+            if let Some(job) = &after {
+                self.count(&job.spec.target.audience, job.spec.size(), 0);
+            }
+            if let Some(job) = &before {
+                self.count(&job.spec.target.audience, 0, job.spec.size());
+                job.spec.upload.into_iter().for_each(|upload| self.remove_parts(upload));
+            }
+        }
+        Some(Change { before, after })
+    }
+
+    fn count(&mut self, audience: &Audience, more: usize, less: usize) {
+        self.size = self.size + more - less;
+        *self.sizes.entry(audience.namespace.clone()).or_default() += more;
+        subtract(&mut self.sizes, &audience.namespace, less);
+        let former = self.size_of(audience);
+        let size = (former + more).saturating_sub(less) as u64;
+        let value = (size > 0).then(|| size.to_be_bytes().into());
+        self.view.rows.set(layout::size(audience).into(), value, former > 0);
+    }
+}

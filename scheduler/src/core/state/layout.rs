@@ -1,0 +1,119 @@
+//! The keys of the rows in format 2. The first byte tells the kind.
+//!
+//! | key | value |
+//! |---|---|
+//! | `d`, audience, due time, version | key of the job |
+//! | `h` | `Header` |
+//! | `j`, key of a job | `Job` |
+//! | `l`, namespace | its table of actor hosts, as JSON |
+//! | `m` | which entries of the log the rows include |
+//! | `p`, upload, number | a part of the content of a large job |
+//! | `s`, audience | size of its jobs |
+
+use jiff::Timestamp;
+
+use super::rows::end_of;
+use crate::core::model::job::{Trigger, UploadId, Version};
+use crate::core::model::key::{Audience, Recipients};
+
+pub const HEADER: &[u8] = b"h";
+pub const META: &[u8] = b"m";
+/// Common prefixes of all jobs, and of the rows that order them by time.
+pub const JOBS: &[u8] = b"j";
+pub const DUE: &[u8] = b"d";
+/// Common prefix of the sizes of all audiences.
+pub(in crate::core) const SIZES: &[u8] = b"s";
+/// Comes after all keys.
+pub const END: &[u8] = b"\xff";
+
+pub(in crate::core) fn job(key: &str) -> Vec<u8> {
+    [JOBS, key.as_bytes()].concat()
+}
+
+pub fn ledger(namespace: &str) -> Vec<u8> {
+    [b"l", namespace.as_bytes()].concat()
+}
+
+/// The common prefix of all ledgers, and the first key after them.
+pub fn all_ledgers() -> (Vec<u8>, Vec<u8>) {
+    (ledger(""), end_of(&ledger("")))
+}
+
+pub fn part(upload: UploadId, number: usize) -> Vec<u8> {
+    [b"p".as_slice(), &upload.0.to_be_bytes(), &(number as u64).to_be_bytes()].concat()
+}
+
+pub(in crate::core) fn size(audience: &Audience) -> Vec<u8> {
+    of_audience(b's', audience)
+}
+
+/// The audience of a key that [`size`] made.
+pub(in crate::core) fn read_size(key: &[u8]) -> Option<Audience> {
+    let mut names = key.strip_prefix(SIZES)?.split(|byte| *byte == u8::MAX).map(str::from_utf8);
+    let (namespace, (of, name)) = (names.next()?.ok()?.into(), names.next()?.ok()?.split_at_checked(1)?);
+    let recipients = if of == "a" { Recipients::App(name.into()) } else { Recipients::ActorType(name.into()) };
+    Some(Audience { namespace, recipients })
+}
+
+/// Common prefix of the rows that order the jobs of an audience by time.
+pub(in crate::core) fn all_due(audience: &Audience) -> Vec<u8> {
+    of_audience(DUE[0], audience)
+}
+
+pub(in crate::core) fn due(audience: &Audience, trigger: &Trigger) -> Vec<u8> {
+    let mut key = all_due(audience);
+    // Without its sign, so that earlier times have lower bytes.
+    key.extend((trigger.due.as_nanosecond() ^ i128::MIN).to_be_bytes());
+    key.extend(trigger.version.0.to_be_bytes());
+    key
+}
+
+/// The place in time of a key that [`due`] made.
+pub(in crate::core) fn read_due(key: &[u8]) -> Option<Trigger> {
+    let (rest, version) = key.split_last_chunk()?;
+    let due = Timestamp::from_nanosecond(i128::from_be_bytes(*rest.last_chunk()?) ^ i128::MIN).ok()?;
+    Some(Trigger::at(due, Version(u64::from_be_bytes(*version))))
+}
+
+/// No text has the byte 255, which ends each name.
+fn of_audience(kind: u8, Audience { namespace, recipients }: &Audience) -> Vec<u8> {
+    let (of, name) = match recipients {
+        Recipients::App(id) => (b'a', id),
+        Recipients::ActorType(name) => (b't', name),
+    };
+    [&[kind], namespace.as_bytes(), &[u8::MAX, of], name.as_bytes(), &[u8::MAX]].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn audience() -> Audience {
+        Audience { namespace: "ns".into(), recipients: Recipients::ActorType("t".into()) }
+    }
+
+    #[test]
+    fn keys_have_the_order_of_due_times() {
+        let times = [Timestamp::MIN, Timestamp::constant(-1, -5), Timestamp::UNIX_EPOCH, Timestamp::MAX];
+        let triggers = times.map(|time| Trigger::at(time, Version(7)));
+        let keys = triggers.map(|trigger| due(&audience(), &trigger));
+        assert!(keys.is_sorted());
+        assert_eq!(keys.map(|key| read_due(&key)), triggers.map(Some));
+    }
+
+    /// With other bytes a new release could not find the jobs of existing clusters.
+    #[test]
+    fn keys_keep_their_encoding() {
+        let trigger = Trigger::at(Timestamp::constant(0, 258), Version(7));
+        assert_eq!(
+            due(&audience(), &trigger),
+            b"dns\xfftt\xff\x80\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x07"
+        );
+        assert_eq!(size(&audience()), b"sns\xfftt\xff");
+        assert_eq!((read_size(&size(&audience())), ledger("ns")), (Some(audience()), b"lns".to_vec()));
+        assert_eq!(
+            (job("key"), part(UploadId(1), 2)),
+            (b"jkey".to_vec(), b"p\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02".to_vec())
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! `/readyz`: whether there is a leader with a majority, and it has all jobs.
+//!
+//! `/healthz` only shows that the process runs. The readiness probe of the pod is `/healthz?member`, which is also 200
+//! if there is no leader: Kubernetes would otherwise not continue the update of the StatefulSet.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use serde::Serialize;
+
+use crate::core::Room;
+use crate::replica::Replica;
+use crate::storage::limits::Limits;
+
+#[derive(Serialize)]
+struct Readiness {
+    #[serde(flatten)]
+    status: raft::Status,
+    /// Whether the jobs of upstream's scheduler were taken over, if there were any.
+    complete: bool,
+    /// Number of those that could not be used.
+    omitted: u64,
+    /// Format of the store.
+    format: u32,
+    health: &'static str,
+    /// Why the store of this replica needs a repair.
+    damage: Option<String>,
+    room: Room,
+    /// Whether this replica stays out of elections, because it dropped the end of its log.
+    abstains: bool,
+}
+
+pub fn routes(replica: Replica, limits: Limits) -> Router {
+    Router::new().route("/readyz", get(readyz)).with_state((replica, limits))
+}
+
+async fn readyz(State((replica, limits)): State<(Replica, Limits)>) -> Response {
+    let (complete, omitted) = replica.machine.with(|state| (state.is_complete(), state.omitted()));
+    let (status, format, damage) = (replica.node.status(), replica.format(), replica.faults.damage());
+    let (room, abstains) = (limits.space().room(), status.abstains);
+    let readiness =
+        Readiness { status, complete, omitted, format, health: replica.node.health().name(), damage, room, abstains };
+    let is_ready = readiness.status.quorum && readiness.complete;
+    let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (code, Json(readiness)).into_response()
+}

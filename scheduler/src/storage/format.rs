@@ -1,0 +1,53 @@
+//! Raises the format of the cluster. Earlier releases cannot read the store afterwards, so a cluster that was upgraded
+//! keeps its format until the newest is asked for or needed, or all replicas have been able to read it for a day.
+
+use std::time::Duration;
+
+use raft::Durable as _;
+use runtime::{BoxError, CancellationToken};
+use tokio::time::Instant;
+
+use crate::core::WayBack;
+use crate::replica::{Replica, clock};
+use crate::storage::codec;
+use crate::storage::replicated_state::ReplicatedState;
+
+/// Interval at which the other replicas are asked for their formats.
+const SURVEY_INTERVAL: Duration = Duration::from_mins(1);
+/// Interval of attempts once the newest format is wanted. Actors wait for it.
+const INTERVAL: Duration = Duration::from_millis(500);
+const NEWEST: u32 = ReplicatedState::NEWEST_FORMAT;
+
+/// Raises the format if this replica leads, and all replicas can read a newer one.
+pub async fn raise(replica: &Replica) {
+    let current = replica.format();
+    if current == NEWEST || !replica.leads() {
+        return;
+    }
+    let format = replica.node.common_format().await.min(NEWEST);
+    if format > current && replica.node.propose(codec::raise(format).into()).await.is_ok() {
+        tracing::info!(format, "format of the store raised: earlier releases cannot read it any more");
+    }
+}
+
+pub async fn run(replica: Replica, stop: CancellationToken) -> Result<(), BoxError> {
+    let work = async {
+        let (mut way_back, mut next_survey) = (WayBack::default(), Instant::now());
+        while replica.format() < NEWEST {
+            if replica.wants_newest_format() {
+                raise(&replica).await;
+            } else if Instant::now() >= next_survey && replica.node.status().quorum {
+                next_survey = Instant::now() + SURVEY_INTERVAL;
+                let are_all_upgraded = replica.node.readable_format().await.map(|format| format >= NEWEST);
+                if way_back.has_closed(are_all_upgraded, clock::read().uptime) {
+                    replica.want_newest_format();
+                }
+            }
+            // Nothing announces that a replica was upgraded.
+            replica.node.tick(INTERVAL).await;
+        }
+    };
+    stop.run_until_cancelled(work).await;
+    stop.cancelled().await;
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! The size limits of jobs on this replica: those of its flags, of the volumes, and of its memory.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft::{LogLimits, MAX_SNAPSHOT};
+use runtime::resources;
+use tokio::time::Instant;
+
+use crate::core::{Quotas, Room, Space};
+use crate::grpc::status::Refusal;
+use crate::repair;
+use crate::storage::ballast;
+use crate::storage::paths::folder_of;
+use crate::storage::replicated_state::FORMAT_2;
+
+/// Bytes of the volume for each byte of jobs. They are there twice while a snapshot arrives or their files are merged.
+/// The rest is for the reserve, for deleted jobs, and for the log.
+const ON_DISK: u64 = 3;
+/// The same in format 1, whose file has two snapshots at times, each with up to twice its size.
+const ON_DISK_IN_FORMAT_1: u64 = 8;
+/// Bytes of memory for each byte of jobs that are in memory at once.
+const IN_MEMORY: u64 = 4;
+/// Largest size of jobs in one message. Even if encoding lengthens them, they fit into a snapshot of format 1.
+const MAX_IN_MEMORY: usize = MAX_SNAPSHOT / 8 * 7;
+/// The log that is kept for replicas that are behind, and how much of the volume it may take while one catches up.
+const LOG_KEPT: u64 = 64 << 20;
+const LOG_SHARE: u64 = 10;
+/// Each entry of the log also takes some memory.
+const MAX_LOG: u64 = 1 << 30;
+/// For how long the volume of a follower counts after its last report.
+const REPORT_HOLDS: Duration = Duration::from_secs(10);
+
+/// Clones share what is known of the volumes.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// Of a single job.
+    pub job: usize,
+    /// Of jobs that are in memory at once: in a list, or a snapshot of format 1.
+    pub in_memory: usize,
+    flags: Quotas,
+    /// File of the store, which may not exist yet.
+    store: PathBuf,
+    space: Arc<Mutex<Space>>,
+    /// On the leader: the last report of each follower.
+    followers: Arc<Mutex<BTreeMap<u64, Reported>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Reported {
+    usable: u64,
+    room: Room,
+    at: Instant,
+}
+
+fn size(bytes: u64) -> usize {
+    bytes.try_into().unwrap_or(usize::MAX)
+}
+
+/// Size of the jobs that fit into the memory of the container.
+fn memory() -> usize {
+    size(resources::memory_limit().unwrap_or(u64::MAX) / IN_MEMORY)
+}
+
+impl Limits {
+    pub fn new(store: &Path, flags: Quotas, job: usize) -> Self {
+        let in_memory = MAX_IN_MEMORY.min(memory());
+        let space = Arc::new(Mutex::new(Space::UNKNOWN));
+        let limits = Self { job, in_memory, flags, store: store.to_owned(), space, followers: Arc::default() };
+        limits.measure(0);
+        limits
+    }
+
+    pub fn store(&self) -> &Path {
+        &self.store
+    }
+
+    /// The volume of this replica at the last look.
+    pub fn space(&self) -> Space {
+        *self.space.lock()
+    }
+
+    /// For a simulated disk, which has no path.
+    pub fn set_space(&self, space: Space) {
+        *self.space.lock() = space;
+    }
+
+    /// Looks at the volume again, which may have grown or have other users. Waits for the disk. `rewrite`: see
+    /// [`Space::rewrite`].
+    pub fn measure(&self, rewrite: u64) {
+        let Some(disk) = self.store.ancestors().skip(1).find_map(|folder| rustix::fs::statvfs(folder).ok()) else {
+            return;
+        };
+        let (volume, reserved) = (disk.f_blocks * disk.f_frsize, used(&ballast::path(&self.store)));
+        let free = disk.f_bavail * disk.f_frsize + reserved;
+        ballast::adjust(&self.store, volume, free - reserved);
+        let stores = [self.store.clone(), repair::damaged_copy(&self.store)];
+        let usable = free + stores.iter().map(|store| used(store) + used(&folder_of(store))).sum::<u64>();
+        self.set_space(Space { volume, free, usable, rewrite });
+    }
+
+    /// A follower has described its volume.
+    pub fn reported(&self, follower: u64, usable: u64, room: Room) {
+        let mut followers = self.followers.lock();
+        followers.retain(|_, report| report.at.elapsed() < REPORT_HOLDS);
+        followers.insert(follower, Reported { usable, room, at: Instant::now() });
+    }
+
+    /// The usable bytes of the smallest volume, and the room on the fullest.
+    fn worst(&self) -> (u64, Room) {
+        let (own, followers) = (self.space(), self.followers.lock());
+        let recent = followers.values().filter(|report| report.at.elapsed() < REPORT_HOLDS);
+        recent.fold((own.usable, own.room()), |(usable, room), other| (usable.min(other.usable), room.max(other.room)))
+    }
+
+    /// Size of the jobs for which all volumes are large enough.
+    pub fn capacity(&self, format: u32) -> usize {
+        let (space, _) = self.worst();
+        if format >= FORMAT_2 { size(space / ON_DISK) } else { size(space / ON_DISK_IN_FORMAT_1).min(self.in_memory) }
+    }
+
+    pub fn quotas(&self, format: u32) -> Quotas {
+        Quotas { total: self.flags.total.min(self.capacity(format)), room: self.worst().1, ..self.flags }
+    }
+
+    /// Size limit of the jobs of upstream's scheduler, all of which are read into memory.
+    pub fn takeover(&self) -> usize {
+        self.capacity(FORMAT_2).min(memory())
+    }
+
+    pub fn log(&self) -> LogLimits {
+        let most = MAX_LOG.min(self.space().usable / LOG_SHARE);
+        LogLimits { keep: LOG_KEPT.min(most / 2), most }
+    }
+
+    pub fn check_job(&self, size: usize) -> Result<(), Refusal> {
+        if size > self.job { Err(Refusal::TooLarge { size, most: self.job }) } else { Ok(()) }
+    }
+}
+
+/// Bytes that a file or folder takes. What disappears meanwhile takes none.
+fn used(path: &Path) -> u64 {
+    let inside = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| used(&entry.path()));
+    fs::metadata(path).map_or(0, |file| 512 * file.blocks()) + inside.sum::<u64>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NONE: Quotas = Quotas::NONE;
+
+    #[test]
+    fn only_the_volume_and_the_flags_limit_jobs_in_format_2() {
+        let totals = |flags, space: u64| {
+            let limits = Limits { in_memory: 64 << 20, ..Limits::new(Path::new("/jobs.redb"), flags, 0) };
+            limits.set_space(Space { usable: space, ..Space::UNKNOWN });
+            [1, 2].map(|format| limits.quotas(format).total >> 20)
+        };
+        assert_eq!(totals(NONE, 30 << 30), [64, 10 << 10]);
+        assert_eq!(totals(NONE, 240 << 20), [30, 80]);
+        assert_eq!(totals(Quotas { total: 40 << 20, ..NONE }, 240 << 20), [30, 40]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_smallest_and_the_fullest_volume_count_while_their_replicas_report() {
+        let limits = Limits::new(Path::new(""), NONE, 0);
+        limits.set_space(Space { usable: 900 << 20, ..Space::UNKNOWN });
+        limits.reported(1, 300 << 20, Room::Enough);
+        limits.reported(2, 600 << 20, Room::Short);
+        assert_eq!(limits.quotas(2), Quotas { total: 100 << 20, room: Room::Short, ..NONE });
+        tokio::time::advance(REPORT_HOLDS).await;
+        assert_eq!(limits.quotas(2), Quotas { total: 300 << 20, ..NONE });
+    }
+
+    #[test]
+    fn the_volume_of_a_store_that_does_not_exist_yet_is_known() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let limits = Limits::new(&folder.path().join("a/b/jobs.redb"), NONE, 0);
+        assert!((1..u64::MAX).contains(&limits.space().usable));
+    }
+}

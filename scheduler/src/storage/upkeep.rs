@@ -1,0 +1,83 @@
+//! Watches the volume, frees space when it is short, and removes unused parts of large jobs.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use raft::{Durable as _, Health};
+use runtime::{BoxError, CancellationToken};
+
+use crate::core::Room;
+use crate::job_store::JobStore;
+use crate::repair;
+use crate::replica::Replica;
+use crate::storage::replicated_state::FORMAT_2;
+
+/// The volume is measured again before a disk with this many bytes a second could use up its room, within limits.
+const FASTEST_DISK: u64 = 400 << 20;
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
+const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
+/// While space is short, a checkpoint is written whenever so many bytes of jobs were deleted, or all.
+const DELETED: usize = 1 << 20;
+
+pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {
+    let discard = async {
+        loop {
+            // It fails on followers, and is repeated.
+            drop(jobs.discard_unused_uploads().await);
+            // A request that ends early announces nothing.
+            tokio::time::sleep(5 * LONGEST_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = stop.cancelled() => Ok(()),
+        failed = watch_volume(&replica, &jobs) => failed,
+        never = discard => never,
+    }
+}
+
+async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError> {
+    let (mut known, mut saved_size) = (Room::Enough, None);
+    loop {
+        let (limits, own) = (jobs.limits().clone(), replica.clone());
+        let (size, unsaved) = replica.machine.with(|state| (state.jobs().size(), state.unsaved() as u64));
+        let measure = move || {
+            limits.measure(own.volume.rewrite_size() + unsaved);
+            let space = limits.space();
+            own.volume.adapt_to(space.room());
+            space
+        };
+        let space = replica.compute(measure).await?;
+        if space.room() != Room::Enough || replica.faults.has(Health::Full) {
+            remove_damaged_copy(replica, jobs.limits().store().to_owned()).await?;
+        }
+        match (std::mem::replace(&mut known, space.room()), known) {
+            (before, now) if before == now => {}
+            (_, Room::Enough) => tracing::info!(free = space.free, "the volume has room for new jobs again"),
+            (_, room) => tracing::warn!(?room, free = space.free, "the volume is short of space: new jobs are refused"),
+        }
+        let is_postponed = !space.fits_checkpoint(unsaved);
+        replica.node.postpone_checkpoints(is_postponed);
+        if known == Room::Enough || replica.format() < FORMAT_2 {
+            saved_size = None;
+        } else if !is_postponed && saved_size.is_none_or(|saved| size + DELETED < saved || (size == 0 && saved > 0)) {
+            saved_size = Some(size);
+            replica.node.begin_checkpoint().await;
+        } else {
+            replica.node.shorten_log().await;
+        }
+        let room = space.free.saturating_sub(space.rewrite + 2 * space.margin());
+        let pause = Duration::from_millis(room / (FASTEST_DISK / 1000));
+        // Nothing announces that the volume has changed.
+        tokio::time::sleep(pause.clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL)).await;
+    }
+}
+
+/// Until a leader has the jobs, the copy may be needed.
+async fn remove_damaged_copy(replica: &Replica, store: PathBuf) -> Result<(), BoxError> {
+    let node = &replica.node;
+    if repair::has_damaged_copy(&store) && (node.status().quorum || node.another_leads().await) {
+        replica.compute(move || repair::remove_damaged_copy(&store)).await?;
+    }
+    Ok(())
+}
