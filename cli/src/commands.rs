@@ -223,7 +223,7 @@ async fn list_apps(flags: &Connection, watch: Watch, output: Output) -> Result<u
     let scope = scope(flags, &cluster);
     let apps =
         health::apps(&cluster, &inventory::survey(&cluster.within_part(0.5), scope).await, scope, Asked::All).await;
-    if let Some(reason) = apps.blindness() {
+    if let Some(reason) = apps.read_error() {
         bail!("cannot list the pods: {reason}");
     }
     if let Some(namespace) = scope.filter(|_| apps.apps.is_empty())

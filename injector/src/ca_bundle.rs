@@ -27,7 +27,7 @@ use crate::metrics::Metrics;
 /// Name of both webhook configurations.
 pub const WEBHOOK: &str = "dapr-sidecar-injector";
 /// Time limit of one write.
-const WRITE_LIMIT: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pauses after failed writes.
 const WRITE_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), longest: Duration::from_secs(15) };
 /// If another writer keeps changing the bundle, all repairs but the first are delayed. After [`REPAIR_QUIET`] without a
@@ -134,7 +134,7 @@ impl CaBundle {
     async fn write(&self, anchors: &TrustAnchors) {
         let mut failures = 0;
         loop {
-            let written = timeout(WRITE_LIMIT, write(&self.api, anchors.pem())).await;
+            let written = timeout(WRITE_TIMEOUT, write(&self.api, anchors.pem())).await;
             self.metrics.ca_bundle_written(matches!(written, Ok(Ok(()))));
             match written {
                 Ok(Ok(())) => {

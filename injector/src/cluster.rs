@@ -28,7 +28,7 @@ use crate::core::defaults::NamespaceDefaults;
 const SYSTEM_CONFIGURATION: &str = "daprsystem";
 /// How often the system Configuration is read if it cannot be watched.
 const READ_EVERY: Duration = Duration::from_secs(30);
-const READ_LIMIT: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Page size of lists. A page is one buffer, and a Component may have 1.5 MiB.
 const COMPONENTS_AT_ONCE: u32 = 50;
 
@@ -111,7 +111,7 @@ async fn watch_configuration(client: Client, namespace: String, state: watch::Se
     let poll = async {
         let api: Api<DynamicObject> = Api::namespaced_with(client, &namespace, &resource);
         while health.wait_for(|health| health.is_forbidden).await.is_ok() {
-            match timeout(READ_LIMIT, read_mtls(&api)).await {
+            match timeout(READ_TIMEOUT, read_mtls(&api)).await {
                 Ok(Ok(mtls)) => {
                     ages.read("Configuration");
                     update(mtls);

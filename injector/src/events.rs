@@ -26,7 +26,7 @@ use crate::core::notice::{Controller, Notice};
 
 /// Limit of waiting notices, each of a few KiB. Losing one is harmless: a lasting problem causes others.
 const MAX_WAITING: usize = 256;
-const GET_LIMIT: Duration = Duration::from_secs(3);
+const GET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause after a GET for an unknown controller, so that forged reviews cause at most ten GETs a second.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -142,7 +142,7 @@ impl Messenger {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         let resource = ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural);
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &resource);
-        let found = timeout(GET_LIMIT, api.get_metadata_opt(name)).await??;
+        let found = timeout(GET_TIMEOUT, api.get_metadata_opt(name)).await??;
         Ok(found.and_then(|found| found.metadata.uid))
     }
 
@@ -164,7 +164,7 @@ impl Messenger {
 
 #[derive(Debug, thiserror::Error)]
 enum LookupError {
-    #[error("no answer within {:?}", GET_LIMIT)]
+    #[error("no answer within {:?}", GET_TIMEOUT)]
     Timeout(#[from] Elapsed),
     #[error(transparent)]
     Api(#[from] kube::Error),

@@ -57,7 +57,7 @@ const SHUTDOWN: Duration = Duration::from_secs(25);
 
 /// How long to wait for the system Configuration, the Namespaces and the Components before the first request. A pod
 /// keeps the settings of its creation.
-const CLUSTER_STATE_LIMIT: Duration = Duration::from_secs(10);
+const CLUSTER_STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs until SIGTERM or SIGINT.
 pub async fn run(config: Config) -> Result<(), BoxError> {
@@ -191,7 +191,7 @@ struct WebhookTask {
 impl WebhookTask {
     async fn run(self, stop: runtime::CancellationToken) -> Result<(), BoxError> {
         self.security_target.ready();
-        if timeout(CLUSTER_STATE_LIMIT, self.cluster.ready()).await.is_err() {
+        if timeout(CLUSTER_STATE_TIMEOUT, self.cluster.ready()).await.is_err() {
             tracing::warn!("system Configuration, Namespaces or Components cannot be read, continuing without them");
         }
         let listener = listen(&self.listen_address, self.port).await?;

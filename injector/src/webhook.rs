@@ -35,7 +35,7 @@ const MAX_BODY: usize = 8 * 1024 * 1024;
 /// Limit for all bodies. One address gets half of it, which is enough for three reviews with the largest objects.
 const MAX_BODIES: usize = 3 * MAX_BODY;
 /// Time limit for the headers, as in upstream, and for the body.
-const READ_LIMIT: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of log lines about requests of one address. It suffices for an API server that creates 100 pods per second.
 const MAX_LINES: u32 = 1000;
 const LINES_WINDOW: Duration = Duration::from_secs(10);
@@ -76,8 +76,8 @@ pub fn server(webhook: Arc<Webhook>, connections: usize) -> Server {
     let limits = Limits {
         connections,
         per_address: connections / 4 * 3,
-        head: READ_LIMIT,
-        body_arrives: READ_LIMIT,
+        head: READ_TIMEOUT,
+        body_arrives: READ_TIMEOUT,
         ..Limits::new(MAX_BODY, MAX_BODIES)
     };
     let counters = webhook.metrics.server.clone();

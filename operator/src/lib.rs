@@ -92,7 +92,7 @@ use crate::webhook::crd::Patcher;
 use crate::webhook::registration::Registration;
 
 /// Upstream's limit. Streams need at most 5 s of it, conversions 20 s.
-const SHUTDOWN_LIMIT: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often deleted objects and namespaces are removed from memory.
 const SWEEP_EVERY: Duration = Duration::from_mins(1);
 /// How often the memory for old versions is compared with its limits.
@@ -142,7 +142,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .await
         .context("error creating operator")?;
     operator.start(system, targets).await?;
-    operator.tasks.until_shutdown(SHUTDOWN_LIMIT).await.context("error running operator")?;
+    operator.tasks.until_shutdown(SHUTDOWN_TIMEOUT).await.context("error running operator")?;
     tracing::info!("operator shut down gracefully");
     Ok(())
 }

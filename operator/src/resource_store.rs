@@ -43,12 +43,12 @@ pub use manifests::Manifests;
 pub use stream_queue::Queues;
 
 /// How long a call waits for an answer. Sidecars give up an attempt after 5 s.
-const HOLD_LIMIT: Duration = Duration::from_secs(30);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a request for a Configuration waits for the watch to deliver a pod that names it.
-const POD_LIMIT: Duration = Duration::from_secs(2);
+const POD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the operator waits for Subscriptions alone. The API server may need the operator's own webhook to list
 /// them, and finds it once the operator is ready.
-const SUBSCRIPTIONS_LIMIT: Duration = Duration::from_secs(15);
+const SUBSCRIPTIONS_TIMEOUT: Duration = Duration::from_secs(15);
 /// Queued reports about objects. Further ones are dropped and counted.
 const REPORTS_WAITING: usize = 1024;
 
@@ -299,7 +299,7 @@ impl ResourceStore {
         let mut synced = self.synced.subscribe();
         let _others = synced.wait_for(has_others).await.is_ok();
         let listed = synced.wait_for(|synced| synced.kinds[ApiKind::Subscription.index()]);
-        tokio::time::timeout(SUBSCRIPTIONS_LIMIT, listed).await.is_ok()
+        tokio::time::timeout(SUBSCRIPTIONS_TIMEOUT, listed).await.is_ok()
     }
 
     /// Waits for the first list and for Secrets.
@@ -336,7 +336,7 @@ impl ResourceStore {
             index.assignment(&caller.sidecar.app_id, name).filter(|found| *found == Assignment::Named)
         };
         let held = self.hold(ApiKind::Configuration, &caller.namespace, named);
-        matches!(tokio::time::timeout(POD_LIMIT, held).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(POD_TIMEOUT, held).await, Ok(Ok(_)))
     }
 
     /// Number of the pods of the caller's app; `None` until the pods are listed.
@@ -381,7 +381,7 @@ impl ResourceStore {
                 change.await;
             }
         };
-        let answered = tokio::time::timeout(HOLD_LIMIT, answered).await;
+        let answered = tokio::time::timeout(HOLD_TIMEOUT, answered).await;
         answered.map_err(|_elapsed| Unavailable::NotLoaded { kind: kind.name() })
     }
 

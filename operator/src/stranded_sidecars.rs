@@ -34,7 +34,7 @@ use crate::pod_reader::{PodReader, Search};
 const EVENT_REASON: &str = "DaprSidecarStranded";
 const ROUND: Duration = Duration::from_secs(5);
 /// Limit of one call. DNS may still name a replica that is gone.
-const CALL_LIMIT: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// No pod is evicted by an older answer of placement, as after a wait for the API server.
 const OUTDATED_AFTER: Duration = Duration::from_secs(30);
 const LARGEST_ANSWER: usize = 16 << 20;
@@ -66,9 +66,9 @@ pub struct Placement {
 impl Placement {
     /// The answer of the leader. Upstream's placement and earlier releases give none.
     pub async fn ask(self, request: ListAbsences) -> Option<AbsenceList> {
-        let replicas = timeout(CALL_LIMIT, lookup_host(&self.address)).await.ok()?.ok()?;
+        let replicas = timeout(CALL_TIMEOUT, lookup_host(&self.address)).await.ok()?.ok()?;
         let answers =
-            join_all(replicas.map(|replica| timeout(CALL_LIMIT, self.list(replica.to_string(), &request)))).await;
+            join_all(replicas.map(|replica| timeout(CALL_TIMEOUT, self.list(replica.to_string(), &request)))).await;
         let log = |error: &BoxError| tracing::debug!(%error, "a replica of placement has not listed absent sidecars");
         answers.into_iter().flatten().find_map(|answer| answer.inspect_err(log).ok())
     }

@@ -34,7 +34,7 @@ const EVENTS: u32 = 2;
 /// Pods of one namespace with a series of their own. The others share one.
 const SERIES: u32 = 100;
 /// Limit of one API call.
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Annotation of the injector: why it gave the pod no sidecar.
 const SKIPPED: &str = "sidecar-injector.dapr.io/skipped";
 /// Characters of that reason.
@@ -120,7 +120,7 @@ impl UninjectedPods {
 
     async fn read(&self, client: &Client, key: &ObjectKey, uid: &str) {
         let api: Api<Pod> = Api::namespaced(client.clone(), key.namespace.as_str());
-        match timeout(CALL_LIMIT, api.get_opt(&key.name)).await {
+        match timeout(CALL_TIMEOUT, api.get_opt(&key.name)).await {
             Ok(Ok(Some(pod))) if pod.metadata.uid.as_deref() == Some(uid) => {
                 let state = if watchdog::has_sidecar(&pod) { State::HasSidecar } else { State::Unreported };
                 if let Some(known) = self.0.lock().get_mut(key).filter(|known| known.uid == uid) {

@@ -64,7 +64,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let host = config.host;
     let Placement { tasks, replica, actors, stale_dns, .. } = start(config).await?;
     let stale_dns = (host == Host::Kubernetes).then_some(stale_dns);
-    let leave = Box::pin(hand_over(actors, replica.clone(), stale_dns.clone()));
+    let leave = Box::pin(transfer_leadership(actors, replica.clone(), stale_dns.clone()));
     let limit = if host == Host::Kubernetes { DNS_CACHE + SHUTDOWN } else { SHUTDOWN };
     let outcome = tasks.until_shutdown_after(leave, limit).await;
     replica.node().shutdown().await;
@@ -75,12 +75,16 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
 }
 
 /// Hands leadership over before any stream ends, and tells the other members that this one stops.
-async fn hand_over(actors: actor_placement::Placement, replica: Replica, in_kubernetes: Option<Arc<StaleDns>>) {
+async fn transfer_leadership(
+    actors: actor_placement::Placement,
+    replica: Replica,
+    in_kubernetes: Option<Arc<StaleDns>>,
+) {
     if let Some(stale_dns) = in_kubernetes {
         stale_dns.outlast().await;
     }
     actors.leave().await;
-    replica.hand_over().await;
+    replica.transfer_leadership().await;
     replica.node().leave().await;
 }
 

@@ -35,9 +35,9 @@ const FILE: &str = "raft.redb";
 /// File name in earlier versions of this service, whose format is not read any more.
 const FORMER_FILE: &str = "placement.redb";
 /// How long a new member waits for the leader to call it. Leaders contact each member several times a second.
-const FOUNDING_DELAY: Duration = Duration::from_secs(1);
+const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
 /// Time limit for removing all hosts from the tables. Sidecars get no orders meanwhile.
-const CLEAR_LIMIT: Duration = Duration::from_secs(2);
+const CLEAR_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 pub struct ReplicaOptions {
@@ -136,13 +136,13 @@ impl Replica {
             return Err(ReplicaError::NotAMember { id: options.id, members: members.join(",") });
         };
         // No other replica can reach a loopback address, so none can call this one.
-        let founding_delay = if is_loopback(&address) { Duration::ZERO } else { FOUNDING_DELAY };
+        let bootstrap_delay = if is_loopback(&address) { Duration::ZERO } else { BOOTSTRAP_DELAY };
         let options = Options {
             me: raft::Member { name: options.id, address },
             members: options.members,
             discovery: options.discovery,
             shrinking: Shrinking::WhenMembersStop,
-            founding_delay,
+            bootstrap_delay,
             force_new_cluster: options.force_new_cluster,
             snapshot_after: options.snapshot_after,
         };
@@ -168,11 +168,11 @@ impl Replica {
 
     /// Hands leadership to the most up-to-date member, or to upstream's placement. Returns when another member leads,
     /// or after a time limit.
-    pub async fn hand_over(&self) {
+    pub async fn transfer_leadership(&self) {
         if self.node.status().voters == 1 && self.upstream.is_running() {
             self.clear_tables().await;
         }
-        self.node.hand_over().await;
+        self.node.transfer_leadership().await;
     }
 
     /// Upstream's placement gives out newer tables from now on. At the next start, the hosts of the old ones would be
@@ -182,7 +182,7 @@ impl Replica {
             self.consensus.propose(NamespaceRecord { namespace, record: ledger.clearing() })
         };
         let cleared = join_all(self.consensus.ledgers().into_iter().map(clear));
-        match tokio::time::timeout(CLEAR_LIMIT, cleared).await {
+        match tokio::time::timeout(CLEAR_TIMEOUT, cleared).await {
             Ok(all) if all.iter().all(Result::is_ok) => tracing::info!("upstream's placement takes over"),
             _ => tracing::warn!(
                 "upstream's placement takes over, but the tables here could not be cleared: after a return to this \

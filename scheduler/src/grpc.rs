@@ -24,7 +24,7 @@ use tonic::codegen::Service as _;
 
 pub use budget::budget_for;
 use budget::{BESIDES_CONTENT, Budget, Budgets, MeteredBody, Reservation};
-pub use leader_client::{LEADER_WAIT_LIMIT, LeaderClient};
+pub use leader_client::{LEADER_WAIT_TIMEOUT, LeaderClient};
 pub use leader_service::LeaderService;
 pub use sidecar_service::SidecarService;
 

@@ -22,7 +22,7 @@ use crate::storage::replicated_state::{ApplyResult, FORMAT_2};
 const AT_ONCE: usize = 1000;
 const SIZE_AT_ONCE: usize = 4 << 20;
 /// How long a follower waits for a large job that it is to deliver, and how often it looks.
-const ARRIVAL_LIMIT: Duration = Duration::from_secs(30);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 const ARRIVAL_CHECK: Duration = Duration::from_millis(10);
 
 /// Access to the jobs. Clones share them.
@@ -268,7 +268,7 @@ impl JobStore {
                 tokio::time::sleep(ARRIVAL_CHECK).await;
             }
         };
-        let jobs = tokio::time::timeout(ARRIVAL_LIMIT, arrived).await.map_err(|_| Refusal::Behind)?;
+        let jobs = tokio::time::timeout(ARRIVAL_TIMEOUT, arrived).await.map_err(|_| Refusal::Behind)?;
         self.search_in(jobs, |jobs| Ok(jobs.whole(job))).await
     }
 }

@@ -77,13 +77,13 @@ use crate::takeover::{TakeoverTask, UpstreamFolder};
 
 /// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
 /// expect.
-const SHUTDOWN_LIMIT: Duration = Duration::from_secs(14);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(14);
 /// Upstream's keepalive. A sidecar that gets PINGs this often sends none itself.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Sidecars connect to every replica at once, and need some of them for the first time much later. They close a
 /// connection themselves that they did not use for half an hour.
-const FIRST_REQUEST_LIMIT: Duration = Duration::from_hours(1);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_hours(1);
 /// Concurrent calls of one connection: a workflow may schedule hundreds of reminders at once.
 const CALLS_PER_CONNECTION: u32 = 256;
 /// Calls and streams of all connections, except the free ones. A namespace can have two thirds of them: ten for each of
@@ -116,7 +116,8 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     runtime::refuse_root(config.root_allowed)?;
     let kube = config.kube.clone();
-    let limit = if kube.is_some() { SHUTDOWN_LIMIT + replica::scaling::OTHERS_LEAVE_LIMIT } else { SHUTDOWN_LIMIT };
+    let limit =
+        if kube.is_some() { SHUTDOWN_TIMEOUT + replica::scaling::OTHERS_LEAVE_TIMEOUT } else { SHUTDOWN_TIMEOUT };
     let has_pod_address = kube.is_some() && config.broadcast.given.is_none();
     let address = if has_pod_address { AddressFate::Vanishes } else { AddressFate::Stays };
     let started = start(config).await.map_err(|error| fatal(&error))?;
@@ -347,7 +348,7 @@ fn admission(config: &Config) -> Admission {
         .total(config.max_connections)
         .per_peer(per_peer)
         .keepalive(PING_INTERVAL, PING_TIMEOUT)
-        .first_request(FIRST_REQUEST_LIMIT)
+        .first_request(FIRST_REQUEST_TIMEOUT)
         .streams(CALLS_PER_CONNECTION)
         .requests(CALLS, FREE_CALLS)
         // A namespace can have two thirds of the bytes that are still arriving: its whole budget.
@@ -357,5 +358,5 @@ fn admission(config: &Config) -> Admission {
 fn spawn_raft(tasks: &mut TaskSet, node: Node, raft_tasks: raft::Tasks, peers: Credentials, hub: HubHandle) {
     let uplink = UplinkTask::new(node, peers, hub);
     tasks.spawn("scheduler.uplink", |stop| uplink.run(stop));
-    raft_tasks.with_succession().spawn(tasks, "scheduler");
+    raft_tasks.with_campaigns().spawn(tasks, "scheduler");
 }

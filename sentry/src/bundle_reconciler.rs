@@ -42,7 +42,7 @@ const START_ATTEMPTS: u32 = 6;
 /// Pauses between them, 31 s in total.
 const START_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(16) };
 /// How long a starting replica without a valid bundle waits for an external authority. Its liveness probe begins later.
-const EXTERNAL_LIMIT: Duration = Duration::from_mins(2);
+const EXTERNAL_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
@@ -61,7 +61,7 @@ pub enum ReconcileError {
     /// Another writer was faster in every attempt.
     #[error("trust bundle was changed by others {MAX_CONFLICTS} times in a row")]
     Contended,
-    #[error("no issuer from the external authority within {EXTERNAL_LIMIT:?}; the warnings above say why")]
+    #[error("no issuer from the external authority within {EXTERNAL_TIMEOUT:?}; the warnings above say why")]
     NoExternalIssuer,
 }
 
@@ -116,7 +116,7 @@ impl BundleReconciler {
                 }
             }
         };
-        timeout(EXTERNAL_LIMIT, renewed).await.unwrap_or(Err(ReconcileError::NoExternalIssuer))
+        timeout(EXTERNAL_TIMEOUT, renewed).await.unwrap_or(Err(ReconcileError::NoExternalIssuer))
     }
 
     async fn first_bundle(&self) -> Result<Bundle, ReconcileError> {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// Time limit of a call, including retries. daprd calls five times and waits 3 s each time. Its next call follows the
 /// answer at once, so an early `Unavailable` shortens the outage of the API server that a sidecar survives.
-pub const CALL_LIMIT: Duration = Duration::from_millis(2900);
+pub const CALL_TIMEOUT: Duration = Duration::from_millis(2900);
 
 #[derive(Debug, Clone, Copy)]
 pub struct CallContext {
@@ -21,7 +21,7 @@ pub struct CallContext {
 impl CallContext {
     /// For a call that begins now.
     pub fn new(address: IpAddr) -> Self {
-        Self { address, deadline: Instant::now() + CALL_LIMIT }
+        Self { address, deadline: Instant::now() + CALL_TIMEOUT }
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::core::issuance::dns_names::ClusterNames;
 
 /// Same limit as upstream.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause between two attempts.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
@@ -53,7 +53,7 @@ pub async fn find() -> Option<String> {
 async fn find_in(resolv_conf: &Path, look_up: impl AsyncFnOnce(String) -> io::Result<()>) -> Option<String> {
     let resolv_conf = tokio::fs::read_to_string(resolv_conf).await.ok()?;
     let domain = cluster_domain(&resolv_conf)?.to_owned();
-    match timeout(LOOKUP_LIMIT, look_up(format!("kubernetes.default.svc.{domain}:443"))).await {
+    match timeout(LOOKUP_TIMEOUT, look_up(format!("kubernetes.default.svc.{domain}:443"))).await {
         Ok(Ok(())) => Some(domain),
         Ok(Err(error)) => {
             tracing::debug!(%error, domain, "cluster domain does not resolve");

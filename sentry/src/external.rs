@@ -42,7 +42,7 @@ use openbao::OpenBao;
 use report::Stored;
 
 /// Time limit for the authority's answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long other replicas leave an attempt to the one that claimed it: for the answer, and to store it.
 const CLAIM_SECS: i64 = 50;
 /// Attempts to store an answer, which another write of the Secret can delay.
@@ -179,8 +179,8 @@ impl ExternalIssuer {
             lifetime: config.lifetime_text.clone(),
         };
         let silent =
-            |_| Failure::new(Cause::Unavailable, format!("the authority did not answer within {ANSWER_LIMIT:?}"));
-        let chain = match timeout(ANSWER_LIMIT, authority.sign(&request)).await.map_err(silent)?? {
+            |_| Failure::new(Cause::Unavailable, format!("the authority did not answer within {ANSWER_TIMEOUT:?}"));
+        let chain = match timeout(ANSWER_TIMEOUT, authority.sign(&request)).await.map_err(silent)?? {
             Answer::Chain(chain) => chain,
             // The wait for the skew, and as much again for a clock that is ahead. Beyond that, a clock is wrong.
             Answer::TooFresh { chain, by_secs } if by_secs <= 2 * skew + CLAIM_SECS => {

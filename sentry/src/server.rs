@@ -5,7 +5,7 @@
 //! | handshakes and connections, in total and of one address | `--max-connections`, and a quarter of it | one of the address with most is closed |
 //! | bytes of running requests, in total and of one address | `REQUEST_BYTES` | the same |
 //! | one request | `MESSAGE_LIMIT` | `ResourceExhausted` |
-//! | time from its first byte to the answer | `CALL_LIMIT` | `Unavailable` |
+//! | time from its first byte to the answer | `CALL_TIMEOUT` | `Unavailable` |
 //!
 //! `grpc_server` handles the connections. The bytes are counted here, from the length in front of each message.
 
@@ -28,12 +28,12 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::Service as _;
 
-use crate::call_context::{CALL_LIMIT, CallContext, Delivered};
+use crate::call_context::{CALL_TIMEOUT, CallContext, Delivered};
 use crate::grpc::CaService;
 use crate::metrics::{Metrics, Reason};
 
 /// A handshake normally takes milliseconds.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of all running requests, enough for about 1,300 normal ones.
 const REQUEST_BYTES: Bounds = Bounds { total: 32 << 20, per_address: 8 << 20 };
 /// Messages normally have 3 KiB.
@@ -72,7 +72,7 @@ impl Server {
     pub async fn serve(self, incoming: Incoming, total: usize, stop: CancellationToken) -> Result<(), BoxError> {
         // All pods of a node may share its address.
         let bounds = Bounds { total, per_address: total / 4 };
-        let incoming = incoming.handshakes(bounds).handshake_limit(HANDSHAKE_LIMIT);
+        let incoming = incoming.handshakes(bounds).handshake_limit(HANDSHAKE_TIMEOUT);
         let admission = Admission::of_anonymous_clients(bounds);
         self.shared.metrics.show_server(incoming.counters(), admission.clone());
         grpc_server::serve(incoming, self, admission, stop).await
@@ -112,7 +112,7 @@ enum TurnedAway {
     TooLarge { found: usize },
     #[error("request is longer than it says")]
     TooLong,
-    #[error("request did not arrive within {} ms", CALL_LIMIT.as_millis())]
+    #[error("request did not arrive within {} ms", CALL_TIMEOUT.as_millis())]
     TooSlow,
     #[error("request broke off")]
     BrokenOff,

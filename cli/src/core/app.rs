@@ -79,7 +79,7 @@ pub struct Withheld {
 
 /// The verdict about an app, or why there is nothing to describe.
 pub fn find(survey: &Survey, apps: &Apps, (namespace, app_id): (&str, &str)) -> Result<AppHealth, String> {
-    if let Some(reason) = apps.blindness() {
+    if let Some(reason) = apps.read_error() {
         return Err(format!("cannot list the pods: {reason}"));
     }
     let is_named =

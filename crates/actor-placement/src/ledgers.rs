@@ -78,12 +78,12 @@ mod tests {
 
     use super::*;
     use crate::core::authorize;
-    use crate::core::{Claim, Host, LONGEST_NAME, MOST_TYPE_BYTES, Operation, Protocol};
+    use crate::core::{Claim, Host, LONGEST_NAME, MAX_TYPE_BYTES, Operation, Protocol};
 
     /// Whether a host is accepted whose names repeat this text, and how long its record is.
     fn record_of(text: &str, bytes: usize) -> (bool, usize) {
         let name = text.repeat(bytes / text.len());
-        let entities = vec![name.clone(); MOST_TYPE_BYTES / LONGEST_NAME];
+        let entities = vec![name.clone(); MAX_TYPE_BYTES / LONGEST_NAME];
         let (app_id, namespace, operation) = ("app", "ns", Operation::Report);
         let claim = Claim { name: &name, app_id, namespace, operation, versioned: false, entities: &entities };
         let entities = entities.iter().map(|entity| entity.as_str().into()).collect();
@@ -104,8 +104,8 @@ mod tests {
         for text in ["x", "\u{e4}", "\u{7f}", "\"", "\\", "\n", "\0", "\u{1f}"] {
             for bytes in [LONGEST_NAME / 6, LONGEST_NAME / 2, LONGEST_NAME] {
                 let (is_accepted, length) = record_of(text, bytes);
-                assert!(!is_accepted || length < MOST_TYPE_BYTES + FRAME, "{text:?}: {length} bytes");
-                assert!(is_accepted || length > MOST_TYPE_BYTES / 3, "{text:?}: {length} bytes are refused");
+                assert!(!is_accepted || length < MAX_TYPE_BYTES + FRAME, "{text:?}: {length} bytes");
+                assert!(is_accepted || length > MAX_TYPE_BYTES / 3, "{text:?}: {length} bytes are refused");
             }
         }
     }

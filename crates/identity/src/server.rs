@@ -40,7 +40,7 @@ pub use refused::refusal_delay;
 
 /// Time limit of a handshake. It normally takes milliseconds. If all sidecars reconnect at once, they wait for their
 /// turn, and give up after 20 s.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(20);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes that are read from a client during its handshake. Certificate and signature need about 3 KiB, but TLS allows
 /// 64 KiB for each message, which would stay in memory until the message is complete. The limit leaves room for one TLS
 /// record (16 KiB) of application data, because the client may send it right after its last handshake message.
@@ -237,7 +237,7 @@ impl Listener {
             cpu_permits,
             pause: None,
             refused: Refused::default(),
-            handshake_limit: HANDSHAKE_LIMIT,
+            handshake_limit: HANDSHAKE_TIMEOUT,
             counters,
         }
     }

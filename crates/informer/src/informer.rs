@@ -17,13 +17,13 @@ use crate::collection::{Collection, Key, Object, WATCH_SECONDS};
 use crate::discovery;
 use crate::failure::{Failure, FailureKind};
 use crate::health::{Counts, Health, State};
-use crate::listing::{ANSWER_LIMIT, Listed, list_pages};
+use crate::listing::{ANSWER_TIMEOUT, Listed, list_pages};
 use crate::schedule::{Next, Outcome, Progress, Schedule};
 
 /// The server ends a watch earlier. If it does not, the connection is dead.
-const WATCH_LIMIT: Duration = Duration::from_secs(WATCH_SECONDS as u64 + 10);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS as u64 + 10);
 /// Longest time without an event once a watch delivered a bookmark. The server sends one about every minute.
-const SILENCE_LIMIT: Duration = Duration::from_mins(2);
+const SILENCE_TIMEOUT: Duration = Duration::from_mins(2);
 /// A watch that lasts this long counts as working.
 const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// How long discovery must confirm that a listed resource is gone, because the caller may then delete all its objects.
@@ -202,17 +202,17 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
             Ok(request) => request,
             Err(error) => return Outcome::WatchRefused(error.into()),
         };
-        let begun = timeout(ANSWER_LIMIT, self.informer.client.request_events::<Box<RawValue>>(request)).await;
+        let begun = timeout(ANSWER_TIMEOUT, self.informer.client.request_events::<Box<RawValue>>(request)).await;
         let events = match begun {
             Ok(Ok(events)) => events,
             Ok(Err(error)) => return Outcome::WatchRefused(error.into()),
-            Err(_elapsed) => return Outcome::WatchRefused(Failure::no_answer_within(ANSWER_LIMIT)),
+            Err(_elapsed) => return Outcome::WatchRefused(Failure::no_answer_within(ANSWER_TIMEOUT)),
         };
         self.mark_alive();
         let (mut events, mut progress) = (pin!(events), Progress::Nothing);
         // Not a pause: it only tells how long the watch has lasted.
         let mut steady = pin!(sleep(STEADY_AFTER));
-        let ends_at = Instant::now() + WATCH_LIMIT;
+        let ends_at = Instant::now() + WATCH_TIMEOUT;
         let (mut dead_at, mut has_bookmarks) = (ends_at, false);
         let failure = loop {
             let event = tokio::select! {
@@ -229,7 +229,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
             };
             has_bookmarks |= matches!(event, Ok(Some(WatchEvent::Bookmark(_))));
             if has_bookmarks {
-                dead_at = ends_at.min(Instant::now() + SILENCE_LIMIT);
+                dead_at = ends_at.min(Instant::now() + SILENCE_TIMEOUT);
             }
             match event {
                 Ok(Some(event)) => match self.pass_on(event) {

@@ -12,7 +12,7 @@ use crate::collection::{Collection, Object};
 use crate::failure::{Failure, FailureKind};
 
 /// Limit for each response: a page of a list, discovery, the head of a watch.
-pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One page of a list, borrowed from the response.
 #[derive(Deserialize)]
@@ -87,8 +87,8 @@ pub(crate) async fn list_pages<T>(
 }
 
 pub(crate) async fn request_text(client: &Client, request: kube::Result<Request<Vec<u8>>>) -> Result<String, Failure> {
-    let answer = timeout(ANSWER_LIMIT, client.request_text(request?)).await;
-    Ok(answer.map_err(|_elapsed| Failure::no_answer_within(ANSWER_LIMIT))??)
+    let answer = timeout(ANSWER_TIMEOUT, client.request_text(request?)).await;
+    Ok(answer.map_err(|_elapsed| Failure::no_answer_within(ANSWER_TIMEOUT))??)
 }
 
 fn not_a_list(reason: &str) -> Failure {

@@ -4,28 +4,17 @@
 //! and transport. To this crate, records are bytes; the service gives them a meaning with its [`Application`], or
 //! with its [`Durable`] state.
 //!
-//! | part | does |
+//! | directory | owns |
 //! |---|---|
-//! | [`core`] | decisions without I/O: leases, founding, removed votes, readiness, torn writes, health |
-//! | [`Node`] | a running member: its state, and proposals of records |
-//! | [`Tasks`] | what must run beside a node. [`Tasks::spawn`] starts it all |
-//! | `start`, `replacement`, `hand_over`, `stopping` | start of a member, also as a new cluster; its successor; its stop |
-//! | [`Faults`], [`uncached`] | what is wrong with a store; reads that reach the disk |
-//! | `retirement`, [`Remains`], `survey` | removal of a damaged member; what is left of its store; what all stores have |
-//! | [`Leadership`], `leadership`, `liveness` | whether this node leads, and when each member last accepted its messages |
-//! | `membership`, `departed`, `membership_changes` | founding and joining a cluster; removal of members |
-//! | [`UplinkTask`] | connects a follower to the leader, for messages of the service |
-//! | `candidacy` | no election while a majority has a leader |
-//! | `abstention` | no vote from a member whose log may lack what it acknowledged |
-//! | [`SuccessionTask`] | elections without openraft's random delay |
-//! | [`Store`], [`Machine`] | log, vote and snapshots; the service's state |
-//! | `compaction`, `format_guard` | for a [`Durable`] state: checkpoints and purges; no member below the format |
-//! | `snapshot`, `incoming_snapshot`, `incoming_checkpoint` | snapshots on their way between members |
-//! | `transport`, `network`, `server`, `service` | the Raft port. Each request names cluster and member |
-//! | `pace` | batches for a follower that the majority does not need |
-//! | [`args`], [`Credentials`] | flags of a replicated service; mTLS between its members |
-//! | `local_node`, `addresses`, `discovery` | identity of this node; addresses of the others, also without DNS |
-//! | `openraft_runtime`, `random`, [`Suspension`] | tokio for openraft, in which a simulation can seed and suspend |
+//! | `node` | a running member: [`Node`], its start and its stop, and the [`Tasks`] that must run beside it |
+//! | `election` | Pre-Vote, campaigns, the proof of [`Leadership`], and its transfer |
+//! | `membership` | bootstrap, joins and removals; identity and addresses of members |
+//! | [`log`] | entries and the vote on the disk: [`Store`], and its [`Faults`] |
+//! | `state_machine` | the service's state: [`Machine`] |
+//! | `snapshot` | compaction of the log, and snapshots that arrive from the leader |
+//! | `transport` | the Raft port, with mTLS by [`Credentials`]; [`UplinkTask`] for messages of the service |
+//! | [`core`] | the decisions of all these, without I/O |
+//! | `async_runtime` | tokio for openraft, in which a simulation can seed and suspend |
 //!
 //! # Example
 //!
@@ -62,7 +51,7 @@
 //!     me,
 //!     discovery: Discovery::default(),
 //!     shrinking: Shrinking::WhenUnlisted,
-//!     founding_delay: Duration::ZERO,
+//!     bootstrap_delay: Duration::ZERO,
 //!     force_new_cluster: false,
 //!     snapshot_after: None,
 //! };
@@ -96,7 +85,7 @@ use std::time::Duration;
 pub use self::core::{Fault, Health, LogLimits};
 pub use async_runtime::random::seed_thread;
 pub use async_runtime::suspension::Suspension;
-pub use election::campaign::SuccessionTask;
+pub use election::campaign::CampaignTask;
 pub use log::faults::Faults;
 pub use log::store::{Identity, OpenError, Origin, Remains, Salvaged, Settling, Store};
 pub use membership::addresses::Members;

@@ -36,7 +36,7 @@ pub use report::{Report, Severity, hash};
 /// Queued Events. One namespace cannot fill the queue.
 const QUEUE: usize = 1024;
 /// Limit of one API call, and at shutdown of all queued Events together.
-const CALL_LIMIT: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The API server's limit for a message.
 const MAX_MESSAGE: usize = 1024;
 
@@ -151,7 +151,7 @@ impl Recorder {
                 self.send(&client, &report).await;
             }
         };
-        if timeout(CALL_LIMIT, rest).await.is_err() {
+        if timeout(CALL_TIMEOUT, rest).await.is_err() {
             tracing::debug!("some Events were not sent before the shutdown");
         }
         Ok(())
@@ -160,12 +160,12 @@ impl Recorder {
     async fn send(&mut self, client: &Client, report: &Report) {
         let api: Api<Event> = Api::namespaced(client.clone(), report.namespace());
         let event = self.event(report);
-        let error = match timeout(CALL_LIMIT, api.create(&PostParams::default(), &event)).await {
+        let error = match timeout(CALL_TIMEOUT, api.create(&PostParams::default(), &event)).await {
             Ok(Ok(_)) => return,
             Ok(Err(kube::Error::Api(status))) if status.is_already_exists() => return,
             Ok(Err(kube::Error::Api(status))) if is_missing_right(&status) => return self.forbidden(report, &status),
             Ok(Err(error)) => error.to_string(),
-            Err(_elapsed) => format!("no answer within {CALL_LIMIT:?}"),
+            Err(_elapsed) => format!("no answer within {CALL_TIMEOUT:?}"),
         };
         self.shared.unsent("failed");
         tracing::debug!(error, namespace = report.namespace(), reason = report.reason, "Event could not be created");
@@ -341,7 +341,7 @@ mod tests {
     async fn a_shutdown_waits_once_for_all_queued_events() {
         let begun = Instant::now();
         send_all(silent_server(), ["a", "b", "c"].map(|name| about("shop", name, "x"))).await;
-        assert_eq!(begun.elapsed(), CALL_LIMIT);
+        assert_eq!(begun.elapsed(), CALL_TIMEOUT);
     }
 
     #[tokio::test(start_paused = true)]
@@ -350,7 +350,7 @@ mod tests {
         let (events, mut recorder) = Events::new(Some(client.clone()), "operator");
         let begun = Instant::now();
         recorder.send(&client, &about("shop", "a", "x")).await;
-        assert_eq!(begun.elapsed(), CALL_LIMIT);
+        assert_eq!(begun.elapsed(), CALL_TIMEOUT);
         assert_eq!(events.shared.unsent.get_or_create(&Cause { cause: "failed" }).get(), 1);
     }
 

@@ -36,7 +36,7 @@ pub enum KubeConfigError {
 }
 
 /// A connection without any data for this long counts as dead. A quiet watch lasts up to 290 s.
-const SILENCE_LIMIT: Duration = Duration::from_secs(310);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(310);
 
 /// Uses `--kubeconfig`, `$KUBECONFIG`, the pod's service account or `~/.kube/config`, in this order. Makes no
 /// request. The client itself retries after 429, 503 and 504, up to 15 times.
@@ -76,7 +76,7 @@ fn client(config: Config) -> Result<Client, KubeConfigError> {
 type Transport = BoxService<Request<Body>, Response<Box<DynBody>>, BoxError>;
 
 fn builder(mut config: Config) -> Result<ClientBuilder<Transport>, KubeConfigError> {
-    config.read_timeout = Some(SILENCE_LIMIT);
+    config.read_timeout = Some(SILENCE_TIMEOUT);
     config.reset_reader_on_write = true;
     // With a kubeconfig, `kube` takes `HTTPS_PROXY` as its proxy. Its features for proxies compare `NO_PROXY` with the
     // proxy instead of the API server, and without them it refuses to build a client. The URL may contain a password.

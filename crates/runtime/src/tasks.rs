@@ -91,11 +91,11 @@ impl TaskSet {
         self.until_shutdown_after(async {}, deadline).await
     }
 
-    /// Like [`TaskSet::until_shutdown`], but runs `hand_over` before the tasks are stopped, to give up leadership
+    /// Like [`TaskSet::until_shutdown`], but runs `transfer_leadership` before the tasks are stopped, to give up leadership
     /// or readiness. `deadline` covers both.
     pub async fn until_shutdown_after(
         mut self,
-        hand_over: impl Future<Output = ()>,
+        transfer_leadership: impl Future<Output = ()>,
         deadline: Duration,
     ) -> Result<(), TaskError> {
         let mut signals = Signals::install().map_err(TaskError::Signals)?;
@@ -113,7 +113,7 @@ impl TaskSet {
         let orderly = async {
             if outcome.is_ok() {
                 tokio::select! {
-                    () = hand_over => {}
+                    () = transfer_leadership => {}
                     error = self.first_end() => outcome = Err(error),
                 }
             }

@@ -125,8 +125,9 @@ fn a_signal_hands_over_stops_the_tasks_and_ends_with_code_zero() {
                 println!("stopped");
                 Ok(())
             });
-            let hand_over = async { println!("handed over") };
-            let (ended, ()) = tokio::join!(tasks.until_shutdown_after(hand_over, Duration::from_secs(30)), up());
+            let transfer_leadership = async { println!("handed over") };
+            let (ended, ()) =
+                tokio::join!(tasks.until_shutdown_after(transfer_leadership, Duration::from_secs(30)), up());
             Ok(ended?)
         });
     }

@@ -37,7 +37,7 @@ const SERVES_PLACEMENT: &str = "dapr.io/serves-placement";
 const DNS_EXPIRY: Duration = Duration::from_secs(33);
 const LIMIT: Duration = Duration::from_mins(10);
 /// Within the grace period of the hook's pod.
-const RESTORE_LIMIT: Duration = Duration::from_secs(25);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time in which kube-proxy follows a change of a Service.
 const PROXY_DELAY: Duration = Duration::from_secs(3);
 
@@ -114,7 +114,7 @@ impl Release {
             return outcome;
         }
         // Also after a failure or an abandoned change, because the diverted Services would not select later pods.
-        outcome.and(persist(RESTORE_LIMIT, async || self.addresses.restore().await).await)
+        outcome.and(persist(RESTORE_TIMEOUT, async || self.addresses.restore().await).await)
     }
 
     async fn prepare(&self, plan: &Plan) -> Result<()> {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::Cluster;
 
 /// Time limit for the answer of a pod. The slowest check takes up to 90 s.
-const ANSWER_LIMIT: Duration = Duration::from_mins(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Clone)]
 pub struct Access {
@@ -149,5 +149,5 @@ async fn send(client: &Client, request: http::Request<Vec<u8>>) -> Result<Answer
         let body = response.into_body().collect_bytes().await?;
         anyhow::Ok(Answer { status, warnings, body: String::from_utf8_lossy(&body).into_owned() })
     };
-    tokio::time::timeout(ANSWER_LIMIT, exchange).await.context("no answer in time")?
+    tokio::time::timeout(ANSWER_TIMEOUT, exchange).await.context("no answer in time")?
 }

@@ -16,7 +16,7 @@ use crate::access::Access;
 
 const FIELD_MANAGER: &str = "dapr-quickstart";
 /// Time limit for retrying an object that is refused for temporary reasons, such as an unreachable webhook.
-const APPLY_LIMIT: Duration = Duration::from_mins(1);
+const APPLY_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_secs(1);
 
 pub fn objects(file: &Path) -> Result<Vec<Value>> {
@@ -28,7 +28,7 @@ pub fn objects(file: &Path) -> Result<Vec<Value>> {
 
 /// Applies an object, and retries while the failure may be temporary.
 pub async fn apply(access: &Access, object: Value) -> Result<()> {
-    let deadline = Instant::now() + APPLY_LIMIT;
+    let deadline = Instant::now() + APPLY_TIMEOUT;
     let name = format!("{} {}", text(&object, "/kind"), text(&object, "/metadata/name"));
     let mut printed = String::new();
     loop {

@@ -22,8 +22,8 @@ pub use cluster::backends::APPLICATION_NAMESPACE as NAMESPACE;
 
 /// The applications with their number of pods.
 pub const APPLICATIONS: [(&str, usize); 3] = [("order-processor", 2), ("payment-service", 1), ("order-service", 1)];
-const INJECTION_LIMIT: Duration = Duration::from_secs(90);
-const READY_LIMIT: Duration = Duration::from_mins(4);
+const INJECTION_TIMEOUT: Duration = Duration::from_secs(90);
+const READY_TIMEOUT: Duration = Duration::from_mins(4);
 const POLL: Duration = Duration::from_secs(1);
 /// Creates the pods of a Deployment. The pods of kubeadm's administrator get no sidecar.
 const REPLICA_SET_CONTROLLER: &str = "system:serviceaccount:kube-system:replicaset-controller";
@@ -157,7 +157,7 @@ pub async fn wait_for_injection(access: &Access, namespace: &str) -> Result<()> 
     let mut probe = probe_pod("injection-probe");
     probe["metadata"]["namespace"] = namespace.into();
     say("waiting until the injector adds sidecars");
-    wait_for("the injector adds sidecars", INJECTION_LIMIT, async || {
+    wait_for("the injector adds sidecars", INJECTION_TIMEOUT, async || {
         create_with_sidecar(access, &probe).await.map(Some)
     })
     .await
@@ -165,7 +165,7 @@ pub async fn wait_for_injection(access: &Access, namespace: &str) -> Result<()> 
 }
 
 pub async fn wait_until_ready(access: &Access) -> Result<()> {
-    let deadline = Instant::now() + READY_LIMIT;
+    let deadline = Instant::now() + READY_TIMEOUT;
     let mut printed = String::new();
     loop {
         let (ready, summary) = readiness(access).await?;
@@ -178,7 +178,7 @@ pub async fn wait_until_ready(access: &Access) -> Result<()> {
         }
         if Instant::now() >= deadline {
             bail!(
-                "the applications become ready: not within {READY_LIMIT:?}: {summary}; look: kubectl -n {NAMESPACE} describe pods"
+                "the applications become ready: not within {READY_TIMEOUT:?}: {summary}; look: kubectl -n {NAMESPACE} describe pods"
             );
         }
         tokio::time::sleep(POLL).await;

@@ -15,9 +15,9 @@ use crate::applications::{NAMESPACE, port_of, wait_until_ready};
 use crate::jobs;
 use crate::table::Row;
 
-const DELIVERY_LIMIT: Duration = Duration::from_mins(1);
-const TICK_LIMIT: Duration = Duration::from_secs(30);
-const WORKFLOW_LIMIT: Duration = Duration::from_secs(90);
+const DELIVERY_TIMEOUT: Duration = Duration::from_mins(1);
+const TICK_TIMEOUT: Duration = Duration::from_secs(30);
+const WORKFLOW_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The pods that run the checks.
 pub struct Samples {
@@ -92,7 +92,7 @@ impl Samples {
         // After a rollout, DNS has the address of a deleted pod for 30 s, and a sidecar waits 20 s there. That fails the
         // call by gRPC, and the breaker counts an attempt that never arrived. Each check has a breaker of its own.
         let reached =
-            async |path: &str| wait_for(path, DELIVERY_LIMIT, async || self.check(path).await.map(Some)).await;
+            async |path: &str| wait_for(path, DELIVERY_TIMEOUT, async || self.check(path).await.map(Some)).await;
         let (retry, breaker, grpc) = tokio::join!(
             self.check("/check/invocation/retry"),
             reached("/check/invocation/breaker"),
@@ -110,7 +110,7 @@ impl Samples {
     async fn bindings(&self) -> Result<String> {
         let output = self.check("/check/binding/output").await?;
         let before = self.ticks().await?;
-        let ticks = wait_for("two cron ticks arrive", TICK_LIMIT, async || {
+        let ticks = wait_for("two cron ticks arrive", TICK_TIMEOUT, async || {
             let ticks = self.ticks().await?.saturating_sub(before);
             ensure!(ticks >= 2, "{ticks} arrived");
             Ok(Some(ticks))
@@ -126,7 +126,7 @@ impl Samples {
         let recurring = json!({ "schedule": "@every 1s", "repeats": TICKS, "data": "often" });
         jobs::schedule(&self.access, &once, &json!({ "dueTime": "1s", "data": "once" })).await?;
         jobs::schedule(&self.access, &often, &recurring).await?;
-        wait_for("both jobs are delivered", TICK_LIMIT, async || {
+        wait_for("both jobs are delivered", TICK_TIMEOUT, async || {
             let arrivals = jobs::arrivals(&self.access).await?;
             let [first, second] = [&once, &often].map(|name| arrivals.get(name).map_or(0, Vec::len));
             ensure!(first >= 1 && second >= TICKS, "one came {first} times, the other one {second} of {TICKS} times");
@@ -153,7 +153,7 @@ impl Samples {
         orders.push(json!({ "id": refused, "refuse_first": true }));
         let ids: Vec<String> = orders.iter().filter_map(|o| o["id"].as_str().map(str::to_owned)).collect();
         self.access.ask_json(self.first(), "POST", "/publish", Some(&orders.into())).await?;
-        wait_for("all orders arrive, the refused one twice", DELIVERY_LIMIT, async || {
+        wait_for("all orders arrive, the refused one twice", DELIVERY_TIMEOUT, async || {
             let seen = self.deliveries().await?;
             let arrived = ids.iter().filter(|id| seen.contains_key(*id)).count();
             let times = seen.get(&refused).copied().unwrap_or(0);
@@ -173,7 +173,7 @@ impl Samples {
     /// earlier ones.
     async fn wait_for_consumers(&self) -> Result<()> {
         let id = format!("{}-first", self.run);
-        wait_for("an order arrives", DELIVERY_LIMIT, async || {
+        wait_for("an order arrives", DELIVERY_TIMEOUT, async || {
             self.access.ask_json(self.first(), "POST", "/publish", Some(&json!([{ "id": id }]))).await?;
             Ok(self.deliveries().await?.contains_key(&id).then_some(()))
         })
@@ -227,7 +227,7 @@ impl Samples {
 
         let approve = format!("/workflow/{id}/approve");
         // The new sidecar cannot forward the event until it has the placement table.
-        wait_for("the workflow is approved after the restart", WORKFLOW_LIMIT, async || {
+        wait_for("the workflow is approved after the restart", WORKFLOW_TIMEOUT, async || {
             self.access.ask_json(port_of(&after), "POST", &approve, None).await.map(Some)
         })
         .await?;
@@ -248,7 +248,7 @@ impl Samples {
 
     async fn workflow_reaches(&self, pod: &str, id: &str, reached: impl Fn(&Value) -> bool) -> Result<Value> {
         let path = format!("/workflow/{id}");
-        let status = wait_for("the workflow makes progress", WORKFLOW_LIMIT, async || {
+        let status = wait_for("the workflow makes progress", WORKFLOW_TIMEOUT, async || {
             let status = self.access.ask_json(port_of(pod), "GET", &path, None).await?;
             ensure!(reached(&status) || status["status"] == "FAILED", "it is at {status}");
             Ok(Some(status))

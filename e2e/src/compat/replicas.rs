@@ -24,11 +24,13 @@ pub const SCHEDULER: &str = "dapr-scheduler-server";
 const LIMIT: Duration = Duration::from_mins(2);
 /// Time limit for one answer. After a power failure, the API server may send the request over a connection that it has
 /// kept to the pod's former address. No answer ever comes there, so only another request reaches the pod.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn readiness(access: &Access, pod: &str) -> Result<Value> {
     let answer = access.ask_json(Port { namespace: NAMESPACE, pod, number: HEALTH_PORT }, "GET", "/readyz", None);
-    timeout(ANSWER_LIMIT, answer).await.with_context(|| format!("{pod} has not answered within {ANSWER_LIMIT:?}"))?
+    timeout(ANSWER_TIMEOUT, answer)
+        .await
+        .with_context(|| format!("{pod} has not answered within {ANSWER_TIMEOUT:?}"))?
 }
 
 /// Waits until exactly `count` replicas vote in one cluster. Returns their names, with the leader first.

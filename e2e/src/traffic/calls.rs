@@ -15,7 +15,7 @@ use quickstart::applications::{NAMESPACE, port_of};
 /// Calls of a kind work if so many have succeeded in a row.
 const IN_A_ROW: u64 = 25;
 /// Longer than any bound, so that the timeline is judged.
-pub(super) const RECOVERY_LIMIT: Duration = Duration::from_mins(3);
+pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_mins(3);
 /// Number of times that a reminder must fire to count as working.
 const FIRED_MORE: u64 = 3;
 /// Calls of each kind per second. With more, two cores have no time left for the faults.
@@ -54,7 +54,7 @@ impl Caller {
     pub async fn works(&self) -> Result<()> {
         // DNS may still name a replaced pod. Many calls to it at once would open the circuit breaker for a minute.
         let single = async || self.ask("POST", "/call/payment-service").await.map(Some);
-        wait_for("payment-service answers", RECOVERY_LIMIT, single).await?;
+        wait_for("payment-service answers", RECOVERY_TIMEOUT, single).await?;
         self.start(RATE).await?;
         self.succeeds(|_| true).await
     }
@@ -62,7 +62,7 @@ impl Caller {
     /// Waits until the calls of each of these kinds work, and no earlier one still hangs.
     pub async fn succeeds(&self, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
         let mut before = self.tallies().await?;
-        wait_for("calls succeed", RECOVERY_LIMIT, async || {
+        wait_for("calls succeed", RECOVERY_TIMEOUT, async || {
             let (asked, tallies) = (now(), self.tallies().await?);
             let mut wanted = tallies.iter().filter(|(kind, _)| is_wanted(kind));
             let failing = wanted.clone().find(|(kind, tally)| tally.failed().count() > before[*kind].failed().count());
@@ -83,7 +83,7 @@ impl Caller {
     /// Waits for the end of the running calls, and returns the results.
     pub async fn stop(&self) -> Result<BTreeMap<String, Tally>> {
         self.ask("POST", "/load/stop").await?;
-        wait_for("the last calls end", RECOVERY_LIMIT, async || {
+        wait_for("the last calls end", RECOVERY_TIMEOUT, async || {
             Ok(Some(self.tallies().await?).filter(|tallies| tallies.values().all(|tally| tally.running.is_empty())))
         })
         .await

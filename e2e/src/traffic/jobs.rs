@@ -10,7 +10,7 @@ use programs::progress::say;
 use programs::upstream::Release;
 use serde_json::{Value, json};
 
-use super::calls::{RATE, RECOVERY_LIMIT};
+use super::calls::{RATE, RECOVERY_TIMEOUT};
 use super::timeline::{Call, DUE_JOB, NEW_JOB, Recurring, Series, Tally, now};
 use crate::trial::objects::component;
 use crate::trial::{App, Sidecar, Trial};
@@ -93,7 +93,7 @@ impl JobApp {
         let single = names("single").zip(1..).map(|(name, nth)| job(&name, "dueTime", &format!("{}s", 3 * nth)));
         for (path, body) in recurring.chain(kept).chain(single) {
             // A new sidecar waits for the scheduler and for its actor types.
-            wait_for(&path, RECOVERY_LIMIT, async || started.ask("POST", &path, Some(&body)).await.map(Some)).await?;
+            wait_for(&path, RECOVERY_TIMEOUT, async || started.ask("POST", &path, Some(&body)).await.map(Some)).await?;
         }
         started.gets_everything_after(0, false).await.map(|()| started)
     }
@@ -104,7 +104,7 @@ impl JobApp {
             self.workflow = format!("workflow-{}", now());
             let path = format!("{WORKFLOWS}/instalments/start?instanceID={}", self.workflow);
             let plan = json!({ "seconds": Recurring::Workflow.period() / 1_000 });
-            wait_for(&path, RECOVERY_LIMIT, async || self.ask("POST", &path, Some(&plan)).await.map(Some)).await?;
+            wait_for(&path, RECOVERY_TIMEOUT, async || self.ask("POST", &path, Some(&plan)).await.map(Some)).await?;
         }
         self.gets_everything_after(now(), true).await
     }
@@ -116,7 +116,7 @@ impl JobApp {
         }
         let path = format!("{WORKFLOWS}/{}", self.workflow);
         self.ask("POST", &format!("{path}/raiseEvent/paid"), Some(&json!({}))).await?;
-        wait_for(&format!("the workflow completes with {}", self.version), RECOVERY_LIMIT, async || {
+        wait_for(&format!("the workflow completes with {}", self.version), RECOVERY_TIMEOUT, async || {
             let status = self.sidecar.ask("GET", &path, None).await?.body;
             ensure!(status.contains("COMPLETED"), "{status}");
             Ok(Some(()))
@@ -168,7 +168,7 @@ impl JobApp {
     }
 
     pub(super) async fn gets_everything_after(&self, time: i64, with_actors: bool) -> Result<()> {
-        wait_for(&format!("everything arrives with {}", self.version), RECOVERY_LIMIT, async || {
+        wait_for(&format!("everything arrives with {}", self.version), RECOVERY_TIMEOUT, async || {
             for Series { of, arrivals, .. } in self.series().await? {
                 let is_expected = with_actors || of == Recurring::Job;
                 let has_stopped = is_expected && arrivals.last().is_none_or(|last| *last <= time);
@@ -190,7 +190,7 @@ impl JobApp {
     }
 
     async fn gets_jobs(&self, names: &[String]) -> Result<Arrivals> {
-        wait_for(&format!("all acknowledged jobs of {} arrive", self.version), RECOVERY_LIMIT, async || {
+        wait_for(&format!("all acknowledged jobs of {} arrive", self.version), RECOVERY_TIMEOUT, async || {
             let arrivals = self.arrivals().await?;
             let missing: Vec<_> = names.iter().filter(|name| !arrivals.contains_key(*name)).collect();
             ensure!(missing.is_empty(), "{} are missing, first {:?}", missing.len(), missing.first());

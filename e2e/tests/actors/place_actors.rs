@@ -15,7 +15,7 @@ e2e::tests! {
 }
 
 /// Sidecars drain for up to 5 s, and the host's stream must end before its actors move.
-const MOVE_LIMIT: Duration = Duration::from_secs(30);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn touch(access: &Access, pod: &str, actor: &str) -> Result<(u64, String)> {
     let state = access.ask_json(port_of(pod), "POST", &format!("/actor/{actor}/touch"), None).await?;
@@ -40,7 +40,7 @@ async fn actors_of_a_deleted_host_move_with_their_state() -> Result<()> {
 
     Api::<Pod>::namespaced(access.client(), NAMESPACE).delete(&pods[1], &DeleteParams::default()).await?;
     for actor in &actors {
-        let (calls, host) = wait_for(&format!("{actor} moves to another host"), MOVE_LIMIT, async || {
+        let (calls, host) = wait_for(&format!("{actor} moves to another host"), MOVE_TIMEOUT, async || {
             Ok(Some(touch(&access, &pods[0], actor).await?).filter(|(_, host)| *host != pods[1]))
         })
         .await?;

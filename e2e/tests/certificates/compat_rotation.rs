@@ -43,8 +43,8 @@ const RENEWED: Duration = Duration::from_secs(40);
 /// How long DNS may name a replaced pod of an application. A call to it in that time would open a circuit breaker, so a
 /// test cannot ask whether the time is over.
 const DNS_CACHED: Duration = Duration::from_secs(35);
-const STEP_LIMIT: Duration = Duration::from_mins(4);
-const PODS_LIMIT: Duration = Duration::from_mins(2);
+const STEP_TIMEOUT: Duration = Duration::from_mins(4);
+const PODS_TIMEOUT: Duration = Duration::from_mins(2);
 /// Calls per second of each kind, by all applications together.
 const RATE: f64 = 6.0;
 const UPSTREAMS_SENTRY: &str = "localhost/upstream/sentry:1.18.3";
@@ -136,7 +136,7 @@ impl Rotation {
 
     /// Waits until the stored bundle satisfies `wanted`.
     async fn bundle(&self, what: &str, wanted: impl Fn(&Bundle) -> bool) -> Result<Bundle> {
-        let found = wait_for(what, STEP_LIMIT, async || Ok(Some(Bundle::read(&self.access).await?).filter(&wanted)));
+        let found = wait_for(what, STEP_TIMEOUT, async || Ok(Some(Bundle::read(&self.access).await?).filter(&wanted)));
         let found = found.await?;
         say(what);
         Ok(found)
@@ -152,7 +152,7 @@ impl Rotation {
     /// Waits until new pods get these trust anchors.
     async fn injected(&self, anchors: &[String]) -> Result<()> {
         let probe = probe_pod("anchors-probe");
-        wait_for("new pods get the trust anchors of the Secret", PODS_LIMIT, async || {
+        wait_for("new pods get the trust anchors of the Secret", PODS_TIMEOUT, async || {
             let pod = created(&create_in_dry_run(&self.access, None, &probe).await?)?;
             Ok((bundle::anchors_of(&pod).as_deref() == Some(anchors)).then_some(()))
         })
@@ -163,7 +163,7 @@ impl Rotation {
 
     /// Returns the number of pods with only the old trust anchor, when sentry reports the same number.
     async fn counted(&self, new_root: &str) -> Result<usize> {
-        let found = wait_for("sentry counts the pods with only the old trust anchor", PODS_LIMIT, async || {
+        let found = wait_for("sentry counts the pods with only the old trust anchor", PODS_TIMEOUT, async || {
             let (found, reported) =
                 (bundle::pods_without(&self.access, new_root).await?, bundle::pods_counted(&self.access).await?);
             ensure!(found == reported, "there are {found}, sentry reports {reported}");
@@ -235,7 +235,7 @@ impl Rotation {
         ensure!(bundle.anchors.len() == 2 && bundle.anchors[1..] == before.anchors[..], "the old anchor is gone");
         ensure!(bundle.chain == before.chain, "the issuer changed with the announcement");
         // The node updates the ConfigMap in each pod at another time.
-        wait_for("every injector has the new root", PODS_LIMIT, async || {
+        wait_for("every injector has the new root", PODS_TIMEOUT, async || {
             let now = self.anchors_written().await?;
             ensure!(now.iter().zip(&written).all(|(now, before)| now > before), "writes: {written:?}, now {now:?}");
             Ok(Some(()))
@@ -321,7 +321,7 @@ impl Rotation {
         let loads = self.load(&[others]).await?;
         self.restart_upstreams_schedulers().await?;
         // Replaced pods may still be terminating.
-        wait_for("only the old members have only the old trust anchor", PODS_LIMIT, async || {
+        wait_for("only the old members have only the old trust anchor", PODS_TIMEOUT, async || {
             Ok((self.counted(new_root).await? == old.len()).then_some(()))
         })
         .await?;
@@ -332,7 +332,7 @@ impl Rotation {
         for left in ["next-issuer.crt", "next-issuer.key"] {
             ensure!(!bundle.data.contains_key(left), "{left} is left in the Secret");
         }
-        wait_for("the ConfigMap has the same trust anchors", PODS_LIMIT, async || {
+        wait_for("the ConfigMap has the same trust anchors", PODS_TIMEOUT, async || {
             Ok((bundle::published(&self.access).await? == bundle.anchors).then_some(()))
         })
         .await?;

@@ -48,7 +48,7 @@ const RATE: u32 = 200;
 const FEWEST: usize = 1000;
 /// Concurrent creations during the rollouts. On a machine that is too slow for the rate, more would only wait in a
 /// queue: 200 of them for 2.5 s, which is almost the time limit of a webhook.
-const MOST_AT_ONCE: usize = 20;
+const MAX_AT_ONCE: usize = 20;
 
 /// Label of the pods for which the API server calls the injector on this connection.
 fn label(connection: u32) -> Value {
@@ -134,7 +134,7 @@ async fn create_during_rollouts(access: &Access, cluster: &Cluster) -> Result<()
     let mut rolled_out = None;
     let due = IntervalStream::new(interval(Duration::from_secs(1) / RATE));
     let creates = due.take_until(async { rolled_out = Some(rollouts.await) }).map(|_| create(access.clone()));
-    let created: Vec<_> = creates.buffer_unordered(MOST_AT_ONCE).collect().await;
+    let created: Vec<_> = creates.buffer_unordered(MAX_AT_ONCE).collect().await;
     let (pods, took) = (created.len(), began.elapsed());
     let rate = pods as u64 / took.as_secs().max(1);
     say(format!("created {pods} pods during {ROLLOUTS} rollouts, in {took:?}: {rate} per second"));

@@ -27,11 +27,11 @@ e2e::tests! {
 }
 
 /// Time limit for the API server to apply a new role.
-const ROLE_LIMIT: Duration = Duration::from_secs(20);
+const ROLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for the injector to notice a changed Namespace.
-const NAMESPACE_LIMIT: Duration = Duration::from_secs(20);
+const NAMESPACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a pod to be created, and for the Event about it.
-const EVENT_LIMIT: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn create(access: &Access, user: Option<&str>, pod: &Value) -> Result<(Answer, Pod)> {
     let answer = create_in_dry_run(access, user, pod).await?;
@@ -74,7 +74,7 @@ async fn create_as(access: &Access, user: &str, pod: &Value) -> Result<(Answer, 
         "subjects": [{ "apiGroup": rbac, "kind": "User", "name": user }],
     });
     apply(access, binding).await?;
-    wait_for("the role takes effect", ROLE_LIMIT, async || match create(access, Some(user), pod).await {
+    wait_for("the role takes effect", ROLE_TIMEOUT, async || match create(access, Some(user), pod).await {
         Err(error) if error.to_string().contains("cannot create resource") => Ok(None),
         created => created.map(Some),
     })
@@ -98,7 +98,7 @@ async fn a_pod_of_an_unlisted_requester_is_admitted_bare_and_the_caller_is_told_
 async fn the_controller_of_a_pod_without_a_sidecar_gets_an_event_with_the_reason() -> Result<()> {
     with_namespace("reported", async |trial| {
         trial.apply(App::new("almost").annotated("dapr.io/enabled", "yes").deployment()).await?;
-        wait_for("the ReplicaSet gets an Event", EVENT_LIMIT, async || {
+        wait_for("the ReplicaSet gets an Event", EVENT_TIMEOUT, async || {
             let pods = trial.access.pods(trial.namespace, "almost").await?;
             let mut controllers = pods.iter().flat_map(|pod| pod.metadata.owner_references.iter().flatten());
             let controller = controllers.next().context("there is no pod yet")?;
@@ -165,7 +165,7 @@ async fn the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it() -> Resu
         trial.cluster.kubectl(&["annotate", "namespace", trial.namespace, "dapr.io/log-level=warn"])?;
         let mut pod = probe_pod("defaulted");
         pod["metadata"]["namespace"] = trial.namespace.into();
-        wait_for("a sidecar has the Namespace's log level", NAMESPACE_LIMIT, async || {
+        wait_for("a sidecar has the Namespace's log level", NAMESPACE_TIMEOUT, async || {
             let (_, created) = create(&trial.access, None, &pod).await?;
             let arguments = arguments(&created);
             ensure!(arguments.windows(2).any(|pair| pair == ["--log-level", "warn"]), "{arguments:?}");

@@ -60,7 +60,7 @@ e2e::tests! {
 /// Sidecars compare their resources with those of the operator once a minute.
 const OBSERVED: Duration = Duration::from_secs(70);
 /// Time limit for the reminder to fire after a change.
-const REMINDER_LIMIT: Duration = Duration::from_secs(30);
+const REMINDER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Parts of the messages with which a pod is refused while upstream's injector stops. Its controller creates it again.
 const REFUSALS: [&str; 2] = [
@@ -328,7 +328,7 @@ impl Installed {
         let bare: Vec<_> = without_sidecar.iter().filter(|answer| !is_refusal(answer)).collect();
         ensure!(bare.is_empty(), "pods would have got no sidecar: {bare:?}");
         ensure!(Bundle::read(access).await?.ca() == bundle.ca(), "the CA changed");
-        load.wait_for_reminder(REMINDER_LIMIT).await.context("a stored reminder ended")?;
+        load.wait_for_reminder(REMINDER_TIMEOUT).await.context("a stored reminder ended")?;
         // One comparison shows whether both operators send the same.
         let compares = self.control_plane == ControlPlane::Upstream && change == Change::ReuseValues;
         holds_for(if compares { OBSERVED.saturating_sub(changed.elapsed()) } else { Duration::ZERO }, async || {

@@ -20,11 +20,11 @@ use super::Uptime;
 /// The time that a replacement gets before it is reported, and before other workloads go on without it.
 pub const PATIENCE: Duration = Duration::from_mins(5);
 /// Each further failure doubles that wait, up to about five hours.
-const MOST_DOUBLINGS: usize = 6;
+const MAX_DOUBLINGS: usize = 6;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const LOOK_AT_OVERDUE_EVERY: Duration = Duration::from_mins(1);
 /// A controller is left alone when so many of its replacements were evicted too.
-const MOST_COMEBACKS: u32 = 3;
+const MAX_COMEBACKS: u32 = 3;
 const REMEMBERED: Duration = Duration::from_hours(1);
 
 /// A pod of a controller that is not being deleted.
@@ -142,7 +142,7 @@ impl History {
     }
 
     pub fn comes_back(&self, controller: &str) -> bool {
-        self.0.get(controller).is_some_and(|record| record.comebacks >= MOST_COMEBACKS)
+        self.0.get(controller).is_some_and(|record| record.comebacks >= MAX_COMEBACKS)
     }
 
     /// A missing replacement may have a cause that all pods share, and more of them make that likelier. Of another
@@ -154,7 +154,7 @@ impl History {
             *first = eviction.at.min(*first);
             own.extend((eviction.namespace == namespace).then_some(eviction.at));
         }
-        let doublings = (first_of.len() + own.len()).saturating_sub(1).min(MOST_DOUBLINGS);
+        let doublings = (first_of.len() + own.len()).saturating_sub(1).min(MAX_DOUBLINGS);
         first_of.into_values().chain(own).max().is_some_and(|last| now < last + PATIENCE * (1 << doublings))
     }
 }

@@ -26,7 +26,7 @@ use crate::pod_reader::all_pods;
 use crate::raw_object::RawObject;
 
 /// Limit of one API call.
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tells which pods are to be evicted.
 pub type IsDue<'a> = &'a (dyn Fn(&Pod) -> bool + Sync);
@@ -37,7 +37,7 @@ pub enum ApiError {
     Call(#[from] kube::Error),
     #[error(transparent)]
     List(#[from] ListError),
-    #[error("the API server did not answer within {CALL_LIMIT:?}")]
+    #[error("the API server did not answer within {CALL_TIMEOUT:?}")]
     NoAnswer,
 }
 
@@ -48,7 +48,7 @@ impl ApiError {
 }
 
 pub async fn call<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, ApiError> {
-    Ok(timeout(CALL_LIMIT, Box::pin(request)).await.map_err(|_elapsed| ApiError::NoAnswer)??)
+    Ok(timeout(CALL_TIMEOUT, Box::pin(request)).await.map_err(|_elapsed| ApiError::NoAnswer)??)
 }
 
 /// `None` without the right, as with upstream's roles, or in a namespace that is being deleted with its roles.

@@ -13,7 +13,7 @@ const SERVICE: &str = "/dapr.proto.operator.v1.Operator/";
 /// Names in Kubernetes have at most 253 bytes.
 const REQUEST_LIMIT: usize = 4 << 10;
 /// Time for a request to arrive.
-const REQUEST_TIME_LIMIT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
@@ -78,7 +78,7 @@ pub struct RequestMessage {
 impl RequestMessage {
     pub async fn read(body: RequestBody) -> Result<Self, Refusal> {
         const HEAD: usize = 5;
-        let collected = tokio::time::timeout(REQUEST_TIME_LIMIT, Limited::new(body, REQUEST_LIMIT).collect()).await;
+        let collected = tokio::time::timeout(REQUEST_TIMEOUT, Limited::new(body, REQUEST_LIMIT).collect()).await;
         let bytes = match collected {
             Ok(Ok(collected)) => collected.to_bytes(),
             Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => return Err(Refusal::TooLarge),

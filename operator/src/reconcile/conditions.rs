@@ -38,7 +38,7 @@ const IDLE: Duration = Duration::from_millis(250);
 /// Writes under way. A webhook may hold up those of some resources.
 const AT_ONCE: usize = 16;
 /// Limit of one API call.
-const CALL_LIMIT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often discovery is asked which kinds have a status.
 const DISCOVER_EVERY: Duration = Duration::from_secs(30);
 /// The pause after the review of a namespace is this many times as long as the review.
@@ -62,7 +62,7 @@ pub struct Conditions {
 
 #[derive(Debug, thiserror::Error)]
 enum WriteError {
-    #[error("no answer within {CALL_LIMIT:?}")]
+    #[error("no answer within {CALL_TIMEOUT:?}")]
     Timeout,
     #[error(transparent)]
     Api(#[from] kube::Error),
@@ -113,7 +113,7 @@ impl Conditions {
     async fn discover(&mut self) {
         let before = self.kinds.clone();
         for api_version in BTreeSet::from(ApiKind::ALL.map(ApiKind::api_version)) {
-            let Ok(Ok(list)) = timeout(CALL_LIMIT, self.client.list_api_group_resources(api_version)).await else {
+            let Ok(Ok(list)) = timeout(CALL_TIMEOUT, self.client.list_api_group_resources(api_version)).await else {
                 continue;
             };
             let with_status: Vec<_> = list.resources.iter().filter_map(|it| it.name.strip_suffix("/status")).collect();
@@ -207,7 +207,7 @@ async fn write(client: Client, namespace: &Namespace, write: &Write) -> Result<(
     let patch = Patch::Merge(json!({ "metadata": { "uid": manifest.uid }, "status": status }));
     let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let api = dynamic_api::<RawObject>(client, &resource_of(*kind), Some(namespace.as_str()));
-    timeout(CALL_LIMIT, api.patch_status(name, &params, &patch)).await.map_err(|_elapsed| WriteError::Timeout)??;
+    timeout(CALL_TIMEOUT, api.patch_status(name, &params, &patch)).await.map_err(|_elapsed| WriteError::Timeout)??;
     Ok(())
 }
 

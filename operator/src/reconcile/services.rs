@@ -36,7 +36,7 @@ use crate::metrics::Metrics;
 use crate::pod_reader::NOT_ENDED;
 
 /// Limit of one API call.
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a Service must be unclaimed before it is deleted: a manifest may be applied in two steps.
 const ORPHANED_FOR: Duration = Duration::from_secs(30);
 
@@ -46,7 +46,7 @@ enum CallError {
     Refused(Box<kube::core::Status>),
     #[error(transparent)]
     Failed(Box<kube::Error>),
-    #[error("no answer within {CALL_LIMIT:?}")]
+    #[error("no answer within {CALL_TIMEOUT:?}")]
     NoAnswer,
     #[error("the Service cannot be read")]
     Unreadable(#[from] serde_json::Error),
@@ -362,7 +362,7 @@ fn now() -> Instant {
 }
 
 async fn call<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, CallError> {
-    Ok(timeout(CALL_LIMIT, request).await.map_err(|_elapsed| CallError::NoAnswer)??)
+    Ok(timeout(CALL_TIMEOUT, request).await.map_err(|_elapsed| CallError::NoAnswer)??)
 }
 
 fn resource(kind: WorkloadKind) -> ApiResource {

@@ -24,7 +24,7 @@ use crate::core::reporting::advice::{self, Applied};
 use crate::resource_store::ResourceStore;
 
 /// Limit for looking up a Secret. The API server waits 3 s.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Components among which a similar name is sought.
 const COMPONENTS: usize = 500;
 
@@ -118,7 +118,7 @@ impl Advisor {
         let is_served = self.store.read(&namespace, |index| index.is_synced(ApiKind::Component));
         let api = &Api::<Secret>::namespaced(self.client.clone(), namespace.as_str());
         let lookups = names.into_iter().filter(|_| is_served).map(|name| async move {
-            let found = timeout(LOOKUP_LIMIT, api.get_metadata(&name)).await;
+            let found = timeout(LOOKUP_TIMEOUT, api.get_metadata(&name)).await;
             matches!(found, Ok(Err(kube::Error::Api(status))) if is_missing(&status, &name)).then_some(name)
         });
         let missing: Vec<String> = join_all(lookups).await.into_iter().flatten().collect();

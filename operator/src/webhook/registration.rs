@@ -22,7 +22,7 @@ const NAME: &str = "dapr-operator";
 const SOON: Duration = Duration::from_secs(2);
 /// Pause while it is complete or cannot be read.
 const LATER: Duration = Duration::from_secs(15);
-const CHECK_LIMIT: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Registration {
     pub client: Client,
@@ -38,7 +38,7 @@ impl Registration {
         let checks = async {
             let mut is_logged = false;
             loop {
-                let checked = timeout(CHECK_LIMIT, self.check()).await;
+                let checked = timeout(CHECK_TIMEOUT, self.check()).await;
                 let error = checked.as_ref().ok().and_then(|checked| checked.as_ref().err());
                 let is_absent = matches!(error, Some(kube::Error::Api(status)) if matches!(status.code, 403 | 404));
                 if let Some(error) = error.filter(|_| !is_absent && !is_logged) {

@@ -214,7 +214,7 @@ async fn a_leader_that_stops_hands_leadership_over_and_no_stream_ends() {
     let leader = cluster.leader().await;
     let [mut first, mut second, mut third] = one_stream_each(&cluster, leader).await;
     let replica = cluster.server(leader).placement.replica.clone();
-    tokio::time::timeout(Duration::from_secs(10), replica.hand_over()).await.expect("in time");
+    tokio::time::timeout(Duration::from_secs(10), replica.transfer_leadership()).await.expect("in time");
     let next = cluster.leader().await;
     assert_ne!(next, leader);
     // No host is held: a new host gets its table at once.
@@ -246,7 +246,7 @@ async fn the_last_replica_leaves_no_hosts_behind_when_upstreams_placement_takes_
     cluster.tell_raft(0, b"\x01\x88\xa4Addr").await;
     let replica = &cluster.server(0).placement.replica;
     assert_eq!(replica.consensus().ledgers()["default"].hosts.len(), 1);
-    replica.hand_over().await;
+    replica.transfer_leadership().await;
     assert!(replica.consensus().ledgers()["default"].hosts.is_empty());
 }
 
@@ -309,7 +309,7 @@ async fn a_cluster_grows_from_three_to_five_and_shrinks_to_one() {
     // Four replicas stop at once, as in a StatefulSet that is scaled to one.
     let leave = async |index: usize| {
         let replica = cluster.server(index).placement.replica.clone();
-        replica.hand_over().await;
+        replica.transfer_leadership().await;
         replica.node().leave().await;
     };
     tokio::join!(leave(1), leave(2), leave(3), leave(4));
@@ -339,7 +339,7 @@ async fn a_replica_that_stops_gives_its_streams_to_no_other_cluster() {
     let mut host = cluster.connect(1, says::v117("h", &["a"])).await;
     host.complete("h").await;
     // A replica that stops does not stand for election, so the old leader remains its leader.
-    cluster.server(1).placement.replica.hand_over().await;
+    cluster.server(1).placement.replica.transfer_leadership().await;
     cluster.kill(0).await;
     cluster.folders[0] = tempfile::tempdir().expect("an empty folder");
     cluster.servers[0] = Some(cluster.start_among(0, 1).await);

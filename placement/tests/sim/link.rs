@@ -19,7 +19,7 @@ use super::chance::{between, roll};
 use super::wire::Network;
 use crate::ms;
 
-const DIAL_LIMIT: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The follower's ends of a connection.
 pub struct Line {
@@ -41,7 +41,7 @@ impl Uplinks {
     pub async fn run(self) {
         for number in 1.. {
             if let Some(leader) = self.replica.node().leader()
-                && let Ok(Some(line)) = timeout(DIAL_LIMIT, self.network.dial(self.index, &leader)).await
+                && let Ok(Some(line)) = timeout(DIAL_TIMEOUT, self.network.dial(self.index, &leader)).await
             {
                 self.follow(number, &leader, line).await;
             }

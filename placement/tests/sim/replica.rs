@@ -212,7 +212,7 @@ impl Process {
         self.tasks.spawn(self.suspension.include(async move {
             service.leave();
             hub.send(Input::Leave).await;
-            replica.hand_over().await;
+            replica.transfer_leadership().await;
             replica.node().leave().await;
             drop(reports.send(Report::Left(index)));
         }));

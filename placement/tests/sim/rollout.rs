@@ -14,7 +14,7 @@ use super::sidecar::Sidecar;
 
 const REPLICAS: usize = 500;
 const BEGIN: Duration = Duration::from_secs(10);
-const MOST_ROUNDS: u64 = 60;
+const MAX_ROUNDS: u64 = 60;
 const LONGEST_GHOST: Duration = Duration::from_secs(1);
 /// Time of an order and its acknowledgement.
 const ROUND_TRIP: Duration = Duration::from_millis(40);
@@ -82,7 +82,7 @@ fn a_rollout_of_five_hundred_replicas_takes_at_most_sixty_rounds() {
             }
         }
     }
-    assert!(rounds <= MOST_ROUNDS, "{rounds} rounds");
+    assert!(rounds <= MAX_ROUNDS, "{rounds} rounds");
     assert_eq!(sidecars.values().find_map(|sidecar| sidecar.violation.as_ref()), None);
     assert_eq!(machine.table().hosts.len(), REPLICAS);
 }

@@ -40,7 +40,7 @@ const UNSENT: usize = 1 << 10;
 /// Messages in ten thousand at which a link breaks.
 const BREAKS: u64 = 5;
 /// Seconds that the fastest clock gains in a thousand seconds (docs/adr/0002-streams-on-followers.md).
-const MOST_DRIFT: u64 = 50;
+const MAX_DRIFT: u64 = 50;
 
 /// A running replica, as its peers reach it.
 pub struct Listener {
@@ -130,7 +130,7 @@ impl Network {
 
     /// Seconds that a replica's clock gains in a thousand seconds.
     pub fn drift(&self, index: usize) -> u32 {
-        u32::try_from(roll(self.seed, &[6, index as u64]) % (MOST_DRIFT + 1)).expect("small")
+        u32::try_from(roll(self.seed, &[6, index as u64]) % (MAX_DRIFT + 1)).expect("small")
     }
 
     /// Whether the connection of a link breaks at this message, and loses all others on their way.

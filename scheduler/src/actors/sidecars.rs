@@ -12,7 +12,7 @@ use runtime::log_limiter::cut;
 use tokio::sync::Notify;
 
 /// Placement addresses that count, of one stream and of all. Clients choose them.
-const MOST_OF_STREAM: usize = 8;
+const MAX_OF_STREAM: usize = 8;
 const MOST: usize = 32;
 /// Longest DNS name, and a port.
 const LONGEST_ADDRESS: usize = 260;
@@ -61,7 +61,7 @@ impl Sidecars {
 
     pub fn register(&self, peer: Option<&Peer>, initial: &WatchJobsRequestInitial) -> Registration {
         let (shared, is_capable) = (&*self.0, initial.supports_scheduler_placement);
-        let named = initial.placement_addresses.iter().take(MOST_OF_STREAM);
+        let named = initial.placement_addresses.iter().take(MAX_OF_STREAM);
         let addresses: Vec<_> = named.filter(|address| address.len() <= LONGEST_ADDRESS).cloned().collect();
         let mut known = shared.known.lock();
         let before = (known.capable.is_empty(), known.addresses.len());

@@ -13,7 +13,7 @@ use tonic::Status;
 /// Size limit of a chunk, far below that of a gRPC message.
 pub const CHUNK: usize = 512 << 10;
 /// How long a replica waits for the next step of a client. A backup keeps outdated files on the volume meanwhile.
-pub const STALL_LIMIT: Duration = Duration::from_mins(1);
+pub const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Each write becomes a chunk, and returns when that was taken.

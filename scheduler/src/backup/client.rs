@@ -17,14 +17,14 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::chunks::{self, CHUNK, STALL_LIMIT};
+use super::chunks::{self, CHUNK, STALL_TIMEOUT};
 use super::file;
 
 /// How long connections are tried, and the pause between two. Network policies may admit a new pod only after seconds.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const CONNECT_PAUSE: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const CERTIFICATE_LIMIT: Duration = Duration::from_mins(1);
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Interval and time limit of HTTP/2 PINGs, which find a replica whose machine is gone.
 const PING: Duration = Duration::from_secs(10);
 
@@ -49,7 +49,7 @@ impl Connection {
             self.identity.resolve(ControlPlaneService::Scheduler, &IdentityEnvironment::read())?;
         let (security, renewal) = Security::start(workload)?;
         let work = async {
-            timeout(CERTIFICATE_LIMIT, security.ready()).await.map_err(|_| "sentry has issued no certificate")??;
+            timeout(CERTIFICATE_TIMEOUT, security.ready()).await.map_err(|_| "sentry has issued no certificate")??;
             let connector = Connector::new(security.client(identity));
             call(self.connect(connector).await?).await
         };
@@ -81,7 +81,7 @@ impl Client {
     pub async fn save(mut self, output: File) -> Result<u64, BoxError> {
         let chunks = self.0.save(SaveBackup {}).await.map_err(|status| explained(&status))?.into_inner();
         let copy = |input| spawn_blocking(move || file::verify(Copying { input, output }));
-        Ok(chunks::receive(chunks, STALL_LIMIT, copy).await??)
+        Ok(chunks::receive(chunks, STALL_TIMEOUT, copy).await??)
     }
 
     pub async fn restore(mut self, mut input: File) -> Result<Restored, BoxError> {

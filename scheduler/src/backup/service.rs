@@ -13,11 +13,11 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::chunks::{self, STALL_LIMIT};
+use super::chunks::{self, STALL_TIMEOUT};
 use super::{file, restore};
 use crate::core::Room;
 use crate::grpc::status::Refusal;
-use crate::grpc::{LEADER_WAIT_LIMIT, LeaderClient};
+use crate::grpc::{LEADER_WAIT_TIMEOUT, LeaderClient};
 
 /// How often a call that waits for a leader looks for one.
 const LEADER_CHECK: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ impl BackupService {
 
     /// Waits for a leader. `None` if it is this replica.
     async fn other_leader(&self, may_forward: bool) -> Result<Option<BackupsClient<Channel>>, Refusal> {
-        let limit = Instant::now() + LEADER_WAIT_LIMIT;
+        let limit = Instant::now() + LEADER_WAIT_TIMEOUT;
         while !self.leader.jobs().leads() {
             if may_forward && let Ok(channel) = self.leader.channel(CONNECTION) {
                 return Ok(Some(BackupsClient::new(channel)));
@@ -80,7 +80,7 @@ impl Backups for BackupService {
             let is_to_blame = space.room() != Room::Enough && space.free + space.margin() < at_first;
             if is_to_blame { Err(io::Error::new(ErrorKind::StorageFull, VOLUME_FILLS)) } else { Ok(()) }
         };
-        let chunks = chunks::send(STALL_LIMIT, move |output| {
+        let chunks = chunks::send(STALL_TIMEOUT, move |output| {
             let written = file::write(&view, output.guarded(guard));
             let jobs = written.inspect_err(|error| tracing::warn!(%error, "backup has failed"))?;
             tracing::info!(jobs, "backup sent");
@@ -101,6 +101,6 @@ impl Backups for BackupService {
             return Ok(Response::new(leader.restore(forwarded(chunks)).await?.into_inner()));
         }
         let store = |input| restore::restore(self.leader.jobs(), input);
-        chunks::receive(chunks, STALL_LIMIT, store).await.map(Response::new)
+        chunks::receive(chunks, STALL_TIMEOUT, store).await.map(Response::new)
     }
 }

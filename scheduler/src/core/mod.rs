@@ -15,16 +15,14 @@ pub mod state;
 pub use cluster::authority::{
     Addresses, Authority, GONE_AFTER, HostList, Listed, Offer, OfferState, Presence, Sighting,
 };
-pub use cluster::clock_skew::{ClockNews, TOLERANCE, Timekeeper};
+pub use cluster::clock_skew::{ClockNews, MAX_CLOCK_SKEW, Timekeeper};
 pub use cluster::hosts::{Hosts, SentHosts};
 pub use cluster::orphans::{Fate, Orphans};
-pub use cluster::rollback_window::WayBack;
+pub use cluster::rollback_window::RollbackWindow;
 pub use cluster::room::{Room, Space};
 pub use delivery::arrivals::Arrivals;
 pub use delivery::delivery_tracker::{DeliveryTracker, UnknownId};
-pub use delivery::dispatcher::{
-    Dispatcher, IMPORT_PAUSE, MAX_AT_ONCE, MOST_UNDER_WAY, SIZE_AT_ONCE, Violation, WINDOW,
-};
+pub use delivery::dispatcher::{Dispatcher, IMPORT_PAUSE, MAX_AT_ONCE, MAX_UNDER_WAY, SIZE_AT_ONCE, Violation, WINDOW};
 pub use delivery::event::{Command, Event};
 pub use delivery::fair_queue::FairQueue;
 pub use delivery::given_up::{GivenUp, GivenUpTick};

@@ -31,7 +31,7 @@ pub const BESIDES_CONTENT: usize = 64 << 10;
 const NAME: usize = 2 << 10;
 const NAME_IN_STREAM: usize = 160;
 /// How long a list waits for other lists of its namespace to be sent.
-const LIST_WAIT_LIMIT: Duration = Duration::from_secs(15);
+const LIST_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The memory for a namespace on this replica, or for an address without mTLS. A permit stands for one byte.
 #[derive(Debug)]
@@ -147,7 +147,7 @@ impl Reservation {
     /// Waits for the memory for a list. If a list is larger than the budget, it waits for the whole budget.
     pub async fn reserve_for_list(&self, bytes: usize) -> Result<(), Refusal> {
         let permit = self.budget.lists.acquire_many(permits(bytes.min(self.budget.size)));
-        let permit = tokio::time::timeout(LIST_WAIT_LIMIT, permit).await.ok().and_then(Result::ok);
+        let permit = tokio::time::timeout(LIST_WAIT_TIMEOUT, permit).await.ok().and_then(Result::ok);
         keep(&self.for_lists, permit.ok_or(Refusal::Busy)?);
         Ok(())
     }

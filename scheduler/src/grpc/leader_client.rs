@@ -24,7 +24,7 @@ use crate::grpc::status::Refusal;
 use crate::job_store::JobStore;
 
 /// How long a request waits for a leader. An election takes a few seconds at most, and sidecars wait for 30 s.
-pub const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);
+pub const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pauses before a request is sent to the same leader again.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_secs(1) };
 /// Pause before a stopping replica cancels a request. Sidecars before 1.18.3 repeat it without a pause of their own.
@@ -105,7 +105,7 @@ impl LeaderClient {
         L: Future<Output = Result<Response<A>, Status>>,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let limit = Instant::now() + LEADER_WAIT_LIMIT;
+        let limit = Instant::now() + LEADER_WAIT_TIMEOUT;
         let id = RequestId(rand::random());
         let (mut leadership, mut attempt) = (self.node.leadership(), 1);
         loop {
@@ -220,7 +220,7 @@ mod tests {
     async fn a_request_is_repeated_at_once_for_a_new_leader_and_seldom_for_the_same_one() {
         let (leads, mut leadership) = watch::channel(Leadership::Following);
         let (started, mut attempt) = (Instant::now(), 1);
-        while started.elapsed() < LEADER_WAIT_LIMIT {
+        while started.elapsed() < LEADER_WAIT_TIMEOUT {
             attempt = wait(&mut leadership, attempt).await.expect("it waits");
         }
         assert_eq!(attempt, 20);

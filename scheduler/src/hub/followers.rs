@@ -17,7 +17,7 @@ use tonic::codegen::BoxStream;
 use super::follower_queue::FollowerQueue;
 use super::input::{HubHandle, Input};
 use super::messages;
-use super::times::{CHECK_INTERVAL, SILENCE_LIMIT};
+use super::times::{CHECK_INTERVAL, SILENCE_TIMEOUT};
 use crate::core::{Event, Job, Listed, Offer, StreamId};
 
 struct Follower {
@@ -116,7 +116,7 @@ impl Followers {
         for follower in self.connected.values_mut() {
             follower.last_message = now.min(follower.last_message + busy);
         }
-        let is_lost = |follower: &Follower| follower.queue.is_none() || now - follower.last_message > SILENCE_LIMIT;
+        let is_lost = |follower: &Follower| follower.queue.is_none() || now - follower.last_message > SILENCE_TIMEOUT;
         self.connected.iter().filter(|(_, follower)| is_lost(follower)).map(|(replica, _)| *replica).collect()
     }
 

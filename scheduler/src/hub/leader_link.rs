@@ -7,7 +7,7 @@ use proto::jobs::v1::to_leader::FollowerMessage;
 use tokio::time::Instant;
 
 use super::input::Uplink;
-use super::times::SILENCE_LIMIT;
+use super::times::SILENCE_TIMEOUT;
 
 pub struct LeaderLink {
     uplink: Option<Uplink>,
@@ -36,7 +36,7 @@ impl LeaderLink {
     }
 
     pub fn close_if_silent(&mut self) {
-        if self.last_sign.elapsed() > SILENCE_LIMIT {
+        if self.last_sign.elapsed() > SILENCE_TIMEOUT {
             self.close();
         }
     }

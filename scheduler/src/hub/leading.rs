@@ -14,7 +14,7 @@ use runtime::log_limiter::cut;
 use super::follower_queue::FollowerQueue;
 use super::input::Write;
 use super::leader::Leader;
-use super::times::{FIRST_HOLD, HOLD, SURVEY_INTERVAL, SURVEY_LIMIT};
+use super::times::{FIRST_HOLD, HOLD, SURVEY_INTERVAL, SURVEY_TIMEOUT};
 use super::{Hub, messages};
 use crate::core::{
     Command, DiskError, Dispatcher, Event, GivenUpTick, HostList, Hosts, Job, Now, Outcome, Portion, Recipients,
@@ -233,7 +233,7 @@ impl Hub {
         self.parts.limits.reported(replica, report.space, messages::read_room(report));
         let uptime = Duration::from_millis(report.surveyed);
         if let Ok(clock) = Timestamp::from_millisecond(report.clock)
-            && clock::read().uptime.saturating_sub(uptime) < SURVEY_LIMIT
+            && clock::read().uptime.saturating_sub(uptime) < SURVEY_TIMEOUT
         {
             let own = &self.parts.replica.clock;
             own.with(|keeper| keeper.reported(replica, Now { clock, uptime }));

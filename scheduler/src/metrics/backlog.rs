@@ -17,7 +17,7 @@ use crate::replica::Replica;
 
 /// Counting stops here, because it reads the disk.
 const MOST: usize = 10_000;
-const MOST_TYPES: usize = 50;
+const MAX_TYPES: usize = 50;
 
 type Refusal = (StatusCode, String);
 
@@ -67,8 +67,8 @@ impl Question {
         if self.namespace.is_empty() || self.app.is_empty() {
             return refuse("namespace and app must not be empty\n".into());
         }
-        if types.len() > MOST_TYPES {
-            return refuse(format!("actorTypes has {} types; at most {MOST_TYPES} are allowed\n", types.len()));
+        if types.len() > MAX_TYPES {
+            return refuse(format!("actorTypes has {} types; at most {MAX_TYPES} are allowed\n", types.len()));
         }
         let recipients = types.into_iter().map(|name| Recipients::ActorType(name.into()));
         let recipients = recipients.chain([Recipients::App(self.app.as_str().into())]);

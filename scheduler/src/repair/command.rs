@@ -13,8 +13,8 @@ use tonic::Code;
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// For how long the replica may not answer: at first, and while it starts again.
-const FIRST_LIMIT: Duration = Duration::from_secs(10);
-const RESTART_LIMIT: Duration = Duration::from_mins(5);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
+const RESTART_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Shows the state of all replicas, verifies the store of a running one, and repairs it: from the other replicas, or from
 /// what is readable.
@@ -35,7 +35,8 @@ pub struct Repair {
 impl Repair {
     pub async fn run(&self) -> Result<(), BoxError> {
         let mut client = RepairsClient::new(client::channel(&self.address, None)?);
-        let (mut new_cluster, mut limit, mut shown) = (self.new_cluster, Instant::now() + FIRST_LIMIT, HashSet::new());
+        let (mut new_cluster, mut limit, mut shown) =
+            (self.new_cluster, Instant::now() + FIRST_TIMEOUT, HashSet::new());
         loop {
             match client
                 .repair(RepairRequest { new_cluster, accept_loss: self.accept_loss })
@@ -49,7 +50,7 @@ impl Repair {
                     if step.is_last {
                         return Ok(());
                     }
-                    (new_cluster, limit) = (new_cluster && !step.founds, Instant::now() + RESTART_LIMIT);
+                    (new_cluster, limit) = (new_cluster && !step.founds, Instant::now() + RESTART_TIMEOUT);
                 }
                 Err(status) if status.code() == Code::FailedPrecondition => {
                     let mut lines = status.message().lines();

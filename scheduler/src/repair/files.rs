@@ -23,7 +23,7 @@ use crate::storage::ballast;
 use crate::storage::paths::{folder_of, former_name};
 
 /// So many repairs within an hour are made unasked. A disk that needs more needs a person.
-const MOST_REPAIRS: usize = 3;
+const MAX_REPAIRS: usize = 3;
 const REPAIRS: &str = "repairs";
 const KEEP: &str = "keep";
 const REJOIN: &str = "rejoin";
@@ -78,7 +78,7 @@ pub fn last_repair(store: &Path) -> Option<Timestamp> {
 
 pub fn may_repair_unasked(store: &Path) -> bool {
     let is_recent = |at: &&Timestamp| clock::now().duration_since(**at).abs() < SignedDuration::from_hours(1);
-    repairs(store).iter().filter(is_recent).count() < MOST_REPAIRS
+    repairs(store).iter().filter(is_recent).count() < MAX_REPAIRS
 }
 
 /// The replica votes again.
@@ -107,7 +107,7 @@ fn set_aside(store: &Path) -> io::Result<()> {
     rename(store, &damaged_copy(store))?;
     let times = repairs(store).into_iter().chain([clock::now()]).map(|at| at.as_second().to_string());
     let times: Vec<_> = times.collect();
-    let text = times[times.len().saturating_sub(MOST_REPAIRS)..].join("\n");
+    let text = times[times.len().saturating_sub(MAX_REPAIRS)..].join("\n");
     if let Err(error) = fs::write(store.with_added_extension(REPAIRS), text) {
         tracing::warn!(%error, "the time of this repair cannot be noted");
     }

@@ -25,7 +25,7 @@ use crate::storage::paths::former_name;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Each attempt to hand over pauses all jobs for a moment.
-const HAND_OVER_PAUSE: Duration = Duration::from_secs(20);
+const TRANSFER_PAUSE: Duration = Duration::from_secs(20);
 /// When a closed store is opened again: if its fault has passed, if the others may need it for their majority although
 /// it has not, and if a person who closed it has not gone on.
 const REOPEN_SOON: Duration = Duration::from_secs(3);
@@ -53,7 +53,7 @@ pub struct RepairTask {
 struct Memory {
     /// The start of the process, or the last work on its store.
     touched: Instant,
-    next_hand_over: Instant,
+    next_transfer: Instant,
     /// The last reason that was logged.
     obstacle: Option<String>,
     command: Option<Command>,
@@ -85,7 +85,7 @@ impl RepairTask {
 
     async fn until_restart(&mut self) -> Result<Restart, BoxError> {
         let now = Instant::now();
-        let mut memory = Memory { touched: now, next_hand_over: now, obstacle: None, command: None };
+        let mut memory = Memory { touched: now, next_transfer: now, obstacle: None, command: None };
         let mut known = None;
         loop {
             let (status, health) = (self.replica.node.status(), self.replica.node.health());
@@ -198,8 +198,8 @@ impl RepairTask {
 
     /// Hands over if this replica leads, and asks the leader to remove it.
     async fn retire(&self, memory: &mut Memory) -> Result<(), NotRetired> {
-        if self.replica.leads() && Instant::now() >= memory.next_hand_over {
-            memory.next_hand_over = Instant::now() + HAND_OVER_PAUSE;
+        if self.replica.leads() && Instant::now() >= memory.next_transfer {
+            memory.next_transfer = Instant::now() + TRANSFER_PAUSE;
             self.replica.node.step_aside(|_| true).await;
         }
         self.replica.node.retire().await

@@ -7,7 +7,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 
-use crate::core::{ClockNews, Now, TOLERANCE, Timekeeper};
+use crate::core::{ClockNews, MAX_CLOCK_SKEW, Now, Timekeeper};
 
 /// The first reading counts as the start of the process.
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -107,7 +107,7 @@ impl Clock {
     /// If the time has jumped back since the last call, returns from where.
     pub fn take_setback(&self) -> Option<Timestamp> {
         let (now, mut keeping) = (self.read().clock, self.0.lock());
-        (keeping.latest.duration_since(now) > TOLERANCE).then(|| std::mem::replace(&mut keeping.latest, now))
+        (keeping.latest.duration_since(now) > MAX_CLOCK_SKEW).then(|| std::mem::replace(&mut keeping.latest, now))
     }
 }
 

@@ -10,14 +10,14 @@ use raft::Store;
 use runtime::{BoxError, CancellationToken};
 use tokio::time::Instant;
 
-use crate::core::{JobRecord, JobView, Selection, TOLERANCE};
+use crate::core::{JobRecord, JobView, MAX_CLOCK_SKEW, Selection};
 use crate::grpc::status::Refusal;
 use crate::job_store::JobStore;
 use crate::replica::Replica;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Each attempt to hand over pauses all jobs for a moment.
-const HAND_OVER_PAUSE: Duration = Duration::from_mins(1);
+const TRANSFER_PAUSE: Duration = Duration::from_mins(1);
 /// Jobs that are looked at in one step.
 const AT_ONCE: usize = 1000;
 /// Bytes of jobs that are changed in one step.
@@ -32,7 +32,7 @@ pub fn last_write(store: &Path) -> Option<Timestamp> {
 
 pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {
     let work = async {
-        let mut next_hand_over = Instant::now();
+        let mut next_transfer = Instant::now();
         loop {
             // No clock announces that it was set.
             tokio::time::sleep(INTERVAL).await;
@@ -40,8 +40,8 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
             if !jobs.leads() {
                 continue;
             }
-            if replica.clock.with(|keeper| keeper.is_outvoted()) && Instant::now() >= next_hand_over {
-                next_hand_over = Instant::now() + HAND_OVER_PAUSE;
+            if replica.clock.with(|keeper| keeper.is_outvoted()) && Instant::now() >= next_transfer {
+                next_transfer = Instant::now() + TRANSFER_PAUSE;
                 let (agreeing, members) = (replica.clock.with(|keeper| keeper.agreeing()), replica.node.members());
                 let agrees = |name: &str| agreeing.iter().any(|id| members.get(id).is_some_and(|it| it.name == name));
                 replica.node.step_aside(agrees).await;
@@ -80,7 +80,7 @@ fn rewound(jobs: &JobView, from: &Arc<str>, now: Timestamp) -> (Vec<JobRecord>, 
         if number == AT_ONCE || size > SIZE_AT_ONCE {
             return (records, Some(job.spec.key.clone()));
         }
-        if let progress @ Some(_) = job.spec.plan.rewound(&job.progress, now, TOLERANCE) {
+        if let progress @ Some(_) = job.spec.plan.rewound(&job.progress, now, MAX_CLOCK_SKEW) {
             size += job.inline_size();
             records.push(JobRecord::Settle { key: job.spec.key.clone(), trigger: job.trigger(), progress });
         }

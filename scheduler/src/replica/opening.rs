@@ -22,7 +22,7 @@ use crate::takeover;
 
 /// How long a replica without a log waits for a leader before it founds a cluster. A leader contacts each member
 /// several times a second, even after failures.
-const FOUNDING_DELAY: Duration = Duration::from_secs(1);
+const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
 
 pub struct Opening<'a> {
     pub config: &'a Config,
@@ -110,7 +110,7 @@ impl Opening<'_> {
         let address = members.get(&id).cloned().unwrap_or_default();
         let options = Options {
             // A single replica has no other member that could contact it.
-            founding_delay: if members.len() > 1 { FOUNDING_DELAY } else { Duration::ZERO },
+            bootstrap_delay: if members.len() > 1 { BOOTSTRAP_DELAY } else { Duration::ZERO },
             me: Member { name: id, address },
             members,
             discovery,

@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// How long a stopping replica waits for the API server, and for others that leave for good. Those need up to 12 s, and
 /// their leader as long again. The chart lets Kubernetes end the process after 60 s.
-pub const OTHERS_LEAVE_LIMIT: Duration = Duration::from_secs(40);
+pub const OTHERS_LEAVE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Time limit for one answer of the API server. A replica that leaves waits as long for its leader.
-const ANSWER_LIMIT: Duration = Duration::from_secs(8);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause before the API server or Raft is asked again.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -40,7 +40,7 @@ struct Pods {
 impl Roster for Pods {
     fn unwanted(&self, mut names: Vec<String>) -> BoxFuture<'_, Vec<String>> {
         Box::pin(async move {
-            let replicas = ask(&self.kube, &self.set, ANSWER_LIMIT).await;
+            let replicas = ask(&self.kube, &self.set, ANSWER_TIMEOUT).await;
             names.retain(|pod| replicas.is_some_and(|replicas| is_surplus(pod, replicas)));
             names
         })
@@ -48,12 +48,12 @@ impl Roster for Pods {
 }
 
 /// Call this before `node` stops. Waits for the API server, without which no leader takes a vote away, and then for the
-/// replicas that must stop first. Returns at the latest after [`OTHERS_LEAVE_LIMIT`].
+/// replicas that must stop first. Returns at the latest after [`OTHERS_LEAVE_TIMEOUT`].
 pub async fn let_others_leave(kube: &KubeArgs, node: &Node) {
     let Some((set, _)) = split(&node.member().name).filter(|_| node.status().voters > 1) else { return };
     let began = Instant::now();
-    if let Some(remaining) = ask(kube, set, OTHERS_LEAVE_LIMIT).await {
-        wait_for_turn(node, remaining, OTHERS_LEAVE_LIMIT.saturating_sub(began.elapsed())).await;
+    if let Some(remaining) = ask(kube, set, OTHERS_LEAVE_TIMEOUT).await {
+        wait_for_turn(node, remaining, OTHERS_LEAVE_TIMEOUT.saturating_sub(began.elapsed())).await;
     }
 }
 
@@ -106,7 +106,7 @@ async fn ask(kube: &KubeArgs, set: &str, limit: Duration) -> Option<usize> {
 async fn replicas(client: Client, set: &str) -> Result<usize, kube::Error> {
     let sets = Api::<StatefulSet>::default_namespaced(client);
     let scale = loop {
-        match timeout(ANSWER_LIMIT, sets.get_scale(set)).await {
+        match timeout(ANSWER_TIMEOUT, sets.get_scale(set)).await {
             Ok(Ok(scale)) => break scale,
             Ok(Err(kube::Error::Api(status))) if matches!(status.code, 401 | 403 | 404) => {
                 return Err(kube::Error::Api(status));

@@ -9,11 +9,11 @@ use tokio::time::timeout;
 use crate::hub::HubHandle;
 
 /// How long a stopping replica waits for the results of its deliveries.
-const DRAIN_LIMIT: Duration = Duration::from_secs(4);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long it waits until sidecars have left it. There may be no leader, or one of a release that keeps it listed.
-const WITHDRAWAL_LIMIT: Duration = Duration::from_secs(2);
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it waits until the next leader knows that its streams have ended. There may be no leader.
-const REPORT_LIMIT: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What becomes of the address for sidecars when the process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,19 +27,19 @@ pub enum AddressFate {
 
 /// Hands all work over to other replicas. The tasks of this one must still run.
 pub async fn leave(node: &Node, hub: &HubHandle, placement: Option<&Placement>, address: AddressFate) {
-    if timeout(DRAIN_LIMIT, hub.drain()).await.is_err() {
+    if timeout(DRAIN_TIMEOUT, hub.drain()).await.is_err() {
         tracing::info!("some jobs have no result yet, other replicas will deliver them again");
     }
     if let Some(placement) = placement {
         placement.leave().await;
     }
-    node.hand_over().await;
+    node.transfer_leadership().await;
     // After the drain, because a new list cancels running jobs. After the handover, because a next leader of an earlier
     // release would list this replica again.
-    if address == AddressFate::Vanishes && timeout(WITHDRAWAL_LIMIT, hub.withdraw()).await.is_err() {
+    if address == AddressFate::Vanishes && timeout(WITHDRAWAL_TIMEOUT, hub.withdraw()).await.is_err() {
         tracing::info!("stopping although some sidecars may still call this replica");
     }
-    if timeout(REPORT_LIMIT, hub.end_streams()).await.is_err() {
+    if timeout(REPORT_TIMEOUT, hub.end_streams()).await.is_err() {
         tracing::debug!("no leader knows yet that the streams of this replica have ended");
     }
     node.leave().await;

@@ -7,7 +7,7 @@ use raft::Durable as _;
 use runtime::{BoxError, CancellationToken};
 use tokio::time::Instant;
 
-use crate::core::WayBack;
+use crate::core::RollbackWindow;
 use crate::replica::{Replica, clock};
 use crate::storage::codec;
 use crate::storage::replicated_state::ReplicatedState;
@@ -32,14 +32,14 @@ pub async fn raise(replica: &Replica) {
 
 pub async fn run(replica: Replica, stop: CancellationToken) -> Result<(), BoxError> {
     let work = async {
-        let (mut way_back, mut next_survey) = (WayBack::default(), Instant::now());
+        let (mut rollback_window, mut next_survey) = (RollbackWindow::default(), Instant::now());
         while replica.format() < NEWEST {
             if replica.wants_newest_format() {
                 raise(&replica).await;
             } else if Instant::now() >= next_survey && replica.node.status().quorum {
                 next_survey = Instant::now() + SURVEY_INTERVAL;
                 let are_all_upgraded = replica.node.readable_format().await.map(|format| format >= NEWEST);
-                if way_back.has_closed(are_all_upgraded, clock::read().uptime) {
+                if rollback_window.has_closed(are_all_upgraded, clock::read().uptime) {
                     replica.want_newest_format();
                 }
             }

@@ -41,7 +41,7 @@ impl UpstreamFolder {
         UpstreamServer::new(self).max_encoding_message_size(usize::MAX)
     }
 
-    /// `format`: that of the cluster.
+    /// `format`: the version of the store format that the cluster uses.
     pub async fn open(&self, format: u32) -> Result<Parts, Status> {
         let Self { path, most } = self.clone();
         let reading =

@@ -27,9 +27,9 @@ const LEADER_CHECK: Duration = Duration::from_millis(50);
 /// Pauses after failures. Each attempt reads the folders of all replicas.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), longest: Duration::from_secs(30) };
 /// How long a replica may read its folder. Its disk may hang.
-const READ_LIMIT: Duration = Duration::from_mins(10);
+const READ_TIMEOUT: Duration = Duration::from_mins(10);
 /// The same once enough replicas have read theirs.
-const LAST_READ_LIMIT: Duration = Duration::from_secs(30);
+const LAST_READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a replica has in its folder.
 struct Content {
@@ -151,7 +151,7 @@ async fn newest(
 ) -> Result<Option<Content>, Status> {
     let (mut folders, mut failure) = (Vec::new(), None);
     loop {
-        let limit = if folders.len() >= needed.max(1) { LAST_READ_LIMIT } else { READ_LIMIT };
+        let limit = if folders.len() >= needed.max(1) { LAST_READ_TIMEOUT } else { READ_TIMEOUT };
         match tokio::time::timeout(limit, reading.next()).await {
             Ok(Some(Ok(folder))) => folders.extend(folder),
             Ok(Some(Err(status))) => failure = Some(status),

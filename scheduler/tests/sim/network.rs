@@ -22,7 +22,7 @@ use crate::world::{World, ms};
 /// Leads to any pod, also to one that is not ready.
 pub const SERVICE: &str = "schedulers:1";
 const DNS_CACHE: Duration = Duration::from_secs(30);
-const DIAL_LIMIT: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct Network {
@@ -67,7 +67,7 @@ impl Wire {
         match self.resolve(address) {
             Some(to) if self.from.runs() => Ok(to),
             _ => {
-                sleep(DIAL_LIMIT).await;
+                sleep(DIAL_TIMEOUT).await;
                 Err(Status::unavailable("nobody has this address"))
             }
         }

@@ -23,7 +23,7 @@ use scheduler::hub::{Hub, HubHandle, HubParts, LinksService};
 use scheduler::job_store::JobStore;
 use scheduler::metrics::Metrics;
 use scheduler::repair::{RepairService, RepairTask, Restart, verify};
-use scheduler::replica::scaling::{OTHERS_LEAVE_LIMIT, wait_for_turn};
+use scheduler::replica::scaling::{OTHERS_LEAVE_TIMEOUT, wait_for_turn};
 use scheduler::replica::stopping::{self, AddressFate};
 use scheduler::replica::{Replica, clock_skew};
 use scheduler::storage::limits::Limits;
@@ -162,7 +162,7 @@ fn options(Wire { world, from, .. }: &Wire, template: Template) -> Options {
             Some(Mistake::Shrinks) => Shrinking::WhenMembersStop,
             _ => Shrinking::WhenUnwanted(Arc::new(Wanted(world.clone()))),
         },
-        founding_delay: ms(if template.replicas > 1 { 1000 } else { 0 }),
+        bootstrap_delay: ms(if template.replicas > 1 { 1000 } else { 0 }),
         force_new_cluster: template.forced == Some(from.ordinal),
         snapshot_after: Some(world.fixed("snapshots", 10..80)),
     }
@@ -220,7 +220,7 @@ async fn run(wire: &Wire, template: Template, opened: Opened, restart: Restart) 
         verify::run(replica.clone(), store, stop.clone()).boxed(),
         repair.run(stop.clone()).boxed(),
     ];
-    let raft_tasks = tasks.with_succession().into_futures(&stop).into_iter().map(|(_, task)| task);
+    let raft_tasks = tasks.with_campaigns().into_futures(&stop).into_iter().map(|(_, task)| task);
     for task in own_tasks.into_iter().chain(raft_tasks) {
         let failure = failure.clone();
         wire.from.spawn(&wire.world, async move { drop(failure.send(task.await).await) });
@@ -299,7 +299,7 @@ pub fn start(wire: Wire, template: Template, mut drive: Arc<Drive>, delay: Durat
 /// Waits for SIGTERM. Then come the steps of `scheduler::run`.
 async fn leave(wire: &Wire, node: &Node, hub: &HubHandle) {
     wire.from.sigterm.cancelled().await;
-    wait_for_turn(node, wire.world.template().replicas, OTHERS_LEAVE_LIMIT).await;
+    wait_for_turn(node, wire.world.template().replicas, OTHERS_LEAVE_TIMEOUT).await;
     stopping::leave(node, hub, None, AddressFate::Vanishes).await;
 }
 

@@ -36,7 +36,7 @@ const ACTOR_TYPE: &str = "activity";
 const LIMITED: &str = "slow";
 const STREAMS_PER_HOST: usize = 3;
 /// How long a request waits for a leader.
-const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(15);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct Sidecar {
     wire: Wire,
@@ -203,7 +203,7 @@ impl Sidecar {
     pub fn schedule(self: &Arc<Self>, order: Order) {
         let (sidecar, number, began) = (self.clone(), self.wire.world.ledger.lock().add(order), Instant::now());
         self.wire.world.spawn(async move {
-            while sidecar.send(number, order).await.is_none() && began.elapsed() < LEADER_WAIT_LIMIT {
+            while sidecar.send(number, order).await.is_none() && began.elapsed() < LEADER_WAIT_TIMEOUT {
                 sleep(ms(500)).await;
             }
         });

@@ -19,7 +19,7 @@ use super::read::{Objects, Read, Revision};
 use crate::core::bundle::snapshot::{PublicCopy, Snapshot, StoredRotation};
 
 /// Time limit of one request.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Name of the Secret and of the ConfigMap.
 pub const TRUST_BUNDLE: &str = "dapr-trust-bundle";
 /// Annotation of the Secret. It allows running replicas to give up a CA whose three values were emptied.
@@ -181,8 +181,8 @@ impl KubeStore {
 }
 
 async fn with_time_limit<T>(request: impl Future<Output = kube::Result<T>>) -> kube::Result<T> {
-    let silent = || kube::Error::Service(format!("no answer within {} s", ANSWER_LIMIT.as_secs()).into());
-    timeout(ANSWER_LIMIT, request).await.unwrap_or_else(|_elapsed| Err(silent()))
+    let silent = || kube::Error::Service(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()).into());
+    timeout(ANSWER_TIMEOUT, request).await.unwrap_or_else(|_elapsed| Err(silent()))
 }
 
 fn as_field_manager() -> PostParams {
@@ -230,9 +230,9 @@ mod tests {
         let [anchors, chain, key, jwt_key, jwks] = ["anchors", "chain", "key", "jwt key", "jwks"].map(str::to_owned);
         let names = ItemNames { anchors, chain, key, jwt_key, jwks };
         let store = KubeStore::new(&silent, "dapr-system", names);
-        let read = timeout(2 * ANSWER_LIMIT, store.read()).await.unwrap();
+        let read = timeout(2 * ANSWER_TIMEOUT, store.read()).await.unwrap();
         assert!(matches!(read, Err(StoreError::Api { verb: "get", .. })), "{read:?}");
-        let may_run = timeout(2 * ANSWER_LIMIT, store.another_replica_may_run()).await.unwrap();
+        let may_run = timeout(2 * ANSWER_TIMEOUT, store.another_replica_may_run()).await.unwrap();
         assert!(may_run, "silence does not mean that there is none");
     }
 

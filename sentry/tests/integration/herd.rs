@@ -12,7 +12,7 @@ use kube::client::Body;
 use parking_lot::Mutex;
 use proto::sentry::v1::SignCertificateRequest;
 use proto::sentry::v1::sign_certificate_request::TokenValidator;
-use sentry::call_context::CALL_LIMIT;
+use sentry::call_context::CALL_TIMEOUT;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,7 +24,7 @@ use crate::support::service::{Service, authenticated, failure};
 
 /// Retries of daprd: number and time limit of attempts, and the pause, which grows with each.
 const TRIES: u32 = 5;
-const TRY_LIMIT: Duration = Duration::from_secs(3);
+const TRY_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The part of an API server that reviews tokens.
@@ -115,7 +115,7 @@ async fn start(service: Arc<Service>, api: Arc<Api>, caller: usize, csr: Arc<Vec
     for attempt in 1..=TRIES {
         api.began.lock()[caller] = Instant::now();
         let address = IpAddr::from(u32::try_from(caller).unwrap().to_be_bytes());
-        last = match timeout(TRY_LIMIT, service.sign(address, asked.clone())).await {
+        last = match timeout(TRY_TIMEOUT, service.sign(address, asked.clone())).await {
             Ok(Ok(_)) => return Ok(attempt),
             Ok(Err(status)) if status.code() == Code::Unavailable => status,
             Ok(Err(status)) => return Err(status),
@@ -158,7 +158,7 @@ async fn expired_calls_cause_no_review_and_the_next_attempt_succeeds() {
     let tries = herd(&api, 6_000).await;
     assert!(tries[0] > 0 && tries[1] > 0, "some needed a second attempt: {tries:?}");
     let oldest = *api.oldest.lock();
-    assert!(oldest < CALL_LIMIT, "a review was started for a call of age {oldest:?}");
+    assert!(oldest < CALL_TIMEOUT, "a review was started for a call of age {oldest:?}");
     let reviews = api.reviews.load(Ordering::Relaxed);
     // Reviews that start just before their call expires are wasted: at most 128 for each attempt.
     assert!(reviews <= 6_000 + 128 * 4, "{reviews} reviews for 6000 callers");

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use proto::sentry::v1::ca_client::CaClient;
 use proto::sentry::v1::sign_certificate_request::TokenValidator;
 use proto::sentry::v1::{SignCertificateRequest, SignCertificateResponse};
-use sentry::call_context::CALL_LIMIT;
+use sentry::call_context::CALL_TIMEOUT;
 use serde_json::{Value, json};
 use testkit::api_server::Verb;
 use tonic::transport::Channel;
@@ -324,7 +324,7 @@ async fn temporary_errors_are_retried_within_the_call() {
     let status = sign(&client, ask()).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     // `token_reviews.rs` tests the upper limit, on a paused clock.
-    assert!(started.elapsed() >= CALL_LIMIT);
+    assert!(started.elapsed() >= CALL_TIMEOUT);
     assert!(sentry.metric(r#"dapr_sentry_transient_failures_total{reason="token_review"}"#).await > Some(1.0));
     let unavailable = r#"dapr_sentry_sign_requests_total{validator="kubernetes",reason="unavailable"}"#;
     assert_eq!(sentry.metric(unavailable).await, Some(1.0));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use sentry::call_context::CALL_LIMIT;
+use sentry::call_context::CALL_TIMEOUT;
 use serde_json::json;
 use testkit::api_server::{Fault, Verb};
 use testkit::wait_until;
@@ -42,7 +42,7 @@ async fn without_any_review_the_sidecar_is_told_to_try_again_just_before_it_give
         let status = cluster.service.sign(SIDECAR, sidecar()).await.unwrap_err();
         assert_eq!(status.code(), Code::Unavailable, "{status}");
         let waited = called.elapsed();
-        assert!((CALL_LIMIT..DAPRD_WAITS).contains(&waited), "{waited:?}");
+        assert!((CALL_TIMEOUT..DAPRD_WAITS).contains(&waited), "{waited:?}");
     }
 }
 
@@ -69,7 +69,7 @@ async fn no_review_of_any_sidecar_is_sent_before_the_time_that_the_api_server_na
     let called = Instant::now();
     let status = cluster.service.sign(SIDECAR, sidecar()).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable, "{status}");
-    assert!((CALL_LIMIT..DAPRD_WAITS).contains(&called.elapsed()));
+    assert!((CALL_TIMEOUT..DAPRD_WAITS).contains(&called.elapsed()));
     cluster.service.sign([10, 0, 0, 2].into(), sidecar()).await.unwrap();
     assert_eq!(called.elapsed().as_secs(), 5);
 }

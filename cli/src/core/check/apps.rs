@@ -14,7 +14,7 @@ const ROWS: usize = 20;
 const LIST: &str = "kubectl dapr apps --all-namespaces";
 
 pub fn all(apps: &Apps) -> Verdict {
-    if let Some(reason) = apps.blindness() {
+    if let Some(reason) = apps.read_error() {
         return Verdict::unknown(reason);
     }
     let summary = apps.summary();

@@ -175,7 +175,7 @@ impl Apps {
     }
 
     /// Why not even the pods are known.
-    pub fn blindness(&self) -> Option<&Unseen> {
+    pub fn read_error(&self) -> Option<&Unseen> {
         self.gaps.iter().find(|gap| gap.plural == "pods").map(|gap| &gap.reason)
     }
 

@@ -32,7 +32,7 @@ use super::table::ledger::Ledger;
 use super::table::versions::Tables;
 
 /// Limit of [`Stream::early_acks`]. A round has three phases.
-const MOST_EARLY_ACKS: u32 = 64;
+const MAX_EARLY_ACKS: u32 = 64;
 /// With more streams than this, debug builds check the invariants only when the phase changes.
 const ALWAYS_CHECKED: usize = 128;
 
@@ -273,7 +273,7 @@ impl Dissemination {
         let phase = self.round.phase;
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if stream.stage == Stage::Queued || (stream.in_round && phase == Phase::Commit) {
-            stream.early_acks = (stream.early_acks + 1).min(MOST_EARLY_ACKS);
+            stream.early_acks = (stream.early_acks + 1).min(MAX_EARLY_ACKS);
         } else if stream.in_round {
             self.acknowledge(now, id, phase, None);
         } else if phase == Phase::Idle {

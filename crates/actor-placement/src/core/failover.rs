@@ -33,7 +33,7 @@ use super::table::holds::Hold;
 use replica_streams::StreamState;
 
 /// Within this time all replicas that run announce their streams to a new leader, unless they cannot reach it.
-const ANNOUNCE_LIMIT: Duration = Duration::from_millis(1500);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Dissemination {
     /// Takes in streams that another leader knew, or this one before it lost the follower.
@@ -48,7 +48,7 @@ impl Dissemination {
                 self.holds.remove(&name);
                 self.recheck(now, &name);
             } else if concerns_hold {
-                self.holds.shorten(&name, now + ANNOUNCE_LIMIT);
+                self.holds.shorten(&name, now + ANNOUNCE_TIMEOUT);
             }
         }
     }

@@ -29,7 +29,7 @@ pub use round::phase::Phase;
 pub use settings::{Limits, Settings};
 pub use sidecar::absences::SidecarName;
 pub use sidecar::authorize::{Claim, Refusal, authorize};
-pub use sidecar::bounds::{Bounds, Excess, LONGEST_NAME, MOST_TYPE_BYTES, MOST_TYPES};
+pub use sidecar::bounds::{Bounds, Excess, LONGEST_NAME, MAX_TYPE_BYTES, MAX_TYPES};
 pub use sidecar::host::{Entry, Host, SidecarVersion};
 pub use sidecar::message::{Message, Operation};
 pub use sidecar::protocol::Protocol;

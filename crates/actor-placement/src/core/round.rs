@@ -25,7 +25,7 @@ use phase::Phase;
 pub const SUSPENDED_AFTER: Duration = Duration::from_millis(50);
 /// How often they get it in one phase. An overloaded process finds every deadline overdue, and a silent sidecar would
 /// keep its namespace locked for as long.
-const MOST_EXCUSES: u32 = 2;
+const MAX_EXCUSES: u32 = 2;
 /// If more streams than this, and more than one in [`LATE_SHARE`] of the round, are late together, the cause is this
 /// process or its network, not the sidecars.
 const LATE_BY_CHANCE: usize = 10;
@@ -165,7 +165,7 @@ impl Round {
     pub fn excuse_suspension(&mut self, now: Moment, limits: &Limits) {
         let sidecars = self.expected().filter(|(sidecar_version, _)| sidecar_version.is_sidecar());
         let first = sidecars.map(|awaited| self.deadline_of(awaited, limits)).min();
-        if self.excuses < MOST_EXCUSES && first.is_some_and(|at| at + SUSPENDED_AFTER < now) {
+        if self.excuses < MAX_EXCUSES && first.is_some_and(|at| at + SUSPENDED_AFTER < now) {
             self.excuses += 1;
             self.restart_limits(now);
         }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::sidecar::host::Entry;
 
 /// Digits of the largest `i64`.
-const MOST_DIGITS: usize = 19;
+const MAX_DIGITS: usize = 19;
 
 /// The hosts of a namespace and their actor types. Tables with the same version are equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Table {
             let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
             let is_shared = |text: &str| text.parse::<i64>().is_ok_and(|number| number.saturating_mul(10) < places);
             // Clients choose the names, which may consist of hundreds of digits.
-            let ends = long.char_indices().rev().take(MOST_DIGITS).map(|(at, _)| long.split_at(at));
+            let ends = long.char_indices().rev().take(MAX_DIGITS).map(|(at, _)| long.split_at(at));
             let ends = ends.take_while(|(_, end)| is_number(end) && is_shared(end));
             ends.filter(|(_, end)| !end.starts_with('0')).find_map(|(short, _)| {
                 let (short, other) = self.hosts.get_key_value(short)?;

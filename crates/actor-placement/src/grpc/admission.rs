@@ -17,7 +17,7 @@ use tonic::codec::{Codec as _, Streaming};
 
 use super::absences;
 use super::reader::{Admitted, Messages, Reader, ReadersTask};
-use crate::core::{LONGEST_NAME, MOST_TYPE_BYTES, MOST_TYPES, Protocol, StreamId};
+use crate::core::{LONGEST_NAME, MAX_TYPE_BYTES, MAX_TYPES, Protocol, StreamId};
 use crate::hub::HubHandle;
 use crate::metrics::Refused;
 use crate::outbox::Outbox;
@@ -28,9 +28,9 @@ use crate::wire::rendezvous::Requests;
 pub const RING_PATH: &str = "/dapr.proto.placement.v1.Placement/ReportDaprStatus";
 pub const RENDEZVOUS_PATH: &str = "/dapr.proto.scheduler.v1.Scheduler/ReportActorTypes";
 /// How long a refusal waits for a leader to appear. Some sidecars retry without a pause.
-const LEADER_WAIT_LIMIT: Duration = Duration::from_millis(500);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Largest status report: names and actor types at their bounds, and the fields around them.
-const MAX_MESSAGE: usize = MOST_TYPE_BYTES + 4 * MOST_TYPES + 4 * LONGEST_NAME;
+const MAX_MESSAGE: usize = MAX_TYPE_BYTES + 4 * MAX_TYPES + 4 * LONGEST_NAME;
 
 #[derive(Clone, Debug)]
 pub struct ServiceOptions {
@@ -133,7 +133,7 @@ impl PlacementService {
             let is_open = gate.wait_for(|gate| gate.admits(protocol)).await.is_ok();
             is_open && accepts.wait_for(|accepts| *accepts).await.is_ok()
         };
-        match tokio::time::timeout(LEADER_WAIT_LIMIT, is_ready).await {
+        match tokio::time::timeout(LEADER_WAIT_TIMEOUT, is_ready).await {
             Ok(true) => Ok(()),
             // A channel is closed or the time is over: there is no known leader.
             Ok(false) | Err(_) => Err(Ending::NotLeader { node: self.options.node.clone() }),

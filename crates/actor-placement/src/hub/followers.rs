@@ -11,7 +11,7 @@ use tonic::Status;
 use super::context::Context;
 use super::local_streams::by_namespace;
 use super::messages::{self, Announce, End, FollowerMessage, LeaderMessage, Orders, Streams, ToFollower};
-use super::uplink::SILENCE_LIMIT;
+use super::uplink::SILENCE_TIMEOUT;
 use crate::core::{Cut, Event, Moment, StreamId, StreamState};
 use crate::metrics::OfReplica;
 use crate::status::{Ending, status};
@@ -77,7 +77,7 @@ impl Followers {
 
     /// Followers that are silent, or do not read their orders.
     pub fn lost(&self, now: Moment) -> Vec<u64> {
-        self.find(|link| link.to_follower.is_none() || now - link.last_message > SILENCE_LIMIT)
+        self.find(|link| link.to_follower.is_none() || now - link.last_message > SILENCE_TIMEOUT)
     }
 
     /// Followers that may be cut off.

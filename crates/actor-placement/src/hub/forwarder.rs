@@ -10,7 +10,7 @@ use super::context::Context;
 use super::local_streams::LocalStreams;
 use super::messages::{self, End, FollowerMessage, LeaderMessage, Orders, Streams, ToLeader};
 use super::translator::Delivery;
-use super::uplink::{SILENCE_LIMIT, Uplink};
+use super::uplink::{SILENCE_TIMEOUT, Uplink};
 use crate::core::{Cut, Message, Moment, StreamId, StreamState};
 use crate::status::Ending;
 
@@ -47,7 +47,7 @@ impl Forwarder {
     }
 
     pub fn close_if_silent(&mut self, now: Moment) {
-        self.uplink.take_if(|uplink| uplink.last_message.is_some_and(|last| now - last > SILENCE_LIMIT));
+        self.uplink.take_if(|uplink| uplink.last_message.is_some_and(|last| now - last > SILENCE_TIMEOUT));
     }
 
     /// Waits until there is room for messages of sidecars.

@@ -53,7 +53,7 @@ fn options() -> Options {
         me,
         discovery: raft::Discovery::default(),
         shrinking: raft::Shrinking::WhenMembersStop,
-        founding_delay: Duration::ZERO,
+        bootstrap_delay: Duration::ZERO,
         force_new_cluster: false,
         snapshot_after: None,
     }

@@ -22,7 +22,7 @@ use crate::readers::read_each;
 /// A follower must announce its streams within this time.
 const FIRST_MESSAGE: Duration = Duration::from_secs(5);
 /// A follower may know of the leader a little earlier than the leader itself.
-const LEADER_WAIT_LIMIT: Duration = Duration::from_secs(1);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Links that wait for their reader task.
 const BACKLOG: usize = 16;
 
@@ -93,7 +93,7 @@ impl Reader {
         let Link { mut to_leader, to_follower } = link;
         let refuse = |to_follower: mpsc::Sender<_>, status| drop(to_follower.try_send(Err(status)));
         // If the time is over or the channel is closed, this replica does not lead.
-        drop(timeout(LEADER_WAIT_LIMIT, self.leadership.wait_for(Leadership::is_leading)).await);
+        drop(timeout(LEADER_WAIT_TIMEOUT, self.leadership.wait_for(Leadership::is_leading)).await);
         if !self.leadership.borrow().is_leading() {
             return refuse(to_follower, Status::failed_precondition("this replica does not lead"));
         }

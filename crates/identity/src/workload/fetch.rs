@@ -21,7 +21,7 @@ use super::csr::{self, Request};
 use super::{TokenError, WorkloadOptions};
 
 /// Time limit of one attempt.
-const ATTEMPT_LIMIT: Duration = Duration::from_secs(3);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 const ATTEMPTS: u32 = 5;
 /// Pause after the first attempt. It grows by this with each further one, and varies by a tenth.
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -156,7 +156,7 @@ async fn call(channel: Channel, request: SignCertificateRequest) -> Result<Vec<u
     loop {
         tried += 1;
         // A silent replica is not asked again: the next fetch has a new connection, which may reach another one.
-        let answer = timeout(ATTEMPT_LIMIT, client.sign_certificate(request.clone())).await;
+        let answer = timeout(ATTEMPT_TIMEOUT, client.sign_certificate(request.clone())).await;
         match answer.map_err(|_elapsed| FetchError::Late)? {
             Ok(response) => return Ok(response.into_inner().workload_certificate),
             Err(status) if tried < ATTEMPTS && is_retryable(&status) => {

@@ -1,4 +1,4 @@
-//! Lets a follower rest that the majority does not need: it gets its entries in batches.
+//! Decides how long the entries for a follower are collected, if the majority does not need that follower.
 //!
 //! A message and its fsync cost a follower many times what its entries do. While other members commit each entry, a
 //! spare follower therefore gets one message for many entries. It is woken as soon as they fall behind.
@@ -9,7 +9,7 @@ use super::Moment;
 
 /// Longest time between two batches.
 const LONGEST: Duration = Duration::from_millis(50);
-/// A batch is sent at once when it has so many entries, or bytes. So a follower that is far behind never rests.
+/// A batch is sent at once when it has so many entries, or bytes. So a follower that is far behind gets no delay.
 const FULL_ENTRIES: u64 = 48;
 const FULL_BYTES: u64 = 256 << 10;
 
@@ -24,9 +24,9 @@ pub struct Progress {
     pub lacking_bytes: u64,
 }
 
-/// The rest of one follower after a batch.
+/// The delay between two batches for one follower.
 #[derive(Debug)]
-pub struct Rest {
+pub struct BatchDelay {
     until: Moment,
     /// Index of the follower's last entry.
     matched: u64,
@@ -34,7 +34,7 @@ pub struct Rest {
     appended: u64,
 }
 
-impl Rest {
+impl BatchDelay {
     /// Time between two looks at the log. An entry is late if it is not committed from one look to the next.
     pub const STEP: Duration = Duration::from_millis(5);
 
@@ -43,7 +43,7 @@ impl Rest {
         Self { until: sent + LONGEST, matched, appended: 0 }
     }
 
-    /// Whether the follower rests for another [`Self::STEP`].
+    /// Whether the delay lasts for another [`Self::STEP`].
     pub fn goes_on(&mut self, now: Moment, log: Progress) -> bool {
         let awaited = std::mem::replace(&mut self.appended, log.last);
         let is_late = awaited > log.committed.max(self.matched);
@@ -56,14 +56,14 @@ impl Rest {
 mod tests {
     use super::*;
 
-    /// The number of steps that a follower with entry 100 rests. `log` gives the last and the committed index at each.
+    /// The number of steps that the delay after entry 100 lasts. `log` gives the last and the committed index at each.
     fn steps(lacking_bytes: u64, log: impl Fn(u64) -> (u64, u64)) -> u32 {
-        let mut rest = Rest::after(Moment::ZERO, 100);
+        let mut delay = BatchDelay::after(Moment::ZERO, 100);
         let ends = |step: &u32| {
             let (last, committed) = log((*step).into());
-            !rest.goes_on(Rest::STEP * *step, Progress { last, committed, lacking_bytes })
+            !delay.goes_on(BatchDelay::STEP * *step, Progress { last, committed, lacking_bytes })
         };
-        (0..1000).find(ends).expect("every rest ends")
+        (0..1000).find(ends).expect("every delay ends")
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Decides whether a member without a log founds a cluster or joins one.
+//! Decides whether a member without a log bootstraps a cluster or joins one.
 //!
 //! Such a member founds a cluster only if all members in its list answer and none has a log. Then the first by name
 //! does. It never counts a majority, because its list may be outdated.

@@ -9,7 +9,7 @@ const MAX_STEP: u64 = 64 << 10;
 const MAX_PURGE: u64 = 64 << 20;
 /// Like [`LogLimits`], in entries. Each needs memory, however small it is.
 const KEEP_ENTRIES: u64 = 20_000;
-const MOST_ENTRIES: u64 = 500_000;
+const MAX_ENTRIES: u64 = 500_000;
 
 /// How many bytes of log a member keeps beside its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl LogSizes {
         let wanted = self.last_within(self.total_at(snapshot).saturating_sub(self.limits.keep));
         let wanted = wanted.max(snapshot.checked_sub(KEEP_ENTRIES)).min(unneeded);
         let forced = self.last_within(self.total().saturating_sub(self.limits.most));
-        let forced = forced.max(self.marks.back().and_then(|last| last.index.checked_sub(MOST_ENTRIES)));
+        let forced = forced.max(self.marks.back().and_then(|last| last.index.checked_sub(MAX_ENTRIES)));
         let at_once = self.last_within(self.purged + MAX_PURGE).or(self.marks.front().map(|mark| mark.index));
         wanted.max(forced).min(Some(snapshot)).min(at_once)
     }

@@ -1,5 +1,5 @@
-//! Decisions without clock, network or disk: how long a leader leads, which member founds a cluster, which members
-//! lose their votes, when a member without a leader is ready, which follower may rest, whether a log is torn or
+//! Decisions without clock, network or disk: how long a leader leads, which member bootstraps a cluster, which members
+//! lose their votes, when a member without a leader is ready, which follower gets batches, whether a log is torn or
 //! damaged, how healthy a member is, which store is the best, and which cluster has replaced another.
 
 mod batching;
@@ -14,7 +14,7 @@ mod readiness;
 mod report;
 mod torn_write;
 
-pub use batching::{Progress, Rest};
+pub use batching::{BatchDelay, Progress};
 pub use bootstrap::{Answer, ClusterView, Step, Wait, next_step};
 pub use force_new_cluster::{OldCluster, old_cluster};
 pub use health::{Fault, Health};

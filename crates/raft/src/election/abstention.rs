@@ -19,14 +19,14 @@ use crate::types::{ClusterId, Contact, LogId, Member, StorageError};
 const LONG_WAIT: Duration = Duration::from_secs(10);
 
 /// Compares the log of a node with those of the other voters, while it is torn.
-pub struct Comparison {
+pub struct LogComparison {
     /// When the warning is due; `None` afterwards.
     warning: Option<Instant>,
     /// Of a possible loss.
     has_told: bool,
 }
 
-impl Comparison {
+impl LogComparison {
     pub fn new() -> Self {
         Self { warning: Some(Instant::now() + LONG_WAIT), has_told: false }
     }

@@ -2,7 +2,8 @@
 //!
 //! openraft starts an election 2.8 to 3.6 s after the last message of the leader: it adds a random election timeout to
 //! the lease that voters grant. This task does not wait for the timeout. Members stand one after another instead.
-//! No member waits for those with a shorter log, which it would refuse: a follower that [rests](crate::core::Rest) has one.
+//! No member waits for those with a shorter log, which it would refuse: a follower that
+//! [gets batches](crate::core::BatchDelay) has one.
 
 use std::time::Duration;
 
@@ -24,11 +25,11 @@ const DELAY_PER_MEMBER: Duration = Duration::from_millis(300);
 
 /// Makes this node a candidate when its leader is lost. For services that need a new leader sooner than openraft
 /// elects one.
-pub struct SuccessionTask {
+pub struct CampaignTask {
     node: Node,
 }
 
-impl SuccessionTask {
+impl CampaignTask {
     /// `node` stands for election once its leader is lost.
     pub fn new(node: Node) -> Self {
         Self { node }

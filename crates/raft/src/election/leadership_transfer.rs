@@ -1,4 +1,4 @@
-//! Hands leadership to another member: before this one stops, or because another one is fitter.
+//! Transfers leadership to another member: before this one stops, or because another one is fitter.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -15,17 +15,17 @@ use crate::node::Node;
 use crate::types::{Contact, LogId, Metrics, NodeId};
 use crate::{LEADER_LEASE, MIN_ELECTION_TIMEOUT};
 
-const HANDOVER_LIMIT: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed request to take over.
 const RETRY: Duration = Duration::from_millis(250);
-const CALL_LIMIT: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Hands leadership to the most up-to-date member. Returns when another member leads, or after a time limit. If
     /// this node does not lead, it only refuses writes and stands for no election from now on.
-    pub async fn hand_over(&self) {
+    pub async fn transfer_leadership(&self) {
         self.raft().runtime_config().elect(false);
-        if !self.gate().shut(CALL_LIMIT).await {
+        if !self.gate().shut(CALL_TIMEOUT).await {
             tracing::debug!("a write is still running");
         }
         self.transfer(|_| true).await;
@@ -44,7 +44,7 @@ impl Node {
             return false;
         };
         let _resigned = Resigned::begin(self);
-        self.gate().drain(CALL_LIMIT).await;
+        self.gate().drain(CALL_TIMEOUT).await;
         // The service has made promises that hold until then.
         tokio::time::sleep_until(until).await;
         self.transfer(|node| sound.iter().any(|state| state.node == node)).await
@@ -53,7 +53,7 @@ impl Node {
     /// Returns whether one of the `wanted` voters took over. The gate must be closed.
     async fn transfer(&self, wanted: impl Fn(NodeId) -> bool) -> bool {
         // The read log id is exact, but metrics may be outdated.
-        let read = tokio::time::timeout(CALL_LIMIT, self.raft().get_read_log_id(ReadPolicy::ReadIndex)).await;
+        let read = tokio::time::timeout(CALL_TIMEOUT, self.raft().get_read_log_id(ReadPolicy::ReadIndex)).await;
         let Ok(Ok((last, _applied))) = read else { return false };
         let last = Some(*last.log_id());
         let successors = |metrics: &Metrics| {
@@ -65,7 +65,7 @@ impl Node {
                 && metrics.changed().await.is_ok()
             {}
         };
-        if tokio::time::timeout(CALL_LIMIT, has_all).await.is_err() {
+        if tokio::time::timeout(CALL_TIMEOUT, has_all).await.is_err() {
             tracing::debug!("no other member is up to date");
         }
         let successors = successors(&self.metrics());
@@ -79,14 +79,14 @@ impl Node {
 
     async fn ask_successors(&self, successors: &[Successor]) -> bool {
         let mut metrics = self.raft().metrics();
-        let limit = Instant::now() + HANDOVER_LIMIT;
+        let limit = Instant::now() + HANDOVER_TIMEOUT;
         // Each member is asked twice, unless it is about to stop as well.
         let mut to_ask: VecDeque<_> = successors.iter().chain(successors).map(|successor| &successor.contact).collect();
         while let Some(successor) = to_ask.front().copied()
             && Instant::now() < limit
         {
             let timeout_now = request::Body::TimeoutNow(wire::TimeoutNow {});
-            let asked = self.peers().ask(successor, timeout_now, CALL_LIMIT).await;
+            let asked = self.peers().ask(successor, timeout_now, CALL_TIMEOUT).await;
             if let Err(error) = &asked {
                 tracing::debug!(%error, successor = successor.member.name, "member does not take leadership over");
                 to_ask.pop_front();

@@ -9,17 +9,17 @@ use std::time::Duration;
 use openraft::ServerState;
 use runtime::{BoxError, CancellationToken};
 
-use crate::election::abstention::Comparison;
+use crate::election::abstention::LogComparison;
 use crate::node::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Switches openraft's elections on and off.
-pub struct CandidacyTask {
+pub struct PreVoteTask {
     node: Node,
 }
 
-impl CandidacyTask {
+impl PreVoteTask {
     pub(crate) fn new(node: Node) -> Self {
         Self { node }
     }
@@ -34,7 +34,7 @@ impl CandidacyTask {
     }
 
     async fn switch_elections(&self) -> Result<(), BoxError> {
-        let mut comparison = Comparison::new();
+        let mut comparison = LogComparison::new();
         loop {
             comparison.attempt(&self.node).await?;
             let leads = self.node.metrics().state == ServerState::Leader;

@@ -1,4 +1,4 @@
-//! Makes this node a member: it founds a cluster, joins one, or returns to its own.
+//! Makes this node a member: it bootstraps a cluster, joins one, or returns to its own.
 //!
 //! Members are only added or removed. A node without a log is a new member, and replaces the old member with its name.
 //! A node with a log belongs to the cluster of that log and to no other.
@@ -26,7 +26,7 @@ const RETRY_MS: std::ops::Range<u64> = 150..450;
 /// Interval of checks whether this node is still a member.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The leader continues with the request after this time, so it may be sent again.
-const JOIN_LIMIT: Duration = Duration::from_secs(2);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Members that start together find each other within this time. Afterwards a warning names the missing ones.
 const LONG_WAIT: Duration = Duration::from_secs(30);
@@ -203,7 +203,7 @@ impl MembershipTask {
             Step::Found if self.node.store().origin() != Origin::Own && !options.force_new_cluster => {
                 self.wait(Wait::HadLog);
             }
-            Step::Found if self.started.elapsed() < self.founding_delay(others) => {}
+            Step::Found if self.started.elapsed() < self.bootstrap_delay(others) => {}
             Step::Found => self.node.found().await?,
             Step::Wait(reason) => self.wait(reason),
         }
@@ -234,13 +234,13 @@ impl MembershipTask {
     }
 
     /// A member that is forced to found a cluster first gives the others time to be found, and to elect a leader.
-    fn founding_delay(&self, others: &[Probed]) -> Duration {
+    fn bootstrap_delay(&self, others: &[Probed]) -> Duration {
         let options = self.node.options();
         let are_all_blank = others.iter().all(|other| other.answer() == Answer::Blank);
         match (options.force_new_cluster, are_all_blank) {
-            (true, true) => options.founding_delay.max(PATIENCE),
-            (true, false) => options.founding_delay.max(self.node.local().addresses.patience()),
-            (false, _) => options.founding_delay,
+            (true, true) => options.bootstrap_delay.max(PATIENCE),
+            (true, false) => options.bootstrap_delay.max(self.node.local().addresses.patience()),
+            (false, _) => options.bootstrap_delay,
         }
     }
 
@@ -257,7 +257,7 @@ impl MembershipTask {
             member: Some(codec::member(&local.member)),
             newest_format: local.newest_format,
         };
-        match self.node.peers().ask(&to, request::Body::Join(request), JOIN_LIMIT).await {
+        match self.node.peers().ask(&to, request::Body::Join(request), JOIN_TIMEOUT).await {
             Ok(()) => tracing::info!(leader = member.name, %cluster, "joined the cluster as a voter"),
             Err(error) => tracing::info!(%error, leader = member.name, "leader has not added this member yet"),
         }

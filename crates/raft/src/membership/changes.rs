@@ -26,10 +26,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// none.
 const MAX_SILENT_CHECKS: u32 = 100;
 /// Time for a new member to catch up. If it takes longer it asks again, and continues where it was.
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(30);
-const CONFIRM_LIMIT: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// A change of voters needs two commits. A leader that cannot commit stops leading earlier.
-const COMMIT_LIMIT: Duration = Duration::from_secs(10);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<NodeId, Member>;
 
@@ -78,7 +78,7 @@ impl MembershipChanges {
     /// Fails if this node does not lead. A leader that has just lost its majority would otherwise send log entries that
     /// the next leader does not keep.
     async fn confirm_leadership(&self) -> Result<(), Status> {
-        let leads = tokio::time::timeout(CONFIRM_LIMIT, self.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
+        let leads = tokio::time::timeout(CONFIRM_TIMEOUT, self.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
         leads.map_err(|_elapsed| Status::deadline_exceeded("no majority answers"))?.map_err(refused)?;
         Ok(())
     }
@@ -90,7 +90,7 @@ impl MembershipChanges {
         self.update_address(node, &member).await?;
         let name = member.name.clone();
         self.remove_learning_predecessors(node, &name).await?;
-        let caught_up = tokio::time::timeout(CATCH_UP_LIMIT, self.catch_up(node, member, newest_format)).await;
+        let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, self.catch_up(node, member, newest_format)).await;
         caught_up.map_err(|_elapsed| Status::deadline_exceeded("the member has not caught up yet"))??;
         drop(self.formats.admit(&name, newest_format).await?);
 
@@ -273,7 +273,7 @@ impl MembershipChanges {
     }
 
     async fn commit(&self, change: Change) -> Result<(), Status> {
-        let changed = tokio::time::timeout(COMMIT_LIMIT, self.raft.change_membership(change, false)).await;
+        let changed = tokio::time::timeout(COMMIT_TIMEOUT, self.raft.change_membership(change, false)).await;
         changed
             .map_err(|_elapsed| Status::deadline_exceeded("the members could not be changed in time"))?
             .map_err(refused)?;

@@ -17,13 +17,13 @@ use crate::types::NodeId;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Removes departed members while this node leads.
-pub struct DepartedTask {
+pub struct DeadMembersTask {
     node: Node,
     /// Unlisted members that do not answer, and since when.
     silent: BTreeMap<NodeId, Instant>,
 }
 
-impl DepartedTask {
+impl DeadMembersTask {
     pub(crate) fn new(node: Node) -> Self {
         Self { node, silent: BTreeMap::new() }
     }

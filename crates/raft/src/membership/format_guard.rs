@@ -10,7 +10,7 @@ use tonic::Status;
 use crate::log::store::Store;
 
 /// For so long after all members were found to read a format, a record may be proposed that raises it.
-const RAISE_LIMIT: Duration = Duration::from_secs(10);
+const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The format that all members were found to read, and when.
 type Found = Option<(u32, Instant)>;
@@ -31,7 +31,7 @@ impl FormatGuard {
     /// Fails if a member that reads formats up to `newest` may not join. Hold the guard until it is added.
     pub async fn admit(&self, name: &str, newest: u32) -> Result<RwLockReadGuard<'_, Found>, Status> {
         let found = self.found.read().await;
-        let raising = found.filter(|(_, at)| at.elapsed() < RAISE_LIMIT).map_or(1, |(format, _)| format);
+        let raising = found.filter(|(_, at)| at.elapsed() < RAISE_TIMEOUT).map_or(1, |(format, _)| format);
         let format = self.store.format().max(raising);
         if newest < format {
             let text =

@@ -11,7 +11,7 @@ use crate::node::Node;
 use crate::types::Contact;
 
 /// The removal needs two commits.
-const RETIRE_LIMIT: Duration = Duration::from_secs(10);
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(10);
 const OF_AN_EARLIER_RELEASE: &str = "it runs an earlier release. Upgrade it, or replace the volume of this replica";
 
 /// Why a member must keep its store for now.
@@ -35,7 +35,7 @@ impl Node {
     pub async fn retire(&self) -> Result<(), NotRetired> {
         let leader = self.find_leader().await.ok_or(NotRetired::NoLeader)?;
         self.liveness().retire();
-        let retired = self.peers().ask(&leader, request::Body::Retire(wire::RetireRequest {}), RETIRE_LIMIT).await;
+        let retired = self.peers().ask(&leader, request::Body::Retire(wire::RetireRequest {}), RETIRE_TIMEOUT).await;
         retired.map_err(|error| {
             let is_unknown = matches!(error.code(), Code::NotFound | Code::InvalidArgument);
             let reason = if is_unknown { OF_AN_EARLIER_RELEASE } else { error.message() }.to_owned();

@@ -22,7 +22,7 @@ pub struct Options {
     /// When the leader removes voters.
     pub shrinking: Shrinking,
     /// How long a node without a log waits before it founds a cluster, because a leader may contact it.
-    pub founding_delay: Duration,
+    pub bootstrap_delay: Duration,
     /// Continue alone as a new cluster from this node's log, because its cluster permanently lost its majority. Without
     /// a log: found a cluster even if other members are silent. Has no effect if the cluster is found alive, and only
     /// at the first of several starts with it.

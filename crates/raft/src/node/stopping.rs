@@ -11,14 +11,14 @@ use crate::node::Node;
 use crate::types::Metrics;
 
 /// Time limit for leaving. The leader may be handing over at the same time.
-const LEAVE_LIMIT: Duration = Duration::from_secs(8);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause after a failed request to leave.
 const RETRY: Duration = Duration::from_millis(250);
 /// Attempts to leave in a row at which no other member continues, after which none is expected to. One is not enough,
 /// because a busy member may answer late.
 const ALONE_ATTEMPTS: u32 = 3;
 /// Raft does not stop while its core waits for a disk.
-const STOP_LIMIT: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Node {
     /// Returns once `remaining` members are a majority. Before that, they could not continue if the others stopped for
@@ -38,7 +38,7 @@ impl Node {
             while self.status().voters > 1 {
                 if let Some(leader) = self.leading_member() {
                     let leave = request::Body::Leave(wire::LeaveRequest { node: self.number() });
-                    match self.peers().ask(&leader, leave, LEAVE_LIMIT).await {
+                    match self.peers().ask(&leader, leave, LEAVE_TIMEOUT).await {
                         Ok(()) => return,
                         Err(error) => {
                             tracing::debug!(%error, leader = leader.member.name, "not removed by the leader yet");
@@ -48,7 +48,7 @@ impl Node {
                 if self.another_continues().await {
                     alone = 0;
                     // This node leads if it won an election that began before it stopped.
-                    self.hand_over().await;
+                    self.transfer_leadership().await;
                 } else {
                     alone += 1;
                 }
@@ -60,7 +60,7 @@ impl Node {
                 tokio::time::sleep(RETRY).await;
             }
         };
-        if tokio::time::timeout(LEAVE_LIMIT, leaving).await.is_err() {
+        if tokio::time::timeout(LEAVE_TIMEOUT, leaving).await.is_err() {
             tracing::warn!("stopping while still a voter: no leader removed this member in time");
         }
     }
@@ -78,14 +78,14 @@ impl Node {
     /// Like [`Node::shutdown`]. Also records where the log ends, so that the next start notices a loss.
     pub async fn close(&self) {
         self.shutdown().await;
-        if !matches!(tokio::time::timeout(STOP_LIMIT, self.store().close()).await, Ok(Ok(()))) {
+        if !matches!(tokio::time::timeout(STOP_TIMEOUT, self.store().close()).await, Ok(Ok(()))) {
             tracing::debug!("the end of the log is not recorded");
         }
     }
 
     /// Stops Raft. Must be the last call.
     pub async fn shutdown(&self) {
-        match tokio::time::timeout(STOP_LIMIT, self.raft().shutdown()).await {
+        match tokio::time::timeout(STOP_TIMEOUT, self.raft().shutdown()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "Raft stopped with an error"),
             Err(_elapsed) => tracing::warn!("Raft did not stop in time: its log store hangs"),

@@ -3,20 +3,20 @@
 //! | task | owns | ends when |
 //! |---|---|---|
 //! | `raft-leadership` | whether this node leads; checkpoints of a durable state | stop, Raft fails or is silent for 30 s |
-//! | `raft-candidacy` | no election while a majority has a leader, or with a torn log | stop, the log cannot be read |
+//! | `raft-pre-vote` | no election while a majority has a leader, or with a torn log | stop, the log cannot be read |
 //! | `raft-departed` | removal of members that are permanently gone | stop |
-//! | `raft-succession` | early elections, if the service asks for them | stop, Raft fails |
+//! | `raft-campaign` | early elections, if the service asks for them | stop, Raft fails |
 //! | `raft-membership` | founding and joining a cluster, addresses of members | stop, the cluster is lost |
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use runtime::{BoxError, CancellationToken, TaskSet};
 
-use crate::election::campaign::SuccessionTask;
+use crate::election::campaign::CampaignTask;
 use crate::election::leadership::LeadershipTask;
-use crate::election::pre_vote::CandidacyTask;
+use crate::election::pre_vote::PreVoteTask;
 use crate::membership::bootstrap::MembershipTask;
-use crate::membership::dead_members::DepartedTask;
+use crate::membership::dead_members::DeadMembersTask;
 use crate::node::Node;
 
 /// A task and its name.
@@ -28,17 +28,17 @@ pub struct Tasks {
     node: Node,
     leadership: LeadershipTask,
     membership: MembershipTask,
-    has_succession: bool,
+    has_campaigns: bool,
 }
 
 impl Tasks {
     pub(crate) fn new(node: Node, leadership: LeadershipTask) -> Self {
-        Self { membership: MembershipTask::new(node.clone()), node, leadership, has_succession: false }
+        Self { membership: MembershipTask::new(node.clone()), node, leadership, has_campaigns: false }
     }
 
-    /// Adds the [`SuccessionTask`].
-    pub fn with_succession(self) -> Self {
-        Self { has_succession: true, ..self }
+    /// Adds the [`CampaignTask`].
+    pub fn with_campaigns(self) -> Self {
+        Self { has_campaigns: true, ..self }
     }
 
     /// Starts all tasks. Their names begin with that of the `service`, as in `scheduler.raft-leadership`.
@@ -51,14 +51,14 @@ impl Tasks {
 
     /// The same tasks, for a test or simulation that runs them itself.
     pub fn into_futures(self, stop: &CancellationToken) -> Vec<NamedTask> {
-        let Self { node, leadership, membership, has_succession } = self;
+        let Self { node, leadership, membership, has_campaigns } = self;
         let mut tasks = vec![
             ("raft-leadership", leadership.run(stop.clone()).boxed()),
-            ("raft-candidacy", CandidacyTask::new(node.clone()).run(stop.clone()).boxed()),
-            ("raft-departed", DepartedTask::new(node.clone()).run(stop.clone()).boxed()),
+            ("raft-pre-vote", PreVoteTask::new(node.clone()).run(stop.clone()).boxed()),
+            ("raft-departed", DeadMembersTask::new(node.clone()).run(stop.clone()).boxed()),
         ];
-        if has_succession {
-            tasks.push(("raft-succession", SuccessionTask::new(node.clone()).run(stop.clone()).boxed()));
+        if has_campaigns {
+            tasks.push(("raft-campaign", CampaignTask::new(node.clone()).run(stop.clone()).boxed()));
         }
         tasks.push(("raft-membership", join_when_ready(node, membership, stop.clone()).boxed()));
         tasks

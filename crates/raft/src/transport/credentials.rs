@@ -14,9 +14,9 @@ use tonic::transport::Channel;
 /// Interval of HTTP/2 PINGs. A machine that lost power closes no connection, and without PINGs the kernel would wait
 /// for a quarter of an hour.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-const PING_LIMIT: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Members in the same Kubernetes cluster accept connections within milliseconds.
-const DIAL_LIMIT: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The certificate of this member, and what it demands of the others.
 #[derive(Clone)]
@@ -83,9 +83,9 @@ impl Credentials {
     pub fn channel(&self, address: &str) -> Result<Channel, Status> {
         let endpoint = endpoint(address).map_err(|error| Status::unavailable(error.to_string()))?;
         let endpoint = endpoint
-            .connect_timeout(DIAL_LIMIT)
+            .connect_timeout(DIAL_TIMEOUT)
             .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_LIMIT)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true);
         Ok(endpoint.connect_with_connector_lazy(Connector::new(self.security.client(self.identity.clone()))))
     }

@@ -23,18 +23,18 @@ use crate::membership::local_node::LocalNode;
 use crate::snapshot::data::{Meta, Snapshot, SnapshotData};
 use crate::state_machine::durable::Parts;
 use crate::transport::Transport;
-use crate::transport::batching::Pace;
+use crate::transport::batching::Batcher;
 use crate::transport::codec::{self, Appended, Missing};
 use crate::types::{ClusterId, Contact, LogId, Member, NodeId, Types, Vote};
 
 /// Members in the same Kubernetes cluster answer within milliseconds.
-const PROBE_LIMIT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// An append has one heartbeat interval, and this additional time for each [`APPEND_STEP`] of its bytes.
 const APPEND_MORE: Duration = Duration::from_millis(100);
 const APPEND_STEP: usize = 128 << 10;
 /// Size and time limit of one part of a snapshot.
 const PART_BYTES: usize = 1 << 20;
-const PART_LIMIT: Duration = Duration::from_secs(10);
+const PART_TIMEOUT: Duration = Duration::from_secs(10);
 /// After the last part the member installs the snapshot. It has one more second for each [`INSTALL_STEP`] of all bytes.
 const INSTALL_STEP: u64 = 8 << 20;
 /// For so long after an append with records, a new commit index gets no message of its own. The next append or
@@ -73,7 +73,7 @@ impl Peers {
     /// Asks for a vote that the member must refuse, because members of all releases then name their last entry.
     pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId>, Status> {
         let request = VoteRequest::new(Vote::new(0, self.local.id), None);
-        Ok(self.ask_vote(member, &request, PROBE_LIMIT).await?.last_log_id)
+        Ok(self.ask_vote(member, &request, PROBE_TIMEOUT).await?.last_log_id)
     }
 
     async fn ask_vote(
@@ -156,7 +156,7 @@ impl Peers {
     }
 
     async fn read_state(&self, address: &str, reply: Reply<'_>) -> Option<wire::ProbeReply> {
-        match within(PROBE_LIMIT, reply).await {
+        match within(PROBE_TIMEOUT, reply).await {
             Ok(reply::Body::Probe(state)) => {
                 self.local.addresses.told(&state.name, &state.direct);
                 self.hear_of(&state.cluster, &state.replaced).await;
@@ -343,7 +343,7 @@ impl Peer {
 
     /// Returns the member's vote, and the offset that it expects next.
     async fn send_part(&self, part: wire::SnapshotPart) -> Result<(Vote, u64), Status> {
-        let limit = if part.last { install_limit(part.offset + part.data.len() as u64) } else { PART_LIMIT };
+        let limit = if part.last { install_limit(part.offset + part.data.len() as u64) } else { PART_TIMEOUT };
         match self.call(request::Body::Snapshot(part), limit).await? {
             reply::Body::Snapshot(reply) => Ok((codec::read_vote(reply.vote.unwrap_or_default()), reply.next)),
             _ => Err(unexpected()),
@@ -378,7 +378,7 @@ fn append_limit(bytes: usize) -> Duration {
 
 /// Time limit of the last part of a snapshot with this size.
 fn install_limit(bytes: u64) -> Duration {
-    PART_LIMIT + Duration::from_secs(bytes / INSTALL_STEP)
+    PART_TIMEOUT + Duration::from_secs(bytes / INSTALL_STEP)
 }
 
 impl RaftNetworkV2<Types> for Peer {
@@ -409,7 +409,7 @@ impl RaftNetworkV2<Types> for Peer {
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         let Peers { liveness, store, .. } = self.peers.clone();
-        let appends = Pace { follower: self.target.node, liveness, store }.apply(appends);
+        let appends = Batcher { follower: self.target.node, liveness, store }.apply(appends);
         stream_append_sequential(self, appends, option)
     }
 
@@ -488,7 +488,7 @@ mod tests {
             members: [].into(),
             discovery: Discovery::default(),
             shrinking: Shrinking::WhenUnlisted,
-            founding_delay: Duration::ZERO,
+            bootstrap_delay: Duration::ZERO,
             force_new_cluster: false,
             snapshot_after: None,
         };

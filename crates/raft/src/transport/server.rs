@@ -13,7 +13,7 @@ use tonic::transport::server::Connected;
 
 /// Interval of HTTP/2 PINGs, which find connections that nobody closed.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-const PING_LIMIT: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for open connections to close during shutdown.
 const GRACE: Duration = Duration::from_secs(1);
 /// Concurrent requests on one connection. Members need only a few, and tonic has no limit by default.
@@ -73,7 +73,7 @@ where
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS))
         .http2_max_local_error_reset_streams(Some(ERROR_RESETS))
         .http2_keepalive_interval(Some(PING_INTERVAL))
-        .http2_keepalive_timeout(Some(PING_LIMIT))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .serve_with_incoming_shutdown(routes, incoming, async move { graceful.cancelled().await });
     let overdue = async {
         stop.cancelled().await;

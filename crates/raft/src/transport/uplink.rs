@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause before the next attempt, in milliseconds.
 const RETRY_MS: std::ops::Range<u64> = 50..150;
 /// Time limit for opening a connection.
-const DIAL_LIMIT: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A service whose replicas send messages to the leader and get some back.
 pub trait Follower: Send + Sync + 'static {
@@ -111,7 +111,7 @@ impl<F: Follower> UplinkTask<F> {
             if !self.node.reaches_leader().await {
                 return Err(Status::unavailable("the leader does not answer at its address"));
             }
-            let answer = tokio::time::timeout(DIAL_LIMIT, F::dial(channel, queue)).await;
+            let answer = tokio::time::timeout(DIAL_TIMEOUT, F::dial(channel, queue)).await;
             answer.map_err(|_elapsed| Status::deadline_exceeded("the leader does not answer"))?
         };
         let mut another_leads = pin!(self.until_another_leads(leader));

@@ -75,7 +75,7 @@ async fn a_member_without_a_disk_stops_itself_when_most_others_lost_their_logs()
 #[tokio::test(start_paused = true)]
 async fn a_member_that_lost_its_log_and_lists_only_itself_gives_up_its_second_cluster() {
     let net = Net::default();
-    let delayed = || raft::Options { founding_delay: Duration::from_secs(1), ..options("a", &["a"]) };
+    let delayed = || raft::Options { bootstrap_delay: Duration::from_secs(1), ..options("a", &["a"]) };
     let mut members = vec![Running::start(&net, delayed(), &blank()).await];
     for name in ["b", "c"] {
         members.push(Running::start(&net, options(name, &THREE), &blank()).await);
@@ -111,7 +111,7 @@ async fn a_new_member_does_not_wait_forever_for_a_leader_that_its_list_lacks() {
         member.kill().await;
     }
     until("the old leader has no majority", || !old_leader.leads()).await;
-    let delayed = raft::Options { founding_delay: Duration::from_secs(1), ..options(&name, &[name.as_str()]) };
+    let delayed = raft::Options { bootstrap_delay: Duration::from_secs(1), ..options(&name, &[name.as_str()]) };
     let new = Running::start(&net, delayed, &blank()).await;
     let_pass(Duration::from_secs(5)).await;
     assert!(!new.leads(), "the old leader contacts it");
@@ -129,7 +129,7 @@ async fn a_new_member_founds_no_cluster_while_a_leader_that_it_does_not_reach_co
     let name = lost.node.member().name.clone();
     lost.kill().await;
     net.cut_off_from_others(&leading.node.member().name);
-    let delayed = raft::Options { founding_delay: Duration::from_secs(1), ..options(&name, &[name.as_str()]) };
+    let delayed = raft::Options { bootstrap_delay: Duration::from_secs(1), ..options(&name, &[name.as_str()]) };
     let new = Running::start(&net, delayed, &blank()).await;
     let_pass(Duration::from_secs(40)).await;
     assert!(leading.leads());

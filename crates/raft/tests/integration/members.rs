@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft::{NotReplicated, SuccessionTask, VOTER_LEASE};
+use raft::{CampaignTask, NotReplicated, VOTER_LEASE};
 use runtime::CancellationToken;
 use testkit::disk::{Disk, Harm};
 use tokio::task::JoinSet;
@@ -244,7 +244,7 @@ async fn a_leader_that_hands_over_takes_no_more_records_and_members() {
     let net = Net::default();
     let alone = Running::start(&net, options("a", &["a"]), &blank()).await;
     until("it leads", || alone.leads()).await;
-    alone.node.hand_over().await;
+    alone.node.transfer_leadership().await;
     let refusal = alone.node.propose("late".into()).await.expect_err("it is about to stop");
     assert!(matches!(refusal, NotReplicated::HandingOver), "{refusal}");
     let _late = Running::start(&net, options("b", &["a", "b"]), &blank()).await;
@@ -264,7 +264,7 @@ async fn leadership_is_handed_over_in_one_election_although_disks_are_slow() {
         disk.harm(Some(Harm::Slow(Duration::from_millis(300))));
     }
     let since = Instant::now();
-    leads.node.hand_over().await;
+    leads.node.transfer_leadership().await;
     // Followers of a lost leader start an election after 2.8 s at the earliest.
     assert!(since.elapsed() < Duration::from_millis(2800), "it took {:?}", since.elapsed());
     assert_eq!(leader(&members).await.node.status().term, term + 1);
@@ -313,7 +313,7 @@ async fn a_member_that_was_cut_off_replaces_no_leader_when_it_returns() {
     let members = cluster(&net, &THREE).await;
     let mut tasks = JoinSet::new();
     for member in &members {
-        tasks.spawn(SuccessionTask::new(member.node.clone()).run(CancellationToken::new()));
+        tasks.spawn(CampaignTask::new(member.node.clone()).run(CancellationToken::new()));
     }
     let term = leader(&members).await.node.status().term;
     let follower = members.iter().find(|member| !member.leads()).expect("two follow");
@@ -334,7 +334,7 @@ async fn a_member_that_is_about_to_stop_stands_for_no_election() {
     let lost = take_leader(&mut members);
     let term = lost.node.status().term;
     for member in &members {
-        member.node.hand_over().await;
+        member.node.transfer_leadership().await;
     }
     lost.kill().await;
     let_pass(Duration::from_secs(10)).await;
@@ -348,7 +348,7 @@ async fn a_lost_leader_is_replaced_as_soon_as_voters_may_vote() {
         let mut members = cluster(&Net::default(), &THREE).await;
         let mut tasks = JoinSet::new();
         for member in &members {
-            tasks.spawn(SuccessionTask::new(member.node.clone()).run(CancellationToken::new()));
+            tasks.spawn(CampaignTask::new(member.node.clone()).run(CancellationToken::new()));
         }
         let lost = take_leader(&mut members);
         let since = Instant::now();
@@ -364,7 +364,7 @@ async fn a_member_does_not_leave_the_election_to_one_with_a_shorter_log() {
     let mut members = cluster(&net, &THREE).await;
     let mut tasks = JoinSet::new();
     for member in &members {
-        tasks.spawn(SuccessionTask::new(member.node.clone()).run(CancellationToken::new()));
+        tasks.spawn(CampaignTask::new(member.node.clone()).run(CancellationToken::new()));
     }
     let lost = take_leader(&mut members);
     let first = members.iter().min_by_key(|member| member.node.number()).expect("two remain");
@@ -384,7 +384,7 @@ async fn a_member_does_not_stand_for_election_while_its_disk_stores_its_vote_for
     let mut members = cluster_on(&Net::default(), &THREE, &disks).await;
     let mut tasks = JoinSet::new();
     for member in &members {
-        tasks.spawn(SuccessionTask::new(member.node.clone()).run(CancellationToken::new()));
+        tasks.spawn(CampaignTask::new(member.node.clone()).run(CancellationToken::new()));
     }
     let lost = take_leader(&mut members);
     let term = lost.node.status().term;

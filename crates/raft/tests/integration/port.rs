@@ -206,7 +206,7 @@ async fn a_member_that_took_leadership_over_does_not_refuse_the_same_request() {
     let last = take_leader(&mut members);
     // A leader that was elected less than this time ago votes for no successor.
     let_pass(VOTER_LEASE).await;
-    last.node.hand_over().await;
+    last.node.transfer_leadership().await;
     let next = leader(&members).await;
     let term = next.node.status().term;
     next.service.answer(timeout_now(next, last.node.member()).await).await.expect("no refusal");

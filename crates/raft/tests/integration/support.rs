@@ -195,7 +195,7 @@ pub fn options(name: &str, members: &[&str]) -> Options {
         members: listed(members),
         discovery: Discovery::default(),
         shrinking: Shrinking::WhenMembersStop,
-        founding_delay: Duration::ZERO,
+        bootstrap_delay: Duration::ZERO,
         force_new_cluster: false,
         snapshot_after: None,
     }
@@ -267,7 +267,7 @@ impl<A> Running<A> {
 
     /// Stops the node in order.
     pub async fn stop(self) {
-        self.node.hand_over().await;
+        self.node.transfer_leadership().await;
         self.node.leave().await;
         self.kill().await;
     }

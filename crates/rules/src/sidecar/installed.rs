@@ -12,7 +12,7 @@ const OLDEST_RELEASE: [u32; 3] = [1, 16, 0];
 /// The folder for the sockets, unless the installation or the pod names another one.
 const DEFAULT_FOLDER: &str = "/tmp/dapr-components-sockets";
 
-/// All of them, as far as the pod's annotations decide, and otherwise for a default installation.
+/// Runs every check. Where the pod's annotations leave a setting open, it assumes a default installation.
 pub fn check_by_default(pod: &Pod, options: &Options<'_>) -> Vec<PodFinding> {
     let mut findings: Vec<_> = unknown_flags(pod, options.container.image.unwrap_or_default()).collect();
     findings.extend(endless_job(pod, options));

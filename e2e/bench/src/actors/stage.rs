@@ -24,8 +24,8 @@ const CALLERS: &str = "actor-caller";
 const CALLER_PODS: usize = 3;
 const APP_PORT: u16 = 8080;
 /// Ten sidecars start while the rest of the cluster uses the same cores.
-const READY_LIMIT: Duration = Duration::from_mins(3);
-const GONE_LIMIT: Duration = Duration::from_mins(2);
+const READY_TIMEOUT: Duration = Duration::from_mins(3);
+const GONE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The calls to actors with short turns.
 #[derive(Debug, Clone, Copy)]
@@ -125,7 +125,7 @@ impl Stage {
 
     async fn wait_until_removed(&self) -> Result<()> {
         let namespaces = Api::<Namespace>::all(self.access.client());
-        wait_for(&format!("an earlier namespace {} is gone", self.namespace), GONE_LIMIT, async || {
+        wait_for(&format!("an earlier namespace {} is gone", self.namespace), GONE_TIMEOUT, async || {
             Ok(namespaces.get_opt(&self.namespace).await?.is_none().then_some(()))
         })
         .await
@@ -156,7 +156,7 @@ impl Stage {
 
     async fn wait_for_pods(&self, app: &str, wanted: usize) -> Result<()> {
         let api = Api::<Pod>::namespaced(self.access.client(), &self.namespace);
-        wait_for(&format!("{app} has {wanted} ready pods"), READY_LIMIT, async || {
+        wait_for(&format!("{app} has {wanted} ready pods"), READY_TIMEOUT, async || {
             let pods = api.list(&ListParams::default().labels(&format!("app={app}"))).await?.items;
             let ready = pods.iter().filter(|pod| is_ready_with_sidecar(pod)).count();
             ensure!(pods.len() == wanted && ready == wanted, "{ready} of {} pods are ready", pods.len());

@@ -19,7 +19,7 @@ const SURPLUS_FOR: Duration = Duration::from_mins(10);
 /// Reverts are counted within this time.
 const WINDOW: Duration = Duration::from_mins(30);
 /// Reverts by another control plane within [`WINDOW`] after which the CRD is left to it.
-const MOST_REVERTS: usize = 3;
+const MAX_REVERTS: usize = 3;
 /// How long the CRD is left to the other control plane.
 const YIELD_FOR: Duration = Duration::from_mins(30);
 /// Pauses between repairs within [`WINDOW`].
@@ -190,7 +190,7 @@ impl Claim {
         }
         // After a retry one revert is enough to know that the other control plane is still there.
         let is_second_try = self.retried.is_some_and(|since| now.duration_since(since) < WINDOW);
-        let enough = if is_second_try { 1 } else { MOST_REVERTS };
+        let enough = if is_second_try { 1 } else { MAX_REVERTS };
         let contested = self.reverts.iter().filter(|revert| revert.by_control_plane).count() >= enough;
         if contested {
             self.yielded = Some(now);
@@ -315,7 +315,7 @@ mod tests {
                 }
             }
         }
-        assert!(writes.len() <= 2 * MOST_REVERTS + 1, "{writes:?}");
+        assert!(writes.len() <= 2 * MAX_REVERTS + 1, "{writes:?}");
         assert_ne!(holder, "replaceme");
         assert!(*writes.last().unwrap() < 120, "{writes:?}");
     }

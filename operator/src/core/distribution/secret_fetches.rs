@@ -29,11 +29,11 @@ pub const AT_ONCE: usize = 64;
 /// Concurrent retries. The rest is left for first requests.
 const RETRIES_AT_ONCE: usize = AT_ONCE / 2;
 /// Limit of a first request. After that the Secret counts as missing. Sidecars wait 5 s for a reply.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Limit from the first reference on, because requests may have to wait for others.
-pub const SEARCH_LIMIT: Duration = Duration::from_secs(10);
+pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit of a retry, for a slow API server.
-const RETRY_ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const RETRY_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pauses before retries. Up to half of a pause is cut at random. Refused requests are repeated after the longest one,
 /// because permissions may be granted later.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_mins(1) };
@@ -233,7 +233,7 @@ impl SecretFetches {
                 self.fetch(now, secret);
             }
             Stage::Queued { .. } | Stage::Requested { .. } if entry.overdue_at.is_none() => {
-                let overdue_at = now + ANSWER_LIMIT;
+                let overdue_at = now + ANSWER_TIMEOUT;
                 entry.overdue_at = Some(overdue_at);
                 self.timers.insert((overdue_at, secret.clone()));
             }
@@ -282,7 +282,7 @@ impl SecretFetches {
     fn fetch(&mut self, now: Instant, secret: &ObjectKey) {
         let Some(entry) = self.entries.get_mut(secret) else { return };
         if entry.stage == Stage::Idle && is_subdomain(&secret.name) {
-            let overdue_at = now + SEARCH_LIMIT;
+            let overdue_at = now + SEARCH_TIMEOUT;
             (entry.failures, entry.overdue_at) = (0, Some(overdue_at));
             self.timers.insert((overdue_at, secret.clone()));
             self.enqueue(secret, Attempt::First);
@@ -347,14 +347,14 @@ impl SecretFetches {
         self.open_retries += usize::from(attempt == Attempt::Retry);
         if let Some(entry) = self.entries.get_mut(&secret) {
             (entry.stage, entry.changed_meanwhile) = (Stage::Requested { number, attempt }, None);
-            let overdue_at = now + ANSWER_LIMIT;
+            let overdue_at = now + ANSWER_TIMEOUT;
             if attempt == Attempt::First && entry.overdue_at.is_some_and(|at| at > overdue_at) {
                 entry.overdue_at = Some(overdue_at);
                 self.timers.insert((overdue_at, secret.clone()));
             }
         }
         self.open.insert(number, secret.clone());
-        let limit = if attempt == Attempt::First { ANSWER_LIMIT } else { RETRY_ANSWER_LIMIT };
+        let limit = if attempt == Attempt::First { ANSWER_TIMEOUT } else { RETRY_ANSWER_TIMEOUT };
         self.actions.push(Action::Fetch { number, secret, limit });
     }
 

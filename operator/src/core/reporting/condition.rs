@@ -61,7 +61,7 @@ pub struct Status {
     sidecars: usize,
 }
 
-/// Stands for a status in comparisons. The default stands for none.
+/// The fingerprint of a status, by which two are compared. The default is that of a resource without a status.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Digest {
     /// The condition `Valid`, which release 1.19.0 does not write.

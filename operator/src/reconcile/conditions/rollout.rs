@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 /// How long an answer holds. A new replica needs longer to get its first sidecar.
 const HOLDS_FOR: Duration = Duration::from_secs(2);
-const LIST_LIMIT: Duration = Duration::from_secs(5);
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Rollout {
     client: Client,
@@ -35,7 +35,7 @@ impl Rollout {
     /// If the pods cannot be listed, the last answer holds.
     pub async fn is_under_way(&mut self) -> bool {
         if self.checked_at.is_none_or(|at| at.elapsed() >= HOLDS_FOR) {
-            if let Ok(Ok(templates)) = timeout(LIST_LIMIT, list(&self.client, &self.replicas, template)).await {
+            if let Ok(Ok(templates)) = timeout(LIST_TIMEOUT, list(&self.client, &self.replicas, template)).await {
                 let is_under_way = BTreeSet::from_iter(templates).len() > 1;
                 if is_under_way && !self.is_under_way {
                     tracing::info!("the operator is being replaced, writing no status of resources until that is done");

@@ -11,8 +11,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::core::now::Now;
 
-/// Clocks that differ by no more agree, and a step up to this size is no jump.
-pub const TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
+/// Two clocks agree if they differ by at most this much. Only a larger step of one clock counts as a jump.
+pub const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
 /// For how long a jump that nobody confirms is ignored.
 const DOUBT: Duration = Duration::from_secs(10);
 /// For how long the clock of another replica counts.
@@ -51,7 +51,7 @@ fn origin(now: Now) -> Timestamp {
 }
 
 fn agree(one: Timestamp, other: Timestamp) -> bool {
-    one.duration_since(other).abs() <= TOLERANCE
+    one.duration_since(other).abs() <= MAX_CLOCK_SKEW
 }
 
 impl Timekeeper {

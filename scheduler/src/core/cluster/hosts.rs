@@ -18,7 +18,7 @@ const GRACE: Duration = Duration::from_secs(2);
 /// The same if it only fell silent, as on a busy node. With the silence until then, that makes 8 s.
 const GRACE_OF_SILENT: Duration = Duration::from_millis(6500);
 /// How long the first list waits for all configured replicas.
-const REPLICAS_WAIT_LIMIT: Duration = Duration::from_secs(3);
+const REPLICAS_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The minor version of grpc-go in a user agent.
 fn grpc_go(user_agent: &str) -> Option<u32> {
@@ -126,7 +126,7 @@ impl Hosts {
         let grace = |address: &Arc<str>| if self.silent.contains(address) { GRACE_OF_SILENT } else { GRACE };
         self.last_seen.retain(|address, (_, seen)| now.saturating_sub(*seen) < grace(address));
         self.silent.retain(|address| self.last_seen.contains_key(address));
-        let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_LIMIT;
+        let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_TIMEOUT;
         // If several replicas have ended their streams, one change is enough.
         let is_missing_one = self.last_seen.values().any(|(_, seen)| *seen < now);
         let may_wait = !std::mem::take(&mut self.is_urgent);

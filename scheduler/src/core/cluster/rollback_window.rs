@@ -7,11 +7,11 @@ const OPEN_FOR: Duration = Duration::from_hours(24);
 
 /// Times are uptimes.
 #[derive(Debug, Default)]
-pub struct WayBack {
+pub struct RollbackWindow {
     upgraded_since: Option<Duration>,
 }
 
-impl WayBack {
+impl RollbackWindow {
     /// `are_all_upgraded`: `None` if a replica is silent. Returns whether the format may be raised.
     pub fn has_closed(&mut self, are_all_upgraded: Option<bool>, now: Duration) -> bool {
         if are_all_upgraded == Some(false) {
@@ -27,9 +27,9 @@ mod tests {
 
     #[test]
     fn the_day_begins_anew_after_a_rollback_but_not_after_a_restart() {
-        let mut way_back = WayBack::default();
+        let mut rollback_window = RollbackWindow::default();
         let seen = [(Some(true), 0), (Some(false), 5), (Some(true), 6), (Some(true), 29), (None, 30), (Some(true), 31)];
-        let closed = seen.map(|(upgraded, hours)| way_back.has_closed(upgraded, Duration::from_hours(hours)));
+        let closed = seen.map(|(upgraded, hours)| rollback_window.has_closed(upgraded, Duration::from_hours(hours)));
         assert_eq!(closed, [false, false, false, false, false, true]);
     }
 }

@@ -3,7 +3,7 @@
 
 /// The margin is this fraction of the space of the store, within limits.
 const MARGIN_SHARE: u64 = 24;
-const MOST_MARGIN: u64 = 256 << 20;
+const MAX_MARGIN: u64 = 256 << 20;
 /// A file of the log has this size. Only a tiny volume has a smaller margin.
 const LEAST_MARGIN: u64 = 8 << 20;
 
@@ -37,7 +37,7 @@ impl Space {
 
     /// What stays free for the log and for checkpoints.
     pub fn margin(&self) -> u64 {
-        (self.usable / MARGIN_SHARE).clamp(LEAST_MARGIN.min(self.volume / MARGIN_SHARE), MOST_MARGIN)
+        (self.usable / MARGIN_SHARE).clamp(LEAST_MARGIN.min(self.volume / MARGIN_SHARE), MAX_MARGIN)
     }
 
     pub fn room(&self) -> Room {

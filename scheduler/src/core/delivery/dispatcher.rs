@@ -56,7 +56,7 @@ const NARROW: usize = 1024;
 const LIMITED_SHARE: usize = 8;
 /// Deliveries that may be under way for an audience. A namespace may have twice as many, and `ALWAYS_UNDER_WAY` for
 /// each audience in any case.
-pub const MOST_UNDER_WAY: usize = 50_000;
+pub const MAX_UNDER_WAY: usize = 50_000;
 const ALWAYS_UNDER_WAY: usize = 16;
 /// No jobs are read while so many bytes of them are held back.
 const MAX_HELD: usize = 32 << 20;
@@ -91,7 +91,7 @@ pub struct Dispatcher {
     /// Audiences whose streams are all at congested replicas.
     blocked: BTreeSet<Audience>,
     deliveries: Deliveries,
-    /// See [`MOST_UNDER_WAY`].
+    /// See [`MAX_UNDER_WAY`].
     most_under_way: usize,
     /// Audiences that wait because too many deliveries are under way, by namespace.
     crowded: HashMap<Arc<str>, BTreeSet<Audience>>,
@@ -121,7 +121,7 @@ impl Dispatcher {
             streams: Streams::default(),
             blocked: BTreeSet::new(),
             deliveries: Deliveries::default(),
-            most_under_way: MOST_UNDER_WAY,
+            most_under_way: MAX_UNDER_WAY,
             crowded: HashMap::new(),
             losses: BTreeSet::new(),
             clock: now.clock,

@@ -10,7 +10,7 @@ use crate::core::model::key::Target;
 
 const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
 /// The most jobs of one namespace, and of all. The namespace with the most loses its oldest first.
-const MOST_EACH: usize = 200;
+const MAX_EACH: usize = 200;
 const MOST: usize = 2_000;
 
 /// The last tick of a job that was given up.
@@ -62,7 +62,7 @@ impl GivenUp {
             tick.in_a_row = before.in_a_row.saturating_add(1);
         }
         own.push_back(tick);
-        if own.len() > MOST_EACH {
+        if own.len() > MAX_EACH {
             own.pop_front();
         } else if self.0.values().map(VecDeque::len).sum::<usize>() > MOST {
             let rank = |ticks: &VecDeque<GivenUpTick>| {

@@ -12,7 +12,7 @@ use crate::core::model::job::Trigger;
 use crate::core::model::key::{Audience, Recipients, Target};
 
 /// With more hosts, finding the owner of an actor would delay other jobs for too long.
-const MOST_HOSTS: usize = 1024;
+const MAX_HOSTS: usize = 1024;
 
 /// Identifies a stream in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -205,7 +205,7 @@ impl Streams {
     /// forward the reminder. Records the choice, so that the next job goes to another stream.
     pub fn take_turn(&mut self, target: &Target, next: StreamId) -> StreamId {
         let Some(Takers { all, hosts, addressed }) = self.orders.get_mut(&target.audience) else { return next };
-        if (2..=MOST_HOSTS).contains(&hosts.len()) && *addressed == all.streams.len() {
+        if (2..=MAX_HOSTS).contains(&hosts.len()) && *addressed == all.streams.len() {
             let actor = match self.list.authority(Some(&target.audience.namespace)) {
                 Authority::Ring => Actor::on_ring(&target.actor_id),
                 Authority::Scheduler(_) => Actor::Rendezvous(&target.actor_id),

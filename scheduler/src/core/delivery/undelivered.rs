@@ -9,7 +9,7 @@ use crate::core::model::reserved_types::app_of_workflows;
 use crate::core::state::job_view::JobView;
 
 /// Largest number of jobs that are counted for an audience, and for all together.
-const MOST_EACH: usize = 10_000;
+const MAX_EACH: usize = 10_000;
 const MOST: usize = 100_000;
 /// The most apps and actor types that are reported for a namespace, and for all. Tenants choose their names.
 const NAMED_EACH: usize = 100;
@@ -32,7 +32,7 @@ impl Undelivered {
         let (known, mut room, mut added) = (std::mem::take(&mut self.0), MOST, Vec::new());
         for audience in audiences {
             let before = known.get(&audience).copied().unwrap_or_default();
-            let due = if room > 0 { jobs.due(&audience, now).take(MOST_EACH).count() } else { before };
+            let due = if room > 0 { jobs.due(&audience, now).take(MAX_EACH).count() } else { before };
             room = room.saturating_sub(due);
             if due > before {
                 added.push((audience.clone(), due - before));

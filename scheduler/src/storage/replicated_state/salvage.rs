@@ -21,7 +21,7 @@ use crate::storage::codec;
 use crate::storage::volume::Volume;
 
 /// Lost jobs that the report names.
-const MOST_NAMED: usize = 5000;
+const MAX_NAMED: usize = 5000;
 
 struct Salvage {
     jobs: Jobs,
@@ -214,8 +214,8 @@ impl Salvage {
     }
 
     fn report(&self) -> Vec<String> {
-        let mut lines: Vec<_> = self.gaps.iter().take(MOST_NAMED).map(|gap| format!("unreadable: {gap}")).collect();
-        lines.extend(self.lost.iter().take(MOST_NAMED).map(|key| format!("lost: {key}")));
+        let mut lines: Vec<_> = self.gaps.iter().take(MAX_NAMED).map(|gap| format!("unreadable: {gap}")).collect();
+        lines.extend(self.lost.iter().take(MAX_NAMED).map(|key| format!("lost: {key}")));
         let unknown = if self.gaps.is_empty() { "" } else { ", and whatever only the unreadable parts had" };
         lines.push(format!("jobs saved: {}, lost: {}{unknown}", self.jobs.all().count(), self.lost.len()));
         lines

@@ -225,7 +225,7 @@ async fn jobs_do_not_wait_for_the_streams_of_a_leader_that_stopped_in_order() {
     let jobs = sidecar.jobs();
     // It is due before the next leader is elected, so that one cannot know whether it is under way.
     sidecar.schedule(&jobs, "job", once("0s")).await.expect("it is stored");
-    node.hand_over().await;
+    node.transfer_leadership().await;
     hub.end_streams().await;
     drop(leader.stop().await);
     let mut stream = sidecar.watch(&[]).await;

@@ -17,7 +17,7 @@ const REMEMBERED: Duration = Duration::from_mins(15);
 /// A namespace remembers so many more absences than it has streams and held hosts.
 const MOST: usize = 200;
 /// Of so many of its actor types an absence tells whether they have moved.
-const MOST_TYPES: usize = 16;
+const MAX_TYPES: usize = 16;
 
 /// The app id and the host name of a sidecar.
 pub type SidecarName = (Arc<str>, Arc<str>);
@@ -39,7 +39,7 @@ pub(in crate::core) struct Absences {
 
 impl Absences {
     pub fn begin(&mut self, now: Moment, sidecar: SidecarName, types: &[Arc<str>]) {
-        self.types.insert(sidecar.clone(), types.iter().take(MOST_TYPES).cloned().collect());
+        self.types.insert(sidecar.clone(), types.iter().take(MAX_TYPES).cloned().collect());
         self.forgotten_at.insert(sidecar, now + REMEMBERED);
     }
 

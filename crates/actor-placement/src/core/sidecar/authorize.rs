@@ -2,7 +2,7 @@
 
 use identity::{AppId, Caller, Namespace, may_host};
 
-use super::bounds::{Excess, LONGEST_NAME, MOST_TYPE_BYTES, MOST_TYPES};
+use super::bounds::{Excess, LONGEST_NAME, MAX_TYPE_BYTES, MAX_TYPES};
 use super::message::Operation;
 use crate::core::table::records::logged_bytes;
 
@@ -71,10 +71,10 @@ fn check_size(claim: &Claim<'_>) -> Result<(), Excess> {
     Excess::check("bytes in the host name", logged_bytes(claim.name), LONGEST_NAME)?;
     Excess::check("bytes in the app ID", logged_bytes(claim.app_id), LONGEST_NAME)?;
     Excess::check("bytes in the namespace", logged_bytes(claim.namespace), LONGEST_NAME)?;
-    Excess::check("actor types", claim.entities.len(), MOST_TYPES)?;
+    Excess::check("actor types", claim.entities.len(), MAX_TYPES)?;
     let lengths = || claim.entities.iter().map(|entity| logged_bytes(entity));
     Excess::check("bytes in one actor type", lengths().max().unwrap_or_default(), LONGEST_NAME)?;
-    Excess::check("bytes in all actor types", lengths().sum(), MOST_TYPE_BYTES)
+    Excess::check("bytes in all actor types", lengths().sum(), MAX_TYPE_BYTES)
 }
 
 #[cfg(test)]

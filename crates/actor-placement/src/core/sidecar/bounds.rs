@@ -3,11 +3,11 @@
 //! Sidecars accept messages of up to 4 MiB: a larger table would end every stream of its namespace.
 
 /// Actor types of one host. daprd adds four for workflows to those of its application.
-pub const MOST_TYPES: usize = 1000;
+pub const MAX_TYPES: usize = 1000;
 /// Bytes of an actor type, host name, app id or namespace.
 pub const LONGEST_NAME: usize = 256;
 /// Bytes of all actor types of one host.
-pub const MOST_TYPE_BYTES: usize = 64 << 10;
+pub const MAX_TYPE_BYTES: usize = 64 << 10;
 /// Streams of test clients with one host name. A sidecar keeps only its newest one.
 pub(in crate::core) const STREAMS_OF_HOST: usize = 1000;
 

@@ -34,7 +34,8 @@ pub(in crate::core) struct Proposal {
 pub(in crate::core) struct Tables {
     table: Arc<Table>,
     settled: Settled,
-    /// What hosts may have by older tables. `None` if the table is settled, or was sent by another leader.
+    /// The intersection of the earlier tables by which hosts may still act.
+    /// `None` if the table is settled, or was sent by another leader.
     before: Option<Hosts>,
     proposal: Option<Proposal>,
     /// Hosts whose replicated entry may be that of a discarded table.

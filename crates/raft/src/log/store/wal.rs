@@ -233,8 +233,8 @@ pub(super) fn committed_in(row: &[u8]) -> Option<u64> {
 /// Bytes of the entry with which a row begins, if they agree with the `length` of the row. The row may be incomplete.
 pub(super) fn entry_bytes(row: &[u8], length: usize) -> Option<usize> {
     const ENTRY_TAG: u8 = 0x0a;
-    const MOST_AFTER_ENTRY: usize = 40;
+    const MAX_AFTER_ENTRY: usize = 40;
     let entry = prost::decode_length_delimiter(row.strip_prefix(&[ENTRY_TAG])?).ok()?;
     let bytes = entry.checked_add(1 + prost::length_delimiter_len(entry))?;
-    (length.checked_sub(bytes)? <= MOST_AFTER_ENTRY).then_some(bytes)
+    (length.checked_sub(bytes)? <= MAX_AFTER_ENTRY).then_some(bytes)
 }

@@ -178,7 +178,7 @@ pub(super) const ROW_TYPE: [u8; 4] = 1_u32.to_be_bytes();
 pub(super) const ID_BYTES: usize = 16;
 pub(super) const ROW_HEADER: usize = 24;
 /// The search for intact rows ends when it has read the file so often. Only content made of row headers gets there.
-const MOST_PASSES: usize = 16;
+const MAX_PASSES: usize = 16;
 
 /// The intact rows after the broken record at `offset`.
 pub fn rows_after(file: &[u8], offset: usize) -> Vec<IntactRow> {
@@ -188,7 +188,7 @@ pub fn rows_after(file: &[u8], offset: usize) -> Vec<IntactRow> {
 /// Tries each byte from `offset` on as the beginning of a row.
 pub(super) fn rows_from(file: &[u8], mut offset: usize) -> Vec<IntactRow> {
     let (mut rows, mut read) = (Vec::new(), 0);
-    while offset < file.len() && read < MOST_PASSES * file.len() {
+    while offset < file.len() && read < MAX_PASSES * file.len() {
         if let Some(length) = claimed_length(&file[offset..]).filter(|length| *length < file.len() - offset) {
             read += ROW_HEADER + length;
             if let Ok((record, end)) = record_at(file, offset)

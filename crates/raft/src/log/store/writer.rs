@@ -20,7 +20,7 @@ use crate::types::{Entry, LogId, StorageError, Work};
 /// A disk that needs longer for one write hangs.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 /// Bytes of waiting entries above which a leader proposes no more. Its followers may be much faster than its disk.
-const MOST_WAITING: usize = 8 << 20;
+const MAX_WAITING: usize = 8 << 20;
 
 /// A callback, and what it is called with.
 fn signal() -> (Flushed, impl Future<Output = io::Result<()>>) {
@@ -64,7 +64,7 @@ impl Store {
 
     /// Waits while too much waits for the disk.
     pub(crate) async fn keep_pace(&self) {
-        if self.shared.queue.lock().next.as_ref().is_some_and(|batch| batch.bytes > MOST_WAITING) {
+        if self.shared.queue.lock().next.as_ref().is_some_and(|batch| batch.bytes > MAX_WAITING) {
             // Raft hears of a failure too, and stops.
             drop(self.flush().await);
         }

@@ -149,7 +149,7 @@ fn a_secret_that_waits_for_its_turn_is_late_as_well() {
     for index in 0..=AT_ONCE_OF_NAMESPACE {
         rig.want("ns", &format!("s{index}"));
     }
-    rig.pass(SEARCH_LIMIT);
+    rig.pass(SEARCH_TIMEOUT);
     assert_eq!(rig.observed.len(), AT_ONCE_OF_NAMESPACE + 1);
 }
 
@@ -315,7 +315,7 @@ proptest! {
             prop_assert_eq!(&rig.watched, &namespaces);
             for (wanted, since) in &wanted {
                 let is_reported = rig.observed.iter().any(|(observed, _)| observed == wanted);
-                prop_assert!(is_reported || rig.now < *since + SEARCH_LIMIT, "{wanted} is not reported");
+                prop_assert!(is_reported || rig.now < *since + SEARCH_TIMEOUT, "{wanted} is not reported");
             }
         }
         // Once the server answers, every Secret is found within two minutes.

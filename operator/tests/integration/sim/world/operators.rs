@@ -6,7 +6,7 @@ use std::time::Duration;
 use identity::Namespace;
 use operator::core::api_kind::ApiKind;
 use operator::core::distribution::index::{Effects, Index, Stored as Read, Synced};
-use operator::core::distribution::secret_fetches::{ANSWER_LIMIT, Action, Answer, Event, SecretFetches};
+use operator::core::distribution::secret_fetches::{ANSWER_TIMEOUT, Action, Answer, Event, SecretFetches};
 use operator::core::distribution::secret_index::SecretState;
 use operator::core::encoding::object::{self, ObjectKey};
 use serde_json::Value;
@@ -206,7 +206,7 @@ impl World {
         let operator = &mut self.operators[at];
         let Some(which) = which.checked_rem(operator.open.len()) else { return false };
         if is_late {
-            operator.fetch_time += ANSWER_LIMIT;
+            operator.fetch_time += ANSWER_TIMEOUT;
             self.fetch(at, Event::Woken);
             return true;
         }
