@@ -35,8 +35,8 @@ use tonic::transport::server::Connected;
 
 use crate::peer::Peer;
 pub use counters::Counters;
-use refused::Refused;
 pub use refused::refusal_delay;
+use refused::{Refused, open_file_limit};
 
 /// Time limit of a handshake. It normally takes milliseconds. If all sidecars reconnect at once, they wait for their
 /// turn, and give up after 20 s.
@@ -47,8 +47,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 const HANDSHAKE_BYTES: u64 = 34 << 10;
 /// Limits of concurrent handshakes. Ten thousand sidecars may reconnect at once, and a whole node may share an address.
 const HANDSHAKES: Bounds = Bounds { total: 12_288, per_address: 1024 };
-/// Limits of connections that have sent nothing yet. Each needs about 1 KiB, so they need not displace handshakes.
-const SILENT: Bounds = Bounds { total: 8192, per_address: 8192 };
+/// Limit of connections that have sent nothing yet. Each needs about 1 KiB, so they need not displace handshakes.
+/// They get at most a quarter of the open files.
+const SILENT: usize = 8192;
 /// Handshakes of one address that continue before other tasks run. With fewer, a crowd of honest clients would wait for
 /// too long.
 const CPU_PERMITS: usize = 16;
@@ -153,7 +154,9 @@ impl<T: 'static> Stage<T> {
 impl Incoming {
     /// `tls`: `None` accepts plaintext.
     pub fn new(listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
-        Self { listener: Listener::new(listener, tls), silent: Stage::new(SILENT), handshakes: Stage::new(HANDSHAKES) }
+        let total = SILENT.min(open_file_limit() / 4);
+        let silent = Stage::new(Bounds { total, per_address: total });
+        Self { listener: Listener::new(listener, tls), silent, handshakes: Stage::new(HANDSHAKES) }
     }
 
     /// Limits concurrent handshakes. The default is 12,288, and 1,024 for one address.

@@ -3,11 +3,12 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Refused connections that stay open. Further ones are closed at once.
+/// Refused connections that stay open, with at most a sixteenth of the open files. Further ones are closed at once.
 const CONNECTIONS: usize = 2048;
 /// A client that sends more than its first message of TLS is closed at once.
 const HELLO_BYTES: usize = 4096;
@@ -17,6 +18,10 @@ pub fn refusal_delay() -> Duration {
     Duration::from_millis(rand::random_range(1000..2000))
 }
 
+pub fn open_file_limit() -> usize {
+    getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+}
+
 /// Connections that wait for their refusal.
 #[derive(Default)]
 pub struct Refused(JoinSet<()>);
@@ -24,7 +29,7 @@ pub struct Refused(JoinSet<()>);
 impl Refused {
     pub fn add(&mut self, tcp: TcpStream) {
         while self.0.try_join_next().is_some() {}
-        if self.0.len() < CONNECTIONS {
+        if self.0.len() < CONNECTIONS.min(open_file_limit() / 16) {
             self.0.spawn(async move { _ = timeout(refusal_delay(), discard_hello(tcp)).await });
         }
     }
