@@ -8,7 +8,7 @@ use futures::Stream;
 use runtime::{BoxError, CancellationToken, admin};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tonic::service::Routes;
+use tonic::service::{InterceptorLayer, Routes};
 use tonic::transport::server::Connected;
 
 /// Interval of HTTP/2 PINGs, which find connections that nobody closed.
@@ -58,7 +58,7 @@ async fn listen(address: &str) -> Result<TcpListener, BoxError> {
     listener.map_err(|error| runtime::error_chain(&error).into())
 }
 
-/// Serves other members, and further services of the application, until stopped.
+/// Serves other members, and further services of the application, until stopped. Each request has `stop` as an extension.
 pub async fn serve<C>(
     routes: Routes,
     incoming: impl Stream<Item = io::Result<C>>,
@@ -67,8 +67,13 @@ pub async fn serve<C>(
 where
     C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
-    let graceful = stop.clone();
+    let (graceful, for_streams) = (stop.clone(), stop.clone());
+    let with_stop = move |mut request: tonic::Request<()>| {
+        request.extensions_mut().insert(for_streams.clone());
+        Ok(request)
+    };
     let served = tonic::transport::Server::builder()
+        .layer(InterceptorLayer::new(with_stop))
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS))
         .http2_max_local_error_reset_streams(Some(ERROR_RESETS))

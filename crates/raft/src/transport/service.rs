@@ -13,6 +13,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendError;
 use proto::raft::v1::raft_server::{Raft as RaftPort, RaftServer};
 use proto::raft::v1::{self as wire, reply, request};
+use runtime::CancellationToken;
 use tokio::sync::RwLockReadGuard;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -360,9 +361,10 @@ impl RaftPort for PeerService {
         &self,
         requests: Request<Streaming<wire::Request>>,
     ) -> Result<Response<Self::DeliverEachStream>, Status> {
-        let (service, mut roles) = (Arc::new(self.clone()), self.raft.server_metrics());
-        // An open stream would delay the end of the process.
-        let has_stopped = async move { while roles.changed().await.is_ok() {} };
+        let service = Arc::new(self.clone());
+        // An open stream would delay the end of the server.
+        let has_stopped =
+            requests.extensions().get::<CancellationToken>().cloned().unwrap_or_default().cancelled_owned();
         let answer = move |request| {
             let service = Arc::clone(&service);
             async move { service.answer(request).await }
