@@ -15,6 +15,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 pub use prometheus_client::registry::Registry;
+use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
 use crate::health::Health;
@@ -35,6 +36,9 @@ pub fn registry(health: &Health) -> Registry {
 
 /// Unit of times in `/proc/<pid>/stat`, fixed by Linux (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Version 1 of control groups shows a larger number if there is no limit.
+const UNLIMITED: u64 = 1 << 60;
 
 /// Reads `/proc/self` at each scrape.
 #[derive(Debug)]
@@ -66,7 +70,7 @@ impl Collector for Process {
         let mut used = encoder.encode_descriptor("dapr_limit_used_ratio", help, None, MetricType::Gauge)?;
         for (name, amount, limit) in [
             // The kernel frees the other memory before it kills a process.
-            ("memory", usage.anonymous_bytes, memory_limit()),
+            ("memory", usage.anonymous_bytes, memory_limit().filter(|limit| *limit < UNLIMITED)),
             ("open_files", usage.open_fds, getrlimit(Resource::Nofile).current),
         ] {
             #[expect(clippy::cast_precision_loss, reason = "a ratio needs few digits")]
@@ -124,9 +128,20 @@ impl Usage {
             resident_bytes: kibibytes(&status, "VmRSS:"),
             anonymous_bytes: kibibytes(&status, "RssAnon:"),
             virtual_bytes: kibibytes(&status, "VmSize:"),
-            open_fds: std::fs::read_dir("/proc/self/fd").map_or(0, |dir| i64::try_from(dir.count()).unwrap_or(0)),
+            open_fds: open_files().unwrap_or(0),
             start_seconds,
         }
+    }
+}
+
+fn open_files() -> Option<i64> {
+    match std::fs::read_dir("/proc/self/fd") {
+        Ok(files) => files.count().try_into().ok(),
+        // To count them takes one more.
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => {
+            getrlimit(Resource::Nofile).current?.try_into().ok()
+        }
+        Err(_) => None,
     }
 }
 
