@@ -92,7 +92,7 @@ impl Cluster {
 
     /// The same for a step after which something remains to be done.
     pub fn within_part(&self, part: f32) -> Self {
-        self.within(self.time_left().mul_f32(part))
+        self.within_part_or(part, Duration::ZERO)
     }
 
     pub fn time_left(&self) -> Duration {
@@ -102,7 +102,7 @@ impl Cluster {
     /// The same, but with no less than `least`, as far as that remains.
     pub fn within_part_or(&self, part: f32, least: Duration) -> Self {
         let left = self.time_left();
-        self.within(left.mul_f32(part).max(left.min(least)))
+        Self { deadline: self.deadline.part(left.mul_f32(part).max(left.min(least))), ..self.clone() }
     }
 
     pub fn is_late(&self) -> bool {

@@ -15,13 +15,15 @@ pub struct Deadline {
     timeout: Duration,
     /// How far it can move. `None` if it is fixed.
     latest: Option<Instant>,
+    /// The one of which this is a part.
+    whole: Option<Box<Self>>,
 }
 
 impl Deadline {
     /// Unless it `is_fixed`, the timeout begins anew with each page of a long list. No default fits clusters of all sizes.
     pub fn new(timeout: Duration, is_fixed: bool) -> Self {
         let at = Instant::now() + timeout;
-        Self { at: Arc::new(Mutex::new(at)), timeout, latest: (!is_fixed).then_some(at + MAX_EXTENSION) }
+        Self { at: Arc::new(Mutex::new(at)), timeout, latest: (!is_fixed).then_some(at + MAX_EXTENSION), whole: None }
     }
 
     /// Another one of the same kind.
@@ -29,11 +31,19 @@ impl Deadline {
         Self::new(timeout, self.latest.is_none())
     }
 
+    /// The same for a first step. Its progress moves this one too, so that time remains for the next step.
+    pub fn part(&self, timeout: Duration) -> Self {
+        Self { whole: Some(Box::new(self.clone())), ..self.with_timeout(timeout) }
+    }
+
     pub fn at(&self) -> Instant {
         *self.at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn renew(&self) {
+        if let Some(whole) = &self.whole {
+            whole.renew();
+        }
         if let Some(latest) = self.latest {
             *self.at.lock().unwrap_or_else(PoisonError::into_inner) = latest.min(Instant::now() + self.timeout);
         }
