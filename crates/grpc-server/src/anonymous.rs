@@ -103,18 +103,21 @@ impl Drop for RunningCall {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_connection_with_a_running_call_is_the_last_to_be_replaced() {
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_with_a_running_call_is_the_last_to_be_replaced() {
         let (clients, counters) = (AnonymousClients::new(Bounds { total: 9, per_address: 2 }), Counters::default());
         let peer = Peer::anonymous("[::ffff:10.0.0.1]:1".parse().unwrap());
         let admit = || clients.admit(&peer, &counters).map(Arc::new);
         let (first, second) = (admit().unwrap(), admit().unwrap());
         let calls = [first.call(), first.call()];
+        assert!(admit().is_none(), "the second may be about to call");
+        tokio::time::advance(Phase::GRACE_PERIOD).await;
         let third = admit().unwrap();
         assert!(second.stop.is_cancelled() && !first.stop.is_cancelled());
         let _busy = third.call();
         assert!(admit().is_none());
         drop(calls);
+        tokio::time::advance(Phase::GRACE_PERIOD).await;
         assert!(admit().is_some() && first.stop.is_cancelled());
     }
 }

@@ -31,9 +31,10 @@ async fn ends(process: &mut Process) {
 
 #[tokio::test]
 async fn open_connections_of_sidecars_are_counted() {
-    let scheduler = Replica::alone();
+    let scheduler = Replica::start(0, &[free_port()], &["--max-connections=24"]);
     let _sidecar = scheduler.sidecar().await;
-    scheduler.until_metrics(&["dapr_scheduler_connections 1"]).await;
+    // One namespace may have 16 of them.
+    scheduler.until_metrics(&["dapr_scheduler_connections 1", "dapr_scheduler_connections_used_ratio 0.0625"]).await;
 }
 
 #[tokio::test]

@@ -71,7 +71,7 @@ fn rules_in(path: &str) -> Vec<Value> {
 }
 
 /// Files that name the metrics of the services.
-const NAMED: [&str; 7] = [
+const NAMED: [&str; 8] = [
     "crates/runtime/src/metrics.rs",
     "operator/tests/golden/metrics.txt",
     "sentry/tests/golden/metrics.txt",
@@ -79,6 +79,7 @@ const NAMED: [&str; 7] = [
     "injector/tests/integration/webhook.rs",
     "placement/tests/golden/metrics.txt",
     "scheduler/tests/integration/metric_names.rs",
+    "scheduler/tests/integration/process.rs",
 ];
 
 /// Asserts that each query names a metric of the services, and only such ones.

@@ -185,11 +185,14 @@ fn faults_of_replicas_are_named() {
 
 #[test]
 fn a_limit_is_named_before_it_is_reached() {
-    assert_named(|f| reports(f, Role::Operator, "dapr_operator_connections_used_ratio 0.79"), &[]);
-    let connections = |f: &mut Facts| reports(f, Role::Operator, "dapr_operator_connections_used_ratio 0.81");
-    assert_named(connections, &["capacity: Note: connections of"]);
-    let memory = |f: &mut Facts| reports(f, Role::Operator, "dapr_limit_used_ratio{limit=\"memory\"} 0.9");
-    assert_named(memory, &["capacity: Note: memory of"]);
+    let mut facts = healthy();
+    reports(&mut facts, Role::Operator, "dapr_operator_connections_used_ratio 0.79");
+    assert!(!Report::health(&facts).text(Colours::Off).contains("capacity"));
+    reports(&mut facts, Role::Operator, "dapr_operator_connections_used_ratio 0.81");
+    assert_eq!(fix_of(&facts, "capacity"), "raise dapr_operator.maxConnections");
+    reports(&mut facts, Role::Operator, r#"dapr_limit_used_ratio{limit="memory"} 0.9"#);
+    assert_eq!(fix_of(&facts, "capacity"), "raise dapr_operator.resources.limits.memory");
+    assert_rows(&Report::health(&facts), &[]);
 }
 
 #[test]

@@ -97,7 +97,8 @@ async fn a_stream_that_is_requested_during_a_stop_is_refused_and_leaves_no_subsc
 async fn plaintext_gets_no_reply_where_tls_is_served() {
     let rig = Rig::synced().await;
     let status = rig.plaintext_client().list_components(fuse()).await.unwrap_err();
-    assert_eq!(status.message(), "transport error", "the handshake fails");
+    // The alert of TLS may arrive before or after the client has sent its request.
+    assert!(["transport error", "h2 protocol error: http2 error"].contains(&status.message()), "{status:?}");
 }
 
 #[tokio::test]
