@@ -239,7 +239,7 @@ impl Listener {
             tls,
             cpu_permits,
             pause: None,
-            refused: Refused::default(),
+            refused: Refused::new(),
             handshake_limit: HANDSHAKE_TIMEOUT,
             counters,
         }

@@ -23,14 +23,20 @@ pub fn open_file_limit() -> usize {
 }
 
 /// Connections that wait for their refusal.
-#[derive(Default)]
-pub struct Refused(JoinSet<()>);
+pub struct Refused {
+    waiting: JoinSet<()>,
+    limit: usize,
+}
 
 impl Refused {
+    pub fn new() -> Self {
+        Self { waiting: JoinSet::new(), limit: CONNECTIONS.min(open_file_limit() / 16) }
+    }
+
     pub fn add(&mut self, tcp: TcpStream) {
-        while self.0.try_join_next().is_some() {}
-        if self.0.len() < CONNECTIONS.min(open_file_limit() / 16) {
-            self.0.spawn(async move { _ = timeout(refusal_delay(), discard_hello(tcp)).await });
+        while self.waiting.try_join_next().is_some() {}
+        if self.waiting.len() < self.limit {
+            self.waiting.spawn(async move { _ = timeout(refusal_delay(), discard_hello(tcp)).await });
         }
     }
 }
