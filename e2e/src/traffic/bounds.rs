@@ -75,8 +75,8 @@ promises! {
             "Some new jobs fail for";
         /// Outside of this code: a sidecar closes a silent connection after 15 s, and waits up to 20 s for a new one.
         UNANSWERED = 15_000 + 20_000, "A request goes to the scheduler on the silent node.", "It may fail, and waits";
-        /// Outside of this code: the acceptance manifests end a call after 30 s, and open their circuit breaker for 60
-        /// s.
+        /// Outside of this code: the acceptance manifests end a call after 30 s, and open their circuit breaker for
+        /// 60 s.
         WITHOUT_DNS = 55_000 + 30_000 + 60_000,
             "The silent node has a DNS server. Calls time out after 30 s, and open a circuit breaker for 60 s.",
             "Service invocations fail for";
@@ -101,8 +101,8 @@ promises! {
         /// by one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
         UPSTREAMS_PLACEMENT = 10_000 + 4_000 + 3_000, "You go back to upstream's placement.", "Calls of actors wait";
         /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s. Its
-        /// store may then have the lease of a pod from before the upgrade, which it names as placement's leader for 20
-        /// s.
+        /// store may then have the lease of a pod from before the upgrade, which it names as placement's leader for
+        /// 20 s.
         UPSTREAMS_ETCD = 30_000 + 20_000 + 10_000,
             "You go back to upstream, and the scheduler places actors in both releases.",
             "Calls of actors wait";

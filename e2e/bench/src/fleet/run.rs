@@ -49,9 +49,9 @@ pub struct Run {
 #[derive(Debug, Clone, Copy)]
 pub struct Idle {
     pub memory: [f64; 5],
-    /// In each second.
+    /// Seconds of CPU time per second.
     pub cpu: [f64; 5],
-    /// In each minute.
+    /// Requests to the API server per minute.
     pub requests: f64,
     /// Connections that ended, or could not be opened.
     pub lost: usize,
