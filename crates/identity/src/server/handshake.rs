@@ -1,0 +1,120 @@
+//! The server's part of one TLS handshake, within limits of time, bytes and CPU.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use client_limits::{Displaceable, KeyedSemaphores};
+use futures::{pending, poll};
+use rustls::ServerConfig;
+use rustls::server::Acceptor;
+use tokio::io::{AsyncReadExt, join};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::task::yield_now;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::connection::{Connection, Metered};
+use super::counters::Counters;
+
+/// Bytes that are read from a client during its handshake. Certificate and signature need about 3 KiB, but TLS allows
+/// 64 KiB for each message, which would stay in memory until the message is complete. The limit leaves room for one TLS
+/// record (16 KiB) of application data, because the client may send it right after its last handshake message.
+const HANDSHAKE_BYTES: u64 = 34 << 10;
+
+/// An accepted connection before its handshake.
+pub struct AcceptedConnection {
+    pub(super) tcp: TcpStream,
+    pub(super) remote: SocketAddr,
+    pub(super) tls: Option<Arc<ServerConfig>>,
+    pub(super) cpu_permits: Arc<KeyedSemaphores<IpAddr>>,
+    pub(super) deadline: Instant,
+    pub(super) counters: Arc<Counters>,
+}
+
+impl AcceptedConnection {
+    /// Address of the peer.
+    pub fn remote(&self) -> SocketAddr {
+        self.remote
+    }
+
+    /// Address for limits. An IPv4 address is the same on an IPv6 socket.
+    pub fn address(&self) -> IpAddr {
+        self.remote.ip().to_canonical()
+    }
+
+    /// Waits for the client's first byte, for at least half the time limit of the handshake.
+    pub(super) async fn until_heard(self) -> Option<Self> {
+        let under_way = self.counters.begin();
+        // It varies, so that a crowd of silent clients does not return at the same moment.
+        let limit = (self.deadline - Instant::now()).mul_f64(rand::random_range(0.5..1.0));
+        let heard = timeout(limit, self.tcp.peek(&mut [0])).await;
+        drop(under_way);
+        heard.map_err(|_elapsed| self.counters.time_out(self.remote)).ok().map(|_| self)
+    }
+
+    /// Does the handshake within the listener's time limit. Returns `None` if it fails, after counting and logging
+    /// that. Calls `tell` with [`Displaceable::ForFairness`] when the client begins to wait for the server, and with
+    /// [`Displaceable::Always`] when it no longer does.
+    pub async fn handshake(self, tell: impl Fn(Displaceable)) -> Option<Connection> {
+        let cpu_permits = self.cpu_permits.of(self.address());
+        let Self { tcp, remote, tls, deadline, counters, .. } = self;
+        let Some(tls) = tls else { return Some(Connection::plain(tcp, remote)) };
+        let _under_way = counters.begin();
+        let (reader, writer) = tcp.into_split();
+        match timeout_at(deadline, accept(join(reader.take(HANDSHAKE_BYTES), writer), tls, &cpu_permits, tell)).await {
+            Ok(Ok(mut stream)) => {
+                stream.get_mut().0.reader_mut().set_limit(u64::MAX);
+                return Some(Connection::with_tls(stream, remote));
+            }
+            // Probes connect and close at once, so this is logged at a low level.
+            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                tracing::debug!(%error, %remote, "peer left during the TLS handshake, or sent too much");
+            }
+            Ok(Err(error)) => {
+                if let Some(left_out) = counters.failed.add() {
+                    tracing::info!(%error, %remote, left_out, "TLS handshake failed");
+                } else {
+                    tracing::debug!(%error, %remote, "TLS handshake failed");
+                }
+            }
+            Err(_elapsed) => counters.time_out(remote),
+        }
+        None
+    }
+}
+
+/// Does the server's part of a handshake.
+///
+/// Signatures take most of its CPU time: the server makes one, and checks those of the client's certificates. Only a
+/// few handshakes of one address continue before other tasks run. So a flood of handshakes delays only its own address.
+async fn accept(
+    tcp: Metered,
+    tls: Arc<ServerConfig>,
+    cpu_permits: &Semaphore,
+    tell: impl Fn(Displaceable),
+) -> io::Result<TlsStream<Metered>> {
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+    let mut rest = pin!(async {
+        // This signs before it returns, so it needs a permit, too.
+        let signed = hello.into_stream(tls);
+        signed.await
+    });
+    loop {
+        tell(Displaceable::ForFairness);
+        let cpu_permit = cpu_permits.acquire().await;
+        yield_now().await;
+        let polled = poll!(&mut rest);
+        drop(cpu_permit);
+        tell(Displaceable::Always);
+        if let Poll::Ready(done) = polled {
+            return done;
+        }
+        // The client's next message wakes this task.
+        pending!();
+    }
+}
