@@ -1,8 +1,8 @@
 //! Tests of this crate through its public API.
 
+mod bootstrap;
 mod durable;
 mod formats;
-mod founding;
 mod hostile_log;
 mod journal;
 mod leases;
