@@ -25,7 +25,7 @@ use crate::raw_object::RawObject;
 /// Pods that have ended run no sidecar. They may stay for weeks, and name another Configuration than those that run.
 pub const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 /// A sidecar waits 5 s for the reply, which may need two lists.
-const LIMIT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Requests of one namespace at the same time. The API server queues all requests of the operator together.
 const AT_ONCE_OF_NAMESPACE: usize = 8;
 /// Page size of lists: whole pods pass through memory.
@@ -78,7 +78,7 @@ impl PodReader {
 
     /// Whether the sidecar of a pod may be of 1.16 (docs/compatibility/operator.md#configurations-for-116).
     pub async fn may_be_1_16(&self, pod: &ObjectKey, user_agent: &str) -> bool {
-        let tag = timeout(LIMIT, self.get(pod)).await.ok().flatten().and_then(|found| found.tag);
+        let tag = timeout(TIMEOUT, self.get(pod)).await.ok().flatten().and_then(|found| found.tag);
         sidecar_version::is_1_16(tag.as_deref(), user_agent).unwrap_or_else(|| {
             if let Some(left_out) = self.shared.log.next(pod.namespace.clone()) {
                 tracing::warn!(
@@ -109,7 +109,7 @@ impl PodReader {
         if search == Search::Injected && app.app_id.as_str().len() > LABEL_LIMIT {
             return Ok(Arc::default());
         }
-        let listed = timeout(LIMIT, self.next_list(client, app, search)).await;
+        let listed = timeout(TIMEOUT, self.next_list(client, app, search)).await;
         listed.unwrap_or_else(|elapsed| Err(elapsed.to_string())).map_err(|error| {
             if let Some(left_out) = self.shared.log.next(app.namespace.clone()) {
                 let AppIdentity { namespace, app_id } = app;
@@ -168,7 +168,7 @@ mod tests {
         let greedy = join_all(pods.iter().map(|pod| reader.may_be_1_16(pod, "")));
         let other = async {
             reader.may_be_1_16(&pod("other", "p"), "").await;
-            tokio::time::sleep(LIMIT / 2).await;
+            tokio::time::sleep(TIMEOUT / 2).await;
             server.asked().len()
         };
         let (_, requests) = tokio::join!(greedy, other);

@@ -17,11 +17,11 @@ use crate::dynamic_resource::{dynamic_api, resource_of};
 use crate::raw_object::RawObject;
 
 /// Helm creates the Deployment first and custom resources last.
-const WAIT_LIMIT: Duration = Duration::from_mins(2);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
 /// Pauses between attempts to read the Configuration.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(5) };
 /// Limit of one API call.
-const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SystemConfiguration {
@@ -65,7 +65,7 @@ struct MtlsSpec {
 /// Waits for the Configuration to exist.
 pub async fn load(client: Client, namespace: &str, name: &str) -> Result<SystemConfiguration, SystemError> {
     let api: Api<RawObject> = dynamic_api(client, &resource_of(ApiKind::Configuration), Some(namespace));
-    let deadline = Instant::now() + WAIT_LIMIT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let (mut failures, mut logged) = (0, String::new());
     loop {
         let reason = match get(&api, name).await {
@@ -85,7 +85,7 @@ pub async fn load(client: Client, namespace: &str, name: &str) -> Result<SystemC
 }
 
 async fn get(api: &Api<RawObject>, name: &str) -> Result<RawObject, String> {
-    match tokio::time::timeout(REQUEST_LIMIT, api.get(name)).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, api.get(name)).await {
         Ok(found) => found.map_err(|error| error.to_string()),
         Err(elapsed) => Err(elapsed.to_string()),
     }

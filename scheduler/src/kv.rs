@@ -18,7 +18,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 pub use proxy::{KvProxy, leader_server};
-pub use refusal::Refusal;
+pub use refusal::EtcdError;
 pub use service::KvService;
 
 use crate::core::{Job, JobRecord, JobView, RequestId, Selection};

@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::core::issuance::validity::{LifetimeError, Lifetimes};
 
 /// Helm installs sentry before its Configuration, because it applies custom resources last.
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Time limit of one request, after which it is sent again.
-const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why the Configuration is unavailable or invalid.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +31,7 @@ pub enum ConfigurationError {
         #[source]
         source: Box<kube::Error>,
     },
-    #[error("failed to load configuration {name}: the API server did not answer within {REQUEST_LIMIT:?}")]
+    #[error("failed to load configuration {name}: the API server did not answer within {REQUEST_TIMEOUT:?}")]
     Silent { name: String },
     #[error("failed to read configuration file {path}")]
     File {
@@ -98,10 +98,10 @@ pub struct Settings {
 
 /// Waits up to 20 s for the Configuration.
 pub async fn from_cluster(client: &Client, namespace: &str, name: &str) -> Result<Settings, ConfigurationError> {
-    let deadline = Instant::now() + WAIT_LIMIT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let silent = |_elapsed| ConfigurationError::Silent { name: name.into() };
-        let found = timeout(REQUEST_LIMIT, get(client, namespace, name)).await.map_err(silent).flatten();
+        let found = timeout(REQUEST_TIMEOUT, get(client, namespace, name)).await.map_err(silent).flatten();
         match found {
             Ok(resource) => return settings(resource),
             Err(error) if Instant::now() >= deadline => return Err(error),

@@ -19,7 +19,7 @@ use crate::core::facts::role::Role;
 use crate::core::jobs::{COUNTERS, JOBS};
 use crate::{control_plane, jobs};
 
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Names in one answer. etcd walks through all further keys for each.
 const PAGE: i64 = 10_000;
 
@@ -44,7 +44,7 @@ fn if_version(name: &[u8], version: i64, requests: impl IntoIterator<Item = Requ
 }
 
 async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Result<T, Status>> {
-    let answer = timeout(LIMIT, call).await.context("the scheduler has not answered for a minute")?;
+    let answer = timeout(TIMEOUT, call).await.context("the scheduler has not answered for a minute")?;
     Ok(answer.map(Response::into_inner))
 }
 

@@ -40,7 +40,7 @@ pub enum CaStep {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum BackupError {
     #[error("{SUMS}, line {0}: expected a SHA-256 sum, two spaces, and {JOBS} or {CA}")]
     Sums(usize),
     #[error("the Secret {SECRET} has no issuer's certificate that can be read")]
@@ -53,7 +53,7 @@ pub fn write_sums(sums: &BTreeMap<&str, String>) -> String {
     sums.iter().map(|(file, sum)| [sum, "  ", file, "\n"].concat()).collect()
 }
 
-pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, Refusal> {
+pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, BackupError> {
     let line = |line: &str| {
         let (sum, file) = line.split_once(' ')?;
         let file = [JOBS, UPSTREAM_JOBS, CA]
@@ -62,7 +62,7 @@ pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, Refusal> 
         (sum.len() == 64).then(|| (file, sum.to_lowercase()))
     };
     let lines = text.trim_start_matches('\u{feff}').lines().enumerate().filter(|(_, text)| !text.trim().is_empty());
-    lines.map(|(at, text)| line(text).ok_or(Refusal::Sums(at + 1))).collect()
+    lines.map(|(at, text)| line(text).ok_or(BackupError::Sums(at + 1))).collect()
 }
 
 /// Upstream's scheduler restarts without end if it finds a schedule that it cannot read.
@@ -92,8 +92,8 @@ fn issuer_end(secret: &Value) -> Option<Timestamp> {
 
 /// The Secret without what ties it to a cluster, and without commands for sentry. Helm's marks stay, so that a release
 /// of the same name adopts it.
-pub fn saved_ca(secret: &Value) -> Result<Value, Refusal> {
-    issuer_end(secret).ok_or(Refusal::NoIssuer)?;
+pub fn saved_ca(secret: &Value) -> Result<Value, BackupError> {
+    issuer_end(secret).ok_or(BackupError::NoIssuer)?;
     Ok(portable(secret))
 }
 
@@ -104,13 +104,13 @@ pub fn portable(secret: &Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": secret["type"], "data": secret["data"]})
 }
 
-pub fn ca_step(saved: &Value, stored: Option<&Value>, now: Timestamp) -> Result<CaStep, Refusal> {
-    let end = issuer_end(saved).ok_or(Refusal::NoIssuer)?;
+pub fn ca_step(saved: &Value, stored: Option<&Value>, now: Timestamp) -> Result<CaStep, BackupError> {
+    let end = issuer_end(saved).ok_or(BackupError::NoIssuer)?;
     // Sentry has an expired issuer replaced by the authority that signed it.
     let is_renewed = saved["data"]["external-issuer.json"].is_string();
     match stored.map(|secret| &secret["data"]) {
         Some(data) if *data == saved["data"] => Ok(CaStep::Keep),
-        _ if end <= now && !is_renewed => Err(Refusal::Expired(when(end, now))),
+        _ if end <= now && !is_renewed => Err(BackupError::Expired(when(end, now))),
         None => Ok(CaStep::Create),
         Some(data) if data.as_object().is_none_or(serde_json::Map::is_empty) => Ok(CaStep::Fill),
         Some(_) => Ok(CaStep::Replace),
@@ -137,7 +137,7 @@ mod tests {
         let steps = [Some(&saved), None, Some(&json!({})), Some(&secret(100)), Some(&partial)];
         let steps = steps.map(|stored| ca_step(&saved, stored, now()).unwrap());
         assert_eq!(steps, [CaStep::Keep, CaStep::Create, CaStep::Fill, CaStep::Replace, CaStep::Replace]);
-        assert_eq!(ca_step(&secret(-3), None, now()), Err(Refusal::Expired("3d ago".into())));
+        assert_eq!(ca_step(&secret(-3), None, now()), Err(BackupError::Expired("3d ago".into())));
     }
 
     #[test]
@@ -152,7 +152,7 @@ mod tests {
         let metadata = &saved_ca(&secret(100)).unwrap()["metadata"];
         assert_eq!(metadata["annotations"], json!({"meta.helm.sh/release-name": "dapr"}));
         assert!(metadata["uid"].is_null());
-        assert_eq!(saved_ca(&json!({"data": {}})), Err(Refusal::NoIssuer));
+        assert_eq!(saved_ca(&json!({"data": {}})), Err(BackupError::NoIssuer));
     }
 
     #[test]
@@ -173,6 +173,6 @@ mod tests {
     fn sums_name_only_the_files_of_a_backup() {
         let sums = BTreeMap::from([(CA, "a".repeat(64)), (JOBS, "b".repeat(64))]);
         assert_eq!(read_sums(&write_sums(&sums).replace('\n', "\r\n")), Ok(sums));
-        assert_eq!(read_sums(&format!("\n{}  ../ca.json", "a".repeat(64))), Err(Refusal::Sums(2)));
+        assert_eq!(read_sums(&format!("\n{}  ../ca.json", "a".repeat(64))), Err(BackupError::Sums(2)));
     }
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Only so that a test ends whose browser hangs.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// A name that leads to loopback, as that of a site which rebinds its DNS. No other name is resolved.
 pub const REBOUND: &str = "rebound.test";
 
@@ -64,7 +64,7 @@ impl Chromium {
     fn call(&mut self, method: &str, parameters: &Value) -> Value {
         self.send(method, parameters).unwrap();
         loop {
-            let mut message = self.messages.recv_timeout(LIMIT).expect(method);
+            let mut message = self.messages.recv_timeout(TIMEOUT).expect(method);
             if message["id"] == 1 {
                 assert!(message["error"].is_null(), "{method}: {message}");
                 return message["result"].take();
@@ -91,7 +91,7 @@ impl Chromium {
             if let Some(status) = status(self) {
                 return status;
             }
-            self.events.push(self.messages.recv_timeout(LIMIT).expect("the page loads"));
+            self.events.push(self.messages.recv_timeout(TIMEOUT).expect("the page loads"));
         }
     }
 
@@ -161,7 +161,7 @@ impl Drop for Chromium {
     fn drop(&mut self) {
         self.session = None;
         drop(self.send("Browser.close", &json!({})));
-        while self.messages.recv_timeout(LIMIT).is_ok() {}
+        while self.messages.recv_timeout(TIMEOUT).is_ok() {}
         drop(self.process.kill());
         drop(self.process.wait());
     }

@@ -209,11 +209,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_that_waits_is_woken_by_an_order_and_by_the_end() {
-        const LIMIT: Duration = Duration::from_secs(1);
+        const TIMEOUT: Duration = Duration::from_secs(1);
         let (outbox, mut body, _) = Outbox::new(Protocol::Ring);
-        let (first, ()) = tokio::join!(timeout(LIMIT, body.frame()), async { outbox.send(order(1)).unwrap() });
+        let (first, ()) = tokio::join!(timeout(TIMEOUT, body.frame()), async { outbox.send(order(1)).unwrap() });
         assert_eq!(first.unwrap().unwrap().unwrap().into_data().unwrap(), order(1));
-        let (last, ()) = tokio::join!(timeout(LIMIT, body.frame()), async { drop(outbox) });
+        let (last, ()) = tokio::join!(timeout(TIMEOUT, body.frame()), async { drop(outbox) });
         assert!(last.unwrap().unwrap().unwrap().is_trailers());
     }
 

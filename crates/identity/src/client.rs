@@ -21,7 +21,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::Service;
 
 /// Time limit for one connection, including DNS and TLS handshake.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An address is not `host:port`.
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +109,7 @@ impl Service<Uri> for Connector {
                 let (tcp, host) = Self::tcp(&uri).await?;
                 connector.over(tcp, host).await
             };
-            timeout(CONNECT_LIMIT, connect)
+            timeout(CONNECT_TIMEOUT, connect)
                 .await
                 .unwrap_or_else(|_elapsed| Err(io::Error::new(io::ErrorKind::TimedOut, "connecting took too long")))
         })

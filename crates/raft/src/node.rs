@@ -229,8 +229,8 @@ impl Node {
         !self.is_stopping() && !self.store().is_torn() && self.peers.check_store().is_ok()
     }
 
-    /// Founds a cluster with only this node, which others can join.
-    pub(crate) async fn found(&self) -> Result<(), BoxError> {
+    /// Bootstraps a cluster with only this node, which others can join.
+    pub(crate) async fn bootstrap(&self) -> Result<(), BoxError> {
         let cluster = ClusterId::mint();
         if self.local().join(cluster, self.store()).await? {
             self.raft().initialize(BTreeMap::from([(self.number(), self.member().clone())])).await?;

@@ -78,7 +78,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-/// Random id of a cluster, drawn when it is founded. It tells logs of different clusters apart.
+/// Random id of a cluster, drawn when it is bootstrapped. It tells logs of different clusters apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterId([u8; 16]);
 

@@ -35,7 +35,7 @@ pub const SCHEDULER: &str = "dapr-scheduler-server";
 const SERVES_PLACEMENT: &str = "dapr.io/serves-placement";
 /// The 30 s for which clusters cache a name, and the time in which a change reaches their DNS.
 const DNS_EXPIRY: Duration = Duration::from_secs(33);
-const LIMIT: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 /// Within the grace period of the hook's pod.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time in which kube-proxy follows a change of a Service.
@@ -108,7 +108,7 @@ impl Release {
         let outcome = tokio::select! {
             biased;
             () = stop => Err(anyhow!("interrupted; run the command again")),
-            outcome = persist(LIMIT, work) => outcome,
+            outcome = persist(TIMEOUT, work) => outcome,
         };
         if step == Step::Prepare {
             return outcome;

@@ -9,12 +9,12 @@ use serde_json::Value;
 
 use crate::applications::port_of;
 
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Starts a workflow, and waits until its first activity has run.
 pub async fn begin(access: &Access, namespace: &str, id: &str) -> Result<()> {
     ask(access, namespace, "POST", &format!("{id}/start")).await?;
-    wait_for(&format!("workflow {id} waits for its approval"), LIMIT, async || {
+    wait_for(&format!("workflow {id} waits for its approval"), TIMEOUT, async || {
         let status = ask(access, namespace, "GET", id).await?;
         ensure!(status["reserved"] == true, "{status}");
         Ok(Some(()))
@@ -25,12 +25,12 @@ pub async fn begin(access: &Access, namespace: &str, id: &str) -> Result<()> {
 /// Approves a workflow, and waits until it has ended.
 pub async fn end(access: &Access, namespace: &str, id: &str) -> Result<()> {
     let approve = async || ask(access, namespace, "POST", &format!("{id}/approve")).await.map(Some);
-    wait_for(&format!("workflow {id} is approved"), LIMIT, approve).await?;
+    wait_for(&format!("workflow {id} is approved"), TIMEOUT, approve).await?;
     completed(access, namespace, id).await
 }
 
 pub async fn completed(access: &Access, namespace: &str, id: &str) -> Result<()> {
-    wait_for(&format!("workflow {id} ends"), LIMIT, async || {
+    wait_for(&format!("workflow {id} ends"), TIMEOUT, async || {
         let status = ask(access, namespace, "GET", id).await?;
         ensure!(status["status"] == "COMPLETED", "{status}");
         Ok(Some(()))

@@ -21,7 +21,7 @@ use crate::trial::Trial;
 pub const PLACEMENT: &str = "dapr-placement-server";
 pub const SCHEDULER: &str = "dapr-scheduler-server";
 /// Time limit for a pod to be replaced, and for new members to get their votes one after the other.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Time limit for one answer. After a power failure, the API server may send the request over a connection that it has
 /// kept to the pod's former address. No answer ever comes there, so only another request reaches the pod.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,7 +35,7 @@ pub async fn readiness(access: &Access, pod: &str) -> Result<Value> {
 
 /// Waits until exactly `count` replicas vote in one cluster. Returns their names, with the leader first.
 pub async fn voters(access: &Access, app: &str, count: usize) -> Result<Vec<String>> {
-    wait_for(&format!("{count} voters of {app} have a leader"), LIMIT, async || {
+    wait_for(&format!("{count} voters of {app} have a leader"), TIMEOUT, async || {
         let (mut pods, mut views) = (access.pod_names(NAMESPACE, app).await?, BTreeSet::new());
         ensure!(pods.len() == count, "there are {pods:?}");
         for pod in &pods {
@@ -56,7 +56,7 @@ pub async fn replace(access: &Access, app: &str, pod: &str) -> Result<()> {
     let wanted = access.pods(NAMESPACE, app).await?.len();
     let uid = pods.get(pod).await?.metadata.uid;
     pods.delete(pod, &DeleteParams::default()).await?;
-    wait_for(&format!("{pod} is replaced"), LIMIT, async || {
+    wait_for(&format!("{pod} is replaced"), TIMEOUT, async || {
         let now = access.pods(NAMESPACE, app).await?;
         let ready = now.iter().filter(|pod| is_ready(pod) && pod.metadata.uid != uid).count();
         ensure!(ready == wanted, "{ready} of {wanted} other pods are ready");
@@ -93,7 +93,7 @@ pub async fn end_scheduler(trial: &Trial, pod: &str, signal: Signal) -> Result<(
     let before = restarts(&pods.get(pod).await?);
     let processes = trial.cluster.container_processes(NAMESPACE, pod, SCHEDULER)?;
     processes.first().with_context(|| format!("{pod} has no process on this machine"))?.signal(signal)?;
-    wait_for(&format!("{pod} is back"), LIMIT, async || {
+    wait_for(&format!("{pod} is back"), TIMEOUT, async || {
         let pod = pods.get(pod).await?;
         Ok((restarts(&pod) > before && is_ready(&pod)).then_some(()))
     })

@@ -27,7 +27,7 @@ e2e::tests! {
     NEW_INSTALLATION.values(with_the_lease).with(&[AllSidecars, PlacementHost]).timed() => [one_owner],
 }
 
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 const SUSPENDED: Duration = Duration::from_mins(2);
 /// For so long a fault goes on after the actors have moved. A second owner would be seen several times meanwhile.
 const AFTER_THE_MOVE: Duration = Duration::from_secs(12);
@@ -71,7 +71,7 @@ async fn prepare(trial: &Trial, stage: &mut Stage) -> Result<Victim> {
     trial.cluster.kubectl(&["wait", "nodes", "--all", "--for=condition=Ready", "--timeout=2m"])?;
     let replicas = replicas::voters(&trial.access, PLACEMENT, 3).await?;
     control_plane_is_rolled_out(&trial.cluster)?;
-    let victim = wait_for("a replica on a worker carries some of the hosts", LIMIT, async || {
+    let victim = wait_for("a replica on a worker carries some of the hosts", TIMEOUT, async || {
         stage.wait_for_hosts(REAL_HOSTS).await?;
         let (carriers, hosts) = (carriers(trial, &replicas)?, trial.access.pods(stage.namespace(), HOSTS).await?);
         for replica in trial.access.pods(NAMESPACE, PLACEMENT).await? {
@@ -92,7 +92,7 @@ async fn prepare(trial: &Trial, stage: &mut Stage) -> Result<Victim> {
     .await?;
     stage.let_hosts_call().await?;
     let since = now();
-    wait_for("its hosts run actors", LIMIT, async || {
+    wait_for("its hosts run actors", TIMEOUT, async || {
         Ok((!actors_of(stage, &victim, since).await?.is_empty()).then_some(()))
     })
     .await?;
@@ -108,7 +108,7 @@ async fn actors_of(stage: &Stage, victim: &Victim, since: i64) -> Result<BTreeSe
 
 /// Waits until other hosts have run the actors of the victim's for a while. Those ran on after the fault had begun.
 async fn actors_move(stage: &Stage, victim: &Victim, began: i64) -> Result<()> {
-    let moved = wait_for("the actors move", LIMIT, async || {
+    let moved = wait_for("the actors move", TIMEOUT, async || {
         let (actors, turns) =
             (actors_of(stage, victim, began).await?, stage.turns_read_by(|pod| !victim.hosts.contains(pod)).await?);
         let later = turns.iter().filter(|turn| turn.begin / 1_000_000 >= began && actors.contains(&turn.actor));

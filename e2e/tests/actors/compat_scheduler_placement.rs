@@ -30,7 +30,7 @@ e2e::tests! {
 }
 
 const STREAMS: &str = "dapr_scheduler_placement_streams_connected";
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 /// Twice as many as replicas, so that most replicas carry some streams.
 const HOSTS: usize = 6;
 /// Number of reminders that must arrive at their owners.
@@ -42,7 +42,7 @@ async fn switch(access: &Access, cluster: &Cluster, enabled: bool) -> Result<()>
     compat::control_plane_is_rolled_out(cluster)?;
     let sets = cluster.kubectl(&["get", "statefulsets", "--namespace", NAMESPACE, "--output=name"])?;
     ensure!(sets.contains(PLACEMENT) != enabled, "the value is {enabled}, and the StatefulSets are {sets}");
-    wait_for("placement's pods follow the value", LIMIT, async || {
+    wait_for("placement's pods follow the value", TIMEOUT, async || {
         Ok((access.pods(NAMESPACE, PLACEMENT).await?.is_empty() == enabled).then_some(()))
     })
     .await
@@ -101,7 +101,7 @@ async fn reminders_go_to_the_owners(hosts: &PlacementHosts) -> Result<()> {
     hosts.settled().await?;
     hosts.schedule_reminders().await?;
     let (all, stray) =
-        wait_for("reminders arrive", LIMIT, async || Ok(Some(count().await?).filter(|(all, _)| *all >= REMINDERS)))
+        wait_for("reminders arrive", TIMEOUT, async || Ok(Some(count().await?).filter(|(all, _)| *all >= REMINDERS)))
             .await?;
     ensure!(stray == 0, "{stray} of {all} reminders went to another host than their actor's");
     Ok(())
@@ -110,7 +110,7 @@ async fn reminders_go_to_the_owners(hosts: &PlacementHosts) -> Result<()> {
 /// Waits until every actor of daprd has had another turn. Fails if one ever had two owners.
 async fn daprd_hosts_its_actors(stage: &Stage) -> Result<()> {
     let since = now() * 1_000_000;
-    let turns = wait_for("all actors of daprd have a turn", LIMIT, async || {
+    let turns = wait_for("all actors of daprd have a turn", TIMEOUT, async || {
         let turns = stage.turns().await?;
         let recent = turns.iter().filter(|turn| turn.begin > since && !turn.actor.starts_with("long-"));
         let actors = recent.map(|turn| &turn.actor).collect::<BTreeSet<_>>().len();
@@ -155,7 +155,7 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
 
     switch(access, cluster, false).await?;
     for hosts in [&early, &hosts] {
-        wait_for("the hosts use placement", LIMIT, async || {
+        wait_for("the hosts use placement", TIMEOUT, async || {
             use_protocol(&hosts.settled().await?, "placement").map(Some)
         })
         .await?;

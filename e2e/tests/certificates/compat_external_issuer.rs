@@ -37,7 +37,7 @@ e2e::tests! {
 
 /// The shortest that sentry allows. It renews the issuer after 100 s.
 const LIFETIME: &str = "5m";
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// The namespace of OpenBao.
 const SECURITY: &str = "security";
 /// The workloads that `restart` skips. The operator evicts both pods of the first. A disruption budget protects the two
@@ -90,7 +90,7 @@ async fn create_root(cluster: &Cluster) -> Result<String> {
     };
     // An earlier run may have left both.
     let clear = async || run("bao secrets disable dapr-pki; bao auth disable kubernetes").map(Some);
-    wait_for("OpenBao answers", LIMIT, clear).await?;
+    wait_for("OpenBao answers", TIMEOUT, clear).await?;
     run("bao auth enable kubernetes; bao write auth/kubernetes/config kubernetes_host=https://kubernetes.default.svc")?;
     run(&steps(EXTERNAL_ISSUER)?.first().context("the manual has no commands")?.commands.replace("2160h", LIFETIME))?;
     connect_openbao(cluster, true)?;
@@ -129,7 +129,8 @@ async fn deploy_skipped(trial: &Trial) -> Result<()> {
 }
 
 async fn stored(trial: &Trial, what: &str, is_wanted: impl Fn(&Bundle) -> bool) -> Result<Bundle> {
-    let found = wait_for(what, LIMIT, async || Ok(Some(Bundle::read(&trial.access).await?).filter(&is_wanted))).await?;
+    let found =
+        wait_for(what, TIMEOUT, async || Ok(Some(Bundle::read(&trial.access).await?).filter(&is_wanted))).await?;
     say(what);
     Ok(found)
 }
@@ -140,7 +141,7 @@ async fn renewed(trial: &Trial, former: &Bundle) -> Result<Bundle> {
 
 /// Waits until a row of `check` has this status, and these parts in its message or its fix.
 async fn check_says(trial: &Trial, id: &str, status: &str, parts: &[&str]) -> Result<()> {
-    wait_for(&format!("check says: {id} {status} {parts:?}"), LIMIT, async || {
+    wait_for(&format!("check says: {id} {status} {parts:?}"), TIMEOUT, async || {
         let checks = json(trial, &["check"]).await?["checks"].take();
         let row = item(&checks, "id", id)?;
         ensure!(row["status"] == status && parts.iter().all(|part| row.to_string().contains(part)), "{row}");
@@ -192,7 +193,7 @@ async fn restart_all(trial: &Trial) -> Result<()> {
 
 /// Waits for this number, because replaced pods may still be terminating.
 async fn pods_with_old_root(trial: &Trial, new_root: &str, number: usize) -> Result<()> {
-    wait_for(&format!("{number} pods have only the old root"), LIMIT, async || {
+    wait_for(&format!("{number} pods have only the old root"), TIMEOUT, async || {
         let found = bundle::pods_without(&trial.access, new_root).await?;
         ensure!(found == number, "there are {found}");
         Ok(Some(()))
@@ -208,7 +209,7 @@ async fn evict_the_rest(trial: &Trial, new_root: &str) -> Result<()> {
     pods_with_old_root(trial, new_root, 3).await?;
     trial.ready(&App::new(SKIPPED[0]).replicas(2)).await?;
     for (kind, id, why) in [("StatefulSet", SKIPPED[1], "disruption budget"), ("DaemonSet", SKIPPED[2], "only pod")] {
-        wait_for(&format!("an Event tells why {id} keeps its pods"), LIMIT, async || {
+        wait_for(&format!("an Event tells why {id} keeps its pods"), TIMEOUT, async || {
             Ok(trial.warnings(kind, id).await?.iter().any(|note| note.contains(why)).then_some(()))
         })
         .await?;

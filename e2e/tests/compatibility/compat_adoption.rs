@@ -28,7 +28,7 @@ e2e::tests! {
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compatibility/adoption");
 const KINDS: &str = "components,configurations,resiliencies";
 /// A new operator needs some time to lead.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Replaces all pods of the chart.
 fn deploy(trial: &Trial, timeout: &str) -> Result<()> {
@@ -45,7 +45,7 @@ fn resources(trial: &Trial, format: &str) -> Result<String> {
 /// Waits until the resources have these conditions. A semicolon ends those of each.
 async fn have_conditions(trial: &Trial, conditions: &str) -> Result<()> {
     let each = "go-template={{range .items}}{{range .status.conditions}}{{.type}}={{.status}} {{end}};{{end}}";
-    wait_for(&format!("the conditions are {conditions:?}"), LIMIT, async || {
+    wait_for(&format!("the conditions are {conditions:?}"), TIMEOUT, async || {
         let found = resources(trial, each)?;
         ensure!(found.trim_end() == conditions, "{found}");
         Ok(Some(()))
@@ -73,7 +73,7 @@ async fn an_outdated_status_makes_nobody_wait(trial: &Trial) -> Result<()> {
     let conditions = "Valid=False ;".repeat(3) + "Valid=True Ready=True ;";
     have_conditions(trial, &conditions).await?;
     output(trial.cluster.helm().args(["rollback", RELEASE, "1", "--namespace", SYSTEM]))?;
-    wait_for("only upstream's operator runs", LIMIT, async || {
+    wait_for("only upstream's operator runs", TIMEOUT, async || {
         let images = "--output=jsonpath={.items[*].spec.containers[*].image}";
         let images = trial.cluster.kubectl(&["get", "pods", "--namespace", SYSTEM, "-lapp=dapr-operator", images])?;
         Ok(images.split_whitespace().all(|image| image.ends_with(V1_18.version)).then_some(()))

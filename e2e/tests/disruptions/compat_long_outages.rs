@@ -30,7 +30,7 @@ const OUTAGE: Duration = Duration::from_mins(3);
 const RECOVERY: Duration = Duration::from_mins(1);
 /// Outside of this code: daprd stays on its dead connection until TCP repeats a packet, after up to 120 s.
 const RETRANSMISSION: Duration = Duration::from_secs(120 + 10);
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 fn production() -> Value {
     let page = std::fs::read_to_string(programs::ours::workspace().join("docs/production.md")).expect("the manual");
@@ -91,7 +91,7 @@ async fn survives_without(kind: &str, name: &str) -> Result<()> {
             Api::<Pod>::namespaced(trial.access.client(), SYSTEM),
             ListParams::default().labels(&format!("app={name}")),
         );
-        wait_for("its pods have ended", LIMIT, async || Ok(pods.list(&own).await?.items.is_empty().then_some(())))
+        wait_for("its pods have ended", TIMEOUT, async || Ok(pods.list(&own).await?.items.is_empty().then_some(())))
             .await?;
         sleep(OUTAGE).await;
         scale(replicas).map(drop)
@@ -148,7 +148,7 @@ async fn api_server() -> Result<()> {
         ensure!(was_away, "the API server has answered: {killed:?}");
         let mut canary = App::new("canary").deployment();
         canary["spec"]["template"]["metadata"]["annotations"].take();
-        wait_for("Kubernetes starts a pod without Dapr", LIMIT, async || {
+        wait_for("Kubernetes starts a pod without Dapr", TIMEOUT, async || {
             trial.apply(canary.clone()).await?;
             Ok(trial.access.pods(trial.namespace, "canary").await?.iter().any(cluster::pods::is_ready).then_some(()))
         })

@@ -32,7 +32,7 @@ e2e::tests! {
     WHOLE_CONTROL_PLANE.timed().spoiling() => [all_nodes_restart],
 }
 
-const LIMIT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Returns the addresses of the replicas of placement and the scheduler on a node.
 fn addresses_on(cluster: &Cluster, node: &str) -> Result<Vec<String>> {
@@ -73,7 +73,7 @@ fn has_dns_server(cluster: &Cluster, node: &str) -> Result<bool> {
 
 /// Waits until all nodes and pods of the control plane are ready.
 async fn has_recovered(access: &Access, cluster: &Cluster) -> Result<()> {
-    wait_for("nodes and control plane are ready", LIMIT, async || {
+    wait_for("nodes and control plane are ready", TIMEOUT, async || {
         cluster.kubectl(&["wait", "nodes", "--all", "--for=condition=Ready", "--timeout=10s"])?;
         let pods = control_plane::pods(access).await?;
         let unready: Vec<_> = pods.iter().filter(|pod| !pod.ready).map(|pod| &pod.name).collect();
@@ -115,7 +115,7 @@ async fn lose_power(trial: &Trial, traffic: &mut Traffic, worker: &str, fault: i
     traffic.cause(fault, "a worker loses power", async { nodes.power_off(&[worker]) }).await?;
     recovers_without(trial, traffic, worker).await?;
     nodes.power_on(&[worker])?;
-    wait_for(&format!("the replicas on {worker} have new addresses"), LIMIT, async || {
+    wait_for(&format!("the replicas on {worker} have new addresses"), TIMEOUT, async || {
         let after = addresses_on(cluster, worker)?;
         Ok((after.len() == before.len() && after.iter().all(|one| !before.contains(one))).then_some(()))
     })
@@ -175,7 +175,7 @@ async fn actors_return(access: &Access, stopped: Instant) -> Result<()> {
         let pod = access.pod_names(NAMESPACE, "order-processor").await?.pop().context("no pod")?;
         access.ask_json(port_of(&pod), "POST", "/actor/restarted/touch", None).await
     };
-    wait_for("actors answer again", LIMIT, async || {
+    wait_for("actors answer again", TIMEOUT, async || {
         let answer = timeout(Duration::from_secs(2), touch()).await.context("no answer in time").flatten();
         if answer.is_err() {
             (failed, in_a_row, pause) = (failed + 1, 0, stopped.elapsed());
@@ -200,13 +200,13 @@ async fn all_nodes_restart() -> Result<()> {
     nodes.power_off(&nodes::ALL)?;
     nodes.power_on(&nodes::ALL)?;
     actors_return(access, stopped).await?;
-    let first = wait_for("the job is delivered again", LIMIT, async || {
+    let first = wait_for("the job is delivered again", TIMEOUT, async || {
         Ok(jobs::arrivals(access).await?.get(&id).and_then(|times| times.first().copied()))
     });
     say(format!("job: longest pause {} ms", first.await? - at));
     has_recovered(access, cluster).await?;
     let load = Caller::of(access.clone()).await?;
-    load.wait_for_reminder(LIMIT).await?;
+    load.wait_for_reminder(TIMEOUT).await?;
     workflows::end(access, NAMESPACE, &id).await?;
     load.stop_reminder().await?;
     load.works().await?;

@@ -36,7 +36,7 @@ const APP: &str = "waiting";
 const SIDECARS: usize = 25;
 const OUTAGE: Duration = Duration::from_secs(10);
 /// Time limit for all pods.
-const LIMIT: Duration = Duration::from_mins(8);
+const TIMEOUT: Duration = Duration::from_mins(8);
 const IMAGE: &str = "localhost/compat/gated-daprd:1.18.3";
 /// Starts the unmodified daprd, which reads its token from a pipe. The pipe is empty until the file exists.
 const GATE: &str = r#"#!/bash
@@ -108,7 +108,7 @@ impl<'a> Outage<'a> {
         let volume = json!({ "name": "gate", "hostPath": { "path": self.gate, "type": "DirectoryOrCreate" } });
         deployment["spec"]["template"]["spec"]["volumes"] = json!([volume]);
         self.trial.apply(deployment).await?;
-        wait_for(&format!("{SIDECARS} sidecars need their tokens"), LIMIT, async || {
+        wait_for(&format!("{SIDECARS} sidecars need their tokens"), TIMEOUT, async || {
             let pods = self.pods().await?;
             ensure!(pods.len() == SIDECARS, "there are {} pods", pods.len());
             for pod in &pods {
@@ -146,7 +146,7 @@ impl<'a> Outage<'a> {
     }
 
     async fn wait_until_ready(&self) -> Result<Vec<Pod>> {
-        wait_for(&format!("{SIDECARS} sidecars are ready"), LIMIT, async || {
+        wait_for(&format!("{SIDECARS} sidecars are ready"), TIMEOUT, async || {
             let pods = self.pods().await?;
             let ready = pods.iter().filter(|pod| is_ready_with_sidecar(pod)).count();
             let restarts: i32 = pods.iter().map(restarts).sum();
@@ -188,7 +188,7 @@ impl<'a> Outage<'a> {
         // In this time each sidecar makes four requests, or three if it gets its token late.
         ensure!(requests >= 3.0 * sidecars, "sentry got only {requests} requests during the outage");
         ensure!((after.signed - before.signed).abs() < 0.5, "sentry signed a certificate without the API server");
-        wait_for("sentry signs all certificates", LIMIT, async || {
+        wait_for("sentry signs all certificates", TIMEOUT, async || {
             let signed = Counts::read(&self.nodes, &sentry)?.signed - before.signed;
             ensure!(signed >= sidecars, "it signed {signed}");
             Ok(Some(()))

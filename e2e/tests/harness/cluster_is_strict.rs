@@ -21,7 +21,7 @@ e2e::tests! {
     ],
 }
 
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Asks for the address of `kubernetes.default.svc.cluster.local`, and prints the lowest byte of the answer's TTL.
 const ASK_DNS: &str = r"exec 3<>/dev/udp/10.96.0.10/53
 printf '\0\1\1\0\0\1\0\0\0\0\0\0\12kubernetes\7default\3svc\7cluster\5local\0\0\1\0\1' | dd bs=512 iflag=fullblock status=none >&3
@@ -45,7 +45,7 @@ fn the_cluster_is_not_reached_through_a_proxy() -> Result<()> {
 /// Only a cache counts the time to live down.
 async fn names_of_the_cluster_are_cached_for_30_seconds() -> Result<()> {
     let nodes = Cluster::current()?.nodes()?;
-    wait_for("an answer comes from the cache", LIMIT, async || {
+    wait_for("an answer comes from the cache", TIMEOUT, async || {
         let ttl: u8 = nodes.run(WORKERS[0], &["bash", "-c", ASK_DNS])?.trim().parse().context("no answer")?;
         ensure!((20..30).contains(&ttl), "its TTL is {ttl} s");
         Ok(Some(()))
@@ -63,7 +63,7 @@ async fn write_to_a_volume(trial: &Trial, name: &str, security: Value) -> Result
         "volumes": [{ "name": "data", "ephemeral": { "volumeClaimTemplate": { "spec": request } } }],
     });
     trial.apply(json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name }, "spec": spec })).await?;
-    wait_for(&format!("{name} ends"), LIMIT, async || {
+    wait_for(&format!("{name} ends"), TIMEOUT, async || {
         let phase =
             trial.cluster.kubectl(&["get", "pod", name, "-n", trial.namespace, "-ojsonpath={.status.phase}"])?;
         Ok(Some(phase).filter(|phase| phase == "Succeeded" || phase == "Failed"))

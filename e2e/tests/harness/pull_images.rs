@@ -27,7 +27,7 @@ e2e::tests! {
 }
 
 const PUBLISHED: &str = "registry.example.com/tools/true:1";
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn image(reference: &str) -> Result<Image> {
     Image::of_program(reference, "true", Path::new("/bin/true"))
@@ -43,7 +43,7 @@ fn start_registry(folder: &Path, port: u16, image: &Image) -> Result<StopOnDrop>
     let processes = StopOnDrop(Processes::of_command(&State::at(folder.into()))?);
     let address = format!("127.0.0.1:{port}");
     processes.0.start(&Program::new("registry", &crane).args(["registry", "serve", "--address", &address]))?;
-    processes.0.wait_ready("registry", LIMIT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
+    processes.0.wait_ready("registry", TIMEOUT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
     let archive = folder.join("published.tar");
     image.write(&archive)?;
     let (_, path) = image.reference.split_once('/').context("the image has no registry")?;
@@ -65,7 +65,7 @@ async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assemble
         let container = json!({ "name": "true", "image": PUBLISHED, "imagePullPolicy": "Never" });
         let spec = json!({ "restartPolicy": "Never", "containers": [container] });
         trial.apply(json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "true" }, "spec": spec })).await?;
-        wait_for("the pulled image runs", LIMIT, async || {
+        wait_for("the pulled image runs", TIMEOUT, async || {
             let pod = cluster.kubectl(&["get", "pod", "true", "--namespace", trial.namespace])?;
             ensure!(pod.contains("Completed"), "{pod}");
             Ok(Some(()))

@@ -18,7 +18,7 @@ e2e::tests! {
     WHOLE_CONTROL_PLANE => [no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away],
 }
 
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A workload of the control plane, such as `deployment/dapr-sentry`, and its number of replicas.
 type Workload = (String, String);
@@ -39,7 +39,7 @@ fn scale(cluster: &Cluster, name: &str, replicas: &str) -> Result<()> {
 
 async fn stop(cluster: &Cluster, workloads: &[Workload], access: &Access) -> Result<()> {
     workloads.iter().try_for_each(|(name, _)| scale(cluster, name, "0"))?;
-    wait_for("no pod of the control plane is left", LIMIT, async || {
+    wait_for("no pod of the control plane is left", TIMEOUT, async || {
         let left = Api::<Pod>::namespaced(access.client(), NAMESPACE).list(&ListParams::default()).await?.items.len();
         ensure!(left == 0, "{left} pods are left");
         Ok(Some(()))
@@ -55,7 +55,7 @@ fn start(cluster: &Cluster, workloads: &[Workload]) -> Result<()> {
 /// Returns the names of the pods.
 async fn starts_without_sidecars(trial: &Trial, app: &App) -> Result<Vec<String>> {
     trial.apply(app.deployment()).await?;
-    wait_for("its pods start without sidecars", LIMIT, async || {
+    wait_for("its pods start without sidecars", TIMEOUT, async || {
         let pods = trial.access.pods(trial.namespace, &app.id).await?;
         let ready = pods.iter().filter(|pod| is_ready(pod)).count();
         ensure!(ready == app.replicas, "{ready} of {} are ready", app.replicas);
@@ -87,7 +87,7 @@ async fn black_out(open: &Trial, guarded: &Trial) -> Result<()> {
     let bare = starts_without_sidecars(open, &hasty).await?;
     start(cluster, &workloads)?;
     for pod in bare {
-        wait_for(&format!("{pod} is named"), LIMIT, async || is_named(open, &pod).await.map(Some)).await?;
+        wait_for(&format!("{pod} is named"), TIMEOUT, async || is_named(open, &pod).await.map(Some)).await?;
     }
     guarded.ready(&patient).await?;
     wait_until_ready(&open.access).await

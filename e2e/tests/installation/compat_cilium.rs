@@ -35,7 +35,7 @@ e2e::tests! {
 }
 
 const TRIAL: &str = "cilium";
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 fn values() -> Value {
     let every_address = json!([{ "ipBlock": { "cidr": "0.0.0.0/0" } }]);
@@ -98,7 +98,7 @@ async fn building_blocks_and_rollouts_work_under_default_deny() -> Result<()> {
 
 /// Waits until both the injector and the conversion of Subscriptions answer the API server, or neither does.
 async fn webhooks_answer(trial: &Trial, expected: bool) -> Result<()> {
-    wait_for(&format!("the webhooks answer: {expected}"), LIMIT, async || {
+    wait_for(&format!("the webhooks answer: {expected}"), TIMEOUT, async || {
         let injection = create_probe_pod(&trial.access, "probe").await;
         let path = format!("/apis/dapr.io/v1alpha1/namespaces/{NAMESPACE}/subscriptions/order-subscription");
         let conversion = kubectl(&trial.cluster, &format!("get --request-timeout=5s --raw {path}"));
@@ -142,7 +142,7 @@ async fn a_backend_without_pods_is_called_unreachable() -> Result<()> {
         let store = json!({ "spec": { "type": "state.redis", "version": "v1", "metadata": metadata } });
         trial.apply_dapr("Component", "store", store).await?;
         trial.apply(App::new("shop").deployment()).await?;
-        wait_for("the plugin explains Cilium's error", LIMIT, async || {
+        wait_for("the plugin explains Cilium's error", TIMEOUT, async || {
             let report =
                 crate::plugin::compat_check::json(trial, &["describe", "app", "shop", "-n", TRIAL]).await?.to_string();
             let is_ciliums = ["operation not permitted", "no route to host"].iter().any(|text| report.contains(text));

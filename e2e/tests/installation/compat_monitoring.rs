@@ -31,7 +31,7 @@ e2e::tests! {
     ],
 }
 
-const LIMIT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const VALUES: &str = r#"global.prometheus={"podMonitor":{"enabled":true},"dashboards":{"enabled":true},
     "alerts":{"enabled":true,"runbookBaseUrl":"https://git.example/dapr"}}"#;
 /// They have a series for each such pod or app, so a healthy cluster has only their descriptions.
@@ -45,7 +45,7 @@ async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar()
     let (access, cluster) = (Access::running().await?, Cluster::current()?);
     let objects = monitoring_objects(&cluster)?;
     let prometheus = Prometheus::start(&cluster, &objects)?;
-    let scraped = wait_for("every pod is scraped", LIMIT, async || prometheus.scrapes(&access).await.map(Some)).await;
+    let scraped = wait_for("every pod is scraped", TIMEOUT, async || prometheus.scrapes(&access).await.map(Some)).await;
     scraped.with_context(|| prometheus.process.log())?;
 
     // New pods give the injector, sentry and placement something to do.
@@ -53,13 +53,13 @@ async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar()
     let load = Caller::of(access.clone()).await?;
     load.start(5).await?;
     load.start_reminder().await?;
-    let shown = wait_for("every query has data", LIMIT, async || {
+    let shown = wait_for("every query has data", TIMEOUT, async || {
         // A rate needs a counter that rises between two scrapes.
         run_workflow(&access).await?;
         prometheus.shows(&objects).await.map(Some)
     })
     .await;
-    let quiet = wait_for("no alert is due", LIMIT, async || prometheus.is_quiet().await.map(Some)).await;
+    let quiet = wait_for("no alert is due", TIMEOUT, async || prometheus.is_quiet().await.map(Some)).await;
     load.stop_reminder().await?;
     load.stop().await?;
     say(shown?);
@@ -68,7 +68,7 @@ async fn dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar()
     // The administrator's pods get no sidecar. A single one is enough for the alert.
     let pod = ["run", "unlisted", "--image=none", "--annotations=dapr.io/enabled=true", "--dry-run=server"];
     cluster.kubectl(&[&pod[..], &["--namespace", NAMESPACE]].concat())?;
-    let alert = wait_for("the alert fires", LIMIT, async || {
+    let alert = wait_for("the alert fires", TIMEOUT, async || {
         let alerts = prometheus.get("alerts").await?;
         Ok(items(&alerts["alerts"]).find(|alert| alert["state"] == "firing").cloned())
     })

@@ -47,7 +47,7 @@ e2e::tests! {
     PROCESSES.released() => [the_released_programs_work_without_a_cluster],
 }
 
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const VERIFY: &str = "cosign verify --key cosign.pub --insecure-ignore-tlog";
 
 fn images_of_the_control_plane(cluster: &Cluster) -> Result<Vec<String>> {
@@ -112,7 +112,7 @@ fn start_registry(folder: &Path, port: u16) -> Result<StopOnDrop> {
     let (processes, crane) = (StopOnDrop(Processes::of_command(&State::at(folder.into()))?), tool(&CRANE, "crane")?);
     let address = format!("--address=127.0.0.1:{port}");
     processes.0.start(&Program::new("registry", crane).args(["registry", "serve", &address]))?;
-    processes.0.wait_ready("registry", LIMIT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
+    processes.0.wait_ready("registry", TIMEOUT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
     Ok(processes)
 }
 
@@ -272,7 +272,7 @@ fn work_without_a_cluster(programs: &Path, launcher: &str) -> Result<()> {
         let program = program.args([format!("--port={}", free_port()), format!("--healthz-port={health}")]);
         processes.0.start(&program.args(["--listen-address=127.0.0.1", "--enable-metrics=false"]))?;
         let is_healthy = || http::get("127.0.0.1", health, "/healthz?member").is_ok_and(|answer| answer.status == 200);
-        processes.0.wait_ready(name, LIMIT, is_healthy)?;
+        processes.0.wait_ready(name, TIMEOUT, is_healthy)?;
     }
     ensure!(scratch.path().join("ca/issuer.crt").exists(), "sentry has written no certificate");
     Ok(())

@@ -25,7 +25,7 @@ e2e::tests! {
 const ACCOUNTS: [&str; 4] = ["dapr-operator", "dapr-sentry", "dapr-injector", "dapr-scheduler"];
 
 /// The operator deletes a Service 30 s after its workload has given it up.
-const LIMIT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Rights for which a test cannot give a reason.
 const RARE: &[&str] = &[
@@ -129,7 +129,7 @@ async fn change_and_give_up_a_service(trial: &Trial, kind: &str) -> Result<()> {
     for port in ["9091", "9092"] {
         apply("dapr.io/metrics-port", port).await?;
         let service = || trial.cluster.kubectl(&["get", "service", &format!("{}-dapr", app.id), "-n", trial.namespace]);
-        wait_for("the Service has the port", LIMIT, async || Ok(service()?.contains(port).then_some(()))).await?;
+        wait_for("the Service has the port", TIMEOUT, async || Ok(service()?.contains(port).then_some(()))).await?;
     }
     apply("dapr.io/enabled", "false").await
 }
@@ -151,7 +151,7 @@ async fn every_right_is_used() -> Result<()> {
         replicas::replace(&trial.access, SCHEDULER, &format!("{SCHEDULER}-0")).await?;
         let installed =
             cluster.kubectl(&["get", "namespace", NAMESPACE, "-ojsonpath={.metadata.creationTimestamp}"])?;
-        wait_for("every right is used", LIMIT, async || {
+        wait_for("every right is used", TIMEOUT, async || {
             let log = cluster.nodes()?.run(CONTROL_PLANE, &["tail", "--lines=5000", AUDIT_LOG])?;
             let unused = &(&granted - &rare) - &used(&log, &installed);
             ensure!(unused.is_empty(), "no service used {unused:#?}");

@@ -28,7 +28,7 @@ const APPS: &str = "backup";
 const SCHEDULER: &str = "statefulset/dapr-scheduler-server";
 const PODS: &str = "--selector=app=dapr-scheduler-server";
 const CLAIM: &str = "scheduler-backups";
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// A job of [`JobApp`] that is due every second.
 const RECURRING: &str = "job";
 
@@ -84,7 +84,7 @@ async fn ask(sidecar: &Sidecar, method: &str, name: &str, job: Option<&Value>) -
 /// Waits until the recurring job has arrived for three seconds after the first arrival of `first`.
 async fn arrivals_after(trial: &Trial, sidecar: &Sidecar, first: &str) -> Result<Arrivals> {
     let port = Port { namespace: trial.namespace, pod: &sidecar.pod, number: 8080 };
-    wait_for(&format!("{first} arrives, and {RECURRING} after it"), LIMIT, async || {
+    wait_for(&format!("{first} arrives, and {RECURRING} after it"), TIMEOUT, async || {
         let arrivals = arrivals_at(&trial.access, port).await?;
         let first = arrivals.get(first).and_then(|times| times.first());
         let last = arrivals.get(RECURRING).and_then(|times| times.last());
@@ -140,7 +140,7 @@ async fn backups_are_restored_before_the_namespace_exists_and_no_finished_tick_c
     ensure!(messages.contains(", existing: 0\n") && !messages.contains("stored: 0,"), "{messages}");
     let log = run_job(cluster, "restore")?;
     ensure!(log.contains("jobs stored: ") && !log.contains("stored: 0,") && !log.contains("existing: 0"), "{log}");
-    wait_for("the leader keeps the jobs of the missing namespace", LIMIT, async || {
+    wait_for("the leader keeps the jobs of the missing namespace", TIMEOUT, async || {
         let log = output(&mut cluster.kubectl_command(["logs", "--namespace", NAMESPACE, PODS, "--tail=-1"]))?;
         Ok(log.lines().any(|line| line.contains("deleted in seven days") && line.contains(APPS)).then_some(()))
     })

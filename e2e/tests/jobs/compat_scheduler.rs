@@ -31,7 +31,7 @@ e2e::tests! {
 }
 
 const REPLICAS: usize = 3;
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Number of deliveries after which a job counts as working.
 const DELIVERIES: usize = 3;
@@ -49,7 +49,7 @@ async fn install(scheduler: &str) -> Result<()> {
 
 /// Waits until a job was delivered at least this number of times after a time, and returns how often.
 async fn delivered(access: &Access, job: &str, times: usize, after: i64) -> Result<usize> {
-    wait_for(&format!("job {job} is delivered"), LIMIT, async || {
+    wait_for(&format!("job {job} is delivered"), TIMEOUT, async || {
         let arrivals = jobs::arrivals(access).await?.remove(job).unwrap_or_default();
         Ok(Some(arrivals.into_iter().filter(|at| *at > after).count()).filter(|seen| *seen >= times))
     })
@@ -58,7 +58,7 @@ async fn delivered(access: &Access, job: &str, times: usize, after: i64) -> Resu
 
 async fn takes_and_delivers(access: &Access, name: &str) -> Result<()> {
     let job = json!({ "dueTime": "1s", "data": "first", "overwrite": true });
-    wait_for("a job is taken", LIMIT, async || jobs::schedule(access, name, &job).await.map(Some)).await?;
+    wait_for("a job is taken", TIMEOUT, async || jobs::schedule(access, name, &job).await.map(Some)).await?;
     delivered(access, name, 1, 0).await.map(drop)
 }
 
@@ -75,7 +75,7 @@ async fn the_scheduler_takes_the_place_of_upstreams_and_gives_it_back() -> Resul
     install("rust").await?;
     voters(access, SCHEDULER, REPLICAS).await?;
     delivered(access, "often", DELIVERIES, now()).await?;
-    caller.wait_for_reminder(LIMIT).await?;
+    caller.wait_for_reminder(TIMEOUT).await?;
     workflows::end(access, applications::NAMESPACE, &workflow).await?;
     let times = delivered(access, "once", 1, 0).await?;
     ensure!(times == 1, "a job of upstream's scheduler came {times} times");
@@ -83,7 +83,7 @@ async fn the_scheduler_takes_the_place_of_upstreams_and_gives_it_back() -> Resul
     install("upstream").await?;
     takes_and_delivers(access, "back").await?;
     // The sidecar of the actor may reconnect later than the one that took the job.
-    wait_for("the reminder is deleted", LIMIT, async || caller.stop_reminder().await.map(Some)).await
+    wait_for("the reminder is deleted", TIMEOUT, async || caller.stop_reminder().await.map(Some)).await
 }
 
 /// Cuts the leader off from all other pods for a while.

@@ -35,7 +35,7 @@ e2e::tests! {
 const REPLICAS: usize = 3;
 /// A replica verifies its files every 30 s, and the kubelet waits up to 40 s before it restarts a container again.
 const LIMIT: Duration = Duration::from_mins(2);
-/// How long a damaged majority is observed: longer than any election, and than the founding of a cluster.
+/// How long a damaged majority is observed: longer than any election, and than the bootstrapping of a cluster.
 const OBSERVED: Duration = Duration::from_secs(15);
 /// Jobs that are stored before logs are damaged, so that their middle is far from their end.
 const LAST_JOBS: usize = 20;

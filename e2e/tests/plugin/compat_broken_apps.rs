@@ -36,7 +36,7 @@ e2e::tests! {
 }
 
 /// A CronJob starts within a minute, and its pod has another one before it counts as broken.
-const LIMIT: Duration = Duration::from_mins(4);
+const TIMEOUT: Duration = Duration::from_mins(4);
 
 /// The first two words and the rest of each such comment.
 fn comments<'a>(file: &'a str, kind: &str) -> Vec<[&'a str; 3]> {
@@ -105,7 +105,7 @@ async fn break_and_mend(trial: &Trial, file: &str) -> Result<()> {
                 request(trial, file, "POST").await?;
                 is_named(trial, expected, is_fault).await.map(Some)
             };
-            wait_for_slowly(&format!("{expected:?} is named"), LIMIT, look).await?;
+            wait_for_slowly(&format!("{expected:?} is named"), TIMEOUT, look).await?;
         }
     }
     for [app, ..] in comments(file, "idle") {
@@ -118,8 +118,8 @@ async fn break_and_mend(trial: &Trial, file: &str) -> Result<()> {
     // The pods of a Job cannot be changed.
     trial.cluster.kubectl(&["delete", "cronjobs,jobs", "--all", "--namespace", trial.namespace])?;
     apply(trial, file, "# wrong")?;
-    wait_for_slowly("the mended apps are green", LIMIT, async || are_green(trial, trial.namespace).await).await?;
-    wait_for_slowly("the samples are green", LIMIT, async || are_green(trial, applications::NAMESPACE).await).await
+    wait_for_slowly("the mended apps are green", TIMEOUT, async || are_green(trial, trial.namespace).await).await?;
+    wait_for_slowly("the samples are green", TIMEOUT, async || are_green(trial, applications::NAMESPACE).await).await
 }
 
 async fn are_named(namespace: &'static str, file: &str) -> Result<()> {

@@ -26,7 +26,7 @@ e2e::tests! {
     WHOLE_CONTROL_PLANE => [commands_show_what_sidecars_have_loaded_own_and_miss],
 }
 
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// A certificate that expired on 2 January 2020.
 const EXPIRED: &str = "-----BEGIN CERTIFICATE-----
 MIHKMH4CAQEwBQYDK2VwMBIxEDAOBgNVBAMMB2V4cGlyZWQwHhcNMjAwMTAxMDAw
@@ -65,7 +65,7 @@ pub fn item<'a>(list: &'a Value, field: &str, value: &str) -> Result<&'a Value> 
 
 /// Waits for a row of `check`. Its exit code must tell whether any row has failed.
 async fn shows(trial: &Trial, id: &str, status: &str, part: &str) -> Result<()> {
-    wait_for(&format!("check says: {id} {status} {part}"), LIMIT, async || {
+    wait_for(&format!("check says: {id} {status} {part}"), TIMEOUT, async || {
         let ended = dapr(trial, &["check", "--output=json"]).await?;
         let checks = serde_json::from_slice::<Value>(&ended.stdout)?["checks"].take();
         let row = item(&checks, "id", id)?;
@@ -78,7 +78,7 @@ async fn shows(trial: &Trial, id: &str, status: &str, part: &str) -> Result<()> 
 }
 
 async fn passes(trial: &Trial, id: &str) -> Result<()> {
-    wait_for(&format!("check passes, with {id}"), LIMIT, async || {
+    wait_for(&format!("check passes, with {id}"), TIMEOUT, async || {
         let checks = json(trial, &["check"]).await?["checks"].take();
         let is_bad = |row: &&Value| row["status"] == "failed" || (row["id"] == id && row["status"] != "ok");
         let bad: Vec<_> = checks.as_array().context("no checks")?.iter().filter(is_bad).collect();
@@ -288,7 +288,7 @@ async fn late_jobs_are_shown_and_restored(trial: &Trial, sidecar: &Sidecar) -> R
 async fn the_operator_tells_what_it_withholds(trial: &Trial, pods: &Value) -> Result<()> {
     let keys = json!([{ "name": "keyPrefix", "secretKeyRef": { "name": "absent", "key": "prefix" } }]);
     trial.apply_dapr("Component", "locked", component("state.in-memory", keys)).await?;
-    wait_for("describe names the missing Secret", LIMIT, async || {
+    wait_for("describe names the missing Secret", TIMEOUT, async || {
         let app = json(trial, &["describe", "app", "cart", "--namespace", trial.namespace]).await?;
         let locked = item(&app["doesNotGet"], "name", "locked")?;
         ensure!(locked["pods"] == *pods && locked["reason"].to_string().contains("does not exist"), "{app:#}");

@@ -17,7 +17,7 @@ e2e::tests! {
     OWN_NAMESPACE => [restart_stops_at_a_failure_resumes_and_leaves_unsafe_workloads_alone],
 }
 
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The workload of an app as another kind, with further fields of its `spec`.
 pub fn workload(app: &App, kind: &str, fields: &Value) -> Value {
@@ -45,7 +45,7 @@ fn kubectl(trial: &Trial, line: &str) -> Result<String> {
 
 /// Waits until the plan has these workloads, each with its action and a part of what is outdated.
 async fn plans(trial: &Trial, expected: &[[&str; 3]]) -> Result<()> {
-    wait_for(&format!("the plan is {expected:?}"), LIMIT, async || {
+    wait_for(&format!("the plan is {expected:?}"), TIMEOUT, async || {
         let plan = json(trial, &["restart", "--dry-run", "--namespace", trial.namespace]).await?["workloads"].take();
         ensure!(plan.as_array().map(Vec::len) == Some(expected.len()), "{plan:#}");
         for [name, action, outdated] in expected {

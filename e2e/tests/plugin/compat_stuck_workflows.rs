@@ -15,10 +15,10 @@ e2e::tests! {
     OWN_NAMESPACE => [workflows_are_listed_and_explained_with_and_without_their_app],
 }
 
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 async fn listed(trial: &Trial, id: &str, is_it: impl Fn(&Value) -> bool) -> Result<()> {
-    wait_for(&format!("{id} is listed as expected"), LIMIT, async || {
+    wait_for(&format!("{id} is listed as expected"), TIMEOUT, async || {
         let all = json(trial, &["workflows", "--namespace", trial.namespace]).await?;
         ensure!(is_it(item(&all["workflows"], "id", id)?), "{all:#}");
         Ok(Some(()))
@@ -50,7 +50,7 @@ async fn explain(trial: &Trial) -> Result<()> {
     let sidecar = trial.deploy(&app).await?.remove(0);
     for id in ["waits", "ends"] {
         let path = format!("/v1.0/workflows/dapr/settle/start?instanceID={id}");
-        wait_for("the worker is connected", LIMIT, async || {
+        wait_for("the worker is connected", TIMEOUT, async || {
             Ok((sidecar.ask("POST", &path, None).await?.status == 202).then_some(()))
         })
         .await?;

@@ -12,7 +12,7 @@ e2e::tests! {
 }
 
 /// An operator that has just been replaced needs some time to lead.
-const LIMIT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const WRONG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/resources/mistakes/wrong.yaml");
 const MENDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/resources/mistakes/mended.yaml");
 const KINDS: &str = "components.dapr.io,resiliencies.dapr.io,subscriptions.dapr.io";
@@ -47,7 +47,7 @@ fn items(trial: &Trial, kinds: &str) -> Result<Vec<Value>> {
 
 /// Waits until the rows of `kubectl get` begin so.
 async fn shows(trial: &Trial, rows: &[&str]) -> Result<()> {
-    wait_for(&format!("kubectl get shows {rows:?}"), LIMIT, async || {
+    wait_for(&format!("kubectl get shows {rows:?}"), TIMEOUT, async || {
         let table = kubectl(trial, &["get", KINDS])?.split_whitespace().collect::<Vec<_>>().join(" ");
         ensure!(rows.iter().all(|row| table.contains(row)), "{table}");
         Ok(Some(()))
@@ -56,7 +56,7 @@ async fn shows(trial: &Trial, rows: &[&str]) -> Result<()> {
 }
 
 async fn warnings_name_them(trial: &Trial) -> Result<()> {
-    wait_for("kubectl apply names each mistake", LIMIT, async || {
+    wait_for("kubectl apply names each mistake", TIMEOUT, async || {
         let warnings = apply(trial, WRONG, &["--dry-run=server"])?;
         let is_named = |[.., wrong, fix]: &[&str; 4]| warnings.lines().any(|it| it.contains(wrong) && it.contains(fix));
         ensure!(MISTAKES.iter().all(is_named) && warnings.lines().count() == MISTAKES.len(), "{warnings}");
@@ -70,13 +70,13 @@ async fn warnings_tell_nothing_that_the_user_may_not_read(trial: &Trial) -> Resu
     kubectl(trial, &["create", "role", "author", "--verb=get,create", "--resource", KINDS])?;
     kubectl(trial, &["create", "rolebinding", "author", "--role=author", "--user=author"])?;
     let as_author = async || apply(trial, WRONG, &["--dry-run=server", "--as=author"]).map(Some);
-    let warnings = wait_for("the author may apply", LIMIT, as_author).await?;
+    let warnings = wait_for("the author may apply", TIMEOUT, as_author).await?;
     ensure!(warnings.contains("state.reddis") && !warnings.contains("in namespace"), "{warnings}");
     Ok(())
 }
 
 async fn conditions_and_events_name_them(trial: &Trial) -> Result<()> {
-    wait_for("each mistake is in a condition and has one Event", LIMIT, async || {
+    wait_for("each mistake is in a condition and has one Event", TIMEOUT, async || {
         let (resources, events) = (items(trial, KINDS)?, items(trial, "events")?);
         for [name, reason, wrong, fix] in MISTAKES {
             let names_it = |text: &Value| text.as_str().is_some_and(|text| text.contains(wrong) && text.contains(fix));

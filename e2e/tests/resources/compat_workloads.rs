@@ -20,7 +20,7 @@ e2e::tests! {
 }
 
 /// The operator may be restarted meanwhile. It deletes a Service 30 s after the workload no longer needs it.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// How long a Service that must not change is observed.
 const WATCHED: Duration = Duration::from_secs(8);
 
@@ -35,7 +35,7 @@ async fn service(trial: &Trial, name: &str) -> Result<Option<Service>> {
 
 /// Waits until a Service satisfies `wanted`.
 async fn service_is(trial: &Trial, name: &str, wanted: impl Fn(&Service) -> bool) -> Result<Service> {
-    wait_for(&format!("Service {name} is as wanted"), LIMIT, async || {
+    wait_for(&format!("Service {name} is as wanted"), TIMEOUT, async || {
         let found = service(trial, name).await?.with_context(|| format!("there is no Service {name}"))?;
         ensure!(wanted(&found), "it is {}", json!(found));
         Ok(Some(found))
@@ -58,7 +58,7 @@ async fn catalog_is_found(trial: &Trial) -> Result<()> {
     let mut catalog = deployments("expressions.yaml")?.remove(0);
     trial.apply(catalog.clone()).await?;
     let caller = trial.deploy(&App::new("caller")).await?.remove(0);
-    wait_for("catalog answers a call", LIMIT, async || {
+    wait_for("catalog answers a call", TIMEOUT, async || {
         let answer = caller.ask("GET", "/v1.0/invoke/catalog/method/healthz", None).await?;
         ensure!(answer.status == 204, "it answered {}: {}", answer.status, answer.body);
         Ok(Some(()))
@@ -87,7 +87,7 @@ async fn the_running_cart_keeps_the_service(trial: &Trial) -> Result<()> {
     let owned = service_is(trial, "cart-dapr", |service| is_owned_by(service, "cart-primary")).await?;
     let selector = owned.spec.and_then(|spec| spec.selector).unwrap_or_default();
     ensure!(json!(selector) == json!({ "app": "cart-primary" }), "it selects {selector:?}");
-    wait_for("the other one gets a warning", LIMIT, async || {
+    wait_for("the other one gets a warning", TIMEOUT, async || {
         let warnings = trial.warnings("Deployment", "cart").await?;
         let names_both = |text: &String| text.contains("Deployment cart ") && text.contains("Deployment cart-primary ");
         ensure!(warnings.iter().any(names_both), "its warnings are {warnings:?}");
@@ -113,7 +113,7 @@ async fn a_service_that_was_given_up_goes(trial: &Trial) -> Result<()> {
     service_is(trial, "leaving-dapr", |service| is_owned_by(service, "leaving")).await?;
     annotate(&mut leaving, "dapr.io/enabled", "false");
     trial.apply(leaving).await?;
-    wait_for("Service leaving-dapr is deleted", LIMIT, async || {
+    wait_for("Service leaving-dapr is deleted", TIMEOUT, async || {
         Ok(service(trial, "leaving-dapr").await?.is_none().then_some(()))
     })
     .await
@@ -145,7 +145,7 @@ async fn create_pods_without_sidecar(trial: &Trial, app: &App) -> Result<()> {
     trial.apply(set).await?;
     trial.apply(alone).await?;
     for label in [app.id.as_str(), "alone"] {
-        wait_for(&format!("{label} runs"), LIMIT, async || {
+        wait_for(&format!("{label} runs"), TIMEOUT, async || {
             Ok(trial.access.pods(trial.namespace, label).await?.iter().any(is_ready).then_some(()))
         })
         .await?;
@@ -161,7 +161,7 @@ async fn forgotten_pods_come_back_with_a_sidecar(trial: &Trial) -> Result<()> {
     create_pods_without_sidecar(trial, &app).await?;
     let before = trial.access.pod_names(trial.namespace, &app.id).await?;
     change_values(&json!({ "dapr": { "dapr_operator": { "watchInterval": "1s" } } })).await?;
-    wait_for("the pod is evicted", LIMIT, async || {
+    wait_for("the pod is evicted", TIMEOUT, async || {
         let now = trial.access.pod_names(trial.namespace, &app.id).await?;
         ensure!(now != before, "{now:?} is still there");
         Ok(Some(()))

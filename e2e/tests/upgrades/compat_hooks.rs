@@ -34,7 +34,7 @@ e2e::tests! {
 
 const SETS: [&str; 2] = [PLACEMENT, SCHEDULER];
 const PLAN: Plan = Plan { placement: Change::Replace, scheduler: true, crds: None };
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const FINALIZER: &str = "example.com/ending";
 
 #[derive(Clone, Copy, Debug)]
@@ -131,7 +131,7 @@ impl Bed<'_> {
     }
 
     async fn all_are(&self, template: &str) -> Result<BTreeSet<String>> {
-        wait_for(&format!("all pods are {template}"), LIMIT, async || {
+        wait_for(&format!("all pods are {template}"), TIMEOUT, async || {
             Ok(Some(self.healthy(template).await?).filter(|pods| pods.len() == 6))
         })
         .await
@@ -233,7 +233,7 @@ impl Bed<'_> {
 
     async fn search(&self, disturbance: Disturbance) -> Result<()> {
         let upgrade = async |to, nth| {
-            let upgrade = async { timeout(LIMIT, Box::pin(self.upgrade(to, nth, disturbance))).await? };
+            let upgrade = async { timeout(TIMEOUT, Box::pin(self.upgrade(to, nth, disturbance))).await? };
             upgrade.await.with_context(|| format!("{disturbance:?} after write {nth} of an upgrade to {to}"))
         };
         // The third write replaces the first scheduler.
@@ -250,7 +250,7 @@ impl Bed<'_> {
     /// The finalizers would keep the namespace.
     async fn remove_pods(&self) -> Result<()> {
         self.change(json!({ "replicas": 0 })).await?;
-        wait_for("the pods are gone", LIMIT, async || {
+        wait_for("the pods are gone", TIMEOUT, async || {
             Ok(self.pods.list(&ListParams::default()).await?.items.is_empty().then_some(()))
         })
         .await

@@ -26,7 +26,7 @@ e2e::tests! {
 }
 
 const UPSTREAM: Installed = Installed::upstreams(ControlPlane::Upstream, false);
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 fn app() -> App {
     JobApp::app("sleeper")
@@ -42,12 +42,12 @@ async fn start_app(trial: &Trial) -> Result<Sidecar> {
 async fn stop_app(trial: &Trial) -> Result<()> {
     trial.apply(app().replicas(0).deployment()).await?;
     let pods = ["get", "pods", "--namespace", trial.namespace, "--output=name"];
-    wait_for("the app has stopped", LIMIT, async || Ok(trial.cluster.kubectl(&pods)?.trim().is_empty().then_some(())))
+    wait_for("the app has stopped", TIMEOUT, async || Ok(trial.cluster.kubectl(&pods)?.trim().is_empty().then_some(())))
         .await
 }
 
 async fn ask(sidecar: &Sidecar, method: &str, path: &str, body: Option<Value>) -> Result<String> {
-    wait_for(path, LIMIT, async || {
+    wait_for(path, TIMEOUT, async || {
         let answer = sidecar.ask(method, path, body.as_ref()).await?;
         ensure!(answer.status < 300, "{}", answer.body);
         Ok(Some(answer.body))
@@ -65,7 +65,7 @@ async fn schedule(sidecar: &Sidecar, name: &str, due: &str, data: &str) -> Resul
 }
 
 async fn arrive(trial: &Trial, sidecar: &Sidecar, names: &[String]) -> Result<Arrivals> {
-    wait_for("all arrive", LIMIT, async || {
+    wait_for("all arrive", TIMEOUT, async || {
         let arrivals =
             arrivals_at(&trial.access, Port { namespace: trial.namespace, pod: &sidecar.pod, number: 8080 }).await?;
         let missing: Vec<_> = names.iter().filter(|name| !arrivals.contains_key(*name)).collect();
@@ -92,7 +92,7 @@ async fn atomic_upgrade_fails(trial: &Trial) -> Result<()> {
     helm.args(["--timeout=60s", "--set-string=dapr_scheduler.resources.requests.cpu=1000"]);
     let error = format!("{:#}", output(&mut helm).err().context("the upgrade has succeeded")?);
     ensure!(error.contains("rolled back") && error.contains("post-upgrade"), "{error}");
-    wait_for("the hook follows the rollback", LIMIT, async || {
+    wait_for("the hook follows the rollback", TIMEOUT, async || {
         let strategies = get("statefulsets", "{..updateStrategy.type}")?;
         ensure!(!strategies.contains("OnDelete"), "{strategies}");
         Ok(Some(()))

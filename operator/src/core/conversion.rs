@@ -43,7 +43,7 @@ pub struct Answer {
     pub review: String,
     pub partial: Vec<PartialConversion>,
     /// If set, no object was converted; `review` says the same.
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<ConversionError>,
 }
 
 /// An object that was converted only in part.
@@ -66,7 +66,7 @@ pub enum Problem {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ConversionError {
     #[error("conversion is not allowed between same type {kind} {version}")]
     SameVersion { kind: String, version: String },
     #[error("{kind} {version} is unknown here: allowed are Subscription {V1} and {V2}")]
@@ -141,16 +141,16 @@ pub fn answer(body: &str) -> Result<Answer, NoReview> {
     Ok(Answer { review, partial, refusal })
 }
 
-fn convert(object: &RawValue, desired: &str) -> Result<(Box<RawValue>, Option<PartialConversion>), Refusal> {
+fn convert(object: &RawValue, desired: &str) -> Result<(Box<RawValue>, Option<PartialConversion>), ConversionError> {
     let members = map(Some(object)).unwrap_or_default();
     let (kind, version) = (text(&members, "kind"), text(&members, "apiVersion"));
     if version == desired && !version.is_empty() {
-        return Err(Refusal::SameVersion { kind: shown(&kind), version: shown(&version) });
+        return Err(ConversionError::SameVersion { kind: shown(&kind), version: shown(&version) });
     }
     let is_known = |version: &str| matches!(version, V1 | V2);
     if kind != "Subscription" || !is_known(&version) || !is_known(desired) {
         let version = if is_known(&version) { desired } else { &version };
-        return Err(Refusal::Unknown { kind: shown(&kind), version: shown(version) });
+        return Err(ConversionError::Unknown { kind: shown(&kind), version: shown(version) });
     }
     let metadata = map(members.get("metadata").copied()).unwrap_or_default();
     let (namespace, name) = (shown(&text(&metadata, "namespace")), shown(&text(&metadata, "name")));
@@ -158,7 +158,7 @@ fn convert(object: &RawValue, desired: &str) -> Result<(Box<RawValue>, Option<Pa
         to_v1(&members, &metadata)
     } else {
         to_v2(&members, &metadata)
-            .map_err(|NotCarried| Refusal::NotCarried { object: format!("{namespace}/{name}") })?
+            .map_err(|NotCarried| ConversionError::NotCarried { object: format!("{namespace}/{name}") })?
     };
     Ok((object, problem.map(|problem| PartialConversion { namespace, name, problem })))
 }

@@ -113,7 +113,7 @@ pub enum Mtls {
 
 /// Why a Dapr-enabled workload gets no Service.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum NoService {
     #[error("value for the dapr.io/app-id annotation is empty")]
     NoAppId,
     #[error(
@@ -135,16 +135,16 @@ pub struct Claim {
 }
 
 /// `None` if Dapr is not enabled on the workload.
-pub fn claim(workload: &Workload) -> Result<Option<Claim>, Refusal> {
+pub fn claim(workload: &Workload) -> Result<Option<Claim>, NoService> {
     if workload.is_deleted || !is_truthy(annotation(workload, "dapr.io/enabled")) {
         return Ok(None);
     }
     let app_id = annotation(workload, "dapr.io/app-id").to_owned();
     if app_id.is_empty() {
-        return Err(Refusal::NoAppId);
+        return Err(NoService::NoAppId);
     }
     if !is_app_id(&app_id) {
-        return Err(Refusal::AppId { app_id });
+        return Err(NoService::AppId { app_id });
     }
     let selector = selector(&workload.selector, &workload.labels)?;
     Ok(Some(Claim { app_id, selector }))
@@ -171,7 +171,7 @@ pub fn app_id_of(service: &str) -> Option<&str> {
 fn selector(
     selector: &LabelSelector,
     template: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, Refusal> {
+) -> Result<BTreeMap<String, String>, NoService> {
     let mut equal = selector.match_labels.clone().unwrap_or_default();
     let mut others = Vec::new();
     for requirement in selector.match_expressions.iter().flatten() {
@@ -191,7 +191,11 @@ fn selector(
     if chosen.is_empty() {
         chosen.clone_from(template);
     }
-    if label_selector::matches(template, selector) && !chosen.is_empty() { Ok(chosen) } else { Err(Refusal::Selector) }
+    if label_selector::matches(template, selector) && !chosen.is_empty() {
+        Ok(chosen)
+    } else {
+        Err(NoService::Selector)
+    }
 }
 
 pub fn new_service(workload: &Workload, claim: &Claim, mtls: Mtls) -> Value {

@@ -31,7 +31,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(1500);
 /// Pauses while the CRD is missing or cannot be changed.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), longest: Duration::from_mins(1) };
 /// Limit of one API call.
-const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The service becomes ready after this time even if the API server fails.
 const READY_ANYWAY: Duration = Duration::from_secs(15);
 
@@ -274,9 +274,9 @@ impl Patcher {
     }
 
     async fn call(&self, request: http::Request<Vec<u8>>) -> Result<Crd, CheckResult> {
-        let answer = timeout(REQUEST_LIMIT, self.client.request::<Crd>(request)).await;
+        let answer = timeout(REQUEST_TIMEOUT, self.client.request::<Crd>(request)).await;
         let unanswered =
-            |_elapsed| CheckResult { state: State::Unknown, detail: format!("no answer within {REQUEST_LIMIT:?}") };
+            |_elapsed| CheckResult { state: State::Unknown, detail: format!("no answer within {REQUEST_TIMEOUT:?}") };
         answer.map_err(unanswered)?.map_err(|error| failed(&error))
     }
 }

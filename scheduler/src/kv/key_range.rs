@@ -3,7 +3,7 @@
 use prost::Message as _;
 use proto::etcd::KeyValue;
 
-use super::refusal::Refusal;
+use super::refusal::EtcdError;
 use super::stored;
 use crate::core::{Counter, Job, Selection};
 
@@ -56,17 +56,18 @@ impl Folder {
 
 impl KeyRange {
     /// Parses a range of etcd: from `key` to `range_end`, exclusive.
-    pub(super) fn parse(key: &[u8], range_end: &[u8]) -> Result<Self, Refusal> {
+    pub(super) fn parse(key: &[u8], range_end: &[u8]) -> Result<Self, EtcdError> {
         let text = str::from_utf8(key).unwrap_or_default();
         let in_folder = |folder: Folder| text.strip_prefix(folder.prefix()).map(|rest| (folder, rest.to_owned()));
         let found = [Folder::Jobs, Folder::Counters].into_iter().find_map(in_folder);
-        let (folder, rest) = found.ok_or_else(|| Refusal::UnknownFolder(String::from_utf8_lossy(key).into_owned()))?;
+        let (folder, rest) =
+            found.ok_or_else(|| EtcdError::UnknownFolder(String::from_utf8_lossy(key).into_owned()))?;
         // The range of a prefix ends at the prefix with its last byte incremented.
         let next = key.split_last().map(|(last, before)| (last.wrapping_add(1), before));
         let keys = match range_end.split_last() {
             None => Keys::One(rest),
             Some((last, before)) if next == Some((*last, before)) => Keys::Prefix(rest),
-            Some(_) => return Err(Refusal::Range),
+            Some(_) => return Err(EtcdError::Range),
         };
         Ok(Self { folder, keys })
     }

@@ -7,7 +7,7 @@ use crate::grpc::status;
 
 /// Why a request is refused. Texts that begin with `etcdserver` are etcd's, because its clients compare them.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum EtcdError {
     #[error("{0:?} does not begin with dapr/jobs/ or dapr/counters/")]
     UnknownFolder(String),
     #[error("a range must be one key, or all keys that begin with it")]
@@ -33,20 +33,20 @@ pub enum Refusal {
     Table(#[from] status::Refusal),
 }
 
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Self {
+impl From<EtcdError> for Status {
+    fn from(refusal: EtcdError) -> Self {
         let code = match refusal {
-            Refusal::Table(refusal) => return refusal.into(),
-            Refusal::OldRevision => Code::OutOfRange,
-            Refusal::UnknownFolder(_)
-            | Refusal::Range
-            | Refusal::Order
-            | Refusal::Lease
-            | Refusal::Conditions
-            | Refusal::Mixed
-            | Refusal::TooManyOperations
-            | Refusal::LoneCounter
-            | Refusal::Record { .. } => Code::InvalidArgument,
+            EtcdError::Table(refusal) => return refusal.into(),
+            EtcdError::OldRevision => Code::OutOfRange,
+            EtcdError::UnknownFolder(_)
+            | EtcdError::Range
+            | EtcdError::Order
+            | EtcdError::Lease
+            | EtcdError::Conditions
+            | EtcdError::Mixed
+            | EtcdError::TooManyOperations
+            | EtcdError::LoneCounter
+            | EtcdError::Record { .. } => Code::InvalidArgument,
         };
         Self::new(code, refusal.to_string())
     }

@@ -16,7 +16,7 @@ use proto::scheduler::v1::StoredCounter;
 use tonic::{Request, Response, Status};
 
 use super::key_range::{Folder, KeyRange, Keys, selection};
-use super::refusal::Refusal;
+use super::refusal::EtcdError;
 use super::stored::{self, Unusable, UpstreamJob};
 use super::{JobTable, listing};
 use crate::core::{Existing, Job, JobRecord, JobView};
@@ -64,12 +64,12 @@ impl<T: JobTable> KvService<T> {
         Self::new(self.table.once(request_id(request)))
     }
 
-    async fn read(&self, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+    async fn read(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
         if request.revision != 0 {
-            return Err(Refusal::OldRevision);
+            return Err(EtcdError::OldRevision);
         }
         if request.sort_target != 0 {
-            return Err(Refusal::Order);
+            return Err(EtcdError::Order);
         }
         let replicas: BTreeSet<_> =
             self.table.replicas()?.into_iter().map(|id| format!("{REPLICAS}{id}").into_bytes()).collect();
@@ -79,14 +79,14 @@ impl<T: JobTable> KvService<T> {
         Ok(RangeResponse { header: HEADER, kvs, more: count > limit, count: number(count) })
     }
 
-    async fn put_all(&self, requests: Vec<PutRequest>) -> Result<Vec<PutResponse>, Refusal> {
+    async fn put_all(&self, requests: Vec<PutRequest>) -> Result<Vec<PutResponse>, EtcdError> {
         let responses = vec![PutResponse { header: HEADER }; requests.len()];
         let now = self.table.now();
         let mut records = Vec::new();
         for (key, stored) in group_by_job(requests)? {
             let known = if stored.job.is_none() { self.table.job(&key).await? } else { None };
             let change = change(&key, &stored, known, now);
-            records.extend(change.map_err(|reason| Refusal::Record { key, reason })?);
+            records.extend(change.map_err(|reason| EtcdError::Record { key, reason })?);
         }
         if !records.is_empty() {
             self.table.write(records).await?;
@@ -94,13 +94,13 @@ impl<T: JobTable> KvService<T> {
         Ok(responses)
     }
 
-    async fn delete_all(&self, requests: &[DeleteRangeRequest]) -> Result<Vec<DeleteRangeResponse>, Refusal> {
+    async fn delete_all(&self, requests: &[DeleteRangeRequest]) -> Result<Vec<DeleteRangeResponse>, EtcdError> {
         let ranges = requests.iter().map(|request| KeyRange::parse(&request.key, &request.range_end));
         let ranges: Vec<KeyRange> = ranges.collect::<Result<_, _>>()?;
         let jobs: Vec<&KeyRange> = ranges.iter().filter(|range| range.folder == Folder::Jobs).collect();
         // For each request, the index of the deletion that covers it.
         let deletions = ranges.iter().map(|range| jobs.iter().position(|deleted| deleted.keys == range.keys));
-        let deletions: Vec<usize> = deletions.collect::<Option<_>>().ok_or(Refusal::LoneCounter)?;
+        let deletions: Vec<usize> = deletions.collect::<Option<_>>().ok_or(EtcdError::LoneCounter)?;
         let mut all_deleted = Vec::new();
         let are_kept = requests.iter().any(|request| request.prev_kv);
         for range in &jobs {
@@ -116,7 +116,7 @@ impl<T: JobTable> KvService<T> {
         Ok(requests.iter().zip(&ranges).zip(deletions).map(response).collect())
     }
 
-    async fn delete(&self, keys: &Keys, are_kept: bool) -> Result<Deleted, Refusal> {
+    async fn delete(&self, keys: &Keys, are_kept: bool) -> Result<Deleted, EtcdError> {
         // Read before, because the content of a large job is gone with it.
         let kept = if are_kept { self.select(keys).await? } else { Vec::new() };
         let mut deleted = Deleted { kept, ..Deleted::default() };
@@ -134,23 +134,23 @@ impl<T: JobTable> KvService<T> {
         Ok(deleted)
     }
 
-    async fn select(&self, keys: &Keys) -> Result<Vec<Arc<Job>>, Refusal> {
+    async fn select(&self, keys: &Keys) -> Result<Vec<Arc<Job>>, EtcdError> {
         Ok(match keys {
             Keys::One(key) => self.table.job(key).await?.into_iter().collect(),
             Keys::Prefix(prefix) => self.table.jobs(&selection(prefix)).await?,
         })
     }
 
-    async fn transact(&self, request: TxnRequest) -> Result<TxnResponse, Refusal> {
+    async fn transact(&self, request: TxnRequest) -> Result<TxnResponse, EtcdError> {
         if !request.compare.is_empty() {
-            return Err(Refusal::Conditions);
+            return Err(EtcdError::Conditions);
         }
         if request.success.len() > MAX_OPERATIONS {
-            return Err(Refusal::TooManyOperations);
+            return Err(EtcdError::TooManyOperations);
         }
         let (mut reads, mut puts, mut deletions) = (Vec::new(), Vec::new(), Vec::new());
         for operation in request.success {
-            match operation.request.ok_or(Refusal::Mixed)? {
+            match operation.request.ok_or(EtcdError::Mixed)? {
                 Operation::RequestRange(request) => reads.push(request),
                 Operation::RequestPut(request) => puts.push(request),
                 Operation::RequestDeleteRange(request) => deletions.push(request),
@@ -168,20 +168,22 @@ impl<T: JobTable> KvService<T> {
             (true, true, _) => {
                 self.delete_all(&deletions).await?.into_iter().map(Outcome::ResponseDeleteRange).collect()
             }
-            _ => return Err(Refusal::Mixed),
+            _ => return Err(EtcdError::Mixed),
         };
         let responses = outcomes.into_iter().map(|outcome| ResponseOp { response: Some(outcome) }).collect();
         Ok(TxnResponse { header: HEADER, succeeded: true, responses })
     }
 }
 
-fn group_by_job(requests: Vec<PutRequest>) -> Result<BTreeMap<String, JobRecords>, Refusal> {
+fn group_by_job(requests: Vec<PutRequest>) -> Result<BTreeMap<String, JobRecords>, EtcdError> {
     let mut jobs = BTreeMap::<String, JobRecords>::new();
     for PutRequest { key, value, lease } in requests {
         if lease != 0 {
-            return Err(Refusal::Lease);
+            return Err(EtcdError::Lease);
         }
-        let KeyRange { folder, keys: Keys::One(key) } = KeyRange::parse(&key, &[])? else { return Err(Refusal::Range) };
+        let KeyRange { folder, keys: Keys::One(key) } = KeyRange::parse(&key, &[])? else {
+            return Err(EtcdError::Range);
+        };
         let records = jobs.entry(key).or_default();
         match folder {
             Folder::Jobs => records.job = Some(value),

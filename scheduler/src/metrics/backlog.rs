@@ -16,10 +16,10 @@ use crate::core::{Audience, DiskError, Recipients, workflow_audiences};
 use crate::replica::Replica;
 
 /// Counting stops here, because it reads the disk.
-const MOST: usize = 10_000;
+const MAX_COUNTED: usize = 10_000;
 const MAX_TYPES: usize = 50;
 
-type Refusal = (StatusCode, String);
+type HttpError = (StatusCode, String);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -61,7 +61,7 @@ impl Backlog {
 }
 
 impl Question {
-    fn audiences(&self) -> Result<Vec<Audience>, Refusal> {
+    fn audiences(&self) -> Result<Vec<Audience>, HttpError> {
         let refuse = |text: String| Err((StatusCode::BAD_REQUEST, text));
         let types: Vec<_> = self.actor_types.split(',').filter(|name| !name.is_empty()).collect();
         if self.namespace.is_empty() || self.app.is_empty() {
@@ -83,7 +83,7 @@ impl Question {
 async fn answer(
     State(backlog): State<Arc<Backlog>>,
     Query(question): Query<Question>,
-) -> Result<Json<Answer>, Refusal> {
+) -> Result<Json<Answer>, HttpError> {
     let audiences = question.audiences()?;
     let unavailable = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, format!("this replica {why}\n"));
     // An outdated zero would stop an app that has work.
@@ -99,7 +99,7 @@ async fn answer(
     let jobs = replica.machine.with(|state| state.jobs().apart());
     let count = move || -> Result<usize, DiskError> {
         let _turn = turn;
-        let count = audiences.iter().flat_map(|audience| jobs.due(audience, until)).take(MOST).count();
+        let count = audiences.iter().flat_map(|audience| jobs.due(audience, until)).take(MAX_COUNTED).count();
         jobs.check().map(|()| count)
     };
     let jobs = replica.compute(count).await.map_err(|_| unavailable("stops"))?;

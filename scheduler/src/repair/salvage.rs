@@ -43,7 +43,7 @@ fn write(store: &Path, new: &Path, me: &Member, replaces: &[ClusterId]) -> Resul
     let Readable { state, report, clusters } = Readable::of(store, &volume)?;
     let new = Store::open(Some(new))?;
     new.replaces(&[&clusters, replaces].concat())?;
-    Machine::found_stopped(new, volume, state, me)?;
+    Machine::bootstrap_stopped(new, volume, state, me)?;
     Ok(report)
 }
 

@@ -286,7 +286,7 @@ impl RepairTask {
                     Err(error) => refuse(format!("nothing was changed: {}", runtime::error_chain(&*error))),
                 }
             }
-            Step::Found => {
+            Step::Bootstrap => {
                 self.store.extend_lineage(command.clusters()).await?;
                 (found(vec![Restart::Force.to_string()]), Some(Restart::Force))
             }

@@ -20,7 +20,7 @@ use crate::storage::volume::{Folder, Unusable, Volume};
 use crate::storage::{ballast, volume};
 use crate::takeover;
 
-/// How long a replica without a log waits for a leader before it founds a cluster. A leader contacts each member
+/// How long a replica without a log waits for a leader before it bootstraps a cluster. A leader contacts each member
 /// several times a second, even after failures.
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
 

@@ -58,7 +58,7 @@ impl Replica {
         Self { process: run(&flags, folder.path()), port, health, metrics, cli, id, flags, folder }
     }
 
-    /// Three voters, of which the first leads because it founds the cluster, and their Raft ports.
+    /// Three voters, of which the first leads because it bootstraps the cluster, and their Raft ports.
     pub async fn cluster() -> ([Self; 3], [u16; 3]) {
         Self::cluster_with(&[]).await
     }

@@ -32,7 +32,7 @@ pub struct Kustomization {
 
 /// No reason quotes a URL, which may have a token.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum UnsafeKustomization {
     #[error("it has the field {0}, which can run plugins")]
     Plugin(&'static str),
     #[error("it names a remote resource, and nothing is downloaded")]
@@ -87,9 +87,9 @@ impl Kustomization {
 }
 
 /// The resources of a kustomization in `folder`, and every other text in it that may name a file of that folder.
-pub fn inputs(folder: &Path, json: &Value) -> Result<(Vec<PathBuf>, Vec<PathBuf>), Refusal> {
+pub fn inputs(folder: &Path, json: &Value) -> Result<(Vec<PathBuf>, Vec<PathBuf>), UnsafeKustomization> {
     if let Some(field) = PLUGINS.into_iter().find(|field| listed(json, &[*field]).next().is_some()) {
-        return Err(Refusal::Plugin(field));
+        return Err(UnsafeKustomization::Plugin(field));
     }
     let mut texts = Vec::new();
     local_texts("", json, &mut texts)?;
@@ -99,9 +99,9 @@ pub fn inputs(folder: &Path, json: &Value) -> Result<(Vec<PathBuf>, Vec<PathBuf>
 }
 
 /// Kustomize takes an entry for a Git repository by its form, even if a folder has that name.
-fn resource(folder: &Path, entry: &str) -> Result<PathBuf, Refusal> {
+fn resource(folder: &Path, entry: &str) -> Result<PathBuf, UnsafeKustomization> {
     if entry.contains([':', '@', '?']) || entry.to_ascii_lowercase().starts_with("github.com") {
-        return Err(Refusal::Remote);
+        return Err(UnsafeKustomization::Remote);
     }
     let mut path = folder.to_owned();
     for part in Path::new(entry).components() {
@@ -109,16 +109,16 @@ fn resource(folder: &Path, entry: &str) -> Result<PathBuf, Refusal> {
             Component::Normal(name) => path.push(name),
             Component::CurDir => {}
             Component::ParentDir if path.pop() => {}
-            _ => return Err(Refusal::Outside),
+            _ => return Err(UnsafeKustomization::Outside),
         }
     }
     Ok(path)
 }
 
 /// Kustomize downloads any file whose path is a URL.
-fn local_texts<'a>(field: &str, value: &'a Value, texts: &mut Vec<&'a str>) -> Result<(), Refusal> {
+fn local_texts<'a>(field: &str, value: &'a Value, texts: &mut Vec<&'a str>) -> Result<(), UnsafeKustomization> {
     match value {
-        _ if !field.is_ascii() => Err(Refusal::Field),
+        _ if !field.is_ascii() => Err(UnsafeKustomization::Field),
         _ if is_among(field, &TEXTS) => Ok(()),
         Value::Object(map) => map.iter().try_for_each(|(field, value)| local_texts(field, value, texts)),
         Value::Array(items) => items.iter().try_for_each(|item| local_texts(field, item, texts)),
@@ -127,7 +127,7 @@ fn local_texts<'a>(field: &str, value: &'a Value, texts: &mut Vec<&'a str>) -> R
             let path = keyed.map_or(text.as_str(), |(_, path)| path);
             texts.push(path);
             let is_url = path.split_once(':').is_some_and(|(scheme, _)| is_among(scheme, &["http", "https"]));
-            if is_url { Err(Refusal::Remote) } else { Ok(()) }
+            if is_url { Err(UnsafeKustomization::Remote) } else { Ok(()) }
         }
         _ => Ok(()),
     }

@@ -1,6 +1,6 @@
 //! Decides whether a member without a log bootstraps a cluster or joins one.
 //!
-//! Such a member founds a cluster only if all members in its list answer and none has a log. Then the first by name
+//! Such a member bootstraps a cluster only if all members in its list answer and none has a log. Then the first by name
 //! does. It never counts a majority, because its list may be outdated.
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub enum Answer {
 /// What a member without a log knows.
 #[derive(Clone, Debug)]
 pub struct ClusterView<'a> {
-    /// Its own name. The first member by name founds the cluster.
+    /// Its own name. The first member by name bootstraps the cluster.
     pub me: &'a str,
     /// Answers of the other members in its list, by name.
     pub others: BTreeMap<&'a str, Answer>,
@@ -34,8 +34,8 @@ pub struct ClusterView<'a> {
 /// Next action of a member without a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Found a cluster whose only member is this one.
-    Found,
+    /// Bootstrap a cluster whose only member is this one.
+    Bootstrap,
     /// Ask this leader to be added.
     Join(String),
     /// Ask the others again later.
@@ -49,7 +49,7 @@ pub enum Wait {
     Silent(Vec<String>),
     /// These members belong to a cluster without a leader.
     Leaderless(Vec<String>),
-    /// This member is the first by name and founds the cluster.
+    /// This member is the first by name and bootstraps the cluster.
     First(String),
     /// This member has set a log aside, so an empty cluster would hide a loss.
     HadLog,
@@ -65,7 +65,7 @@ pub fn next_step(view: &ClusterView<'_>) -> Step {
     }
     let (belong, silent) = (names_of(Answer::Belongs), names_of(Answer::Silent));
     if view.forced && belong.len() < majority(view.others.len() + 1) {
-        return Step::Found;
+        return Step::Bootstrap;
     }
     if !belong.is_empty() {
         return Step::Wait(Wait::Leaderless(belong));
@@ -75,7 +75,7 @@ pub fn next_step(view: &ClusterView<'_>) -> Step {
     }
     match view.others.keys().next().filter(|first| **first < view.me) {
         Some(first) => Step::Wait(Wait::First((*first).to_owned())),
-        None => Step::Found,
+        None => Step::Bootstrap,
     }
 }
 
@@ -88,15 +88,15 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_of_the_members_without_logs_founds_the_cluster() {
-        assert_eq!(next_of("a", &[], false), Step::Found);
-        assert_eq!(next_of("a", &[("b", Answer::Blank), ("c", Answer::Blank)], false), Step::Found);
+    fn only_the_first_of_the_members_without_logs_bootstraps_the_cluster() {
+        assert_eq!(next_of("a", &[], false), Step::Bootstrap);
+        assert_eq!(next_of("a", &[("b", Answer::Blank), ("c", Answer::Blank)], false), Step::Bootstrap);
         let waits = Step::Wait(Wait::First("a".into()));
         assert_eq!(next_of("b", &[("a", Answer::Blank), ("c", Answer::Blank)], false), waits);
     }
 
     #[test]
-    fn no_member_founds_a_cluster_while_another_one_may_belong_to_one() {
+    fn no_member_bootstraps_a_cluster_while_another_one_may_belong_to_one() {
         let silent = Step::Wait(Wait::Silent(vec!["c".into()]));
         assert_eq!(next_of("a", &[("b", Answer::Blank), ("c", Answer::Silent)], false), silent);
         let leaderless = Step::Wait(Wait::Leaderless(vec!["b".into()]));
@@ -114,6 +114,6 @@ mod tests {
     fn a_forced_member_waits_only_for_a_majority_with_logs() {
         let leaderless = Step::Wait(Wait::Leaderless(vec!["a".into(), "c".into()]));
         assert_eq!(next_of("b", &[("a", Answer::Belongs), ("c", Answer::Belongs)], true), leaderless);
-        assert_eq!(next_of("b", &[("a", Answer::Belongs), ("c", Answer::Silent)], true), Step::Found);
+        assert_eq!(next_of("b", &[("a", Answer::Belongs), ("c", Answer::Silent)], true), Step::Bootstrap);
     }
 }

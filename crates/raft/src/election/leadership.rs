@@ -39,7 +39,7 @@ pub enum Unhealthy {
     Silent { for_secs: u64 },
     #[error("cluster {other} has this member, but it founded cluster {own} alone: its list of members is too short")]
     Claimed {
-        /// The cluster that this node founded.
+        /// The cluster that this node bootstrapped.
         own: String,
         /// The cluster that has this node as a member.
         other: ClusterId,

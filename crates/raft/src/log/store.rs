@@ -162,7 +162,7 @@ pub struct Identity {
 pub enum Origin {
     /// No other store, or one that was replaced completely. The member may found a cluster.
     Own,
-    /// A damaged store that was set aside. The member joins a cluster, but founds none.
+    /// A damaged store that was set aside. The member joins a cluster, but bootstraps none.
     Replacement,
     /// A store that cannot be used now. The member only answers probes, and may retire.
     StandIn,

@@ -133,7 +133,7 @@ impl MembershipTask {
             return Ok(());
         }
         if is_blank {
-            return self.found_or_join(&others).await;
+            return self.bootstrap_or_join(&others).await;
         }
         let Some((member, leader)) = leader_among(&others) else {
             self.check_majority(&others)?;
@@ -188,7 +188,7 @@ impl MembershipTask {
     }
 
     /// Acts for a node without a log.
-    async fn found_or_join(&mut self, others: &[Probed]) -> Result<(), BoxError> {
+    async fn bootstrap_or_join(&mut self, others: &[Probed]) -> Result<(), BoxError> {
         let options = self.node.options();
         // One that has set its log aside waits for a leader too, and only force ends that.
         let is_empty = |other: &Probed| other.state.as_ref().is_some_and(|state| state.had_log && !state.stops);
@@ -200,11 +200,11 @@ impl MembershipTask {
                     self.join(member, leader).await?;
                 }
             }
-            Step::Found if self.node.store().origin() != Origin::Own && !options.force_new_cluster => {
+            Step::Bootstrap if self.node.store().origin() != Origin::Own && !options.force_new_cluster => {
                 self.wait(Wait::HadLog);
             }
-            Step::Found if self.started.elapsed() < self.bootstrap_delay(others) => {}
-            Step::Found => self.node.found().await?,
+            Step::Bootstrap if self.started.elapsed() < self.bootstrap_delay(others) => {}
+            Step::Bootstrap => self.node.bootstrap().await?,
             Step::Wait(reason) => self.wait(reason),
         }
         Ok(())

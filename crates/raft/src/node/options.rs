@@ -21,7 +21,7 @@ pub struct Options {
     pub discovery: Discovery,
     /// When the leader removes voters.
     pub shrinking: Shrinking,
-    /// How long a node without a log waits before it founds a cluster, because a leader may contact it.
+    /// How long a node without a log waits before it bootstraps a cluster, because a leader may contact it.
     pub bootstrap_delay: Duration,
     /// Continue alone as a new cluster from this node's log, because its cluster permanently lost its majority. Without
     /// a log: found a cluster even if other members are silent. Has no effect if the cluster is found alive, and only

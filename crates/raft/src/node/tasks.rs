@@ -6,7 +6,7 @@
 //! | `raft-pre-vote` | no election while a majority has a leader, or with a torn log | stop, the log cannot be read |
 //! | `raft-departed` | removal of members that are permanently gone | stop |
 //! | `raft-campaign` | early elections, if the service asks for them | stop, Raft fails |
-//! | `raft-membership` | founding and joining a cluster, addresses of members | stop, the cluster is lost |
+//! | `raft-membership` | bootstrapping and joining a cluster, addresses of members | stop, the cluster is lost |
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

@@ -85,7 +85,7 @@ impl<D: Durable> Machine<D> {
     }
 
     /// Makes an empty store that of a new cluster with this state, whose only member is `me`. Blocks.
-    pub fn found_stopped(store: Store, volume: D::Volume, state: D, me: &Member) -> Result<(), StorageError> {
+    pub fn bootstrap_stopped(store: Store, volume: D::Volume, state: D, me: &Member) -> Result<(), StorageError> {
         let node = store.identify()?.node;
         let meta = Meta { last_log_id: Some(codec::id_of(0, 0, 0)), ..Meta::default() };
         OnDisk::new(Self::new(State::at(&meta, state), store), volume, 0).replace_cluster(ClusterId::mint(), node, me)

@@ -124,7 +124,7 @@ impl PeerService {
         if theirs.is_some() && theirs == ours && request.to_node == self.local.id {
             return self.peers.check_store().map(|()| staying);
         }
-        // The leader of another cluster has this node as a member. If this node founded its own cluster alone, because
+        // The leader of another cluster has this node as a member. If this node bootstrapped a cluster alone, because
         // its list was too short, it gives that one up.
         if let (Some(theirs), Some(request::Body::Append(_))) = (theirs, &request.body) {
             if let Some(leader) = &request.from {

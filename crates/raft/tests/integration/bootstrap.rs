@@ -29,7 +29,7 @@ async fn members_that_start_in_any_order_found_one_cluster() {
 
 /// A member without a log cannot know whether the silent ones have one.
 #[tokio::test(start_paused = true)]
-async fn no_member_founds_a_cluster_while_a_listed_one_is_silent() {
+async fn no_member_bootstraps_a_cluster_while_a_listed_one_is_silent() {
     let net = Net::default();
     let members = [
         Running::start(&net, options("a", &THREE), &blank()).await,
@@ -85,7 +85,7 @@ async fn a_member_that_lost_its_log_and_lists_only_itself_gives_up_its_second_cl
     let first = members.remove(0);
     assert!(first.leads());
     first.kill().await;
-    // The others have no leader yet, so no member contacts this one, and it founds a cluster...
+    // The others have no leader yet, so no member contacts this one, and it bootstraps a cluster...
     let mut again = Running::start(&net, delayed(), &blank()).await;
     until("a second cluster", || again.node.status().cluster.is_some()).await;
     leader(&members).await;
@@ -94,7 +94,7 @@ async fn a_member_that_lost_its_log_and_lists_only_itself_gives_up_its_second_cl
     let reason = again.ended().await;
     assert!(reason.contains("founded cluster"), "{reason}");
     again.kill().await;
-    // The supervisor restarts the member. This time the leader contacts it before it founds a cluster.
+    // The supervisor restarts the member. This time the leader contacts it before it bootstraps a cluster.
     members.push(Running::start(&net, delayed(), &blank()).await);
     whole(&members, 3).await;
     until("all have what was written", || members.iter().all(|member| member.records() == ["kept"])).await;
@@ -116,12 +116,12 @@ async fn a_new_member_does_not_wait_forever_for_a_leader_that_its_list_lacks() {
     let_pass(Duration::from_secs(5)).await;
     assert!(!new.leads(), "the old leader contacts it");
     old_leader.kill().await;
-    until("it founds a cluster", || new.leads()).await;
+    until("it bootstraps a cluster", || new.leads()).await;
 }
 
 /// As behind a firewall that lets only the leader open connections.
 #[tokio::test(start_paused = true)]
-async fn a_new_member_founds_no_cluster_while_a_leader_that_it_does_not_reach_contacts_it() {
+async fn a_new_member_bootstraps_no_cluster_while_a_leader_that_it_does_not_reach_contacts_it() {
     let net = Net::default();
     let mut members = cluster(&net, &THREE).await;
     let leading = take_leader(&mut members);
@@ -230,7 +230,7 @@ async fn force_that_founded_a_cluster_has_no_effect_at_the_next_start() {
 
 /// It heard of a leader once, but got no entry before the others were lost.
 #[tokio::test(start_paused = true)]
-async fn a_member_that_has_only_a_vote_founds_a_cluster_by_force() {
+async fn a_member_that_has_only_a_vote_bootstraps_a_cluster_by_force() {
     let mut store = blank();
     store.identify().expect("readable");
     store.join(ClusterId::mint()).await.expect("written");

@@ -36,7 +36,7 @@ const MANY_HOSTS: usize = 10;
 const FEW_HOSTS: usize = 2;
 const STEADY_HOSTS: usize = 4;
 /// Time limit for a new leader, and for a replica to be ready again.
-const LIMIT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -212,7 +212,7 @@ async fn kill_leader(stage: &Stage, events: &mut Events) -> Result<()> {
     let process = stage.process(NAMESPACE, &name, PLACEMENT)?;
     events.add(format!("killing the leader {name}"));
     process.signal(Signal::KILL)?;
-    let (window, deadline) = (Instant::now() + AFTER_LEADER, Instant::now() + LIMIT);
+    let (window, deadline) = (Instant::now() + AFTER_LEADER, Instant::now() + TIMEOUT);
     while process.is_alive() {
         ensure!(Instant::now() < deadline, "the leader's process still runs after SIGKILL");
         sleep(POLL).await;
@@ -238,7 +238,7 @@ async fn restart_replicas(access: &Access, events: &mut Events) -> Result<()> {
         let uid = pods.get(&name).await?.metadata.uid;
         let role = if leader(access).await? == name { "leader" } else { "follower" };
         events.add(format!("deleting {name}, a {role}"));
-        let (next, deadline) = (Instant::now() + PER_REPLICA, Instant::now() + LIMIT);
+        let (next, deadline) = (Instant::now() + PER_REPLICA, Instant::now() + TIMEOUT);
         pods.delete(&name, &DeleteParams::default()).await?;
         loop {
             // While the StatefulSet replaces a pod, none has its name.
@@ -273,7 +273,7 @@ async fn stop_sidecars(stages: &[Stage], events: &mut Events) -> Result<()> {
 
 /// Waits until a replica reports that it is the leader, and returns its pod.
 async fn leader(access: &Access) -> Result<String> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         for pod in access.pod_names(NAMESPACE, PLACEMENT).await? {
             let port = Port { namespace: NAMESPACE, pod: &pod, number: METRICS_PORT };

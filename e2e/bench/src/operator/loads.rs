@@ -20,7 +20,7 @@ use crate::server::Server;
 use crate::sides::Side;
 
 /// Time limit for all sidecars to connect, or for a change to reach them.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Pause between changes, after which both sides have finished the last one.
 const QUIET: Duration = Duration::from_millis(200);
 /// Pause after the sidecars have connected. Upstream's operator loses a change while a stream opens.
@@ -104,7 +104,7 @@ async fn connect(sidecars: &Arc<[Sidecar]>, server: &Server, phase: Phase) -> Re
     let (started, address, sidecars) = (Instant::now(), server.socket_address(), Arc::clone(sidecars));
     let mut crowd =
         Crowd::start(sidecars.len(), move |observer| sidecars[observer.sidecar].clone().run(address, phase, observer));
-    let listed = crowd.until_all(crowd.all(), LIMIT, |event| *event == Event::Listed).await.context("connect")?;
+    let listed = crowd.until_all(crowd.all(), TIMEOUT, |event| *event == Event::Listed).await.context("connect")?;
     Ok((crowd, seconds_to_last(started, listed.into_iter().map(|(at, _)| at))))
 }
 
@@ -119,7 +119,7 @@ async fn change(
 ) -> Result<(Instant, Vec<Instant>)> {
     let mark = Mark(rand::random());
     let answered = cluster.apply(objects(mark)).await?;
-    let events = crowd.until_all(sidecars, LIMIT, |event| *event == Event::Changed(kind, mark)).await;
+    let events = crowd.until_all(sidecars, TIMEOUT, |event| *event == Event::Changed(kind, mark)).await;
     let events = events.with_context(|| format!("a changed {}", kind.name()))?;
     Ok((answered, events.into_iter().map(|(at, _)| at).collect()))
 }

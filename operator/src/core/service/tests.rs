@@ -124,16 +124,16 @@ fn enabled_values_false_0_and_unset_do_not_create_a_service() {
 
 #[test]
 fn empty_or_illegal_app_ids_produce_an_error_and_no_service() {
-    assert_eq!(claim(&workload(&[("dapr.io/app-id", "")])), Err(Refusal::NoAppId));
+    assert_eq!(claim(&workload(&[("dapr.io/app-id", "")])), Err(NoService::NoAppId));
     for illegal in ["Order", "a.b", "-a", &"a".repeat(59)] {
         let refusal = claim(&workload(&[("dapr.io/app-id", illegal)])).unwrap_err();
-        assert_eq!(refusal, Refusal::AppId { app_id: illegal.to_owned() });
+        assert_eq!(refusal, NoService::AppId { app_id: illegal.to_owned() });
     }
 }
 
 #[test]
 fn a_selector_with_expressions_becomes_labels_that_find_the_pods() {
-    let of = |selector_json: Value, labels: &[(&str, &str)]| -> Result<String, Refusal> {
+    let of = |selector_json: Value, labels: &[(&str, &str)]| -> Result<String, NoService> {
         let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let found = selector(&serde_json::from_value(selector_json).unwrap(), &labels)?;
         Ok(found.into_iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(","))
@@ -143,15 +143,15 @@ fn a_selector_with_expressions_becomes_labels_that_find_the_pods() {
     let several = json!({ "matchLabels": { "b": "y" }, "matchExpressions": [
         { "key": "a", "operator": "In", "values": ["x", "z"] }] });
     assert_eq!(of(several.clone(), &[("a", "z"), ("b", "y"), ("c", "0")]), Ok("a=z,b=y".to_owned()));
-    assert_eq!(of(several.clone(), &[("a", "other"), ("b", "y")]), Err(Refusal::Selector));
-    assert_eq!(of(several, &[("a", "z")]), Err(Refusal::Selector));
+    assert_eq!(of(several.clone(), &[("a", "other"), ("b", "y")]), Err(NoService::Selector));
+    assert_eq!(of(several, &[("a", "z")]), Err(NoService::Selector));
     let exists = json!({ "matchExpressions": [{ "key": "a", "operator": "Exists" }] });
     assert_eq!(of(exists, &[("a", "x"), ("c", "0")]), Ok("a=x".to_owned()));
     let absent = json!({ "matchExpressions": [{ "key": "canary", "operator": "DoesNotExist" }] });
     assert_eq!(of(absent.clone(), &[("a", "x")]), Ok("a=x".to_owned()));
-    assert_eq!(of(absent, &[]), Err(Refusal::Selector), "an empty selector finds nothing");
+    assert_eq!(of(absent, &[]), Err(NoService::Selector), "an empty selector finds nothing");
     let unknown = json!({ "matchExpressions": [{ "key": "a", "operator": "Like", "values": ["x"] }] });
-    assert_eq!(of(unknown, &[("a", "x")]), Err(Refusal::Selector));
+    assert_eq!(of(unknown, &[("a", "x")]), Err(NoService::Selector));
 }
 
 /// What the API server and other controllers add.

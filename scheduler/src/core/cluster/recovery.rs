@@ -34,7 +34,7 @@ pub enum Step {
     /// Start a new cluster with the readable jobs of the closed store.
     Salvage,
     /// Start a new cluster with the store as it is.
-    Found,
+    Bootstrap,
     /// Make the members of this other cluster stop.
     Displace(ClusterId),
 }
@@ -56,7 +56,7 @@ impl Situation<'_> {
             }
             (_, Some(other), _) if is_sound_voter(me) => self.beside(other),
             _ if is_sound_voter(me) => Step::Done,
-            (health, ..) if self.is_alone && health.needs_repair() => found(me),
+            (health, ..) if self.is_alone && health.needs_repair() => bootstrap(me),
             (_, _, None) => self.without_leader(me),
             // The damaged replicas are closed one by one, so that none acknowledges a job that the best one lacks.
             (_, _, Some(leader)) if !self.reports.iter().any(is_sound_voter) => match me.role {
@@ -90,7 +90,7 @@ impl Situation<'_> {
         }
         let is_empty = me.role != Role::Closed && me.holdings.is_none_or(|has| has.last.is_none());
         if self.new_cluster && self.accept_loss && !is_empty {
-            return found(me);
+            return bootstrap(me);
         }
         if let Some(Report { name, health, .. }) = self.reports.iter().find(|it| it.health.may_pass()) {
             let health = health.name();
@@ -115,10 +115,10 @@ impl Situation<'_> {
         if best.is_none() && has_silent && !self.accept_loss {
             return Step::Refuse("no replica that answers has jobs: bring the others back".into());
         }
-        // An empty replica founds no cluster beside a closed store.
+        // An empty replica bootstraps no cluster beside a closed store.
         let best = best.or_else(|| self.reports.iter().find(|it| it.role == Role::Closed)).unwrap_or(me);
         let reason = match (self.new_cluster, has_silent) {
-            (true, _) if best == me => return found(me),
+            (true, _) if best == me => return bootstrap(me),
             (true, _) if is_empty => "this replica has no jobs:",
             (true, _) => "another store is better. Add `--accept-loss` to go on with this one, or",
             (false, true) => "no replica leads. Bring back those that do not answer. If you cannot,",
@@ -128,11 +128,11 @@ impl Situation<'_> {
     }
 }
 
-fn found(me: &Report) -> Step {
+fn bootstrap(me: &Report) -> Step {
     match me.role {
         Role::Closed => Step::Salvage,
         _ if me.health.needs_repair() => Step::Close,
-        _ => Step::Found,
+        _ => Step::Bootstrap,
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
                         continue;
                     };
                     let named = named.parse().expect("a replica");
-                    assert!(matches!(step(&reports, named, true), Step::Found | Step::Salvage), "{reports:?}");
+                    assert!(matches!(step(&reports, named, true), Step::Bootstrap | Step::Salvage), "{reports:?}");
                     assert_eq!(matches!(step(&reports, 0, true), Step::Refuse(_)), named != 0, "{reports:?}");
                 }
             }
