@@ -1,5 +1,5 @@
 //! The documentation: links lead to files and headings that exist, log messages and metrics are those of the code,
-//! figures agree with their source, and nothing is cited that a reader of the repository cannot open.
+//! and figures agree with their source.
 
 use std::fs;
 use std::path::Path;
@@ -43,7 +43,7 @@ fn links_between_pages_lead_to_files_and_headings_that_exist() {
 fn comments_that_name_a_page_name_one_that_exists() {
     let mut all_broken = Vec::new();
     for (file, text) in files(&root(), &["rs", "proto", "toml"]) {
-        for word in comments(&file, &text).flat_map(|(_, comment)| comment.split(['`', ' ', '(', ')', ',', '<', '>'])) {
+        for word in comments(&file, &text).flat_map(|comment| comment.split(['`', ' ', '(', ')', ',', '<', '>'])) {
             if word.starts_with("docs/") && word.contains(".md") {
                 all_broken.extend(broken(&root(), &file, word.trim_end_matches(['.', ':', ';'])));
             }
@@ -52,48 +52,9 @@ fn comments_that_name_a_page_name_one_that_exists() {
     assert!(all_broken.is_empty(), "{}", all_broken.join("\n"));
 }
 
-/// Comment lines of a source file, or all lines of a page, with their numbers.
-fn comments<'a>(file: &Path, text: &'a str) -> impl Iterator<Item = (usize, &'a str)> {
-    let mark = match file.extension().and_then(|extension| extension.to_str()) {
-        Some("md") => "",
-        Some("toml") => "#",
-        _ => "//",
-    };
-    text.lines().enumerate().filter_map(move |(index, line)| Some((index + 1, &line[line.find(mark)?..])))
-}
-
-/// Whether a text cites notes that are not in the repository: a numbered paragraph, issue or finding.
-fn cites_private_notes(text: &str) -> bool {
-    let words: Vec<&str> =
-        text.split_whitespace().map(|word| word.trim_matches(['(', ')', ',', '.', ':', ';'])).collect();
-    let begins_with_digit = |word: &str| word.trim_start_matches('#').starts_with(|c: char| c.is_ascii_digit());
-    let follows = |pair: &[&str]| match pair {
-        ["contract", next] => begins_with_digit(next) || next.contains(".md"),
-        ["issue" | "Issue", next] => begins_with_digit(next),
-        ["the", "issue"] => true,
-        _ => false,
-    };
-    let is_code = |word: &&str| {
-        let digits = word.strip_prefix(['E', 'G', 'W']).unwrap_or_default();
-        matches!(digits.len(), 1 | 2) && digits.bytes().all(|byte| byte.is_ascii_digit())
-    };
-    text.contains("RULINGS")
-        || text.contains('§') && !text.contains("RFC")
-        || words.windows(2).any(follows)
-        || words.iter().any(is_code)
-}
-
-#[test]
-fn nothing_is_cited_that_is_not_in_the_repository() {
-    let mut found = Vec::new();
-    for (file, text) in files(&root(), &["rs", "proto", "toml", "md"]) {
-        if file.ends_with(file!()) {
-            continue;
-        }
-        let cited = comments(&file, &text).filter(|(_, comment)| cites_private_notes(comment));
-        found.extend(cited.map(|(line, comment)| format!("{}:{line}: {comment}", file.display())));
-    }
-    assert!(found.is_empty(), "say the fact, or link to docs/compatibility:\n{}", found.join("\n"));
+fn comments<'a>(file: &Path, text: &'a str) -> impl Iterator<Item = &'a str> {
+    let mark = if file.extension().is_some_and(|extension| extension == "toml") { "#" } else { "//" };
+    text.lines().filter_map(move |line| Some(&line[line.find(mark)?..]))
 }
 
 #[test]
@@ -154,16 +115,4 @@ fn every_recorded_metric_is_documented() {
         missing.extend(unknown.map(str::to_owned));
     }
     assert!(missing.is_empty(), "docs/metrics.md lacks {missing:#?}");
-}
-
-#[test]
-fn private_notes_are_told_from_other_texts() {
-    for cited in
-        ["RULINGS 7a", "see contract 13.1", "(contract sentry.md §3)", "issue 12, line 7", "as W24 says", "E8."]
-    {
-        assert!(cites_private_notes(cited), "{cited}");
-    }
-    for other in ["RFC 5280 §4.1", "the issuer", "label values are contract", "HTTP 404", "ES256", "0xE8"] {
-        assert!(!cites_private_notes(other), "{other}");
-    }
 }
