@@ -86,6 +86,8 @@ promises! {
         ACTORS_OF_1_16 = 3 * 20_000 + 10_000,
             "An upgrade replaces placement, and sidecars of 1.16 try its old addresses.",
             "Their actors wait";
+        /// Outside of this code: a leader of 1.18.3 finds a new pod only by DNS, which is cached for 30 s. Calls may
+        /// fail whenever one of its replicas stops, so the time from the first failure to the last includes pod starts.
         SCHEDULER_UPGRADED = 30_000 + 10_000,
             "You upgrade from an earlier release of this project.",
             "Jobs wait, and new ones may be refused, for";
