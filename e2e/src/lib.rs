@@ -7,7 +7,6 @@
 //! | | `traffic` | a load during faults, and the bounds by which it is judged |
 //! | | `compat` | older sidecars and changes of the control plane |
 //! | | `connections` | connections of a pod, to compare them with NetworkPolicies |
-//! | | `standalone` | daprd without Kubernetes |
 //!
 //! The tests are in `e2e/tests`. `programs` builds what they run, `cluster` starts the cluster, `quickstart` has the
 //! applications of most tests, and `bench` has the benchmarks.
@@ -17,7 +16,6 @@
 pub mod args;
 pub mod compat;
 pub mod connections;
-pub mod standalone;
 pub mod suite;
 pub mod traffic;
 pub mod trial;

@@ -4,19 +4,15 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use cluster::api_server::{Admin, ApiServer, LOOPBACK, Ports};
+use cluster::api_server::{Admin, LOOPBACK};
 use cluster::helm::NAMESPACE as CONTROL_PLANE;
-use cluster::processes::{Processes, StopOnDrop};
 use cluster::scrape::Scrape;
-use cluster::state::State;
+use cluster::temporary::TemporaryApiServer;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::Request;
-use programs::artifacts::ApiArtifacts;
-use programs::cache::Cache;
 use programs::command::output;
 use programs::ours::chart_folder;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
@@ -34,35 +30,28 @@ const AT_ONCE: usize = 64;
 pub struct Cluster {
     programs: Programs,
     client: kube::Client,
-    admin: Admin,
     /// Sends requests to the API server from its own thread. The thread with the simulated sidecars is busy with their
     /// events, so it would notice an answer too late.
     runtime: Runtime,
     /// Gives the measured services their certificates.
     pub sentry: Server,
-    _processes: StopOnDrop,
-    _folder: TempDir,
+    api: TemporaryApiServer,
 }
 
 impl Cluster {
     /// Starts everything except the measured services, and creates the namespaces of the applications.
     pub fn start(programs: &Programs) -> Result<Self> {
-        let artifacts = ApiArtifacts::install(&Cache::of_user()?)?;
-        let folder = tempfile::tempdir().context("make a folder for the API server")?;
-        let state = State::at(folder.path().into());
-        let processes = StopOnDrop(Processes::of_command(&state)?);
-        let [api, etcd, etcd_peers] = [(); 3].map(|()| testkit::free_port());
-        let admin = ApiServer::start(&artifacts, &processes.0, &state, Ports { api, etcd, etcd_peers })?.admin;
-        apply_crds(&admin)?;
+        let api = TemporaryApiServer::start(testkit::free_port)?;
+        apply_crds(&api.admin)?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let client = runtime.block_on(admin.connect())?;
+        let client = runtime.block_on(api.admin.connect())?;
         let command = ServerCommand::new(programs.path(Side::Ours, "sentry"))?;
         for object in system_objects(&format!("{LOOPBACK}:{}", command.ports.grpc)) {
             runtime.block_on(create(client.clone(), object))?;
         }
-        let sentry = as_sentry(command, &admin)?.start().context("start sentry")?;
+        let sentry = as_sentry(command, &api.admin)?.start().context("start sentry")?;
         let programs = programs.clone();
-        let cluster = Self { programs, client, admin, runtime, sentry, _processes: processes, _folder: folder };
+        let cluster = Self { programs, client, runtime, sentry, api };
         cluster.create_namespaces((0..pods::NAMESPACES).map(pods::namespace))?;
         Ok(cluster)
     }
@@ -115,7 +104,7 @@ impl Cluster {
 
     /// A sentry to measure, besides the one that the cluster has.
     pub fn sentry(&self, side: Side) -> Result<ServerCommand> {
-        as_sentry(ServerCommand::new(self.programs.path(side, "sentry"))?, &self.admin)
+        as_sentry(ServerCommand::new(self.programs.path(side, "sentry"))?, &self.api.admin)
     }
 
     pub fn operator(&self, side: Side) -> Result<ServerCommand> {
@@ -143,7 +132,7 @@ impl Cluster {
     pub fn service(&self, side: Side, name: &str) -> Result<ServerCommand> {
         let (command, pod) = (ServerCommand::new(self.programs.path(side, name))?, format!("dapr-{name}"));
         let token = command.write("token", &self.token(CONTROL_PLANE, &pod, &pod)?)?;
-        Ok(in_pod(command, &self.admin).variable("DAPR_SENTRY_TOKEN_FILE", &token))
+        Ok(in_pod(command, &self.api.admin).variable("DAPR_SENTRY_TOKEN_FILE", &token))
     }
 }
 

@@ -37,7 +37,7 @@ impl Ports {
     /// Default ports of Kubernetes and etcd.
     pub const USUAL: Self = Self { api: API_PORT, etcd: 2379, etcd_peers: 2380 };
 
-    fn server(self) -> String {
+    pub(crate) fn server(self) -> String {
         format!("https://{LOOPBACK}:{}", self.api)
     }
 }

@@ -11,6 +11,7 @@
 //! | | `cilium` | installs Cilium, confined to the nodes |
 //! | | `netns`, `kernel` | the network of Podman; the settings that nodes change |
 //! | without pods | `without_node`, `api_server`, `pki` | an API server as a plain process, and its certificates |
+//! | | `temporary`, `standalone` | an API server for one test or benchmark; daprd without Kubernetes |
 //! | | `processes`, `process` | long-running programs; identity and signals of a process |
 //! | control plane | `installation`, `helm`, `control_plane_images` | installs it; the chart; its images |
 //! | | `control_plane_processes` | its services as plain processes, if there are no pods |
@@ -57,8 +58,10 @@ pub mod processes;
 pub mod reset;
 mod running;
 pub mod scrape;
+pub mod standalone;
 pub mod state;
 pub mod stuck;
+pub mod temporary;
 pub mod up;
 mod wait;
 pub mod without_node;

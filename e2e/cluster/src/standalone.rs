@@ -3,7 +3,25 @@
 use std::net::SocketAddrV4;
 use std::path::Path;
 
-use cluster::processes::Program;
+use serde_json::json;
+
+use crate::processes::Program;
+
+/// Prepares a folder for sidecars that call each other. An app id is the last part of its sidecar's loopback address.
+pub fn configure_mesh(folder: &Path, certificate_ttl: &str) -> std::io::Result<()> {
+    let names = json!({"template": "127.0.0.{{.ID}}:{{.Port}}"});
+    let configuration = json!({
+        "apiVersion": "dapr.io/v1alpha1",
+        "kind": "Configuration",
+        "metadata": {"name": "standalone"},
+        "spec": {
+            "mtls": {"enabled": true, "workloadCertTTL": certificate_ttl, "allowedClockSkew": "2s"},
+            "nameResolution": {"component": "kubernetes", "version": "v1", "configuration": names},
+        },
+    });
+    std::fs::create_dir(folder.join("resources"))?;
+    std::fs::write(folder.join("configuration.yaml"), configuration.to_string())
+}
 
 #[derive(Debug)]
 pub struct StandaloneSidecar<'a> {
@@ -24,6 +42,7 @@ impl StandaloneSidecar<'_> {
     pub fn program(&self, name: &str, daprd: &Path) -> Program {
         Program::new(name, daprd)
             .env("DAPR_TRUST_ANCHORS", self.trust_anchors)
+            .env("DAPR_HOST_IP", "127.0.0.1")
             .env("NAMESPACE", "default")
             .env("DAPR_CONTROLPLANE_NAMESPACE", "default")
             .args([

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster::processes::{Processes, Program, StopOnDrop};
+use cluster::standalone::{StandaloneSidecar, configure_mesh};
 use cluster::state::State;
 use cluster::{http, wait_until};
 use e2e::compat::app_group::RELEASES;
-use e2e::standalone::StandaloneSidecar;
 use programs::cache::Cache;
 use programs::progress::say;
 use programs::samples;
@@ -31,18 +31,6 @@ const READY: Duration = Duration::from_mins(1);
 const RENEWED: Duration = Duration::from_secs(25);
 const PAUSE: Duration = Duration::from_millis(200);
 const SETTLE: &str = "--root-rotation-settle=5s";
-/// The app id is the last part of the sidecar's loopback address.
-const CONFIGURATION: &str = r#"
-apiVersion: dapr.io/v1alpha1
-kind: Configuration
-metadata: { name: standalone }
-spec:
-  mtls: { enabled: true, workloadCertTTL: 30s, allowedClockSkew: 2s }
-  nameResolution:
-    component: kubernetes
-    version: v1
-    configuration: { template: "127.0.0.{{.ID}}:{{.Port}}" }
-"#;
 
 /// The programs and the ports that they have in common.
 struct Mesh {
@@ -96,10 +84,8 @@ impl Mesh {
         let sidecars = RELEASES.map(|release| Ok((release, release.build(&cache, Part::Daprd)?.join("daprd"))));
         let folder = tempfile::tempdir()?;
         let root = folder.path().to_owned();
-        for name in ["credentials", "resources"] {
-            std::fs::create_dir(root.join(name))?;
-        }
-        std::fs::write(root.join("configuration.yaml"), CONFIGURATION)?;
+        std::fs::create_dir(root.join("credentials"))?;
+        configure_mesh(&root, "30s")?;
         let processes = Processes::of(&State::at(root.clone()))?;
         Ok(Self {
             _stop: StopOnDrop(processes.clone()),

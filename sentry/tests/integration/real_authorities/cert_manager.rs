@@ -19,8 +19,8 @@ const APPROVER: &str = "certificaterequests-approver";
 
 fn controllers(kubernetes: &Kubernetes, names: &[&str]) -> Process {
     let mut program = Command::new(modules::cert_manager(&Cache::of_user().unwrap()).unwrap());
-    program.env_clear().env("KUBECONFIG", &kubernetes.admin.kubeconfig).args(names);
-    Process::start(&mut program, &kubernetes.state.folder("cert-manager").unwrap())
+    program.env_clear().env("KUBECONFIG", &kubernetes.api.admin.kubeconfig).args(names);
+    Process::start(&mut program, &kubernetes.api.state.folder("cert-manager").unwrap())
 }
 
 fn set_condition(kubernetes: &Kubernetes, object: &str, kind: &str) {
@@ -40,7 +40,7 @@ fn install(kubernetes: &Kubernetes, ca: &Ca) {
     let spec = json!({"ca": {"secretName": "dapr-root"}});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": pair});
     let issuer = json!({"apiVersion": "cert-manager.io/v1", "kind": "Issuer", "metadata": metadata, "spec": spec});
-    kubernetes.admin.apply(&json!({"apiVersion": "v1", "kind": "List", "items": [secret, issuer]})).unwrap();
+    kubernetes.api.admin.apply(&json!({"apiVersion": "v1", "kind": "List", "items": [secret, issuer]})).unwrap();
     set_condition(kubernetes, "issuer/dapr-root", "Ready");
 }
 
@@ -65,7 +65,7 @@ async fn one_request_waits_for_its_approval_and_then_moves_the_root() {
     let uid = || kubernetes.get(&[REQUEST])["metadata"]["uid"].clone();
     let first = uid();
     let approve = ["auth", "can-i", "--as=system:serviceaccount:dapr-system:dapr-sentry", "--namespace", NAMESPACE];
-    let may = |what: &[&str]| succeeds(kubernetes.admin.kubectl().args(approve).args(what));
+    let may = |what: &[&str]| succeeds(kubernetes.api.admin.kubectl().args(approve).args(what));
     assert!(may(&["get", REQUEST]) && !may(&["update", REQUEST, "--subresource=status"]));
     set_condition(&kubernetes, REQUEST, "Denied");
     println!("{}", dapr.event("IssuerNotRenewed", "was denied").await);

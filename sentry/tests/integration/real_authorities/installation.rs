@@ -4,10 +4,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use cluster::api_server::{Admin, ApiServer, Ports};
-use cluster::processes::{Processes, StopOnDrop};
-use cluster::state::State;
-use programs::artifacts::ApiArtifacts;
+use cluster::temporary::TemporaryApiServer;
 use programs::cache::Cache;
 use programs::command::output;
 use programs::ours::chart_folder;
@@ -23,32 +20,19 @@ use crate::support::process::{Sentry, Start};
 use crate::support::{certificates, request};
 
 pub struct Kubernetes {
-    _stop: StopOnDrop,
-    pub admin: Admin,
-    pub address: String,
-    /// PEM of the authority of its TLS certificate.
-    pub ca: String,
-    pub state: State,
-    _folder: tempfile::TempDir,
+    pub api: TemporaryApiServer,
 }
 
 impl Kubernetes {
     pub fn start() -> Self {
-        let (folder, artifacts) =
-            (tempfile::tempdir().unwrap(), ApiArtifacts::install(&Cache::of_user().unwrap()).unwrap());
-        let state = State::at(folder.path().to_owned());
-        let processes = Processes::of_command(&state).unwrap();
-        let stop = StopOnDrop(processes.clone());
-        let ports = Ports { api: free_port(), etcd: free_port(), etcd_peers: free_port() };
-        let api = ApiServer::start(&artifacts, &processes, &state, ports).unwrap();
-        let (admin, ca) = (api.admin.clone(), api.authority.certificate().to_owned());
-        admin.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).unwrap();
-        Self { _stop: stop, admin, address: format!("https://127.0.0.1:{}", ports.api), ca, state, _folder: folder }
+        let api = TemporaryApiServer::start(free_port).unwrap();
+        api.admin.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).unwrap();
+        Self { api }
     }
 
     /// In the namespace of the control plane.
     pub fn kubectl(&self, args: &[&str]) -> String {
-        output(self.admin.kubectl().args(["--namespace", NAMESPACE]).args(args)).unwrap()
+        output(self.api.admin.kubectl().args(["--namespace", NAMESPACE]).args(args)).unwrap()
     }
 
     pub fn get(&self, args: &[&str]) -> Value {
@@ -60,7 +44,7 @@ impl Kubernetes {
     }
 
     pub fn define(&self, definition: &std::path::Path) {
-        self.admin.apply(&std::fs::read_to_string(definition).unwrap()).unwrap();
+        self.api.admin.apply(&std::fs::read_to_string(definition).unwrap()).unwrap();
         self.kubectl(&["wait", "--for=condition=Established", "--all", "customresourcedefinitions"]);
     }
 }
@@ -77,7 +61,7 @@ impl<'a> Installation<'a> {
 
     /// Applies the objects that sentry needs, and returns its Deployment.
     pub fn upgrade(&self, values: &Value) -> Value {
-        let file = self.kubernetes.state.write("values.json", values.to_string()).unwrap();
+        let file = self.kubernetes.api.state.write("values.json", values.to_string()).unwrap();
         let mut helm = Command::new(programs::conda::HELM.install(&Cache::of_user().unwrap()).unwrap().join("helm"));
         helm.args(["template", "--kube-version=1.34.0", "dapr"]).arg(chart_folder()).args(["--namespace", NAMESPACE]);
         helm.args(["--set", "global.hardened=true,global.mtls.workloadCertTTL=30s,global.mtls.allowedClockSkew=10s"]);
@@ -88,13 +72,14 @@ impl<'a> Installation<'a> {
             object["kind"] == "ServiceAccount" || names.iter().any(|name| object["metadata"]["name"] == *name)
         };
         let objects: Vec<Value> = documents.filter(is_needed).collect();
-        self.kubernetes.admin.apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects})).unwrap();
+        self.kubernetes.api.admin.apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects})).unwrap();
         objects.into_iter().find(|object| object["kind"] == "Deployment").unwrap()
     }
 
     /// A replica, with what a kubelet would give it.
     pub fn sentry(&self, deployment: &Value) -> Start {
-        let (pod, Kubernetes { address, state, .. }) = (&deployment["spec"]["template"]["spec"], self.kubernetes);
+        let (pod, TemporaryApiServer { address, state, .. }) =
+            (&deployment["spec"]["template"]["spec"], &self.kubernetes.api);
         let mut start = Start::standalone();
         start.flags = serde_json::from_value(pod["containers"][0]["args"].clone()).unwrap();
         for variable in pod["containers"][0]["env"].as_array().unwrap() {
@@ -152,6 +137,7 @@ impl<'a> Installation<'a> {
         let spec = json!({"serviceAccountName": "dapr-placement", "containers": [{"name": "daprd", "image": "d", "env": env}]});
         self.kubernetes.kubectl(&["delete", "pod", "cart", "--ignore-not-found"]);
         self.kubernetes
+            .api
             .admin
             .apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
             .unwrap();

@@ -1,10 +1,12 @@
 //! Real sidecars call each other while sentry, in standalone mode, moves between roots. A connection is verified only
 //! when it begins, so new sidecars join after each change.
 
+use std::net::SocketAddrV4;
 use std::path::PathBuf;
 use std::process::Command;
 
 use axum::Router;
+use cluster::standalone::{StandaloneSidecar, configure_mesh};
 use programs::cache::Cache;
 use programs::upstream::{Part, Release, V1_16, V1_17, V1_18};
 use serde_json::json;
@@ -17,15 +19,6 @@ use super::installation::{Installation, Kubernetes};
 use super::openbao::OpenBao;
 use super::{manual, until};
 
-/// The app id is the last part of the sidecar's loopback address.
-const CONFIGURATION: &str = r#"
-apiVersion: dapr.io/v1alpha1
-kind: Configuration
-metadata: {name: standalone}
-spec:
-  mtls: {enabled: true, workloadCertTTL: 20s, allowedClockSkew: 2s}
-  nameResolution: {component: kubernetes, version: v1, configuration: {template: "127.0.0.{{.ID}}:{{.Port}}"}}
-"#;
 /// Puts an intermediate into the mount `dapr-pki`, below an RSA root in another mount.
 const INTERMEDIATE: &str = r"
 bao secrets move dapr-pki unused
@@ -62,7 +55,7 @@ impl Mesh {
         let router = Router::new().route("/ping", axum::routing::get(async || "pong"));
         let mut application = JoinSet::new();
         application.spawn(async move { axum::serve(listener, router).await.unwrap() });
-        std::fs::write(folder.path().join("configuration.yaml"), CONFIGURATION).unwrap();
+        configure_mesh(folder.path(), "20s").unwrap();
         Self { sentry: None, sidecars: Vec::new(), last_id: 1, calls: 0, ports, _application: application, folder }
     }
 
@@ -104,25 +97,20 @@ impl Mesh {
         for release in releases {
             self.last_id += 1;
             let (id, http, [sentry, application, internal]) = (self.last_id, free_port(), self.ports);
-            let mut daprd = Command::new(release.build(&Cache::of_user().unwrap(), Part::Daprd).unwrap().join("daprd"));
-            daprd
-                .env_clear()
-                .current_dir(self.folder.path())
-                .env("HOME", self.folder.path())
-                .env("DAPR_HOST_IP", "127.0.0.1");
-            daprd.envs([
-                ("DAPR_TRUST_ANCHORS", anchors),
-                ("NAMESPACE", "default"),
-                ("DAPR_CONTROLPLANE_NAMESPACE", "default"),
-            ]);
-            let flags = format!(
-                "--app-id={id} --app-port={application} --enable-mtls --sentry-address=127.0.0.1:{sentry} \
-                 --config=configuration.yaml --dapr-listen-addresses=127.0.0.1 --dapr-http-port={http} --dapr-grpc-port={} \
-                 --dapr-internal-grpc-listen-address=127.0.0.{id} --dapr-internal-grpc-port={internal} \
-                 --enable-metrics=false --placement-host-address= --scheduler-host-address=",
-                free_port()
-            );
-            let mut process = Process::start(daprd.args(flags.split(' ')), &self.subfolder(&id.to_string()));
+            let sidecar = StandaloneSidecar {
+                app_id: &id.to_string(),
+                trust_anchors: anchors,
+                folder: self.folder.path(),
+                sentry_port: sentry,
+                http_port: http,
+                grpc_port: free_port(),
+                internal: SocketAddrV4::new([127, 0, 0, id].into(), internal),
+            };
+            let path = release.build(&Cache::of_user().unwrap(), Part::Daprd).unwrap().join("daprd");
+            let (program, mut daprd) = (sidecar.program("daprd", &path), Command::new(&path));
+            daprd.env_clear().envs(program.env).env("HOME", self.folder.path());
+            daprd.args(program.args).arg(format!("--app-port={application}"));
+            let mut process = Process::start(&mut daprd, &self.subfolder(&id.to_string()));
             until(&format!("daprd {} is ready", release.version), async || {
                 assert!(process.is_running(), "{}", process.log());
                 matches!(get(http, "/v1.0/healthz", &[]).await, Ok((204, ..)))
@@ -196,7 +184,7 @@ async fn no_call_fails_in_a_move_to_openbao_to_another_root_and_back() {
     let kubernetes = Kubernetes::start();
     Installation::new(&kubernetes).upgrade(&json!({}));
     let (bao, mut mesh) = (OpenBao::start(&kubernetes), Mesh::new().await);
-    let token = kubernetes.state.write("token", kubernetes.token("dapr-sentry", &["--audience=openbao"])).unwrap();
+    let token = kubernetes.api.state.write("token", kubernetes.token("dapr-sentry", &["--audience=openbao"])).unwrap();
     let below = |root: &str| {
         [
             format!("--external-trust-anchors={root}"),
