@@ -1,4 +1,4 @@
-# Values of Cilium's chart. `e2e/cluster/src/cilium.rs` adds the API server's address, and confines the agent.
+# Values of Cilium's chart. `e2e/cluster/src/kind/cilium.rs` adds the API server's address, and confines the agent.
 kubeProxyReplacement: true
 k8sServicePort: 6443
 ipam: { mode: kubernetes }

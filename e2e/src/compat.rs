@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
-use cluster::helm::{RELEASE, acceptance_values};
+use cluster::control_plane::helm::{RELEASE, acceptance_values};
+use cluster::control_plane::installation;
 use cluster::options::Up;
-use cluster::{Cluster, control_plane, installation, wait_for};
+use cluster::{Cluster, control_plane, wait_for};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use programs::command::output;

@@ -28,9 +28,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use cluster::engine::Choice;
+use cluster::kind::engine::Choice;
+use cluster::kind::pause;
 use cluster::lock::{ClusterLock, LOCK_IS_HELD};
-use cluster::pause;
 use programs::cache::Cache;
 use programs::ours::{self, PROGRAMS_VARIABLE};
 use programs::progress::{self, ELAPSED_VARIABLE, finished, in_turns, say};

@@ -1,4 +1,10 @@
 //! The API server with etcd and the controllers, as plain processes on loopback.
+//!
+//! This directory has its certificates, and the two kinds of clusters that consist of it alone.
+
+pub mod pki;
+pub mod temporary;
+pub mod without_node;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -11,8 +17,8 @@ use programs::artifacts::ApiArtifacts;
 use programs::command::{output_with_input, succeeds};
 use programs::progress::say;
 
-use crate::engine::without_proxy;
-use crate::pki::{Authority, Role, Signed, service_account_key};
+use crate::api_server::pki::{Authority, Role, Signed, service_account_key};
+use crate::kind::engine::without_proxy;
 use crate::processes::{Processes, Program};
 use crate::state::State;
 

@@ -10,13 +10,14 @@ use anyhow::{Context, Result};
 use programs::progress::{say, side_by_side, step};
 use rustix::mount::{UnmountFlags, unmount};
 
-use crate::engine::{self, Choice, Engine, PODMAN_FOLDER};
+use crate::kind;
+use crate::kind::engine::{self, Choice, Engine, PODMAN_FOLDER};
+use crate::kind::{kernel, netns};
 use crate::mode::Provider;
 use crate::nodes::Nodes;
 use crate::process::{Identity, find};
 use crate::processes::Processes;
 use crate::state::State;
-use crate::{kernel, kind, netns};
 
 /// These plain processes are stopped after all others, in this order.
 const LAST: [&str; 3] = ["kube-controller-manager", "kube-apiserver", "etcd"];

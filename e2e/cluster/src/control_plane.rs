@@ -1,4 +1,11 @@
 //! The running pods of the control plane: version, age, memory and metrics.
+//!
+//! This directory installs it, as pods or as plain processes.
+
+pub mod helm;
+pub mod images;
+pub mod installation;
+pub mod without_pods;
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,7 +17,7 @@ use crate::access::{Access, Port};
 use crate::process::{in_cgroup, status_kib};
 use crate::scrape::Scrape;
 
-pub use crate::helm::NAMESPACE;
+pub use crate::control_plane::helm::NAMESPACE;
 
 /// Port of `/metrics` in each pod.
 pub const METRICS_PORT: u16 = 9090;

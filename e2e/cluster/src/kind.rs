@@ -1,4 +1,17 @@
 //! Creates and deletes the kind cluster: one control-plane node and two workers.
+//!
+//! This directory has the machine's side of the nodes, and what is installed on them before the control plane.
+
+pub mod addons;
+pub mod backends;
+pub mod cilium;
+pub mod credentials;
+pub mod engine;
+pub mod kernel;
+pub mod loaded_images;
+pub mod netns;
+pub mod network_policies;
+pub mod pause;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,11 +24,10 @@ use programs::parts::Parts;
 use programs::progress::{say, step};
 use serde_json::{Value, json};
 
-use crate::engine::{self, Engine, PODMAN_FOLDER, PROVIDER_VARIABLE};
+use crate::kind::engine::{Engine, PODMAN_FOLDER, PROVIDER_VARIABLE};
 use crate::mode::{Cni, IpFamily, Platform, Provider};
 use crate::nodes::{self, AUDIT_LOG};
 use crate::state::State;
-use crate::{kernel, netns};
 
 /// Name of the cluster and of its network.
 pub const NAME: &str = "dapr-e2e";

@@ -9,9 +9,9 @@ use anyhow::{Context, Result};
 use programs::command::output;
 use programs::progress::{say, side_by_side};
 
-use crate::engine::Engine;
+use crate::kind::engine::Engine;
+use crate::kind::netns;
 use crate::mode::Provider;
-use crate::netns;
 
 /// Also runs the backends.
 pub const CONTROL_PLANE: &str = "dapr-e2e-control-plane";

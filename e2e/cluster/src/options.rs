@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use programs::upstream::{Release, V1_17, V1_18, V1_19};
 
-use crate::engine::{self, Choice};
+use crate::kind::engine::{self, Choice};
 use crate::mode::{Mode, Platform};
 
 #[derive(Debug, Clone, Default, Args)]

@@ -7,11 +7,12 @@ use programs::ours::chart_folder;
 use programs::progress::{side_by_side, step};
 use serde_json::{Value, json};
 
-use crate::backends::APPLICATION_NAMESPACE;
-use crate::helm::NAMESPACE;
+use crate::control_plane::helm::NAMESPACE;
+use crate::kind::backends::APPLICATION_NAMESPACE;
+use crate::kind::{addons, backends, network_policies};
 use crate::mode::Mode;
 use crate::state::State;
-use crate::{Cluster, addons, all_at_once, backends, network_policies, nodes};
+use crate::{Cluster, all_at_once, nodes};
 
 /// Key of a label on the namespaces and cluster-wide objects that tests create.
 pub const OF_A_TEST: &str = "e2e.dapr.io/test";

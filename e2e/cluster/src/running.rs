@@ -9,10 +9,10 @@ use programs::images::Image;
 use programs::registry::Loadable;
 
 use crate::api_server::Admin;
-use crate::credentials::Credentials;
-use crate::engine::Engine;
-use crate::helm;
-use crate::loaded_images::{self, Before};
+use crate::control_plane::helm;
+use crate::kind::credentials::Credentials;
+use crate::kind::engine::Engine;
+use crate::kind::loaded_images::{self, Before};
 use crate::mode::Mode;
 use crate::nodes::{self, Nodes};
 use crate::process::{Identity, in_cgroup};

@@ -11,8 +11,9 @@ use programs::command::logged_while;
 use programs::progress::say;
 use programs::retry::Permanent;
 
+use crate::Cluster;
+use crate::kind::loaded_images;
 use crate::pods::{container_statuses, is_ready};
-use crate::{Cluster, loaded_images};
 
 const LOOK_EVERY: Duration = Duration::from_secs(20);
 const LACKS_IMAGE: [&str; 4] = ["ErrImageNeverPull", "ErrImagePull", "ImagePullBackOff", "InvalidImageName"];

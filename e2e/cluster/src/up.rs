@@ -15,17 +15,18 @@ use programs::registry::Registries;
 use programs::retry::retried;
 use programs::upstream::V1_19;
 
-use crate::api_server::Admin;
-use crate::control_plane_images::Binaries;
-use crate::engine::{Choice, Engine};
-use crate::installation::{install_control_plane, write_sidecar_values};
+use crate::api_server::{Admin, without_node};
+use crate::control_plane::images::Binaries;
+use crate::control_plane::installation::{install_control_plane, write_sidecar_values};
+use crate::kind::engine::{Choice, Engine};
+use crate::kind::{addons, backends, cilium, netns, pause};
 use crate::lock::ClusterLock;
 use crate::mode::{Cni, IpFamily, Mode, Platform, Provider};
 use crate::nodes::{self, Nodes};
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::state::{ClusterRecord, State};
-use crate::{Cluster, addons, backends, cilium, cleanup, kind, netns, pause, reset, wait_until, without_node};
+use crate::{Cluster, cleanup, kind, reset, wait_until};
 
 /// Exists in the state folder until the add-ons of a new cluster are configured.
 const LACKS_ADDONS: &str = "lacks-addons";

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-pub use cluster::backends::APPLICATION_NAMESPACE as NAMESPACE;
+pub use cluster::kind::backends::APPLICATION_NAMESPACE as NAMESPACE;
 
 /// The applications with their number of pods.
 pub const APPLICATIONS: [(&str, usize); 3] = [("order-processor", 2), ("payment-service", 1), ("order-service", 1)];

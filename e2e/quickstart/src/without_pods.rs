@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster::control_plane_processes::scrape;
+use cluster::control_plane::without_pods::scrape;
 use cluster::{Cluster, wait_until};
 use programs::progress::heading;
 use programs::retry::retried;

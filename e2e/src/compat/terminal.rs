@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE, RELEASE, sidecar_values};
+use cluster::control_plane::helm::{NAMESPACE, RELEASE, sidecar_values};
 use cluster::{Cluster, kind};
 use programs::cache::Cache;
 use programs::command::output;

@@ -5,7 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use cluster::{Cluster, network_policies, nodes};
+use cluster::kind::network_policies;
+use cluster::{Cluster, nodes};
 use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
 use programs::conda::{COSIGN, CRANE, ETCD, HELM, HELM_4, PROMETHEUS};

@@ -5,10 +5,11 @@ use std::path::Path;
 
 use anyhow::Result;
 use cluster::access::Access;
-use cluster::helm::{NAMESPACE, acceptance_values};
+use cluster::control_plane::helm::{NAMESPACE, acceptance_values};
+use cluster::control_plane::installation;
 use cluster::lock::ClusterLock;
 use cluster::options::Up;
-use cluster::{Cluster, cleanup, evidence, installation, reset, up};
+use cluster::{Cluster, cleanup, evidence, reset, up};
 use programs::progress::{say, step};
 
 use super::needs::{Bed, Needs, Outcome, Test};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster::helm::{NAMESPACE, RELEASE};
+use cluster::control_plane::helm::{NAMESPACE, RELEASE};
 use cluster::wait_for;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};

@@ -9,7 +9,7 @@ use axum::Json;
 use axum::http::{HeaderMap, Uri};
 use axum::serve::Listener;
 use bytes::Bytes;
-use cluster::pki::Signed;
+use cluster::api_server::pki::Signed;
 use rustls::ServerConfig;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};

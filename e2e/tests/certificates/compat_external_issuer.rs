@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT};
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT};
 use cluster::nodes::CONTROL_PLANE;
 use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::{self, Bundle};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster::helm::NAMESPACE as SYSTEM;
+use cluster::control_plane::helm::NAMESPACE as SYSTEM;
 use cluster::options::Up;
 use cluster::wait_for;
 use e2e::compat::bundle::{self, Bundle};

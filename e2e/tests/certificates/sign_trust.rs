@@ -3,7 +3,7 @@
 
 use anyhow::{Result, ensure};
 use cluster::access::Access;
-use cluster::helm::RELEASE;
+use cluster::control_plane::helm::RELEASE;
 use cluster::{Cluster, control_plane};
 use e2e::compat::bundle::{Bundle, anchors_of, published};
 use e2e::trial::{App, with_namespace};

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT, sidecar_values};
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT, sidecar_values};
 use cluster::options::{ControlPlane, Up};
 use cluster::wait_for;
 use e2e::compat::{change_control_plane, values_file};
@@ -32,8 +32,10 @@ const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Replaces all pods of the chart.
 fn deploy(trial: &Trial, timeout: &str) -> Result<()> {
-    let mut helm =
-        cluster::helm::command(&HELM_4.install(&Cache::of_user()?)?.join("helm"), trial.cluster.kubeconfig());
+    let mut helm = cluster::control_plane::helm::command(
+        &HELM_4.install(&Cache::of_user()?)?.join("helm"),
+        trial.cluster.kubeconfig(),
+    );
     helm.args(["upgrade", "--install", "shop", CHART, "--namespace", trial.namespace, "--wait", "--timeout", timeout]);
     output(helm.arg(format!("--set=daprd={}", V1_18.sidecar_image_name()))).map(drop)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::NAMESPACE as SYSTEM;
+use cluster::control_plane::helm::NAMESPACE as SYSTEM;
 use cluster::nodes::{ALL, CONTROL_PLANE};
 use cluster::pods::restarts;
 use cluster::wait_for;

@@ -5,8 +5,8 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cluster::control_plane::helm::RELEASE;
 use cluster::control_plane::{NAMESPACE as SYSTEM, SERVICES};
-use cluster::helm::RELEASE;
 use cluster::mode::{Cni, IpFamily, Platform};
 use cluster::{Cluster, nodes, wait_for};
 use e2e::compat::replicas::fault_of_replacing;

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use cluster::Cluster;
-use cluster::helm::{self, NAMESPACE, RELEASE, WAIT, acceptance_values};
+use cluster::control_plane::helm::{self, NAMESPACE, RELEASE, WAIT, acceptance_values};
 use e2e::compat::applying_again_changes_nothing;
 use programs::cache::Cache;
 use programs::command::output;

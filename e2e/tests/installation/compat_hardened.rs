@@ -5,7 +5,7 @@
 use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT, chart};
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT, chart};
 use cluster::options::Up;
 use cluster::{Cluster, control_plane, nodes};
 use e2e::compat::pages::SECURITY;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use cluster::access::Access;
-use cluster::helm::{RELEASE, acceptance_values};
+use cluster::control_plane::helm::{RELEASE, acceptance_values};
 use cluster::{Cluster, control_plane, http, wait_for};
 use e2e::compat::restart_applications;
 use e2e::traffic::calls::Caller;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
 use cluster::control_plane::NAMESPACE as SYSTEM;
-use cluster::helm::acceptance_values_with;
+use cluster::control_plane::helm::acceptance_values_with;
 use cluster::options::Up;
 use cluster::{Cluster, wait_for};
 use e2e::compat::{change_control_plane, restart_applications, values_file};

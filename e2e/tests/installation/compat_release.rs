@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, acceptance_values};
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, acceptance_values};
 use cluster::options::Up;
 use cluster::processes::{Processes, Program, StopOnDrop};
 use cluster::state::State;

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::Cluster;
-use cluster::helm::NAMESPACE;
+use cluster::control_plane::helm::NAMESPACE;
 use cluster::nodes::{AUDIT_LOG, CONTROL_PLANE};
-use cluster::wait_for;
+use cluster::{Cluster, wait_for};
 use e2e::compat::bundle;
 use e2e::compat::replicas::{self, SCHEDULER};
 use e2e::traffic::jobs::JobApp;

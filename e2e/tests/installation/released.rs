@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
-use cluster::helm::NAMESPACE as SYSTEM;
-use cluster::loaded_images::IMAGES_FILE;
+use cluster::control_plane::helm::NAMESPACE as SYSTEM;
+use cluster::kind::loaded_images::IMAGES_FILE;
 use e2e::compat::terminal::Terminal;
 use release::image_archives::{Images, write_images};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, ensure};
+use cluster::Cluster;
 use cluster::access::Access;
-use cluster::control_plane::{self, HEALTH_PORT};
-use cluster::{Cluster, helm};
+use cluster::control_plane::{self, HEALTH_PORT, helm};
 use e2e::connections::{self, Direction, Flow};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;

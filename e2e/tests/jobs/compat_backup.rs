@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
-use cluster::helm::NAMESPACE;
+use cluster::control_plane::helm::NAMESPACE;
 use cluster::{Cluster, wait_for};
 use e2e::compat;
 use e2e::traffic::Traffic;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::control_plane::NAMESPACE;
-use cluster::helm::acceptance_values_with;
+use cluster::control_plane::helm::acceptance_values_with;
 use cluster::options::Up;
 use cluster::wait_for;
 use e2e::compat;

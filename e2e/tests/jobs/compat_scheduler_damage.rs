@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Answer, Port};
+use cluster::control_plane::helm::acceptance_values;
 use cluster::control_plane::{HEALTH_PORT, NAMESPACE};
-use cluster::helm::acceptance_values;
 use cluster::options::Up;
 use cluster::pods::{is_ready, restarts};
 use cluster::process::Suspended;

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use axum::extract::{self, DefaultBodyLimit};
 use axum::routing::post;
 use bytes::Bytes;
-use cluster::helm::SCHEDULER_VARIABLE;
+use cluster::control_plane::helm::SCHEDULER_VARIABLE;
 use cluster::http::{self, Answer};
 use cluster::process::Suspended;
 use cluster::processes::{Processes, Program, StopOnDrop};

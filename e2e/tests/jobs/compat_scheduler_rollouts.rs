@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
-use cluster::helm::NAMESPACE;
+use cluster::control_plane::helm::NAMESPACE;
 use e2e::compat::{self};
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use cluster::helm::NAMESPACE;
+use cluster::control_plane::helm::NAMESPACE;
 use cluster::{Cluster, wait_for};
 use e2e::compat::{self, SENTRY, bundle};
 use e2e::trial::objects::component;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cluster::pki::Authority;
+use cluster::api_server::pki::Authority;
 use cluster::wait_for;
 use e2e::trial::objects::component;
 use e2e::trial::{App, Peer, Received, Sidecar, Trial, with_namespace};

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, SCHEDULER_VARIABLE, WAIT, sidecar_values};
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, SCHEDULER_VARIABLE, WAIT, sidecar_values};
 use cluster::options::{ControlPlane, Up};
 use cluster::{Cluster, stuck, wait_for};
 use e2e::compat;
@@ -101,7 +101,10 @@ impl Change {
     fn make(self, cluster: &Cluster, installed: Installed, values: &Path) -> Result<()> {
         let (mut helm, chart) = (cluster.helm(), chart_folder());
         if let Self::SchedulerPlaces(_) = self {
-            helm = cluster::helm::command(&HELM_4.install(&Cache::of_user()?)?.join("helm"), cluster.kubeconfig());
+            helm = cluster::control_plane::helm::command(
+                &HELM_4.install(&Cache::of_user()?)?.join("helm"),
+                cluster.kubeconfig(),
+            );
         }
         match self {
             Self::Rollback => helm.args(["rollback", RELEASE]),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::Port;
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE};
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE};
 use cluster::options::ControlPlane;
 use cluster::wait_for;
 use e2e::compat::control_plane_is_rolled_out;

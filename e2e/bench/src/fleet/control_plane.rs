@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use cluster::helm::NAMESPACE;
+use cluster::control_plane::helm::NAMESPACE;
 use cluster::http;
 use cluster::scrape::Scrape;
 use release::image::variables_of;

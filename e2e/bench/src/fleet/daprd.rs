@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use cluster::helm::NAMESPACE as CONTROL_PLANE;
+use cluster::control_plane::helm::NAMESPACE as CONTROL_PLANE;
 use programs::progress::say;
 use serde_json::json;
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, acceptance_values, sidecar_values};
-use cluster::installation::load_control_plane;
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, acceptance_values, sidecar_values};
+use cluster::control_plane::installation::load_control_plane;
 use cluster::manifests::objects;
 use cluster::options::{ControlPlane, Up};
 use cluster::{Cluster, reset};

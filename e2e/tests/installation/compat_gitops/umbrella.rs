@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::helm::{NAMESPACE as SYSTEM, RELEASE, sidecar_values};
+use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, sidecar_values};
 use cluster::manifests::objects;
 use cluster::{Cluster, wait_for};
 use e2e::compat::{control_plane_is_rolled_out, values_file};

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use cluster::Cluster;
-use cluster::addons::local_volume;
-use cluster::helm::NAMESPACE;
+use cluster::control_plane::helm::NAMESPACE;
+use cluster::kind::addons::local_volume;
 use cluster::nodes::{self, Nodes};
 use programs::progress::say;
 use serde_json::json;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use cluster::temporary::TemporaryApiServer;
+use cluster::api_server::temporary::TemporaryApiServer;
 use programs::cache::Cache;
 use programs::command::output;
 use programs::ours::chart_folder;

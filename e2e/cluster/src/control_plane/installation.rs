@@ -11,8 +11,8 @@ use programs::sidecar::stand_in;
 use serde_json::json;
 
 use crate::api_server::Admin;
-use crate::control_plane_images::{Binaries, Imported};
-use crate::helm::{Chart, NAMESPACE, RELEASE, SIDECAR_VALUES, chart};
+use crate::control_plane::helm::{Chart, NAMESPACE, RELEASE, SIDECAR_VALUES, chart};
+use crate::control_plane::images::{Binaries, Imported};
 use crate::lock::ClusterLock;
 use crate::mode::Mode;
 use crate::options::Up;

@@ -12,8 +12,8 @@ use rustix::process::{Resource, getrlimit};
 use rustix::thread::{CapabilitySet, capability_is_in_bounding_set};
 use serde_json::json;
 
+use crate::kind::netns;
 use crate::mode::Provider;
-use crate::netns;
 use crate::state::State;
 
 /// kind's own variable, `docker` or `podman`.

@@ -1,7 +1,7 @@
 //! A cluster without a node: etcd, API server and controller manager as plain processes on loopback.
 //!
 //! The chart's objects exist, but no pods run. The services of the control plane are plain processes too (see
-//! `control_plane_processes`).
+//! `control_plane::without_pods`).
 
 use std::path::Path;
 
@@ -13,14 +13,16 @@ use programs::progress::{heading, say};
 use programs::retry::retried;
 
 use crate::api_server::{ApiServer, Ports};
-use crate::control_plane_images::Binaries;
-use crate::credentials::Credentials;
-use crate::helm::chart;
+use crate::control_plane::helm::chart;
+use crate::control_plane::images::Binaries;
+use crate::control_plane::without_pods;
+use crate::kind::backends;
+use crate::kind::credentials::Credentials;
 use crate::mode::{Mode, Platform};
 use crate::options::Up;
 use crate::processes::Processes;
 use crate::state::{ClusterRecord, State};
-use crate::{Cluster, backends, cleanup, control_plane_processes};
+use crate::{Cluster, cleanup};
 
 /// Starts the API server and the services.
 pub fn up(options: &Up, state: &State) -> Result<()> {
@@ -38,8 +40,8 @@ pub fn up(options: &Up, state: &State) -> Result<()> {
     heading(5, "starting the services as plain processes");
     let admin = Cluster::in_state(state.clone())?.admin();
     let mut chart = chart(options, Mode::Processes, helm, &admin)?;
-    chart.values.push(control_plane_processes::values(state)?);
-    retried(|| control_plane_processes::start(&chart, &admin, &binaries, state))
+    chart.values.push(without_pods::values(state)?);
+    retried(|| without_pods::start(&chart, &admin, &binaries, state))
 }
 
 /// Starts a new API server. Before that, removes what an earlier run left.

@@ -17,8 +17,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::api_server::{API_PORT, Admin, LOOPBACK};
-use crate::control_plane_images::Binaries;
-use crate::helm::{Chart, NAMESPACE};
+use crate::control_plane::helm::{Chart, NAMESPACE};
+use crate::control_plane::images::Binaries;
 use crate::processes::{Processes, Program};
 use crate::scrape::Scrape;
 use crate::state::State;

@@ -16,7 +16,7 @@ use programs::upstream::{Part, Release, V1_16, V1_17, V1_18, V1_19};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::loaded_images::Before;
+use crate::kind::loaded_images::Before;
 use crate::options::Up;
 use crate::{Cluster, nodes};
 

@@ -9,7 +9,7 @@ use programs::modules::e2e_folder;
 use programs::ours::workspace;
 
 use crate::api_server::{Admin, CACHE_VARIABLE, LESS_GC, cache_beside};
-use crate::engine::without_proxy;
+use crate::kind::engine::without_proxy;
 use crate::mode::Mode;
 use crate::options::Up;
 use crate::state::State;

@@ -7,7 +7,7 @@ use programs::progress::side_by_side;
 use programs::registry::Loadable;
 use serde_json::{Value, json};
 
-use crate::credentials::Credentials;
+use crate::kind::credentials::Credentials;
 use crate::nodes::CONTROL_PLANE;
 use crate::{Cluster, stuck};
 
