@@ -3,5 +3,5 @@
 
 pub mod compaction;
 pub mod data;
-pub mod incoming;
 pub mod incoming_checkpoint;
+pub mod incoming_format_1;

@@ -446,7 +446,7 @@ mod tests {
     use super::*;
     use crate::log::store::Identity;
     use crate::node::options::{Discovery, Options, Shrinking};
-    use crate::snapshot::incoming::{IncomingSnapshot, Progress};
+    use crate::snapshot::incoming_format_1::{IncomingSnapshot, Progress};
 
     /// A member that gets a snapshot. It restarts before the second part, and then has only the later ones.
     #[derive(Default)]
