@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
+use cluster::temporary::TemporaryApiServer;
 use programs::cache::Cache;
 use programs::command::{output, succeeds};
 use serde_json::{Value, json};
@@ -66,7 +67,8 @@ impl<'a> OpenBao<'a> {
         if !namespace.is_empty() {
             self.script("", &format!("bao namespace create {namespace}"));
         }
-        let (Kubernetes { address, ca, .. }, token) = (self.kubernetes, self.kubernetes.token("openbao", &[]));
+        let (TemporaryApiServer { address, ca, .. }, token) =
+            (&self.kubernetes.api, self.kubernetes.token("openbao", &[]));
         let config = format!("kubernetes_host={address} kubernetes_ca_cert='{ca}' token_reviewer_jwt={token}");
         let auth =
             format!("bao auth enable kubernetes; bao write auth/kubernetes/config disable_local_ca_jwt=true {config}");
