@@ -182,7 +182,7 @@ verify: docs ## Read-only checks: format, lints, docs, licences, known vulnerabi
 
 # `cargo test` gets the whole workspace, because for fewer packages it would build their dependencies again.
 .PHONY: fix
-fix: ## Correct the format, and write the generated files
+fix: ## Correct the format, and write the CRDs and the tables of values and flags
 	[ '$(RUNTIME)' = '$(CARGO_VERSION)' ] || \
 		git grep -lw '$(WRITTEN)' -- $(VERSIONED) | xargs sed -i 's/$(WRITTEN)\b/$(CARGO_VERSION)/g'
 	sed -i 's/"~[0-9.]*"/"~$(basename $(CARGO_VERSION))"/' charts/dapr/examples/*.yaml

@@ -145,11 +145,12 @@ async fn every_answer_is_upstreams_except_the_listed_differences() {
                 writeln!(wrong, "{}\n  upstream: {theirs}\n  ours:     {ours}", case.name).unwrap();
             }
             Some(_) if ours == *theirs => writeln!(wrong, "{}: no longer a difference", case.name).unwrap(),
+            Some(difference) if ours == difference.ours => {}
             Some(difference) if std::env::var_os("UPDATE_GOLDEN").is_some() => difference.ours = ours,
-            Some(difference) if ours != difference.ours => {
+            Some(difference) => {
                 writeln!(wrong, "{}\n  listed: {}\n  ours:   {ours}", case.name, difference.ours).unwrap();
             }
-            _ => {}
+            None => {}
         }
     }
     assert!(wrong.is_empty(), "{wrong}");
@@ -162,9 +163,14 @@ async fn every_answer_is_upstreams_except_the_listed_differences() {
 fn each_annotation_of_upstream_has_a_case() {
     let all: Cases = golden("cases.json");
     let pods: Vec<&Value> = all.cases.iter().filter_map(|case| case.pod.as_ref()).collect();
-    for annotation in ALL.iter().filter(|annotation| **annotation != &STARTUP_THRESHOLD) {
+    let only_ours = [&STARTUP_THRESHOLD];
+    for annotation in ALL.iter().filter(|annotation| !only_ours.contains(annotation)) {
         let has_it = |pod: &&Value| pod["metadata"]["annotations"][annotation.key].is_string();
-        assert!(pods.iter().any(has_it), "{}", annotation.key);
+        assert!(
+            pods.iter().any(has_it),
+            "record a case with {} in cases.json, or add it to `only_ours`",
+            annotation.key
+        );
     }
 }
 

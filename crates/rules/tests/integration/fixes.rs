@@ -128,7 +128,9 @@ fn the_printed_fix_of_each_example_leaves_no_finding() {
     for rule in ALL {
         let yaml = without(&example(rule), RIGHT);
         let found = findings_in(documents(&yaml), &yaml).remove(0);
-        let after = findings_in(follow(documents(&yaml), &found), &yaml);
+        let edited = follow(documents(&yaml), &found);
+        assert!(edited != documents(&yaml), "{}: add a line for `{}` to EDITS", rule.code, found.fix);
+        let after = findings_in(edited, &yaml);
         left.extend(after.iter().map(|finding| format!("after `{}`: {finding}", found.fix)));
     }
     assert!(left.is_empty(), "{left:#?}");
