@@ -5,12 +5,13 @@ pub mod manual;
 use rules::Rule;
 use rules::rule::ALL;
 
-/// The text about a rule, a page or a section.
+/// The text about a rule, a page, a section or the annotations.
 pub fn topic(topic: &str) -> Result<String, String> {
     Rule::find(topic.trim())
         .map(one)
         .or_else(|| manual::find(topic))
         .or_else(|| manual::reason(topic.trim()))
+        .or_else(|| topic.starts_with("dapr.io/").then_some("injector/annotations").and_then(manual::find))
         .ok_or_else(|| {
             let pages: Vec<_> = manual::PAGES.iter().map(|(name, _)| *name).collect();
             format!(

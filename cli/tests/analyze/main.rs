@@ -156,5 +156,6 @@ fn explain_tells_a_rule_by_its_code_or_reason() {
     assert!(text.starts_with("DAPR1003: A component type") && text.contains("\n-  type: state.reddis\n"), "{text}");
     assert_eq!(explain(&["UnknownType"]).out, text);
     assert_eq!(explain(&[]).out.lines().count(), rules::rule::ALL.len());
+    assert!(explain(&["dapr.io/app-port"]).out.starts_with("## Annotations\n"));
     assert_eq!(explain(&["DAPR0000"]).code, 2);
 }
