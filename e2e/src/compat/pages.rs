@@ -25,7 +25,7 @@ pub const INSTALLED: [&str; 10] = [
     "docs/operator.md",
     "docs/troubleshooting.md",
     "docs/sentry.md",
-    "docs/placement.md",
+    "docs/replicas.md",
 ];
 
 /// Begins the comment above commands that cannot be run. The reason follows.

@@ -10,7 +10,7 @@ use crate::core::facts::seen::Unseen;
 use crate::core::facts::service::{Raft, Room, Service};
 use crate::core::output::words::{count, size, when};
 
-const LOST: &str = "docs/placement.md#lost-replicas";
+const LOST: &str = "docs/replicas.md#lost-replicas";
 const LIMITS: &str = "docs/scheduler.md#size-limits";
 const DAMAGE: &str = "docs/scheduler.md#damage";
 const FULL_VOLUME: &str = "docs/scheduler.md#a-full-volume";

@@ -7,16 +7,27 @@ macro_rules! pages {
 pub const PAGES: &[(&str, &str)] = pages! {
     "analyze" "apps" "backup" "differences" "external-issuer" "gitops" "injector" "install" "kubectl-dapr" "limits"
     "operator" "placement" "platforms" "production" "restart" "scheduler" "security" "sentry" "support"
-    "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "former-releases" "glossary"
+    "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "former-releases" "glossary" "replicas"
 };
 
 /// Topics of earlier releases, and where their text is now.
-const MOVED: [(&str, &str); 11] = [
+const MOVED: [(&str, &str); 19] = [
     ("install/eks-with-an-overlay-network", "platforms/eks-with-an-overlay-network"),
     ("install/openshift-and-ipv6", "platforms/openshift-and-ipv6"),
     ("install/outside-of-kubernetes", "platforms/outside-of-kubernetes"),
     ("kubectl-dapr/backup-and-restore", "backup"),
     ("limits/when-a-replica-of-placement-goes-silent", "placement/when-a-node-goes-silent"),
+    ("placement/a-replica-is-missing-at-the-first-start", "replicas/a-replica-is-missing-at-the-first-start"),
+    ("placement/all-volumes-are-lost", "replicas/all-volumes-are-lost"),
+    ("placement/lost-replicas", "replicas/lost-replicas"),
+    ("placement/more-or-fewer-replicas", "replicas/more-or-fewer-replicas"),
+    (
+        "placement/most-replicas-are-lost-and-they-had-no-volume-claims",
+        "replicas/most-replicas-are-lost-and-they-had-no-volume-claims",
+    ),
+    ("placement/most-volumes-are-lost", "replicas/most-volumes-are-lost"),
+    ("placement/one-volume-is-lost-or-damaged", "replicas/one-volume-is-lost-or-damaged"),
+    ("placement/the-state-of-the-replicas", "replicas/the-state-of-the-replicas"),
     ("placement/replicas-outside-of-kubernetes", "platforms/several-replicas"),
     ("production/hosts-of-actors", "placement/when-a-node-goes-silent"),
     ("restart/what-is-skipped", "restart/which-pods-are-spared"),

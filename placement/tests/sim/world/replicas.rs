@@ -36,7 +36,7 @@ impl Cluster {
         }
     }
 
-    /// Removes replicas only while all run (docs/placement.md#more-or-fewer-replicas).
+    /// Removes replicas only while all run (docs/replicas.md#more-or-fewer-replicas).
     pub(super) fn resize(&mut self, size: usize) {
         let (before, now) = (self.fleet.size, self.now());
         if size < before && !(self.leaving.is_empty() && self.all_vote()) {
