@@ -28,7 +28,7 @@ use crate::{control_plane, health, inventory, jobs};
 /// Pods that are asked at a time.
 const CONCURRENT: usize = 32;
 /// The part of the remaining time that one pod may take, so that a dead node leaves time for the others.
-const PATIENCE: f32 = 0.2;
+const TIME_SHARE: f32 = 0.2;
 
 fn port(pod: &Pod, number: impl FnOnce(&Container) -> u16) -> Seen<Port<'_>> {
     let container = pod.container.as_ref().ok_or_else(|| Unseen::Failed("the pod has no sidecar".into()))?;
@@ -36,7 +36,7 @@ fn port(pod: &Pod, number: impl FnOnce(&Container) -> u16) -> Seen<Port<'_>> {
 }
 
 async fn sidecar(cluster: &Cluster, mut pod: Pod, anchors: &[Certificate]) -> Sidecar {
-    let cluster = cluster.within_part(PATIENCE);
+    let cluster = cluster.within_part(TIME_SHARE);
     let ask = async { port(&pod, Container::public_port)?.json(&cluster, "/v1.0/metadata").await };
     let reported = ask.await;
     cluster.explain_exit(&mut pod).await;
@@ -100,16 +100,16 @@ async fn details(cluster: &Cluster, survey: &mut Survey, health: &AppHealth) -> 
     let (namespace, app_id) = (health.namespace.as_str(), health.app_id.as_str());
     let pods: Vec<Pod> = survey.apps().remove(&(namespace, app_id)).into_iter().flatten().cloned().collect();
     let certificate = |pod: Pod| async move {
-        port(&pod, Container::internal_port)?.certificate(&cluster.within_part(PATIENCE)).await
+        port(&pod, Container::internal_port)?.certificate(&cluster.within_part(TIME_SHARE)).await
     };
     let certificates = futures::stream::iter(pods.clone()).map(certificate).buffered(CONCURRENT).collect::<Vec<_>>();
-    let brief = cluster.within_part(PATIENCE);
+    let brief = cluster.within_part(TIME_SHARE);
     let (sidecars, certificates, replicas) =
         tokio::join!(ask_all(cluster, pods.clone()), certificates, deliveries(&brief, namespace, app_id));
     let types = actor_types(&sidecars);
     survey.add_actor_types(namespace, app_id, types.iter().map(ToString::to_string).collect());
     let prefixes = crate::core::jobs::of_app(namespace, app_id, types.into_iter());
-    let jobs = jobs::read_with_errors(&cluster.within_part(PATIENCE), Some(namespace), &prefixes, jobs::LIMIT).await;
+    let jobs = jobs::read_with_errors(&cluster.within_part(TIME_SHARE), Some(namespace), &prefixes, jobs::LIMIT).await;
     let pods = pods.iter().zip(sidecars).zip(certificates).map(|((pod, sidecar), certificate)| {
         let replicas = replicas.as_ref().map_err(Clone::clone);
         let delivery = replicas.and_then(|replicas| Delivery::of(pod.address.as_deref(), replicas));
@@ -168,7 +168,7 @@ pub async fn hash(cluster: &Cluster, namespace: &str) -> Hash {
 
 pub async fn actors(cluster: &Cluster, namespace: Option<&str>) -> Result<Actors> {
     let placement = control_plane::pods(cluster, Role::Placement).await;
-    let brief = cluster.within_part(PATIENCE);
+    let brief = cluster.within_part(TIME_SHARE);
     let (sidecars, tables, components) = tokio::join!(
         sidecars(cluster, namespace),
         tables(&brief, placement.as_deref().unwrap_or_default()),

@@ -25,7 +25,7 @@ const CONCURRENT: usize = 32;
 /// Jobs that are read, and as many reminders. Upstream's scheduler sends each with its data.
 const JOBS: u32 = 2_000;
 /// The part of the time that one pod may take, so that a dead node leaves time for the others.
-const PATIENCE: f32 = 0.3;
+const TIME_SHARE: f32 = 0.3;
 /// Forwarding a port can take that long on a busy node.
 const LEAST: Duration = Duration::from_secs(4);
 
@@ -40,7 +40,7 @@ pub enum Asked<'a> {
 }
 
 async fn ask(cluster: &Cluster, pod: &Pod) -> Answers {
-    let cluster = &cluster.within_part_or(PATIENCE, LEAST);
+    let cluster = &cluster.within_part_or(TIME_SHARE, LEAST);
     let daprd = pod.container.clone().unwrap_or_default();
     let former = async {
         let is_needed = daprd.is_running && daprd.exit.is_some();
@@ -134,7 +134,7 @@ async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked
         );
         (answers, surroundings)
     };
-    let (now, brief) = (jiff::Timestamp::now(), cluster.within_part_or(PATIENCE, LEAST));
+    let (now, brief) = (jiff::Timestamp::now(), cluster.within_part_or(TIME_SHARE, LEAST));
     let ((answers, surroundings), events, services, (stopped, jobs)) =
         tokio::join!(answers, warnings(cluster, scope), services(cluster, scope), control_plane(&brief, scope));
     Evidence { now, answers, events, services, jobs, stopped, surroundings }

@@ -23,7 +23,7 @@ use crate::forward::Port;
 /// Jobs with one prefix that are read by default.
 pub const LIMIT: u32 = 10_000;
 /// The part of the remaining time that a replica may take beside the one that has sent the jobs.
-const PATIENCE: f32 = 0.3;
+const TIME_SHARE: f32 = 0.3;
 /// Sidecars whose logs are searched for the errors of jobs.
 const LOGS: usize = 32;
 
@@ -96,7 +96,7 @@ async fn inspect(
 /// Whether the scheduler makes the sidecars of the namespace use the rendezvous hash. The error says why it is not known.
 pub async fn is_rendezvous(cluster: &Cluster, namespace: &str) -> Result<bool, String> {
     let (brief, request) =
-        (cluster.within_part(PATIENCE), InspectRequest { prefixes: Vec::new(), namespace: namespace.into() });
+        (cluster.within_part(TIME_SHARE), InspectRequest { prefixes: Vec::new(), namespace: namespace.into() });
     let pods = control_plane::pods(&brief, Role::Scheduler).await.unwrap_or_default();
     let (answers, failure) = inspect(cluster, inspectors(&brief, &pods).await, &request).await;
     answers.first().map(|answer| answer.is_rendezvous).ok_or_else(|| failure.unwrap_or_default())
@@ -121,12 +121,12 @@ async fn records(cluster: &Cluster, pods: &[Pod], prefixes: &[String], limit: u3
 /// At most `limit` jobs for each of the beginnings of keys.
 pub async fn read(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Jobs> {
     let pods = control_plane::pods(cluster, Role::Scheduler).await?;
-    let brief = cluster.within_part(PATIENCE);
+    let brief = cluster.within_part(TIME_SHARE);
     let (records, replicas) =
         tokio::join!(Box::pin(records(cluster, &pods, prefixes, limit)), Box::pin(inspectors(&brief, &pods)));
     let (records, request) = (records?, InspectRequest { prefixes: prefixes.to_vec(), namespace: String::new() });
     // Afterwards, so that the replicas know every tick that the records count.
-    let (inspections, given_up_not_known) = inspect(&cluster.within_part(PATIENCE), replicas, &request).await;
+    let (inspections, given_up_not_known) = inspect(&cluster.within_part(TIME_SHARE), replicas, &request).await;
     Ok(Jobs { given_up_not_known, ..Jobs::new(&records, &inspections) })
 }
 
@@ -136,7 +136,7 @@ pub async fn read_with_errors(cluster: &Cluster, scope: Option<&str>, prefixes: 
     if jobs.given_up.is_empty() {
         return Ok(jobs);
     }
-    let cluster = &cluster.within_part(PATIENCE);
+    let cluster = &cluster.within_part(TIME_SHARE);
     let apps: BTreeSet<_> = jobs.given_up.iter().map(|job| (job.namespace.clone(), Some(job.app_id.clone()))).collect();
     let mut pods = cluster.app_pods(scope).await.unwrap_or_default();
     pods.retain(|pod| pod.running().is_some() && apps.contains(&(pod.namespace.clone(), pod.app_id.clone())));

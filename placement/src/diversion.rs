@@ -16,7 +16,7 @@ pub const HEADLESS_SERVICE: &str = "dapr-placement-server";
 const STABLE_SERVICE: &str = "dapr-placement-server-api";
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// For how long a name without an address is asked for again. DNS may fail, but upstream's chart has no stable Service.
-const PATIENCE: Duration = Duration::from_mins(1);
+const RETRY_PERIOD: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 pub struct Diversion {
@@ -37,11 +37,11 @@ impl Diversion {
 
     /// Returns when there is no diversion, or no cache has it any more.
     pub async fn follow<Answer: Future<Output = Vec<IpAddr>>>(&self, resolve: impl Fn(&'static str) -> Answer) {
-        let mut until = Instant::now() + PATIENCE;
+        let mut until = Instant::now() + RETRY_PERIOD;
         while Instant::now() < until {
             let (headless, stable) = tokio::join!(resolve(HEADLESS_SERVICE), resolve(STABLE_SERVICE));
             if stable.iter().any(|address| headless.contains(address)) {
-                until = Instant::now() + PATIENCE;
+                until = Instant::now() + RETRY_PERIOD;
                 if !self.was_seen.swap(true, Ordering::Relaxed) {
                     tracing::info!(
                         "an upgrade has diverted the headless Service, so any new sidecar may depend on DNS"

@@ -1,5 +1,5 @@
-//! Snapshots of the state: when one is made and the log is purged, and how one arrives from the leader. The transport
-//! sends them.
+//! Snapshots of the state: when one is made and the log is purged, and how one arrives from the leader. They are sent
+//! by `transport::network`.
 
 pub mod compaction;
 pub mod data;

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// How long work waits for its turn. Helm applies several objects at once.
-const PATIENCE: Duration = Duration::from_millis(500);
+const QUEUE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The rest is this many times as long as the work.
 const REST: u32 = 3;
 /// Bytes of all requests that wait or run. They take the room of other bodies meanwhile.
@@ -36,13 +36,13 @@ impl SpareTime {
     /// `None` if other work leaves no time for this. `bytes`: the size of its request.
     pub async fn run<T: Send + 'static>(&self, bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let _room = self.room.try_acquire_many(u32::try_from(bytes.max(SMALLEST)).ok()?).ok()?;
-        let turn = timeout(PATIENCE, Arc::clone(&self.turn).lock_owned()).await.ok()?;
+        let turn = timeout(QUEUE_TIMEOUT, Arc::clone(&self.turn).lock_owned()).await.ok()?;
         let (done, result) = oneshot::channel();
         spawn_blocking(move || {
             let began = Instant::now();
             drop(done.send(work()));
             // Longer work has mostly waited for a processor, and the next piece should still get its turn.
-            std::thread::sleep((began.elapsed() * REST).min(PATIENCE / 2));
+            std::thread::sleep((began.elapsed() * REST).min(QUEUE_TIMEOUT / 2));
             drop(turn);
         });
         result.await.ok()

@@ -34,7 +34,7 @@ const REOPEN_ABANDONED: Duration = Duration::from_mins(10);
 /// The limit for a last checkpoint. Without one, the log has its changes.
 const CHECKPOINT: Duration = Duration::from_secs(2);
 /// For how long the command waits for an obstacle to go. After a pause this long, a call is of another command.
-const PATIENCE: Duration = Duration::from_secs(15);
+const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct RepairTask {
     pub replica: Replica,
@@ -216,7 +216,7 @@ impl RepairTask {
 
     async fn answer(&self, request: RepairRequest, memory: &mut Memory) -> Result<Answer, BoxError> {
         let running =
-            memory.command.take().filter(|command| command.last_call.max(memory.touched).elapsed() < PATIENCE);
+            memory.command.take().filter(|command| command.last_call.max(memory.touched).elapsed() < OBSTACLE_TIMEOUT);
         let mut command = if let Some(command) = running {
             command
         } else {
@@ -246,7 +246,7 @@ impl RepairTask {
         let say = |line: String| RepairStep { lines: vec![line], ..RepairStep::default() };
         let wait = |reason: String| (Ok(say(format!("waiting: {reason}"))), None);
         let refuse = |reason: String| (Err(command.after_reports([reason]).join("\n")), None);
-        let hindered = |reason| if command.began.elapsed() < PATIENCE { wait(reason) } else { refuse(reason) };
+        let hindered = |reason| if command.began.elapsed() < OBSTACLE_TIMEOUT { wait(reason) } else { refuse(reason) };
         let found =
             |lines| Ok(RepairStep { lines: command.after_reports::<Vec<_>>(lines), is_last: false, founds: true });
         Ok(match step {

@@ -7,6 +7,8 @@
 //! | announce | new, old | old issuer | both anchors have reached all replicas and services; without a bridge, also all pods |
 //! | sign | new, old | new issuer; its chain also leads to the old anchor | the old CA has ended; if a command began the rotation, already when all certificates of the old issuer have ended and no pod has only the old anchor |
 //!
+//! A bridge is a cross-signed certificate, by which the new issuer's chain also leads to the old anchor.
+//!
 //! A rotation that nobody asked for takes nothing away. Another cluster or a proxy may have a copy of the old anchor, and
 //! daprd verifies the history of a signed workflow against its anchors for as long as it is stored. So the old anchor
 //! stays as a former root, which only the command `retire` removes.

@@ -25,7 +25,7 @@ const NAME: &str = "dapr-sentry-issuer";
 /// Annotation with a digest of the key and the settings. The spec does not tell, because each CSR has another signature.
 const DIGEST: &str = "dapr.io/request-digest";
 /// How long one attempt waits for an open request.
-const PATIENCE: Duration = Duration::from_secs(15);
+const ISSUANCE_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_secs(1);
 
 pub struct CertManager {
@@ -102,7 +102,7 @@ impl Authority for CertManager {
                 Progress::Unapproved => failure(Cause::Unapproved, "is not approved"),
                 Progress::Pending(why) => failure(Cause::Unavailable, &format!("is approved, but not signed: {why}")),
             };
-            if began.elapsed() >= PATIENCE {
+            if began.elapsed() >= ISSUANCE_TIMEOUT {
                 return Err(open);
             }
             sleep(POLL).await;

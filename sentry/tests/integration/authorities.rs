@@ -144,7 +144,7 @@ fn an_expired_root_may_stay_beside_the_valid_one() {
     assert_eq!(X509Bundle::load(expired.stored(), NOW).unwrap_err(), BundleError::Expired);
 }
 
-/// Active Directory gives its CAs such names. If the last assertion fails, rcgen can keep them, and `core/signer.rs` can
+/// Active Directory gives its CAs such names. If the last assertion fails, rcgen can keep them, and `core/issuance/signer.rs` can
 /// go.
 #[test]
 fn a_leaf_repeats_an_issuer_name_that_rcgen_would_change() {

@@ -15,7 +15,7 @@ use crate::core::output::words::{count, span, when};
 /// Fewer failures in a row may be an accident.
 const FAILURES: usize = 3;
 /// So may failures for a shorter time: daprd 1.19 retries within 50 ms.
-const PATIENCE: SignedDuration = SignedDuration::from_secs(30);
+const GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
 
 struct Case<'a> {
     instance: &'a Instance,
@@ -88,7 +88,7 @@ impl<'a> Case<'a> {
     }
 
     fn has_lasted(&self, since: Option<Timestamp>) -> bool {
-        since.is_some_and(|since| self.now.duration_since(since) >= PATIENCE)
+        since.is_some_and(|since| self.now.duration_since(since) >= GRACE_PERIOD)
     }
 
     fn keeps_failing(&self, job: &Job) -> bool {

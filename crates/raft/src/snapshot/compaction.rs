@@ -15,7 +15,7 @@ use crate::types::Metrics;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// After so long without a sign, the leader keeps no entries for a member, and a member drops an incomplete snapshot.
 /// A member is silent while it installs a snapshot.
-const PATIENCE: Duration = Duration::from_secs(30);
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 pub struct Compaction {
     pub node: Node,
@@ -28,7 +28,7 @@ impl Compaction {
     /// Fails if a checkpoint cannot be written.
     pub async fn run(&self) -> Result<Infallible, BoxError> {
         loop {
-            self.service.drop_snapshots_older_than(PATIENCE).await;
+            self.service.drop_snapshots_older_than(GRACE_PERIOD).await;
             let (store, metrics) = (self.node.store(), self.node.metrics());
             let snapshot = metrics.snapshot.map(|id| id.index);
             let applied = metrics.last_applied.map_or(0, |id| id.index);
@@ -57,7 +57,7 @@ impl Compaction {
     /// The first entry that a member lacks which follows this node.
     fn first_needed(&self, metrics: &Metrics) -> Option<u64> {
         let liveness = self.node.liveness();
-        let followers = liveness.followers(liveness.now().saturating_sub(PATIENCE));
+        let followers = liveness.followers(liveness.now().saturating_sub(GRACE_PERIOD));
         let following = metrics.replication.iter().flatten().filter(|(id, _)| followers.contains(id));
         following.map(|(_, matched)| matched.map_or(0, |id| id.index + 1)).min()
     }

@@ -1,5 +1,6 @@
 //! The two parts of a stored issuer chain. Its own part leads from the issuer to its root. During a root rotation a
-//! bridge follows, which leads on to the old root. Unlike a bundle, a lineage can be read after it has expired.
+//! cross-signed certificate follows, the bridge, which leads on to the old root. Unlike a bundle, a lineage can be read
+//! after it has expired.
 
 use super::ca_certificate::CaCertificate;
 use super::certificate_id::CertificateId;
