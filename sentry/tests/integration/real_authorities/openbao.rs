@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
-use cluster::temporary::TemporaryApiServer;
+use cluster::api_server::temporary::TemporaryApiServer;
 use programs::cache::Cache;
 use programs::command::{output, succeeds};
 use serde_json::{Value, json};
