@@ -92,8 +92,9 @@ async fn replicas_move_to_openbao_renew_once_and_outlast_its_outage() {
     let values = bao.values(&root, "5m");
     let deployment = dapr.upgrade(&values);
     let (one, two) = tokio::join!(dapr.sentry(&deployment).ready(), dapr.sentry(&deployment).ready());
-    dapr.event("RootRotationSigning", "restart 1 pods").await;
+    // As in a rollout. With its former values, it would withdraw the new root once that has settled.
     drop(before);
+    dapr.event("RootRotationSigning", "restart 1 pods").await;
     until("a caller with either root gets the new issuer", async || {
         dapr.chain_length(&two, root.as_bytes()).await == Some(4)
     })
