@@ -2,6 +2,9 @@
 //!
 //! The time counts from the LOCK of a sidecar's newest round. Before that, one that connects or was cut off waits for the
 //! running round, which a slow neighbour can draw out to all its limits (docs/limits.md#delays-by-a-slow-sidecar).
+//!
+//! A leader that inherits an unfinished round has no safe table while a host is held. So until the first UNLOCK after
+//! trouble, the limits also start again when a leased host is late.
 
 use std::time::Duration;
 
@@ -18,7 +21,10 @@ impl Invariant for BoundedLock {
         let is_overdue = |since: &Duration| cluster.last_trouble().max(*since) + BOUND < cluster.now();
         // A round cannot unlock sidecars that are frozen.
         for sidecar in cluster.pods.iter().map(|p| &p.sidecar).filter(|sidecar| !sidecar.was_frozen) {
-            let since = sidecar.locked_since.map(|since| since.max(sidecar.newest_round.1));
+            let since = sidecar.locked_since.map(|since| {
+                let awaits_host = (sidecar.unlocked_at < cluster.last_trouble()).then(|| cluster.last_late_lease());
+                since.max(sidecar.newest_round.1).max(awaits_host.unwrap_or_default())
+            });
             if let Some(since) = since.filter(is_overdue) {
                 return Err(format!("{} is locked since {since:?}", sidecar.name));
             }
@@ -35,6 +41,11 @@ fn no_sidecar_stays_locked() {
 #[test]
 fn a_sidecar_that_waits_for_the_round_of_a_flooding_neighbour_is_unlocked_by_its_own() {
     holds_for("bounded lock", &[5254, 5400]);
+}
+
+#[test]
+fn a_new_leader_that_waits_for_a_late_leased_host_goes_on_when_that_returns() {
+    holds_for("bounded lock", &[5630]);
 }
 
 #[test]

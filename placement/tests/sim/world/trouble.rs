@@ -67,6 +67,11 @@ impl Cluster {
         self.pods.iter_mut().for_each(|pod| pod.sidecar.as_introduced = false);
     }
 
+    /// When the last such hold began.
+    pub fn last_late_lease(&self) -> Duration {
+        self.held_until.saturating_sub(LEASED_HOLD)
+    }
+
     /// Whether tables may name a late host, or those of a lost replica. None is lost before the first election.
     pub(super) fn may_hold_hosts(&self) -> bool {
         let held = if self.troubled < ms(plan::CALM) { Duration::ZERO } else { KEEPALIVE + self.longest_hold() };
