@@ -36,7 +36,7 @@ pub fn build_only(cache: &Cache, commit: &str, names: &[&str]) -> Result<PathBuf
         let sources = to.join("sources");
         check_out(commit, &sources, log)
             .with_context(|| format!("read commit {commit}, which a shallow clone lacks"))?;
-        adapt_manifest(&sources.join("Cargo.toml"), commit, &profile)?;
+        adapt_manifests(&sources, commit, &profile)?;
         Ok(symlink("sources/charts/dapr", to.join("chart"))?)
     })?;
     let missing: Vec<&str> = names.iter().copied().filter(|name| !folder.join(name).exists()).collect();
@@ -71,11 +71,20 @@ fn check_out(commit: &str, folder: &Path, log: &Path) -> Result<()> {
     Ok(tar::Archive::new(fs::File::open(archive)?).unpack(folder)?)
 }
 
-/// Adds the commit to the version. Otherwise cargo would take the crates for the current ones, which have the same
-/// names, versions and relative paths. The current profile lets both share the compiled libraries.
-fn adapt_manifest(manifest: &Path, commit: &str, profile: &str) -> Result<()> {
-    let text = fs::read_to_string(manifest)?;
-    let version = text.lines().find(|line| line.starts_with("version = ")).context("the workspace has no version")?;
-    let marked = format!("{}+{commit}\"", version.trim_end_matches('"'));
-    Ok(fs::write(manifest, text.replacen(version, &marked, 1).replace(debug_profile(&text)?, profile))?)
+/// Adds the commit to the versions. Otherwise cargo would take the crates for those of another commit, which have the
+/// same names, versions and relative paths. The current profile lets all share the compiled libraries.
+fn adapt_manifests(sources: &Path, commit: &str, profile: &str) -> Result<()> {
+    let marked = |manifest: &Path| -> Result<String> {
+        let text = fs::read_to_string(manifest)?;
+        let version = text.lines().find(|line| line.starts_with("version = ")).context("a manifest has no version")?;
+        Ok(text.replacen(version, &format!("{}+{commit}\"", version.trim_end_matches('"')), 1))
+    };
+    // The only crate with a version of its own. The first release lacks it.
+    let patch = sources.join("crates/no-histogram/Cargo.toml");
+    if patch.exists() {
+        fs::write(&patch, marked(&patch)?)?;
+    }
+    let workspace = sources.join("Cargo.toml");
+    let text = marked(&workspace)?;
+    Ok(fs::write(workspace, text.replace(debug_profile(&text)?, profile))?)
 }
