@@ -103,8 +103,7 @@ async fn advise_on_workload(
     client: Client,
     request: Request,
 ) -> impl IntoResponse {
-    // Workloads change rarely. A connection that waits for the next review would often be closed by the end of its pod
-    // just when it is used, and the API server does not repeat such a request.
+    // Workloads change rarely, so a kept connection would only wait, and fail the next review if its pod is lost.
     ([(header::CONNECTION, "close")], webhook.respond(Endpoint::Advise, client.0, request).await)
 }
 

@@ -45,6 +45,10 @@ impl Connection {
         self.shared.permit.set_activity(phase);
     }
 
+    pub fn is_idle(&self) -> bool {
+        matches!(self.shared.permit.activity(), Some((Phase::Idle, _)))
+    }
+
     /// The headers of a request were read. Returns when its first byte arrived.
     pub fn head_read(&self) -> Instant {
         let began = self.shared.permit.activity().map_or_else(Instant::now, |(_, since)| since);
@@ -54,7 +58,7 @@ impl Connection {
 
     /// The client sent `bytes`. If the connection was idle, a request begins.
     pub fn received(&self, bytes: &[u8]) {
-        if !bytes.is_empty() && matches!(self.shared.permit.activity(), Some((Phase::Idle, _))) {
+        if !bytes.is_empty() && self.is_idle() {
             self.enter(Phase::Head);
         }
     }

@@ -2,14 +2,16 @@
 //!
 //! The API server sends requests to an endpoint until its removal has reached every node, and afterwards on open
 //! connections. So a server that stops keeps running for some time, and answers with `Connection: close`, which moves
-//! clients without losing requests. It stops after a quiet period, or at the latest after [`MAX_TIME`].
+//! clients without losing requests. It stops after a quiet period, or at the latest after [`MAX_TIME`]. The API server
+//! may still have connections that it has not used meanwhile, which [`close_idle`] ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::io::{self, AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Shortest time to continue. Endpoints are usually updated within a second.
 const MIN_TIME: Duration = Duration::from_secs(5);
@@ -18,6 +20,10 @@ const QUIET_PERIOD: Duration = Duration::from_secs(2);
 /// Longest time to continue. Together with the drain that follows, it is below the 30 s after which Kubernetes kills a
 /// pod.
 const MAX_TIME: Duration = Duration::from_secs(15);
+/// Time for a client to close its side of an idle connection.
+const LINGER: Duration = Duration::from_secs(2);
+const RETRY: &[u8] =
+    b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 0\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
 /// Shutdown state of a server. Clones share it.
 #[derive(Debug, Clone)]
@@ -60,6 +66,20 @@ impl GracefulShutdown {
             sleep(QUIET_PERIOD.saturating_sub(quiet).min(MAX_TIME.saturating_sub(start.elapsed()))).await;
         }
     }
+}
+
+/// Closes an idle connection, on which a request may already be on its way.
+///
+/// The API server does not repeat a request whose connection just ends, but it does after `Retry-After`. If it has sent
+/// none, it logs the unsolicited answer and drops the connection.
+pub(crate) async fn close_idle(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+    let closed = async {
+        stream.write_all(RETRY).await?;
+        stream.shutdown().await?;
+        // A closed socket would answer the request with a reset, which the client may notice first.
+        io::copy(&mut stream, &mut io::sink()).await.map(drop)
+    };
+    timeout(LINGER, closed).await?
 }
 
 #[cfg(test)]

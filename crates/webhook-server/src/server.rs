@@ -4,12 +4,13 @@
 
 use std::future::Future;
 use std::net::IpAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::ConnectInfo;
+use axum::{BoxError, Router};
 use client_limits::{Bounds, Displaceable, Newcomer};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
@@ -31,6 +32,7 @@ use crate::body::Reader;
 use crate::budget::Budget;
 use crate::connection::{Connection, Connections};
 use crate::deadline::Deadline;
+use crate::graceful_shutdown::close_idle;
 use crate::phase::Phase;
 use crate::reply::{ResponseBody, RunningRequest, text};
 use crate::{Counters, GracefulShutdown, Limits};
@@ -122,7 +124,12 @@ impl Server {
             return listener.refuse(accepted);
         };
         let connection = Connection::new(permit, counters.clone());
-        let client = Client { shared: Arc::clone(&self.shared), address, connection: connection.clone() };
+        let client = Client {
+            shared: Arc::clone(&self.shared),
+            address,
+            connection: connection.clone(),
+            is_closing: false.into(),
+        };
         connection.served_by(tasks.spawn(client.serve(accepted, delay, drain.clone())));
     }
 
@@ -145,6 +152,8 @@ struct Client {
     shared: Arc<Shared>,
     address: IpAddr,
     connection: Connection,
+    /// An answer had `Connection: close`, so no request follows. Its end may not be sent yet.
+    is_closing: AtomicBool,
 }
 
 impl Client {
@@ -156,12 +165,12 @@ impl Client {
         }
         let handshake = accepted.handshake(|displaceable| self.connection.enter(Phase::Handshake(displaceable)));
         // Boxed, because otherwise the connection would keep the handshake's 11 KiB until it is closed.
-        let Some(Some(stream)) = drain.run_until_cancelled(Box::pin(handshake)).await else { return };
+        let Some(Some(mut stream)) = drain.run_until_cancelled(Box::pin(handshake)).await else { return };
         self.connection.enter(Phase::Idle);
         // The API server's time limit includes the handshake, so the first request is older by that time.
         let handshake_time = Mutex::new(connected_at.elapsed());
         let connection = self.connection.clone();
-        let io = TokioIo::new(InspectReader::new(stream, move |bytes: &[u8]| connection.received(bytes)));
+        let io = TokioIo::new(InspectReader::new(&mut stream, move |bytes: &[u8]| connection.received(bytes)));
         let service = service_fn(|request| {
             let start = self.connection.head_read() - std::mem::take(&mut *handshake_time.lock());
             self.answer(request, start)
@@ -169,18 +178,26 @@ impl Client {
         let mut http = http1::Builder::new();
         // `close_overdue` closes slow connections. hyper's timer would close idle ones too.
         http.header_read_timeout(None).max_buf_size(BUFFER);
-        let mut served = pin!(http.serve_connection(io, service));
-        let ended = tokio::select! {
-            biased;
-            () = drain.cancelled() => {
-                served.as_mut().graceful_shutdown();
-                served.await
+        let mut served = http.serve_connection(io, service);
+        let ended: Result<(), BoxError> = match drain.run_until_cancelled(&mut served).await {
+            Some(ended) => ended.map_err(Into::into),
+            None if self.has_missed_the_shutdown() => {
+                drop(served);
+                close_idle(&mut stream).await.map_err(Into::into)
             }
-            ended = served.as_mut() => ended,
+            None => {
+                Pin::new(&mut served).graceful_shutdown();
+                (&mut served).await.map_err(Into::into)
+            }
         };
         if let Err(error) = ended {
             tracing::debug!(%error, "webhook connection ended");
         }
+    }
+
+    /// Whether the client keeps this connection for its next request, because no answer has told it otherwise.
+    fn has_missed_the_shutdown(&self) -> bool {
+        self.shared.shutdown.has_begun() && self.connection.is_idle() && !self.is_closing.load(Ordering::Relaxed)
     }
 
     async fn answer(
@@ -210,6 +227,7 @@ impl Client {
         });
         let (mut head, body) = response.into_parts();
         if shutdown.has_begun() {
+            self.is_closing.store(true, Ordering::Relaxed);
             head.headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         self.connection.enter(Phase::Write);

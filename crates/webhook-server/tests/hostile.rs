@@ -351,6 +351,22 @@ async fn a_panic_closes_only_its_own_connection() {
 }
 
 #[tokio::test]
+async fn a_request_that_crosses_the_end_of_its_connection_is_told_to_retry() {
+    let mut rig = Rig::start(limits()).await;
+    let mut pooled = rig.connect(HONEST).await;
+    ask(&mut pooled, "/", b"1").await;
+    rig.shutdown.until_quiet().await;
+    drop(rig.stop.take());
+    timeout(DEADLINE, pooled.get_ref().0.peek(&mut [0])).await.expect("the server closes its side").unwrap();
+
+    pooled.write_all(head("/", 1000).as_bytes()).await.unwrap();
+    pooled.write_all(&[b'x'; 1000]).await.expect("no reset");
+    let answer = answer(&mut pooled).await;
+    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("\r\nretry-after: 0\r\n"), "{answer}");
+    timeout(DEADLINE, rig.task.join_next()).await.expect("the server ends although the client stays");
+}
+
+#[tokio::test]
 async fn a_stopping_server_moves_clients_away_and_finishes_running_requests() {
     let mut rig = Rig::start(limits()).await;
     let mut kept = rig.connect(HONEST).await;
@@ -371,6 +387,7 @@ async fn a_stopping_server_moves_clients_away_and_finishes_running_requests() {
     busy.write_all(head("/held", 0).as_bytes()).await.unwrap();
     wait_until("the request is running", DEADLINE, async || (rig.counters.in_flight.get() == 1).then_some(())).await;
     drop(rig.stop.take());
+    assert!(answer(&mut idle).await.starts_with("HTTP/1.1 503"));
     assert!(is_closed(&mut idle).await);
     wait_until("the server accepts no connections", DEADLINE, async || {
         TcpStream::connect(rig.client.address).await.is_err().then_some(())
