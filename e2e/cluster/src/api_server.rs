@@ -43,7 +43,7 @@ impl Ports {
     /// Default ports of Kubernetes and etcd.
     pub const USUAL: Self = Self { api: API_PORT, etcd: 2379, etcd_peers: 2380 };
 
-    pub(crate) fn server(self) -> String {
+    fn server(self) -> String {
         format!("https://{LOOPBACK}:{}", self.api)
     }
 }

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use programs::cache::Cache;
 use programs::command::output;
+use programs::conda::HELM_4;
 use programs::images::Image;
 use programs::registry::Loadable;
 
@@ -68,6 +70,11 @@ impl Cluster {
     /// Returns a `helm` command for this cluster.
     pub fn helm(&self) -> Command {
         helm::command(&self.record.helm, self.kubeconfig())
+    }
+
+    /// The same with Helm 4.
+    pub fn helm_4(&self) -> Result<Command> {
+        Ok(helm::command(&HELM_4.install(&Cache::of_user()?)?.join("helm"), self.kubeconfig()))
     }
 
     pub fn admin(&self) -> Admin {

@@ -13,7 +13,6 @@ use e2e::compat::{change_control_plane, values_file};
 use e2e::trial::{App, Trial, with_namespace};
 use programs::cache::Cache;
 use programs::command::{output, output_with_input};
-use programs::conda::HELM_4;
 use programs::modules::kstatus;
 use programs::ours::chart_folder;
 use programs::upstream::{Part, V1_18};
@@ -32,10 +31,7 @@ const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Replaces all pods of the chart.
 fn deploy(trial: &Trial, timeout: &str) -> Result<()> {
-    let mut helm = cluster::control_plane::helm::command(
-        &HELM_4.install(&Cache::of_user()?)?.join("helm"),
-        trial.cluster.kubeconfig(),
-    );
+    let mut helm = trial.cluster.helm_4()?;
     helm.args(["upgrade", "--install", "shop", CHART, "--namespace", trial.namespace, "--wait", "--timeout", timeout]);
     output(helm.arg(format!("--set=daprd={}", V1_18.sidecar_image_name()))).map(drop)
 }

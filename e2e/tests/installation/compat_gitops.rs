@@ -5,15 +5,11 @@ mod examples;
 mod rendered;
 mod umbrella;
 
-use std::path::Path;
-
 use anyhow::{Result, ensure};
 use cluster::Cluster;
-use cluster::control_plane::helm::{self, NAMESPACE, RELEASE, WAIT, acceptance_values};
+use cluster::control_plane::helm::{NAMESPACE, RELEASE, WAIT, acceptance_values};
 use e2e::compat::applying_again_changes_nothing;
-use programs::cache::Cache;
 use programs::command::output;
-use programs::conda::HELM_4;
 use programs::ours::chart_folder;
 use serde_json::json;
 
@@ -65,11 +61,11 @@ fn take_over_crds(cluster: &Cluster) -> Result<()> {
 }
 
 /// As docs/install.md says, Helm 4 needs a flag to replace the CRDs that upstream's chart has left.
-fn helm_4_installs_over_left_crds(cluster: &Cluster, program: &Path) -> Result<()> {
+fn helm_4_installs_over_left_crds(cluster: &Cluster) -> Result<()> {
     output(cluster.helm().args(["uninstall", RELEASE, "--namespace", NAMESPACE]))?;
     cluster.kubectl(&["apply", "--filename", &programs::upstream::V1_19.crds()?.to_string_lossy()])?;
     let install = |flags: &[&str]| {
-        let mut install = helm::command(program, cluster.kubeconfig());
+        let mut install = cluster.helm_4()?;
         output(install.args(["install", RELEASE]).arg(chart_folder()).args(["--namespace", NAMESPACE]).args(flags))
     };
     let refusal = install(&[]).err().map(|error| format!("{error:#}")).unwrap_or_default();
@@ -86,9 +82,8 @@ fn the_chart_and_its_crds_are_applied_by_anybody_without_harm() -> Result<()> {
     let cluster = Cluster::current()?;
     applying_again_changes_nothing(&cluster)?;
     take_over_crds(&cluster)?;
-    let program = HELM_4.install(&Cache::of_user()?)?.join("helm");
     for _first_and_again in 0..2 {
-        let mut upgrade = helm::command(&program, cluster.kubeconfig());
+        let mut upgrade = cluster.helm_4()?;
         upgrade.args(["upgrade", RELEASE]).arg(chart_folder()).args(["--namespace", NAMESPACE]);
         for file in acceptance_values() {
             upgrade.arg("--values").arg(file);
@@ -106,5 +101,5 @@ fn the_chart_and_its_crds_are_applied_by_anybody_without_harm() -> Result<()> {
             cluster.kubectl(&["get", object, "--namespace", NAMESPACE, "--show-managed-fields", "-o", managers])?;
         ensure!(found.split(' ').any(|name| name == manager), "{object} is written by {found}, not by {manager}");
     }
-    helm_4_installs_over_left_crds(&cluster, &program)
+    helm_4_installs_over_left_crds(&cluster)
 }

@@ -25,7 +25,6 @@ use e2e::trial::{App, Reload, Sidecar, Trial, on_older_releases, with_namespace}
 use futures::future::try_join_all;
 use programs::cache::Cache;
 use programs::command::output;
-use programs::conda::HELM_4;
 use programs::former;
 use programs::ours::chart_folder;
 use programs::progress::say;
@@ -99,13 +98,8 @@ impl Change {
 
     /// Follows docs/upgrade.md.
     fn make(self, cluster: &Cluster, installed: Installed, values: &Path) -> Result<()> {
-        let (mut helm, chart) = (cluster.helm(), chart_folder());
-        if let Self::SchedulerPlaces(_) = self {
-            helm = cluster::control_plane::helm::command(
-                &HELM_4.install(&Cache::of_user()?)?.join("helm"),
-                cluster.kubeconfig(),
-            );
-        }
+        let mut helm = if let Self::SchedulerPlaces(_) = self { cluster.helm_4()? } else { cluster.helm() };
+        let chart = chart_folder();
         match self {
             Self::Rollback => helm.args(["rollback", RELEASE]),
             Self::Values => helm.args(["upgrade", RELEASE]).arg(chart).arg("--values").arg(values),

@@ -24,7 +24,7 @@ pub const SIDECAR_VALUES: &str = "sidecar.yaml";
 pub const WAIT: [&str; 3] = ["--wait", "--timeout", "10m"];
 
 /// Returns a `helm` command for the cluster of this kubeconfig.
-pub fn command(program: &Path, kubeconfig: &Path) -> Command {
+pub(crate) fn command(program: &Path, kubeconfig: &Path) -> Command {
     let mut helm = Command::new(program);
     helm.env("KUBECONFIG", kubeconfig).env(CACHE_VARIABLE, cache_beside(kubeconfig)).envs([LESS_GC]);
     without_proxy(&mut helm);
