@@ -10,7 +10,7 @@ use release::compile::run;
 
 use crate::cache::{Cache, Entry};
 use crate::command::logged;
-use crate::ours::{CONTROL_PLANE, cargo, target_folder, workspace};
+use crate::ours::{CONTROL_PLANE, OPTIMISED, cargo, target_folder, workspace};
 
 /// The first release with the scheduler in Rust. Its store has format 1.
 pub const FIRST: &str = "f76a02a5";
@@ -19,10 +19,6 @@ pub const SECOND: &str = "15f06633";
 /// The first release with external issuers. Its store has format 2.
 pub const THIRD: &str = "e7fe1923";
 
-/// Without optimisation, three schedulers under load miss their heartbeats while two cores also start pods. No shared
-/// library depends on these crates.
-const OPTIMISED: &str = "[profile.dev.package.raft]\nopt-level = 1\n[profile.dev.package.scheduler]\nopt-level = 1\n";
-
 /// Returns a folder with the five programs and the folder `chart`.
 pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
     build_only(cache, commit, &CONTROL_PLANE)
@@ -30,13 +26,14 @@ pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
 
 /// The same with at least these programs. Each is compiled once, when it is first asked for.
 pub fn build_only(cache: &Cache, commit: &str, names: &[&str]) -> Result<PathBuf> {
-    let profile = debug_profile(&fs::read_to_string(workspace().join("Cargo.toml"))?)?.to_owned() + OPTIMISED;
-    let entry = Entry { name: "former-control-plane", version: commit, recipe: profile.as_bytes() };
+    let manifest = fs::read_to_string(workspace().join("Cargo.toml"))?;
+    let profiles = profiles_of(&manifest)?;
+    let entry = Entry { name: "former-control-plane", version: commit, recipe: profiles.as_bytes() };
     let folder = cache.get(&entry, |to, log| {
         let sources = to.join("sources");
         check_out(commit, &sources, log)
             .with_context(|| format!("read commit {commit}, which a shallow clone lacks"))?;
-        adapt_manifests(&sources, commit, &profile)?;
+        adapt_manifests(&sources, commit, profiles)?;
         Ok(symlink("sources/charts/dapr", to.join("chart"))?)
     })?;
     let missing: Vec<&str> = names.iter().copied().filter(|name| !folder.join(name).exists()).collect();
@@ -46,22 +43,22 @@ pub fn build_only(cache: &Cache, commit: &str, names: &[&str]) -> Result<PathBuf
     Ok(folder)
 }
 
+/// Optimises them, because debug builds under load miss their heartbeats while two cores also start pods.
 fn compile(folder: &Path, names: &[&str], doing: &str) -> Result<()> {
     let (mut build, target) = (Command::new(cargo()), folder.join("target"));
     // With the whole workspace, most libraries have the features with which they are already compiled.
-    build.args(["build", "--workspace"]).args(names.iter().map(|name| format!("--bin={name}")));
+    build.args(["build", "--workspace", "--profile", OPTIMISED]).args(names.iter().map(|name| format!("--bin={name}")));
     build.env("CARGO_BUILD_BUILD_DIR", target_folder()?).env("CARGO_TARGET_DIR", &target);
     run(build.env("CARGO_INCREMENTAL", "0").current_dir(folder.join("sources")), doing)?;
     for name in names {
-        fs::rename(target.join("debug").join(name), folder.join(name))?;
+        fs::rename(target.join(OPTIMISED).join(name), folder.join(name))?;
     }
     Ok(fs::remove_dir_all(target)?)
 }
 
-/// The sections of a manifest about debug builds.
-fn debug_profile(manifest: &str) -> Result<&str> {
-    let range = manifest.find("[profile.dev]").zip(manifest.find("[profile.release]"));
-    range.and_then(|(start, end)| manifest.get(start..end)).context("the profile dev does not precede release")
+/// The profiles, with which the manifest of each release ends.
+fn profiles_of(manifest: &str) -> Result<&str> {
+    manifest.find("[profile.dev]").and_then(|start| manifest.get(start..)).context("a manifest has no profile dev")
 }
 
 fn check_out(commit: &str, folder: &Path, log: &Path) -> Result<()> {
@@ -72,8 +69,8 @@ fn check_out(commit: &str, folder: &Path, log: &Path) -> Result<()> {
 }
 
 /// Adds the commit to the versions. Otherwise cargo would take the crates for those of another commit, which have the
-/// same names, versions and relative paths. The current profile lets all share the compiled libraries.
-fn adapt_manifests(sources: &Path, commit: &str, profile: &str) -> Result<()> {
+/// same names, versions and relative paths. The current profiles let all share the compiled libraries.
+fn adapt_manifests(sources: &Path, commit: &str, profiles: &str) -> Result<()> {
     let marked = |manifest: &Path| -> Result<String> {
         let text = fs::read_to_string(manifest)?;
         let version = text.lines().find(|line| line.starts_with("version = ")).context("a manifest has no version")?;
@@ -86,5 +83,5 @@ fn adapt_manifests(sources: &Path, commit: &str, profile: &str) -> Result<()> {
     }
     let workspace = sources.join("Cargo.toml");
     let text = marked(&workspace)?;
-    Ok(fs::write(workspace, text.replace(debug_profile(&text)?, profile))?)
+    Ok(fs::write(workspace, text.replace(profiles_of(&text)?, profiles))?)
 }
