@@ -4,6 +4,6 @@ description: Dapr control plane for Kubernetes. A drop-in replacement of upstrea
 type: application
 # Both are the version of the Dapr runtime: the dapr CLI selects the chart by it, and
 # expects it as the tag of the operator's image.
-version: 1.19.2
-appVersion: 1.19.2
+version: 1.19.3
+appVersion: 1.19.3
 icon: https://dapr.io/images/dapr.svg

@@ -8,12 +8,12 @@
 
 # The version of the chart. Do not set it: with `--reuse-values`, the chart
 # recognises by it whether the values are those of another version.
-valuesVersion: "1.19.2"
+valuesVersion: "1.19.3"
 
 global:
   # Registry and tag of `daprd` and of upstream's scheduler.
   registry: ghcr.io/dapr
-  tag: "1.19.2"
+  tag: "1.19.3"
 
   # added: the images of operator, sentry, placement, injector and scheduler.
   controlPlane:

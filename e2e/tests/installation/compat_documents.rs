@@ -41,7 +41,7 @@ for name in ca.crt issuer.crt issuer.key; do
   kubectl get secret dapr-trust-bundle --namespace dapr-system \
     --output go-template="{{index .data \"$name\" | base64decode}}" >$name
 done
-helm upgrade dapr dapr-1.19.2.tgz --namespace dapr-system --wait --values values.yaml \
+helm upgrade dapr dapr-1.19.3.tgz --namespace dapr-system --wait --values values.yaml \
   --set-file dapr_sentry.tls.root.certPEM=ca.crt \
   --set-file dapr_sentry.tls.issuer.certPEM=issuer.crt,dapr_sentry.tls.issuer.keyPEM=issuer.key
 "#;

@@ -93,7 +93,7 @@ spec:
           value: /tmp/dapr-components-sockets
         - name: DAPR_COMPONENTS_SOCKETS_FOLDER
           value: /tmp/dapr-components-sockets
-        image: ghcr.io/dapr/daprd:1.19.2
+        image: ghcr.io/dapr/daprd:1.19.3
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 5
@@ -216,7 +216,7 @@ spec:
           value: dapr-system
         - name: DAPR_CONTROLPLANE_TRUST_DOMAIN
           value: cluster.local
-        image: ghcr.io/dapr/daprd:1.19.2
+        image: ghcr.io/dapr/daprd:1.19.3
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 5
