@@ -10,7 +10,8 @@ use serde_json::Value;
 use crate::{files, flags, root};
 
 /// The releases by commit, with the length of their lists.
-const RELEASES: [(&str, usize); 4] = [("7331faef", 461), ("f76a02a5", 209), ("15f06633", 76), ("e7fe1923", 79)];
+const RELEASES: [(&str, usize); 5] =
+    [("7331faef", 461), ("f76a02a5", 209), ("15f06633", 76), ("e7fe1923", 79), ("76402e02", 55)];
 const SERVICES: [&str; 5] = ["operator", "sentry", "placement", "injector", "scheduler"];
 /// Metrics of shared crates, without their prefix: the service that offers one, and one whose tests name it.
 const SHARED: [(&str, &str, &str); 4] = [
@@ -67,7 +68,7 @@ fn values_stay() {
 
 #[test]
 fn alerts_stay() {
-    let alerts = read("charts/dapr/files/alerts.yaml");
+    let alerts = read("charts/dapr/files/alerts.yaml") + &read("charts/dapr/files/app-alerts.yaml");
     assert_kept("alert", |name| alerts.contains(&format!("- alert: {name}\n")));
 }
 
