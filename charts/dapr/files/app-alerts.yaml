@@ -41,7 +41,7 @@ groups:
     expr: |-
       sum by (namespace, dst_app_id) (rate(dapr_runtime_service_invocation_req_sent_total{type!="streaming"}[2m])) > 0
       unless sum by (namespace, dst_app_id) (label_replace(
-        rate(dapr_runtime_service_invocation_res_recv_total{status!~"5..|2|4|12|13|14|15"}[10m]), "dst_app_id", "$1", "src_app_id", "(.+)")
+        rate(dapr_runtime_service_invocation_res_recv_total{status=~"[1-4]..|[0135-9]|1[016]"}[10m]), "dst_app_id", "$1", "src_app_id", "(.+)")
       ) > 0
     for: 5m
     labels: {severity: warning}

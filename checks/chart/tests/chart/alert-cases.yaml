@@ -326,6 +326,11 @@ DaprCallsFail:
     dapr_runtime_service_invocation_res_recv_total{namespace="shop",app_id="cart",src_app_id="bank",status="503"}: 0+60x20
   fires: 6
   labels: {namespace: shop, dst_app_id: bank}
+- series:
+    dapr_runtime_service_invocation_req_sent_total{namespace="shop",dst_app_id="bank"}: 0+60x20
+    dapr_runtime_service_invocation_res_recv_total{namespace="shop",src_app_id="bank",status="invalid"}: 0+60x20
+  fires: 6
+  labels: {namespace: shop, dst_app_id: bank}
 # Long polls, which end with a 404.
 - series:
     dapr_runtime_service_invocation_req_sent_total{dst_app_id="bank"}: 0+1x30

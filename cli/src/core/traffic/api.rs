@@ -59,10 +59,11 @@ fn outcome(kind: Kind, status: &str) -> Outcome {
     match status {
         _ if status == "OK" || status.starts_with(['1', '2', '3']) => Outcome::Success,
         "409" | "Aborted" | "AlreadyExists" | "Canceled" => Outcome::Refusal,
-        "401" | "403" | "PermissionDenied" | "Unknown" | "DeadlineExceeded" | "Unimplemented" | "Internal"
-        | "Unavailable" | "DataLoss" => kind.failure(),
-        _ if status.starts_with('5') || kind.has_component() => kind.failure(),
-        _ => Outcome::Refusal,
+        _ if kind.has_component() || matches!(status, "401" | "403") => kind.failure(),
+        "InvalidArgument" | "NotFound" | "ResourceExhausted" | "FailedPrecondition" | "OutOfRange"
+        | "Unauthenticated" => Outcome::Refusal,
+        _ if status.starts_with('4') => Outcome::Refusal,
+        _ => kind.failure(),
     }
 }
 

@@ -47,12 +47,13 @@ pub struct Scrape {
     started: Option<f64>,
 }
 
-/// How an app has answered a call.
+/// How an app has answered a call. A status that neither HTTP nor gRPC defines is an error, also as the label `invalid`.
 fn answer(labels: &str) -> Outcome {
-    match label(labels, "status").and_then(|status| status.parse().ok()).unwrap_or_default() {
-        0 | 100..400 => Outcome::Success,
-        status if status >= 500 || GRPC_ERRORS.contains(&status) => Outcome::Error,
-        _ => Outcome::Refusal,
+    // The metric rules of a Configuration may have turned the status into its class, such as 2xx.
+    match label(labels, "status").and_then(|status| status.replace(['x', 'X'], "0").parse().ok()) {
+        Some(0 | 100..400) => Outcome::Success,
+        Some(status @ (1..=16 | 400..500)) if !GRPC_ERRORS.contains(&status) => Outcome::Refusal,
+        _ => Outcome::Error,
     }
 }
 

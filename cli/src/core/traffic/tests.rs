@@ -38,6 +38,25 @@ fn calls_without_an_answer_are_errors_only_if_the_app_has_got_errors() {
 }
 
 #[test]
+fn a_status_that_neither_http_nor_grpc_defines_is_an_error() {
+    let call =
+        |status| format!("{CALLS}_res_recv_total{{src_app_id=\"bank\",status=\"{status}\"}} 2\n") + &calls(2, &[]);
+    let served = |status| format!("{CALLS}_res_sent_total{{dst_app_id=\"bank\",status=\"{status}\"}} 2\n");
+    let request = |status| {
+        let method = "grpc_server_method=\"/dapr.proto.runtime.v1.Dapr/InvokeActor\"";
+        format!("dapr_grpc_io_server_completed_rpcs{{{method},grpc_server_status=\"{status}\"}} 2\n")
+    };
+    let errors = |page: String| Scrape::read(&Metrics(page)).flows().values().any(|counts| counts.errors > 0.0);
+    for status in ["invalid", "", "-1", "17", "600", "70000", "5xx"] {
+        assert!(errors(call(status)) && errors(served(status)), "{status}");
+    }
+    for status in ["0", "5", "16", "204", "404", "2xx", "4xx"] {
+        assert!(!errors(call(status)) && !errors(served(status)), "{status}");
+    }
+    assert_eq!(["Code(99)", "NotFound", "OK"].map(|status| errors(request(status))), [true, false, false]);
+}
+
+#[test]
 fn a_sidecar_that_has_started_again_counts_from_zero() {
     let page = between(&calls(100, &[(200, 100)]), &calls(4, &[(200, 4)]));
     assert!(page.contains("calls bank - 2.0 0.0%"), "{page}");
