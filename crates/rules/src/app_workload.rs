@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::json::{items, scalar, text};
 use crate::kind::Kind;
 use crate::object::Object;
-use crate::sidecar::annotations::{APP_ID, Annotation, ENABLED};
+use crate::sidecar::annotations::{APP_ID, Annotation, ENABLED, parse_release};
 use crate::sidecar::pod::SIDECAR_NAME;
 use crate::sidecar::workload::Workload;
 
@@ -45,6 +45,11 @@ impl<'a> AppWorkload<'a> {
     /// Only a pod that has passed the injector has one.
     pub fn sidecar(self) -> Option<&'a Value> {
         self.containers().find(|container| container["name"] == SIDECAR_NAME)
+    }
+
+    /// The version with which the tag of the sidecar's image begins.
+    pub fn sidecar_release(self) -> Option<[u32; 3]> {
+        parse_release(text(&self.sidecar()?["image"]).split('@').next()?.rsplit_once(':')?.1)
     }
 
     /// That of the pods, or else of the Namespace.

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::component::uses;
 use crate::cel::{self, Mistake};
+use crate::index::topic_rights::checks_wildcards;
 use crate::index::{Component, Namespace};
 use crate::json::{entries, items, text};
 use crate::kind::Kind;
@@ -13,6 +14,7 @@ use crate::rule::{
     BAD_MATCH, DEAD_LETTER_AT_ONCE, DENIED_TOPIC, MISSING_PUBSUB, NO_APP_PORT, NO_DEFAULT_ROUTE, ROUTE_FORMS,
     RULES_STAY, SHARED_CONSUMER, TWO_SUBSCRIPTIONS,
 };
+use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 
 /// In it the operator shows, as JSON, what v1alpha1 cannot express.
@@ -84,7 +86,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     }
     let fix = format!("create a Component {} of a type pubsub.* in the same namespace", quoted(name));
     if uses(report, namespace, MISSING_PUBSUB.reference(&spec["pubsubname"]).fix(fix), "pubsub.") {
-        topic_rights(report, &namespace.components[name], topic);
+        topic_rights(report, namespace, &namespace.components[name], topic);
         shared_consumer(report, namespace, &namespace.components[name]);
     }
     let dead_letters = &spec["deadLetterTopic"];
@@ -96,7 +98,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     }
 }
 
-fn topic_rights(report: &mut Report<'_>, pubsub: &Component<'_>, at: &Value) {
+fn topic_rights(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Component<'_>, at: &Value) {
     let (rights, topic, title) = (&pubsub.topic_rights, text(at), || pubsub.object.title());
     if !rights.allowed.is_empty() && !rights.allowed.contains(topic) {
         let draft = DENIED_TOPIC.at(at, format!("{} is not in the allowedTopics of {}", quoted(topic), title()));
@@ -104,7 +106,36 @@ fn topic_rights(report: &mut Report<'_>, pubsub: &Component<'_>, at: &Value) {
     } else if let Some(app) = report.object.scopes().iter().map(text).find(|app| rights.denies(app, topic)) {
         let problem = format!("{} does not let app {} subscribe to {}", title(), quoted(app), quoted(topic));
         report.add(DENIED_TOPIC.at(at, problem).fix("add the topic to the app's entry in subscriptionScopes"));
+    } else {
+        wildcards(report, namespace, pubsub, at);
     }
+}
+
+/// Older sidecars still deliver these messages, so it is an error only if an app runs a newer one.
+fn wildcards(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Component<'_>, topic: &Value) {
+    let (object, rights, title) = (report.object, &pubsub.topic_rights, || pubsub.object.title());
+    let pattern = entries(&object.spec()["metadata"])
+        .find(|(key, value)| key.eq_ignore_ascii_case("topicsPattern") && !text(value).is_empty());
+    // A Subscription without scopes may be meant only for those apps that the pub/sub allows.
+    let mut apps = object.scopes().iter().map(|app| Some(text(app))).chain(object.scopes().is_empty().then_some(None));
+    let (app, draft) = if let Some((key, at)) = pattern {
+        let Some(app) = apps.find(|app| rights.restricts(*app)) else { return };
+        let draft = DENIED_TOPIC.at(at, format!("{} restricts its topics, so it allows no {key}", title()));
+        (app, draft.fix("subscribe to each topic by its name, or move topicsPattern to the metadata of a Component"))
+    } else {
+        let Some(app) = apps.find(|app| rights.denies_wildcard(*app, text(topic))) else { return };
+        let who = app.map_or_else(|| "any app".to_owned(), |app| format!("app {}", quoted(app)));
+        let (title, wildcard) = (title(), quoted(text(topic)));
+        let problem = format!("{title} has protectedTopics, and does not list the wildcard {wildcard} for {who}");
+        let fix = "list the wildcard, and the app's other topics, in its entry of subscriptionScopes";
+        (app, DENIED_TOPIC.at(topic, problem).fix(fix))
+    };
+    let release = app.and_then(|app| namespace.apps.get(app)?.pod?.sidecar_release());
+    report.add(if release.is_some_and(checks_wildcards) {
+        draft
+    } else {
+        draft.severity(Severity::Warning).effect("daprd after 1.17.20, 1.18.11 and 1.19.2 delivers no message")
+    });
 }
 
 /// Reported on the Subscription of the topic's second app.

@@ -6,7 +6,7 @@ use crate::app_workload::AppWorkload;
 use crate::inventory::Contents;
 use crate::json::{items, text};
 use crate::kind::Kind;
-use crate::sidecar::annotations::{CONFIG, parse_release};
+use crate::sidecar::annotations::CONFIG;
 
 /// Sidecars before 1.18 know the first five kinds. With the feature `HotReload` they reload the first two.
 const KINDS: [Kind; 7] = [
@@ -54,8 +54,8 @@ impl<'a> OldestSidecars<'a> {
 
 /// The kinds that the pod's sidecar reads only at its start. An image without a version counts as a new one.
 fn fixed_kinds(contents: &Contents, pod: AppWorkload<'_>) -> Option<&'static [Kind]> {
-    let tag = text(&pod.sidecar()?["image"]).split('@').next()?.rsplit_once(':');
-    let is_old = tag.and_then(|(_, tag)| parse_release(tag)).is_some_and(|release| release < [1, 18, 0]);
+    pod.sidecar()?;
+    let is_old = pod.sidecar_release().is_some_and(|release| release < [1, 18, 0]);
     let features = match text(pod.annotation(&CONFIG)) {
         "" => &[][..],
         name => items(&contents.entry(Kind::Configuration, name)?.object.spec()["features"]),
