@@ -1,4 +1,4 @@
-{{/* The text that Helm prints after an installation. It is a template, so that a test can render it. */}}
+{{/* The text that Helm prints after an installation. It needs the time in .Now. */}}
 {{- define "dapr.notes" }}
 Dapr {{ .Chart.AppVersion }} is installed as release {{ .Release.Name }} in namespace {{ .Release.Namespace }}, with these images:
 {{- include "dapr.imageNotes" . }}
@@ -8,6 +8,7 @@ To see its state:
   dapr status -k
 
 Documentation: https://docs.dapr.io
+{{- include "dapr.patchNotes" . }}
 {{- include "dapr.valueWarnings" . }}
 {{- include "dapr.sidecarNotes" . }}
 {{- include "dapr.hookNotes" . }}
@@ -66,18 +67,40 @@ The scheduler takes over the jobs of upstream's, which this upgrade replaces. To
 {{- end }}
 {{- end -}}
 
+{{- define "dapr.patchNotes" -}}
+{{- $patches := .Files.Get "files/safe-sidecars.yaml" | fromYaml }}
+
+On {{ $patches.date }}, the newest patches of daprd were {{ join ", " $patches.newest }}.
+Later vulnerabilities are published at {{ $patches.advisories }}
+{{- if .Now.After (mustToDate "2006-01-02" $patches.date | mustDateModify (print (mul 31 24) "h")) }}
+That day is over a month ago, so newer patches are likely. To choose one, set
+{{ include "dapr.sidecarKey" . }}, upgrade, and restart the applications.
+{{- end }}
+{{- end -}}
+
+{{/* The value that chooses the version of the sidecar. */}}
+{{- define "dapr.sidecarKey" -}}
+{{ contains "/" .V.dapr_sidecar_injector.image.name | ternary "dapr_sidecar_injector.image.name" "global.tag" }}
+{{- end -}}
+
 {{- define "dapr.sidecarNotes" -}}
 {{- range include "dapr.images" . | fromYamlArray }}
 {{- $version := include "dapr.imageVersion" .reference }}
 {{- if and (eq .program "daprd") $version }}
-{{- $key := ternary .key "global.tag" (contains "/" .name) }}
+{{- $key := include "dapr.sidecarKey" $ }}
 {{- $installed := include "dapr.imageVersion" (default "" $.Installed.sidecar) }}
 {{- if not (semverCompare ">=1.16.0, <1.20.0" $version) }}
 
 > Warning: {{ $key }} gives new pods the sidecar {{ $version }}, but this control plane
 > supports only 1.16 to 1.19. Remove the value, or name one of these releases.
 {{- end }}
-{{- range $.Files.Get "files/safe-sidecars.yaml" | fromYamlArray }}
+{{- $fixes := ($.Files.Get "files/safe-sidecars.yaml" | fromYaml).securityFixes }}
+{{- if semverCompare (printf "<1.%d.0" (semver (first $fixes)).Minor) $version }}
+
+> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which has published vulnerabilities.
+> No patch of {{ regexFind "^[0-9]+[.][0-9]+" $version }} is known to be safe. Move to {{ first $fixes }} or a later version.
+{{- end }}
+{{- range $fixes }}
 {{- if semverCompare (printf ">=1.%d.0, <%s" (semver .).Minor .) $version }}
 
 > Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which has published vulnerabilities.

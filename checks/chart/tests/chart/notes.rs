@@ -3,20 +3,93 @@
 use std::fs;
 
 use crate::cluster::Cluster;
-use crate::render::{Copy, object, render, render_chart};
+use crate::render::{Copy, WORKLOADS, chart_folder, container, object, render, render_chart, variable};
 use crate::upstream_chart::render_upstream;
+
+const PATCHES: &str = "files/safe-sidecars.yaml";
+/// A list whose newest patch of 1.18 closes no vulnerability.
+const OF_MARCH: &str = "date: '2027-03-01'\nadvisories: https://advisories.example\n\
+                        newest: [1.17.5, 1.18.7, 1.19.2]\nsecurityFixes: [1.17.5, 1.18.6, 1.19.2]\n";
 
 /// The notes, rendered as an object of a copy of the chart.
 fn notes(arguments: &[&str]) -> String {
-    let copy = Copy::of_the_chart();
-    fs::write(
-        copy.folder().join("templates/probe.yaml"),
-        "{{- include \"dapr.prepare\" . }}\napiVersion: v1\nkind: Probe\nmetadata: {name: notes}\n\
-         text: {{ include \"dapr.notes\" . | toJson }}\n",
-    )
-    .unwrap();
+    notes_on("2027-01-01", &Copy::of_the_chart(), arguments)
+}
+
+fn notes_on(day: &str, copy: &Copy, arguments: &[&str]) -> String {
+    let templates = copy.folder().join("templates");
+    let notes = fs::read_to_string(templates.join("NOTES.txt")).unwrap();
+    let notes = notes.replace(" now ", &format!(" (toDate \"2006-01-02\" \"{day}\") "));
+    let probe = "apiVersion: v1\nkind: Probe\nmetadata: {name: notes}\ntext: {{ include \"probe\" . | toJson }}\n";
+    fs::write(templates.join("probe.yaml"), ["{{ define \"probe\" }}", &notes, "{{ end }}\n", probe].concat()).unwrap();
     let objects = render_chart(&copy.folder(), arguments);
     object(&objects, "Probe", "notes")["text"].as_str().unwrap().to_owned()
+}
+
+fn with_patches(list: &str) -> Copy {
+    let copy = Copy::of_the_chart();
+    fs::write(copy.folder().join(PATCHES), list).unwrap();
+    copy
+}
+
+#[test]
+fn the_notes_date_their_patches_and_expect_newer_ones_after_a_month() {
+    let (copy, pinned) = (with_patches(OF_MARCH), "dapr_sidecar_injector.image.name=mirror.example/daprd:1.19.2");
+    for (day, set, key) in [
+        ("2027-03-31", "global.tag=1.19.2", None),
+        ("2027-04-02", "global.tag=1.19.2", Some("global.tag")),
+        ("2027-04-02", pinned, Some("dapr_sidecar_injector.image.name")),
+        ("2027-03-01", "dapr_sidecar_injector.enabled=false", None),
+    ] {
+        let text = notes_on(day, &copy, &["--set", set, "--set", "global.controlPlane.registry=mine.example"]);
+        for part in ["On 2027-03-01", "1.17.5, 1.18.7, 1.19.2", "https://advisories.example"] {
+            assert!(text.contains(part) && !text.contains("Warning"), "{text}");
+        }
+        let advice = text.split_once("newer patches are likely").map(|(_, advice)| advice);
+        assert_eq!(advice.is_some(), key.is_some(), "{text}");
+        assert!(advice.zip(key).is_none_or(|(advice, key)| advice.contains(key)), "{text}");
+    }
+}
+
+#[test]
+fn the_notes_warn_of_a_sidecar_with_published_vulnerabilities() {
+    let copy = with_patches(OF_MARCH);
+    for (tag, advice) in [
+        ("1.15.9", Some("No patch of 1.15 is known to be safe")),
+        ("1.16.99", Some("No patch of 1.16 is known to be safe")),
+        ("1.18.5-mariner", Some("Name 1.18.6 or a later patch")),
+        ("1.18.6", None),
+        ("1.19.10", None),
+        ("edge", None),
+    ] {
+        let text = notes_on("2027-03-01", &copy, &["--set", &format!("global.tag={tag}")]);
+        assert_eq!(text.contains("which has published vulnerabilities"), advice.is_some(), "{text}");
+        assert!(advice.is_none_or(|advice| text.contains(advice)), "{text}");
+    }
+}
+
+#[test]
+fn the_default_sidecar_is_the_newest_known_patch() {
+    let list = fs::read_to_string(chart_folder().join(PATCHES)).unwrap();
+    let list: serde_json::Value = serde_yaml::from_str(&list).unwrap();
+    assert_eq!(list["newest"].as_array().unwrap().last().unwrap(), env!("CARGO_PKG_VERSION"));
+}
+
+#[test]
+fn the_manifests_do_not_depend_on_the_age_of_the_patches() {
+    let [old, young] =
+        ["2000", "2200"].map(|year| render_chart(&with_patches(&OF_MARCH.replace("2027", year)).folder(), &[]));
+    assert_eq!(old, young);
+}
+
+#[test]
+fn the_tag_of_a_newer_patch_changes_the_sidecar_and_no_other_image() {
+    let objects = render(&["--set", "global.tag=1.19.99"]);
+    let injector = container(&objects, "dapr-sidecar-injector");
+    assert_eq!(variable(injector, "SIDECAR_IMAGE"), Some("ghcr.io/dapr/daprd:1.19.99"));
+    for workload in WORKLOADS {
+        assert_eq!(container(&objects, workload)["image"], container(&render(&[]), workload)["image"]);
+    }
 }
 
 #[test]
@@ -98,7 +171,6 @@ fn the_notes_name_the_value_of_a_sidecar_that_is_not_supported_or_older_than_the
         let text = notes(&[&cluster.flags()[..], &["--set", &format!("{key}={value}")]].concat());
         let warnings: Vec<_> = text.split("> Warning: ").filter(|warning| warning.starts_with(key)).collect();
         let says = |part| warnings.iter().any(|warning| warning.contains(part));
-        assert_eq!(says("vulnerabilities"), value.starts_with("1.19.0") || value.contains("1.18.9"), "{text}");
         assert_eq!((says("only 1.16 to 1.19"), says("older than 1.19.0")), (is_unsupported, is_older), "{text}");
     }
 }

@@ -9,6 +9,7 @@ mod differences;
 mod facts;
 mod hooks;
 mod manifests;
+mod patches;
 mod platform;
 mod services;
 mod sidecars;
@@ -55,7 +56,7 @@ impl Row {
     /// Its ID, which leads to the page about its subject.
     fn cell(&self) -> Cell {
         let page: &[&str] = match self.id.as_str() {
-            "apps" | "sidecars-injected" | "sidecars-running" | "sidecar-versions" => &["apps"],
+            "apps" | "sidecars-injected" | "sidecars-running" | "sidecar-versions" | "sidecar-patches" => &["apps"],
             "root" | "issuer" | "sidecar-roots" => &["certificates"],
             "resources" => &["resources"],
             "placement-quorum" | "sidecars-stranded" | "actor-lease" => &["actors"],
@@ -99,6 +100,7 @@ impl Report {
         if facts.lacks_control_plane() {
             report.add("control-plane", webhooks::other_control_plane(facts));
             report.add("storage", cluster::storage(prerequisites));
+            report.add("sidecar-patches", patches::KNOWN.verdict(facts.now));
         } else {
             report.add("upgrade", services::upgrade(facts));
             report.add_differences(facts, &prerequisites.setup);
@@ -154,7 +156,8 @@ impl Report {
         self.add("backup", facts.of_service(Role::Scheduler, |service| Some(stores::backup(facts, service))));
         self.add("sidecars-injected", Verdict::of(&facts.pods, |pods| sidecars::injected(pods)));
         self.add("sidecars-running", Verdict::of(&facts.pods, |pods| sidecars::running(pods)));
-        self.add("sidecar-versions", Verdict::of(&facts.pods, |pods| sidecars::versions(pods, facts)));
+        self.add("sidecar-versions", Verdict::of(&facts.pods, |pods| sidecars::versions(pods, facts, &patches::KNOWN)));
+        self.add("sidecar-patches", patches::KNOWN.verdict(facts.now));
         self.add("sidecar-roots", Verdict::of(&facts.pods, |pods| sidecars::roots(pods, facts)));
         self.add("sidecars-stranded", facts.service(Role::Operator).and_then(actors::stranded));
         self.add("actor-lease", actors::lease(facts));

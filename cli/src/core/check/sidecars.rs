@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use rules::sidecar::annotations::parse_release;
 
 use super::facts::Facts;
+use super::patches::Patches;
 use super::services::OLDEST;
 use super::verdict::Verdict;
 use crate::core::facts::certificate::{RetiredRoots, Trust};
@@ -13,7 +13,6 @@ use crate::core::facts::pod::Pod;
 use crate::core::facts::role::Role;
 use crate::core::output::words::{count, minor_version, some, when};
 
-const SAFE_PATCHES: &str = include_str!("../../../../charts/dapr/files/safe-sidecars.yaml");
 const RESTART: &str = "restart them, for example with kubectl rollout restart";
 const RESTART_OUTDATED: &str = "run kubectl dapr restart --all-namespaces";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
@@ -52,14 +51,26 @@ pub fn running(pods: &[Pod]) -> Verdict {
     }
 }
 
-/// The first safe patch of the same release, if this one is older.
-fn mending_patch(version: &str) -> Option<&'static str> {
-    let found = parse_release(version)?;
-    let mut patches = SAFE_PATCHES.lines().filter_map(|line| line.strip_prefix("- "));
-    patches.find(|patch| parse_release(patch).is_some_and(|safe| safe[..2] == found[..2] && found < safe))
+/// Vulnerabilities are only a note, because `--strict` must still pass where it did.
+pub fn versions(pods: &[Pod], facts: &Facts, patches: &Patches) -> Verdict {
+    let mut verdict = supported(pods, facts);
+    verdict.message.extend(vulnerabilities(pods, patches).map(|note| format!("; note: {note}")));
+    verdict
 }
 
-pub fn versions(pods: &[Pod], facts: &Facts) -> Verdict {
+fn vulnerabilities(pods: &[Pod], patches: &Patches) -> Option<String> {
+    let (vulnerable, remedies): (Vec<_>, Vec<_>) =
+        pods.iter().filter_map(|pod| Some((pod, patches.remedy(pod.version()?)?))).unzip();
+    let fixes: BTreeSet<_> = remedies.iter().map(|remedy| remedy.patch).collect();
+    let unfixed: BTreeSet<_> = remedies.iter().filter_map(|remedy| remedy.unfixed).collect();
+    let unfixed = (!unfixed.is_empty()).then(|| some(unfixed.iter().map(|[major, minor]| format!("{major}.{minor}"))));
+    let unfixed = unfixed.map(|versions| format!("no patch of {versions} is known to be safe; ")).unwrap_or_default();
+    (!vulnerable.is_empty()).then(|| {
+        format!("daprd has published vulnerabilities in {}; {unfixed}use at least {}", listed(&vulnerable), some(fixes))
+    })
+}
+
+fn supported(pods: &[Pod], facts: &Facts) -> Verdict {
     let operator = facts.service(Role::Operator).and_then(|operator| operator.replicas.first());
     let newest = operator.and_then(|operator| minor_version(operator.pod.version()?));
     let is_unsupported = |version| version < OLDEST || newest.is_some_and(|newest| version > newest);
@@ -78,14 +89,6 @@ pub fn versions(pods: &[Pod], facts: &Facts) -> Verdict {
         *counts.entry(pod.version().unwrap_or("no tag")).or_default() += 1;
     }
     let parts: Vec<_> = counts.iter().map(|(version, pods)| format!("{version} in {}", count(*pods, "pod"))).collect();
-    let vulnerable = pods.iter().filter_map(|pod| Some((pod, mending_patch(pod.version()?)?)));
-    let (vulnerable, patches): (Vec<_>, BTreeSet<_>) = vulnerable.unzip();
-    // Only a note, because `--strict` must still pass where it did.
-    if !vulnerable.is_empty() {
-        let note =
-            format!("daprd has published vulnerabilities in {}; use at least {}", listed(&vulnerable), some(patches));
-        return Verdict::ok(format!("{}; note: {note}", parts.join(", ")));
-    }
     Verdict::ok(if parts.is_empty() { "there are no sidecars".into() } else { parts.join(", ") })
 }
 

@@ -2,6 +2,7 @@
 
 mod actors;
 mod hooks;
+mod patches;
 mod platforms;
 
 use base64::Engine as _;
@@ -129,7 +130,7 @@ fn assert_named(fault: impl FnOnce(&mut Facts), expected: &[&str]) {
 fn a_healthy_cluster_has_only_good_rows() {
     let text = Report::health(&healthy()).text(Colours::Off);
     assert!(
-        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n25 ok\n"),
+        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n26 ok\n"),
         "{text}"
     );
 }
@@ -512,22 +513,14 @@ fn a_jwt_key_that_the_new_sidecar_refuses_is_named_before_an_upgrade() {
 }
 
 #[test]
-fn a_vulnerable_patch_and_a_downgrade_are_notes() {
-    for (version, is_vulnerable, is_newer) in [
-        ("1.17.18", true, false),
-        ("1.18.11", false, false),
-        ("1.19.1", true, false),
-        ("1.19.2", false, false),
-        ("1.19.99", false, true),
-    ] {
+fn a_downgrade_of_the_sidecar_is_a_note() {
+    for (version, is_newer) in [("1.18.11", false), (env!("CARGO_PKG_VERSION"), false), ("1.19.99", true)] {
         let mut facts = healthy();
         each(&mut facts, Role::Operator, |replica| {
             replica.pod.container.as_mut().unwrap().version = Some(version.into());
         });
-        app(&mut facts).container.as_mut().unwrap().version = Some(version.into());
-        let verdicts = [sidecars::versions(facts.pods.as_ref().unwrap(), &facts), services::upgrade(&facts)];
-        let notes = verdicts.map(|verdict| (verdict.status, verdict.message.contains("note: ")));
-        assert_eq!(notes, [(Status::Ok, is_vulnerable), (Status::Ok, is_newer)], "{version}");
+        let verdict = services::upgrade(&facts);
+        assert_eq!((verdict.status, verdict.message.contains("note: ")), (Status::Ok, is_newer), "{version}");
     }
 }
 
