@@ -1,4 +1,4 @@
-//! The objects of the cluster that sidecars depend on. Watches keep them up to date, so requests need no API call.
+//! The objects of the cluster that sidecars depend on. Watches keep them up to date, so no request waits for them.
 //!
 //! The system Configuration, the annotations of all Namespaces, and all Components are watched from the start. So a
 //! review, which anybody could send, cannot change them. If the API server fails, the last known state remains

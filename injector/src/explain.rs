@@ -23,7 +23,7 @@ use crate::core::context::{Mtls, TokenVolume};
 use crate::core::defaults::NamespaceDefaults;
 use crate::core::finding::{Effect, PodFinding};
 use crate::core::workload::Workload;
-use crate::core::{ClusterState, Outcome, ReviewContext, Reviewed};
+use crate::core::{ClusterState, Outcome, Ownership, ReviewContext, Reviewed};
 use values::ChartSettings;
 
 /// Placeholder for the unknown trust anchors.
@@ -122,6 +122,8 @@ impl Explain {
             trust_anchors: Some(TRUST_ANCHORS),
             token_volume: TokenVolume::Project,
             cluster: &cluster,
+            ownership: Ownership::Unverified,
+            may_be_large: true,
         };
         let mut report = Report { text: String::new(), is_fine: true };
         for workload in &workloads {
@@ -149,7 +151,11 @@ impl Explain {
     }
 
     fn explain(&self, workload: &Workload<'_>, context: &ReviewContext<'_>, report: &mut Report) {
-        let reviewed = examine(workload, context);
+        let mut reviewed = examine(workload, context);
+        // The pods of a workload will have a controller, and the one that a Pod names is assumed to exist.
+        if workload.object["kind"] != "Pod" || reviewed.unverified.is_some() {
+            reviewed = examine(workload, &ReviewContext { ownership: Ownership::Verified, ..*context });
+        }
         let is_fault =
             |finding: &PodFinding| self.strict && finding.effect != Effect::MayFail || finding.effect.is_fatal();
         report.is_fine &= !matches!(reviewed.outcome, Outcome::Denied(_)) && !reviewed.findings.iter().any(is_fault);

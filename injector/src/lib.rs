@@ -7,7 +7,7 @@
 //! |---|---|---|---|---|
 //! | `injector.identity` | certificate, trust anchors | sentry, the anchors file | `injector.webhook`, `injector.ca-bundle` | stop, or sentry refuses the first certificate |
 //! | `injector.watches` | the state of the cluster | API server (watch) | `injector.webhook` | stop |
-//! | `injector.webhook` | connections of the API server | API server | answers | stop, after draining |
+//! | `injector.webhook` | connections of the API server | API server (reviews, get) | answers | stop, after draining |
 //! | `injector.ca-bundle`, `injector.advice-ca-bundle` | nothing | `injector.identity`, API server (watch) | API server (patch) | stop |
 //! | `injector.notices` | messages for controllers | `injector.webhook`, API server (get) | `injector.events` | stop |
 //! | `injector.events` | unsent Events | `injector.notices` | API server (create) | stop |
@@ -22,9 +22,13 @@ pub mod cluster;
 pub mod core;
 pub mod events;
 pub mod explain;
+pub mod fair_queue;
+pub mod large_answers;
 pub mod metrics;
+pub mod owners;
 pub mod sidecar_defaults;
 pub mod status;
+pub mod turns;
 pub mod webhook;
 
 use std::sync::Arc;
@@ -49,7 +53,8 @@ use crate::cluster::Cluster;
 use crate::core::Advice;
 use crate::events::Notices;
 use crate::metrics::Metrics;
-use crate::webhook::Webhook;
+use crate::owners::Owners;
+use crate::webhook::{ClusterAccess, Webhook};
 
 /// Time to shut down: at most 15 s until no client uses this replica any more, 5 s for running requests, and some
 /// reserve.
@@ -95,7 +100,9 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
         bundles.keep::<ValidatingWebhookConfiguration>(&mut tasks, "injector.advice-ca-bundle", None);
     }
 
-    let webhook = Webhook::new(&config, workload.trust_anchors_rx(), cluster.clone(), metrics, notices);
+    let owners = Owners::new(client, args.capacity.max_connections);
+    let access = ClusterAccess { cluster: cluster.clone(), owners, notices };
+    let webhook = Webhook::new(&config, workload.trust_anchors_rx(), access, metrics);
     let server = webhook::server(Arc::new(webhook), args.capacity.max_connections);
     let shutdown = server.graceful_shutdown();
     let webhook_task = WebhookTask {

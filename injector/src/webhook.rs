@@ -1,6 +1,7 @@
 //! The webhook: receives admission reviews and sends the answers.
 //!
-//! Reviews of pods share no mutable state, and advice runs in spare time. The HTTPS server limits connections and bodies.
+//! The HTTPS server limits connections and bodies. An ordinary review of a pod waits for nothing. One that needs a lookup
+//! of its controller or a large patch takes turns with others, and advice runs in spare time.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -14,6 +15,7 @@ use axum::routing::any;
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use identity::AnchorsRx;
+use literals::duration::GoDuration;
 use runtime::log_limiter::{LogLimiter, cut};
 use runtime::metrics::Origin;
 use tokio::time::Instant;
@@ -23,12 +25,15 @@ use crate::args::Config;
 use crate::cluster::Cluster;
 use crate::core::advice::without_advice;
 use crate::core::allowed_users::AllowedUsers;
-use crate::core::answer::Answer;
 use crate::core::context::TokenVolume;
-use crate::core::{Advice, ClusterState, Installation, Outcome, ReviewContext, Reviewed, advise, review};
+use crate::core::controller::Controller;
+use crate::core::{Advice, Denial, Installation, Outcome, Ownership, ReviewContext, Reviewed, advise, review};
 use crate::events::Notices;
+use crate::large_answers::LargeAnswers;
 use crate::metrics::{Metrics, Reason};
+use crate::owners::Owners;
 use crate::status::BadRequest;
+use crate::turns::Waiter;
 
 /// The API server accepts objects of up to 3 MiB, and a review contains one of them.
 const MAX_BODY: usize = 8 * 1024 * 1024;
@@ -36,6 +41,8 @@ const MAX_BODY: usize = 8 * 1024 * 1024;
 const MAX_BODIES: usize = 3 * MAX_BODY;
 /// Time limit for the headers, as in upstream, and for the body.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// The API server's default time limit for a webhook. No review waits longer, even if it names a longer one.
+const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of log lines about requests of one address. It suffices for an API server that creates 100 pods per second.
 const MAX_LINES: u32 = 1000;
 const LINES_WINDOW: Duration = Duration::from_secs(10);
@@ -51,14 +58,23 @@ pub struct Webhook {
     /// How to handle workloads whose pods would start without a working sidecar.
     advice: Advice,
     spare_time: SpareTime,
+    large_answers: LargeAnswers,
     anchors: AnchorsRx,
     pub cluster: Cluster,
     metrics: Metrics,
+    pub owners: Owners,
     pub notices: Notices,
     /// If one of these files exists, sidecars can have a token too.
     pub tokens: Vec<PathBuf>,
     /// Limits log lines, because anyone who reaches the port can send reviews at any rate.
     log_limiter: LogLimiter<IpAddr>,
+}
+
+/// The parts of the webhook that talk to the API server.
+pub struct ClusterAccess {
+    pub cluster: Cluster,
+    pub owners: Owners,
+    pub notices: Notices,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,16 +138,27 @@ fn is_json(content_type: &HeaderValue) -> bool {
     content_type.to_str().is_ok_and(|text| text.split(';').next().is_some_and(|kind| kind.trim() == "application/json"))
 }
 
+/// How long a review may wait. It must be refused well before the API server's `?timeout=`, because after that its pod
+/// is created without a sidecar.
+fn patience(query: Option<&str>) -> Duration {
+    let timeout = query.unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("timeout="));
+    let timeout = timeout.and_then(|text| text.parse::<GoDuration>().ok()?.to_std());
+    timeout.unwrap_or(WEBHOOK_TIMEOUT).min(WEBHOOK_TIMEOUT) * 3 / 4
+}
+
 impl Webhook {
-    pub fn new(config: &Config, anchors: AnchorsRx, cluster: Cluster, metrics: Metrics, notices: Notices) -> Self {
+    pub fn new(config: &Config, anchors: AnchorsRx, access: ClusterAccess, metrics: Metrics) -> Self {
+        let ClusterAccess { cluster, owners, notices } = access;
         Self {
             installation: config.installation.clone(),
             allowed_users: AllowedUsers::new(config.allowed_accounts.clone()),
             advice: config.args.advice,
             spare_time: SpareTime::default(),
+            large_answers: LargeAnswers::new(config.args.capacity.max_connections),
             anchors,
             cluster,
             metrics,
+            owners,
             notices,
             tokens: TOKENS.map(Into::into).to_vec(),
             log_limiter: LogLimiter::new(MAX_LINES, LINES_WINDOW),
@@ -140,18 +167,14 @@ impl Webhook {
 
     async fn respond(self: &Arc<Self>, endpoint: Endpoint, address: IpAddr, request: Request) -> Response {
         let arrived = Instant::now();
+        let deadline = arrived + patience(request.uri().query());
         let response = match read(request).await {
             Ok(body) => {
                 let answer = match endpoint {
-                    Endpoint::Mutate => self.answer(endpoint, &body, address),
-                    Endpoint::Advise => {
-                        let (webhook, shared) = (Arc::clone(self), body.clone());
-                        let advice =
-                            self.spare_time.run(body.len(), move || webhook.answer(endpoint, &shared, address));
-                        advice.await.unwrap_or_else(|| without_advice(&body))
-                    }
+                    Endpoint::Mutate => self.mutate(&body, address, deadline).await,
+                    Endpoint::Advise => self.advise(&body).await.into(),
                 };
-                ([(header::CONTENT_TYPE, "application/json")], answer.to_json()).into_response()
+                ([(header::CONTENT_TYPE, "application/json")], answer).into_response()
             }
             Err(bad) => {
                 if let Some(left_out) = self.log_limiter.next(address) {
@@ -164,30 +187,71 @@ impl Webhook {
         response
     }
 
-    /// Waits for nothing, because a forged review could wait for something that never comes.
-    fn answer(&self, endpoint: Endpoint, body: &[u8], address: IpAddr) -> Answer {
-        let reviewed = self.review(endpoint, body, &self.cluster.state());
-        match endpoint {
-            Endpoint::Mutate => self.report(&reviewed, address),
-            Endpoint::Advise => self.metrics.advised(&reviewed),
+    async fn mutate(self: &Arc<Self>, body: &Bytes, address: IpAddr, deadline: Instant) -> Bytes {
+        let mut ownership = Ownership::Unverified;
+        let mut reviewed = self.in_context(ownership, false, |context| review(body, context));
+        let waiter = |namespace| Waiter { address, namespace, bytes: body.len(), deadline };
+        let unverified = reviewed.unverified.take();
+        if let Some(controller) = &unverified
+            && self.is_verified(controller, waiter(&controller.namespace)).await
+        {
+            ownership = Ownership::Verified;
+            reviewed = self.in_context(ownership, false, |context| review(body, context));
         }
-        reviewed.answer
+        if let Outcome::Denied(Denial::Busy { patch }) = reviewed.outcome {
+            let (webhook, body) = (Arc::clone(self), body.clone());
+            let answer =
+                move || webhook.finish(&webhook.in_context(ownership, true, |context| review(&body, context)), address);
+            if let Some(answer) = self.large_answers.make(waiter(&reviewed.namespace), patch, answer).await {
+                return answer;
+            }
+        }
+        self.finish(&reviewed, address).into()
     }
 
-    fn review(&self, endpoint: Endpoint, body: &[u8], cluster: &ClusterState) -> Reviewed {
+    async fn is_verified(&self, controller: &Controller, waiter: Waiter<'_>) -> bool {
+        let Err(error) = self.owners.verify(controller, waiter).await else { return true };
+        if let Some(left_out) = self.log_limiter.next(waiter.address) {
+            let Controller { kind, namespace, name, .. } = controller;
+            tracing::warn!(%error, namespace, kind, name, left_out, "controller of a pod cannot be verified");
+        }
+        false
+    }
+
+    async fn advise(self: &Arc<Self>, body: &Bytes) -> Vec<u8> {
+        let (webhook, shared) = (Arc::clone(self), body.clone());
+        let advice = self.spare_time.run(body.len(), move || {
+            let reviewed =
+                webhook.in_context(Ownership::Template, true, |context| advise(&shared, context, webhook.advice));
+            webhook.metrics.advised(&reviewed);
+            reviewed.answer
+        });
+        advice.await.unwrap_or_else(|| without_advice(body)).to_json()
+    }
+
+    fn in_context(
+        &self,
+        ownership: Ownership,
+        may_be_large: bool,
+        decide: impl FnOnce(&ReviewContext<'_>) -> Reviewed,
+    ) -> Reviewed {
         let anchors = self.anchors.borrow().clone();
         let trust_anchors = anchors.as_ref().map(|anchors| String::from_utf8_lossy(anchors.pem()));
-        let context = ReviewContext {
+        decide(&ReviewContext {
             installation: &self.installation,
             allowed_users: &self.allowed_users,
             trust_anchors: trust_anchors.as_deref(),
             token_volume: self.token_volume(),
-            cluster,
-        };
-        match endpoint {
-            Endpoint::Mutate => review(body, &context),
-            Endpoint::Advise => advise(body, &context, self.advice),
-        }
+            cluster: &self.cluster.state(),
+            ownership,
+            may_be_large,
+        })
+    }
+
+    /// Reports the last review of a request, and returns its answer.
+    fn finish(&self, reviewed: &Reviewed, address: IpAddr) -> Vec<u8> {
+        self.report(reviewed, address);
+        reviewed.answer.to_json()
     }
 
     /// Updates metrics and log, and sends the notice to the pod's controller.

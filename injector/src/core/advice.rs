@@ -55,7 +55,7 @@ pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Revie
         Response::allow(None, &findings)
     };
     let answer = Answer { kind, api_version, response: Response { uid: request.uid, ..response } };
-    Reviewed { answer, outcome, findings, notice: None, namespace: request.namespace, app_id }
+    Reviewed { answer, outcome, findings, notice: None, unverified: None, namespace: request.namespace, app_id }
 }
 
 /// Accepts the object without looking at it.

@@ -17,6 +17,20 @@ pub struct ReviewContext<'a> {
     pub trust_anchors: Option<&'a str>,
     pub token_volume: TokenVolume,
     pub cluster: &'a ClusterState,
+    pub ownership: Ownership,
+    /// Whether the patch may exceed [`ORDINARY_PATCH`](super::size::ORDINARY_PATCH).
+    pub may_be_large: bool,
+}
+
+/// Whether a review may learn anything about the Components of its namespace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ownership {
+    /// It may not, because it could be forged.
+    Unverified,
+    /// It may, because the pod's [controller](super::controller) exists.
+    Verified,
+    /// It may not, but the pod stands for those of a workload, which will have a controller.
+    Template,
 }
 
 /// The objects of the cluster that sidecars depend on.

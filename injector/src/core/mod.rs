@@ -5,8 +5,9 @@
 //!
 //! 1. [`request`] has the fields of the review, [`pod`] those of the pod. [`allowed_users`] checks the user.
 //! 2. [`defaults`] adds missing annotations, [`options`] reads all of them, and [`checks`] finds problems with them.
-//! 3. [`plan`] decides what the pod gets. [`sidecar`], [`flags`], [`volumes`] and [`components`] create the parts.
-//! 4. [`patch`] converts the plan into a JSON patch, and [`answer`] has the format of the response.
+//! 3. [`controller`] names the owner that must be verified for the containers of Components, and [`size`] limits the patch.
+//! 4. [`plan`] decides what the pod gets. [`sidecar`], [`flags`], [`volumes`] and [`components`] create the parts.
+//! 5. [`patch`] converts the plan into a JSON patch, and [`answer`] has the format of the response.
 //!
 //! [`advice`] sends the pods of a workload the same way, without a patch.
 //!
@@ -17,6 +18,7 @@ pub mod allowed_users;
 pub mod answer;
 pub mod components;
 pub mod context;
+pub mod controller;
 pub mod env;
 pub mod flags;
 pub mod glob;
@@ -38,7 +40,7 @@ pub use rules::sidecar::{
 };
 
 pub use advice::{Advice, advise};
-pub use context::{ClusterState, ReviewContext};
+pub use context::{ClusterState, Ownership, ReviewContext};
 pub use installation::Installation;
 pub use outcome::{Denial, Outcome};
 pub use review::{Reviewed, review};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::app_id::BadAppId;
+use super::controller::KIND_NAMES;
 use super::size::TooLarge;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,7 +24,7 @@ pub enum Outcome {
 
 impl Outcome {
     /// The [names](Self::name) of all outcomes for a pod that asked for a sidecar and got none.
-    pub const WITHOUT_SIDECAR: [(&'static str, &'static str); 9] = [
+    pub const WITHOUT_SIDECAR: [(&'static str, &'static str); 11] = [
         ("almost_asked", ""),
         ("unlisted", ""),
         ("denied", "undecodable"),
@@ -32,6 +33,8 @@ impl Outcome {
         ("denied", "too_large"),
         ("denied", "no_trust_anchors"),
         ("denied", "unknown_components"),
+        ("denied", "unverified_owner"),
+        ("denied", "busy"),
         ("denied", "app_id"),
     ];
 
@@ -77,6 +80,15 @@ pub enum Denial {
     /// The pod needs the Components of its namespace, but they are unknown. The name is quoted.
     #[error("error when fetching components: the API server did not list those of namespace {namespace}")]
     UnknownComponents { namespace: String },
+    /// It has the same text for every cause, so that it tells nobody which controllers exist.
+    #[error(
+        "pluggable components cannot be injected: the pod's controller owner could not be verified; with \
+         dapr.io/inject-pluggable-components, metadata.ownerReferences must name a {KIND_NAMES} that the injector can \
+         read"
+    )]
+    UnverifiedOwner,
+    #[error("the injector is busy with other large patches, and the pod needs one of up to {patch} bytes; try again")]
+    Busy { patch: usize },
     /// The app id is invalid.
     #[error(transparent)]
     AppId(#[from] BadAppId),
@@ -92,12 +104,14 @@ impl Denial {
             Self::TooLarge(_) => "too_large",
             Self::NoTrustAnchors => "no_trust_anchors",
             Self::UnknownComponents { .. } => "unknown_components",
+            Self::UnverifiedOwner => "unverified_owner",
+            Self::Busy { .. } => "busy",
             Self::AppId(_) => "app_id",
         }
     }
 
     /// Whether the control plane caused the refusal, not the pod.
     pub fn is_ours(&self) -> bool {
-        matches!(self, Self::NoTrustAnchors | Self::UnknownComponents { .. })
+        matches!(self, Self::NoTrustAnchors | Self::UnknownComponents { .. } | Self::Busy { .. })
     }
 }

@@ -2,14 +2,19 @@
 //!
 //! The checks have upstream's order: a pod that asks for no sidecar is accepted before the user is checked, whatever
 //! the pod contains.
+//!
+//! A review waits for nothing. If it lacks a verified controller or room for a large patch, it says so, together with the
+//! answer that holds without them. The webhook then tries to get them, and repeats the review.
 
 use serde_json::value::RawValue;
 
-use super::annotations::{CONFIG, ENABLED, SKIPPED};
+use super::annotations::{CONFIG, ENABLED, INJECT_COMPONENTS, SKIPPED};
 use super::answer::{Answer, Response};
 use super::app_id::{self, SidecarAppId};
 use super::checks::{check_pod, token_of_sidecar};
-use super::context::{PodContext, ReviewContext};
+use super::components::ComponentResource;
+use super::context::{Ownership, PodContext, ReviewContext};
+use super::controller::{Controller, KIND_NAMES};
 use super::defaults::Defaults;
 use super::finding::{Effect, PodFinding, Problem, cut, quoted};
 use super::notice::Notice;
@@ -36,6 +41,8 @@ pub struct Reviewed {
     pub findings: Vec<PodFinding>,
     /// Event for the pod's controller.
     pub notice: Option<Notice>,
+    /// The pod asks for the containers of Components, and would get them if this controller were verified.
+    pub unverified: Option<Controller>,
     pub namespace: String,
     /// Empty if the app id is invalid.
     pub app_id: String,
@@ -45,6 +52,7 @@ struct Decision {
     outcome: Outcome,
     patch: Option<Patch>,
     findings: Vec<PodFinding>,
+    unverified: Option<Controller>,
     app_id: String,
 }
 
@@ -59,7 +67,7 @@ pub fn review(body: &[u8], context: &ReviewContext<'_>) -> Reviewed {
         }
         Err(error) => (Review::default(), Denial::Undecodable(shown(&error)).into()),
     };
-    let Decision { outcome, patch, findings, app_id } = decision;
+    let Decision { outcome, patch, findings, unverified, app_id } = decision;
     let request = review.request.unwrap_or_default();
     let notice = Notice::of(&request, &outcome, &findings);
     let response = match &outcome {
@@ -68,7 +76,7 @@ pub fn review(body: &[u8], context: &ReviewContext<'_>) -> Reviewed {
     };
     let response = Response { uid: request.uid, audit_annotations: outcome.audit(), ..response };
     let answer = Answer { kind: review.kind, api_version: review.api_version, response };
-    Reviewed { answer, outcome, findings, notice, namespace: request.namespace, app_id }
+    Reviewed { answer, outcome, findings, notice, unverified, namespace: request.namespace, app_id }
 }
 
 fn decide(request: &Request<'_>, context: &ReviewContext<'_>) -> Decision {
@@ -85,13 +93,17 @@ fn decide(request: &Request<'_>, context: &ReviewContext<'_>) -> Decision {
     }
     let pod = read_pod(request);
     let app_id = pod.as_ref().map(app_id::reported).unwrap_or_default().to_owned();
-    let is_preview = request.dry_run && pod.as_ref().is_ok_and(|pod| pod.annotation(PREVIEW) == Some("true"));
+    let is_preview = pod.as_ref().is_ok_and(|pod| is_preview(request, pod));
     let decision = if is_preview || context.allowed_users.contains(&request.user_info) {
-        pod.and_then(|pod| inject(pod, &request.namespace, context)).unwrap_or_else(Decision::from)
+        pod.and_then(|pod| inject(pod, request, context)).unwrap_or_else(Decision::from)
     } else {
         refuse_user(request)
     };
     Decision { app_id, ..decision }
+}
+
+fn is_preview(request: &Request<'_>, pod: &Pod) -> bool {
+    request.dry_run && pod.annotation(PREVIEW) == Some("true")
 }
 
 fn read_pod(request: &Request<'_>) -> Result<Pod, Denial> {
@@ -118,33 +130,41 @@ fn skip(request: &Request<'_>, outcome: Outcome, finding: PodFinding) -> Decisio
     Decision { patch, findings: vec![finding], ..outcome.into() }
 }
 
-fn inject(mut pod: Pod, namespace: &str, context: &ReviewContext<'_>) -> Result<Decision, Denial> {
+fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> Result<Decision, Denial> {
+    let namespace = request.namespace.as_str();
     let trust_anchors = context.trust_anchors.ok_or(Denial::NoTrustAnchors)?;
     if pod.has_sidecar() {
         return Ok(Decision { findings: Vec::from_iter(token_of_sidecar(&pod)), ..Outcome::HasSidecar.into() });
     }
     let app_id = SidecarAppId::of(&pod)?;
     let defaults = Defaults::new(context.cluster.defaults_of(namespace), &context.installation.annotation_defaults);
-    let has_config = pod.annotation(CONFIG.key).is_some();
+    let [has_config, asks_itself] = [CONFIG.key, INJECT_COMPONENTS.key].map(|key| pod.annotation(key).is_some());
     defaults.fill(&mut pod);
     let options = Options::of(&pod);
-    let unknown = || Denial::UnknownComponents { namespace: quoted(namespace) };
-    let components =
-        if options.components.inject { context.cluster.components_of(namespace).ok_or_else(unknown)? } else { &[] };
-    size::check_components(components)?;
+    let is_unverified = options.components.inject && context.ownership == Ownership::Unverified;
+    let unverified = request.object.filter(|_| is_unverified).and_then(|pod| Controller::of(namespace, pod));
+    // A refused preview would block the restart of its workload, and a default would refuse every bare pod.
+    if is_unverified && !is_preview(request, &pod) && (asks_itself || unverified.is_some()) {
+        return Ok(Decision { unverified, ..Denial::UnverifiedOwner.into() });
+    }
     let pod_context = PodContext {
         installation: context.installation,
         namespace,
         trust_anchors,
         mtls: context.cluster.mtls.unwrap_or_default(),
         token_volume: context.token_volume,
-        components,
+        components: if options.components.inject { components(namespace, context)? } else { &[] },
     };
+    let bytes = size::check_patch(&pod, &options, &pod_context)?;
+    if bytes > size::ORDINARY_PATCH && !context.may_be_large {
+        return Ok(Decision { unverified, ..Denial::Busy { patch: bytes }.into() });
+    }
     let mut findings = check_pod(&pod, &options);
     // A default annotation may have no effect until a pod enables it, which is not a problem.
     findings.retain(|found| !matches!(found.problem, Problem::Unused { .. }) || !defaults.has(&found.place));
     findings.retain(|found| !context.installation.annotation_flags.contains_key(&found.place));
     findings.extend_from_slice(defaults.findings());
+    findings.extend(is_unverified.then(without_components));
     let injection = plan(&pod, app_id, &options, &pod_context, &mut findings);
     let mut patch = patch(&pod, &injection);
     // Sentry and the operator read this annotation.
@@ -153,7 +173,23 @@ fn inject(mut pod: Pod, namespace: &str, context: &ReviewContext<'_>) -> Result<
     }
     // Kubernetes forwards only some warnings, so the worst come first.
     findings.sort_by(|a, b| a.effect.cmp(&b.effect));
-    Ok(Decision { patch: Some(patch), findings, ..Outcome::Injected.into() })
+    Ok(Decision { patch: Some(patch), findings, unverified, ..Outcome::Injected.into() })
+}
+
+/// The only place where a review reads Components. Warnings and refusals would reveal them as well as a patch does.
+fn components<'a>(namespace: &str, context: &ReviewContext<'a>) -> Result<&'a [ComponentResource], Denial> {
+    if context.ownership != Ownership::Verified {
+        return Ok(&[]);
+    }
+    let unknown = || Denial::UnknownComponents { namespace: quoted(namespace) };
+    let components = context.cluster.components_of(namespace).ok_or_else(unknown)?;
+    size::check_components(components)?;
+    Ok(components)
+}
+
+fn without_components() -> PodFinding {
+    let what = format!("verified {KIND_NAMES} that owns the pod");
+    PodFinding::new(INJECT_COMPONENTS.key, Problem::Missing { what }, Effect::Ignored)
 }
 
 /// Errors of the JSON parser contain the input, which may have megabytes.
@@ -163,7 +199,7 @@ fn shown(error: &serde_json::Error) -> String {
 
 impl From<Outcome> for Decision {
     fn from(outcome: Outcome) -> Self {
-        Self { outcome, patch: None, findings: Vec::new(), app_id: String::new() }
+        Self { outcome, patch: None, findings: Vec::new(), unverified: None, app_id: String::new() }
     }
 }
 

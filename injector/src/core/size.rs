@@ -1,4 +1,4 @@
-//! Limits the size of pods, and of the containers that Components add to them.
+//! Limits the size of pods, of the containers that Components add to them, and of their patches.
 //!
 //! An item of a list can take a hundred times the memory of its text, and the API server validates a pod only after the
 //! injector has seen it. The limits are above every pod that a cluster can run.
@@ -6,6 +6,8 @@
 use rules::count_values;
 
 use super::components::ComponentResource;
+use super::context::PodContext;
+use super::options::Options;
 use super::pod::Pod;
 
 /// Values in all lists and objects. A pod with 1,000 environment variables has about 7,000.
@@ -17,6 +19,14 @@ const MAX_ANNOTATIONS: usize = 256 << 10;
 const MAX_COMPONENTS: usize = 1 << 20;
 /// Values in these containers. One has about 50.
 const MAX_COMPONENT_VALUES: usize = 20_000;
+/// Limit of [`check_patch`]. The API server stores no object of 3 MiB.
+pub const MAX_PATCH: usize = 4 << 20;
+/// Up to this result of [`check_patch`], each connection can have an answer in memory. It suffices for 50 containers.
+pub const ORDINARY_PATCH: usize = 32 << 10;
+/// Bytes that a patch needs for the variables and mounts of a container, besides the paths in them.
+const PER_CONTAINER: usize = 512;
+/// Bytes that a patch needs for one variable, mount or value, besides its text.
+const PER_ENTRY: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TooLarge {
@@ -30,6 +40,10 @@ pub enum TooLarge {
     Components,
     #[error("more than {MAX_COMPONENT_VALUES} values in the containers in the Components of its namespace")]
     ComponentValues,
+    #[error("more than {MAX_CONTAINERS} containers in the Components of its namespace")]
+    ComponentContainers,
+    #[error("annotations and containers that need a patch of up to {0} bytes, of which {MAX_PATCH} are allowed")]
+    Patch(usize),
 }
 
 /// Checks a valid JSON text before it is parsed.
@@ -48,9 +62,44 @@ pub fn check(pod: &Pod) -> Result<(), TooLarge> {
 
 pub fn check_components(components: &[ComponentResource]) -> Result<(), TooLarge> {
     let containers = || components.iter().flat_map(|component| &component.container);
+    if containers().count() > MAX_CONTAINERS {
+        return Err(TooLarge::ComponentContainers);
+    }
     if containers().map(String::len).sum::<usize>() > MAX_COMPONENTS {
         return Err(TooLarge::Components);
     }
     let count = containers().map(|container| count_values(container)).sum::<usize>();
     if count > MAX_COMPONENT_VALUES { Err(TooLarge::ComponentValues) } else { Ok(()) }
+}
+
+/// Returns by how many bytes at most the patch exceeds that of the smallest pod, without the cost of making it. A path is
+/// repeated in each container, and an entry of a list grows from three bytes to an object.
+pub fn check_patch(pod: &Pod, options: &Options<'_>, context: &PodContext<'_>) -> Result<usize, TooLarge> {
+    // Some values are written twice, such as the names of variables.
+    let annotations = 2 * pod.metadata.annotations.values().map(|value| escaped_len(value)).sum::<usize>();
+    let lists = &options.container;
+    let entries = [(lists.env, '='), (lists.env_from_secret, '='), (lists.mounts, ':'), (lists.mounts_rw, ':')];
+    let entries = entries.iter().map(|(list, mark)| list.matches(*mark).count()).sum::<usize>();
+    let declared = context.components.iter().filter_map(|it| Some((&it.name, it.container.as_ref()?)));
+    let declared = declared.map(|(name, json)| name.len() + 2 * json.len() + PER_ENTRY * count_values(json));
+    // The folder is in a mount and in two variables, also of the sidecar.
+    let folder = options.components.sockets_folder.unwrap_or(&context.installation.sockets_folder);
+    let paths = 3 * escaped_len(folder) + escaped_len(options.api.socket_path.unwrap_or_default());
+    let containers = pod.all_containers().count() + context.components.len() + 1;
+    let bytes = escaped_len(context.namespace)
+        + annotations
+        + PER_ENTRY * entries
+        + declared.sum::<usize>()
+        + containers * (PER_CONTAINER + paths);
+    if bytes > MAX_PATCH { Err(TooLarge::Patch(bytes)) } else { Ok(bytes) }
+}
+
+/// Bytes of `text` in a JSON string, at most.
+fn escaped_len(text: &str) -> usize {
+    let escaped = |byte| match byte {
+        b'"' | b'\\' | b'\n' => 2,
+        ..b' ' => 6,
+        _ => 1,
+    };
+    text.bytes().map(escaped).sum()
 }

@@ -17,7 +17,7 @@ use testkit::wait_until;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::support::{self, anchors, ask, chart_env, config};
+use crate::support::{self, anchors, ask, chart_env, config, owners};
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -198,14 +198,14 @@ async fn answer(webhook: &Arc<Webhook>, annotations: Value) -> Value {
 async fn answer_in(webhook: &Arc<Webhook>, namespace: &str, annotations: Value) -> Value {
     let review = json!({"request": {
         "kind": {"kind": "Pod"}, "namespace": namespace, "userInfo": {"groups": ["system:masters"]},
-        "object": {"metadata": {"name": "app", "annotations": annotations}},
+        "object": {"metadata": {"name": "app", "annotations": annotations, "ownerReferences": owners()}},
     }});
     let (_, _, body) = ask(webhook, "/mutate", "application/json", review.to_string()).await;
     serde_json::from_slice(&body).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
-async fn reviewing_a_pod_sends_no_request_to_the_api_server() {
+async fn reviewing_a_pod_does_not_read_its_components_from_the_api_server() {
     let rig = Rig::on(server());
     rig.cluster.ready().await;
     let webhook = webhook(rig.cluster.clone());

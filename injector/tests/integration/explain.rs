@@ -53,6 +53,15 @@ fn the_sidecar_can_mount_the_claims_of_a_stateful_set() {
 }
 
 #[test]
+fn a_pod_gets_the_containers_of_components_only_if_it_names_a_controller() {
+    let report = explain(&["-f", &file("owners.yaml")]).unwrap();
+    let comments = comments(&report);
+    assert!(comments[0].starts_with("Pod default/bare: its pods are refused: pluggable components"), "{comments:#?}");
+    assert_eq!(comments[1], "Pod default/owned: gets a sidecar");
+    assert_eq!((report.is_fine, report.to_string().matches("example.com/ledger:1").count()), (false, 1), "{report}");
+}
+
+#[test]
 fn values_of_the_installation_and_annotations_of_namespaces_count() {
     let by_default = explain(&["-f", &file("defaults.yaml")]).unwrap().to_string();
     assert!(by_default.contains(" --log-level debug ") && by_default.contains(" --enable-mtls"), "{by_default}");

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use injector::core::ClusterState;
-use injector::core::annotations::{ALL, STARTUP_THRESHOLD};
+use injector::core::annotations::{ALL, INJECT_COMPONENTS, STARTUP_THRESHOLD};
 use injector::core::components::ComponentResource;
 use injector::core::context::Mtls;
 use injector::core::glob::Glob;
@@ -16,7 +16,7 @@ use literals::quantity;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::support::{anchors, ask, config, take_patch, webhook};
+use crate::support::{anchors, ask, config, owners, take_patch, webhook};
 
 #[derive(Deserialize)]
 #[expect(clippy::struct_field_names, reason = "the names of the file")]
@@ -99,6 +99,11 @@ async fn answer(all: &Cases, case: &Case) -> (Value, Vec<String>) {
 
 fn review(case: &Case) -> Value {
     let controller = json!({"username": "system:serviceaccount:kube-system:replicaset-controller"});
+    let mut pod = json!(case.pod);
+    // The answers were recorded before upstream asked for an owner of these pods.
+    if pod["metadata"]["annotations"][INJECT_COMPONENTS.key].is_string() {
+        pod["metadata"]["ownerReferences"] = owners();
+    }
     json!({
         "apiVersion": "admission.k8s.io/v1",
         "kind": "AdmissionReview",
@@ -108,7 +113,7 @@ fn review(case: &Case) -> Value {
             "namespace": "shop",
             "operation": "CREATE",
             "userInfo": case.user.clone().unwrap_or(controller),
-            "object": case.pod,
+            "object": pod,
         },
     })
 }

@@ -165,7 +165,7 @@ async fn whoever_floods_the_webhook_does_not_fill_the_log() {
     let enabled = json!({"dapr.io/enabled": "true", "dapr.io/app-id": "a"});
     let mut wants_components = enabled.clone();
     wants_components["dapr.io/inject-pluggable-components"] = json!("true");
-    let namespace = format!("\"{}\"", "n".repeat(3 << 20));
+    let namespace = format!("\"{}\"", "n".repeat(20 << 10));
     for made_up in [review(&enabled, "jane"), review(&enabled, CONTROLLER), review(&wants_components, CONTROLLER)] {
         let made_up = made_up.replace("\"shop\"", &namespace);
         ask(&webhook, "/mutate", "application/json", made_up).await;

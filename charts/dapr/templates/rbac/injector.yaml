@@ -45,11 +45,11 @@ rules:
 - apiGroups: ["dapr.io"]
   resources: ["components"]
   verbs: ["list", "watch"]
-# If a pod gets no sidecar, its controller gets an Event with the reason. Before, the injector reads the controller, to
-# check that it is the one that the pod names.
+# If a pod gets no sidecar, its controller gets an Event with the reason.
 - apiGroups: [""]
   resources: ["events"]
   verbs: ["create"]
+# The injector checks that a pod's controller exists, before it creates an Event or adds the containers of Components.
 - apiGroups: [""]
   resources: ["replicationcontrollers"]
   verbs: ["get"]

@@ -17,11 +17,13 @@ use injector::cluster::Cluster;
 use injector::core::allowed_users::AllowedUsers;
 use injector::core::components::ComponentResource;
 use injector::core::context::{Mtls, TokenVolume};
-use injector::core::{ClusterState, Installation, ReviewContext, Reviewed, review};
+use injector::core::{ClusterState, Installation, Ownership, ReviewContext, Reviewed, review};
 use injector::events::Notices;
 use injector::metrics::Metrics;
-use injector::webhook::{Webhook, router};
+use injector::owners::Owners;
+use injector::webhook::{ClusterAccess, Webhook, router};
 use serde_json::{Value, json};
+use testkit::api_server::ApiServer;
 use tokio::sync::watch;
 use tower::ServiceExt as _;
 
@@ -49,6 +51,11 @@ pub fn anchors(pem: &str) -> AnchorsRx {
     tokio::sync::watch::channel(Some(Arc::new(anchors))).1
 }
 
+/// The `ownerReferences` that a [`webhook`] can verify in the namespace `shop`.
+pub fn owners() -> Value {
+    json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "u-1", "controller": true}])
+}
+
 /// A webhook that has a token for sentry, and its metrics.
 pub fn webhook(
     config: &Config,
@@ -58,7 +65,11 @@ pub fn webhook(
     let mut registry = runtime::metrics::Registry::default();
     let cluster = Cluster::new(watch::channel(Arc::new(cluster)).1);
     let metrics = Metrics::register(&mut registry);
-    let mut webhook = Webhook::new(config, anchors, cluster, metrics, Notices::nowhere());
+    let server = ApiServer::new();
+    server.serve("/apis/apps/v1", "replicasets");
+    server.put("replicasets", "shop", "web", &json!({"metadata": {"uid": "u-1"}}));
+    let access = ClusterAccess { cluster, owners: Owners::new(server.client(), 1024), notices: Notices::nowhere() };
+    let mut webhook = Webhook::new(config, anchors, access, metrics);
     webhook.tokens = vec!["/proc/self/status".into()];
     (Arc::new(webhook), Arc::new(registry))
 }
@@ -81,7 +92,8 @@ pub fn context<'a>(
     cluster: &'a ClusterState,
 ) -> ReviewContext<'a> {
     let (trust_anchors, token_volume) = (Some("PEM"), TokenVolume::Project);
-    ReviewContext { installation, allowed_users, trust_anchors, token_volume, cluster }
+    let (ownership, may_be_large) = (Ownership::Verified, true);
+    ReviewContext { installation, allowed_users, trust_anchors, token_volume, cluster, ownership, may_be_large }
 }
 
 /// The review of `pod`, created by a ReplicaSet in the namespace `shop`.

@@ -1,0 +1,45 @@
+//! The controller that a pod names as its owner.
+//!
+//! Every pod can reach the webhook's port and send a forged review. But the sender does not know the UID of a
+//! controller that it may not read. So a review proves its right to a namespace by naming a controller that exists there.
+
+use literals::names::is_subdomain;
+use serde_json::value::RawValue;
+
+use super::pod::Owner;
+
+/// Built-in kinds of controllers: API version, kind, and resource name in URLs.
+const KINDS: [(&str, &str, &str); 5] = [
+    ("apps/v1", "DaemonSet", "daemonsets"),
+    ("apps/v1", "ReplicaSet", "replicasets"),
+    ("apps/v1", "StatefulSet", "statefulsets"),
+    ("batch/v1", "Job", "jobs"),
+    ("v1", "ReplicationController", "replicationcontrollers"),
+];
+/// These kinds, for messages.
+pub const KIND_NAMES: &str = "ReplicaSet, StatefulSet, DaemonSet, Job or ReplicationController";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Controller {
+    /// Group and version, such as `batch/v1`.
+    pub api_version: &'static str,
+    pub kind: &'static str,
+    /// The name in API paths, such as `jobs`.
+    pub plural: &'static str,
+    pub namespace: String,
+    pub name: String,
+    /// Random, so only users who may read the controller or its pods know it.
+    pub uid: String,
+}
+
+impl Controller {
+    /// `None` if the pod has no controller of a built-in kind, or if its name is invalid.
+    pub fn of(namespace: &str, pod: &RawValue) -> Option<Self> {
+        let owner = Owner::controller_of(pod)?;
+        let is_its = |(api_version, kind, _): &&(_, _, _)| owner.api_version == *api_version && owner.kind == *kind;
+        let (api_version, kind, plural) = *KINDS.iter().find(is_its)?;
+        let can_exist = [namespace, &owner.name, &owner.uid].into_iter().all(is_subdomain);
+        let Owner { name, uid, .. } = owner;
+        can_exist.then(|| Self { api_version, kind, plural, namespace: namespace.to_owned(), name, uid })
+    }
+}
