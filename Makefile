@@ -34,7 +34,7 @@ DIGESTS ?=
 
 RUNTIME := $(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml)
 CARGO_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-# `make fix` writes that version into these files. Those with `:!` name the first safe patch, or a former release.
+# `make fix` writes that version into these files. Those with `:!` name the reviewed patches, or a former release.
 VERSIONED := README.md charts docs checks/chart/tests/chart/golden/arguments.json injector/tests/explain \
 	e2e/tests/installation/compat_documents.rs ':!charts/dapr/files/safe-sidecars.yaml' ':!docs/support.md' ':!docs/tests.md' \
 	':!docs/former-releases.md'
@@ -191,9 +191,9 @@ fix: ## Correct the format, and write the CRDs and the tables of values and flag
 	UPDATE_GOLDEN=1 cargo test --quiet --workspace --test repository flags::
 
 .PHONY: upstream
-upstream: ## List what a checkout of dapr/dapr has that this project lacks: make upstream SOURCE=../dapr
+upstream: ## List what a checkout of dapr/dapr has that this project lacks, and what has changed: make upstream SOURCE=../dapr
 	@cargo build --quiet --locked --workspace --bin upstream
-	@'$(or $(CARGO_TARGET_DIR),target)/debug/upstream' "$${SOURCE:-}"
+	@'$(or $(CARGO_TARGET_DIR),target)/debug/upstream' "$${SOURCE:-}" "$${SINCE:-}"
 
 .PHONY: golden
 golden: ## Rewrite golden files; review the diff

@@ -1,8 +1,10 @@
-//! Compares CRDs and values.
+//! Compares CRDs, values and RBAC.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::checkout::{Checkout, Names};
@@ -35,6 +37,32 @@ pub(crate) fn lacking_values(theirs: &Checkout, ours: &Checkout) -> Result<Names
         compare(&values, &index["known"], "", &mut lacking);
     }
     Ok(lacking.into_iter().collect())
+}
+
+/// Each changed template of roles or bindings, with its diff. A diff of the text also shows changed conditions.
+pub(crate) fn changed_rbac(theirs: &Checkout, followed: &Checkout) -> Result<Names> {
+    let mut changed = Names::new();
+    for file in &rbac_templates(theirs)? | &rbac_templates(followed)? {
+        let mut diff = Command::new("diff");
+        let diff = diff.args(["-N", "-U1", "--"]).args([followed, theirs].map(|of| of.0.join(&file)));
+        let diff = diff.output().context("run diff")?;
+        ensure!(diff.stderr.is_empty(), "{}", String::from_utf8_lossy(&diff.stderr));
+        // The first two lines name the files.
+        let text = String::from_utf8_lossy(&diff.stdout);
+        changed.extend(text.splitn(3, '\n').nth(2).map(|hunks| format!("{file}\n{hunks}")));
+    }
+    Ok(changed)
+}
+
+fn rbac_templates(of: &Checkout) -> Result<Names> {
+    let mut templates = Names::new();
+    for (path, text) in of.files("charts/dapr", "")? {
+        if text.contains("rbac.authorization.k8s.io") || text.contains("apiGroups:") && text.contains("verbs:") {
+            templates.insert(Path::new(&path).strip_prefix(&of.0)?.display().to_string());
+        }
+    }
+    ensure!(!templates.is_empty(), "{} has no template of a role", of.0.join("charts/dapr").display());
+    Ok(templates)
 }
 
 fn parse(file: &str, text: &str) -> Result<Value> {

@@ -18,8 +18,9 @@ impl Checkout {
         let (folder, mut found) = (self.0.join(folder), Vec::new());
         let is_test = |name: &str| ["tests", "tests.rs"].contains(&name) || name.ends_with("_test.go");
         for entry in WalkDir::new(&folder).into_iter().filter_entry(|it| !is_test(&it.file_name().to_string_lossy())) {
-            let path = entry?.path().display().to_string();
-            if path.ends_with(end) {
+            let entry = entry?;
+            let path = entry.path().display().to_string();
+            if path.ends_with(end) && !entry.file_type().is_dir() {
                 let bytes = std::fs::read(&path).with_context(|| format!("read {path}"))?;
                 found.push((path, String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned()));
             }

@@ -1,6 +1,6 @@
 //! Finds names in upstream's Go files, by the calls that declare them.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::checkout::{Checkout, Names, matches};
 
@@ -9,6 +9,8 @@ const FLAG: &str =
 const STRING: &str = r#"'\\?"'|"((?:[^"\\\n]|\\.)*)""#;
 /// A shorter text is found by chance.
 const SHORTEST_TEXT: usize = 8;
+/// The operator and the scheduler tell releases of the sidecar apart by its version, which is in their user agent.
+const GRPC: &str = "google.golang.org/grpc";
 
 pub fn lacking_annotations(theirs: &Checkout) -> Result<Names> {
     let mut all = theirs.in_go("pkg/injector", r#"(?:annotation:|\bKey\w+\s*=\s*)"(dapr\.io/[\w.-]+)""#)?;
@@ -49,4 +51,17 @@ pub fn shared_texts(theirs: &Checkout, ours: &Checkout) -> Result<Names> {
         );
     }
     Ok(shared)
+}
+
+pub fn changed_libraries(theirs: &Checkout, followed: &Checkout) -> Result<Names> {
+    let (old, new) = (library(followed, GRPC)?, library(theirs, GRPC)?);
+    Ok((old != new).then(|| format!("{GRPC} {old} is now {new}")).into_iter().collect())
+}
+
+/// The version of a module in `go.mod`, or what replaces it.
+fn library(of: &Checkout, module: &str) -> Result<String> {
+    let (file, start) = (of.text("go.mod", "go.mod")?, format!(r"(?m)^(?:require|replace)?\s*{module} "));
+    let replaced = matches(&file, &format!(r"{start}.*=> (.*\S)"))?.pop_first();
+    let required = matches(&file, &format!(r"{start}(v\S+)"))?.pop_first();
+    replaced.or(required).with_context(|| format!("{} lacks {module}", of.0.join("go.mod").display()))
 }

@@ -4,27 +4,29 @@ pub mod chart;
 mod checkout;
 mod go;
 mod protos;
+pub mod releases;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 use programs::ours::workspace;
-use programs::upstream::V1_19;
 
 use checkout::{Checkout, Names};
+use releases::Version;
 
 /// A heading, and what was found or why nothing could be compared.
 pub type Section = (&'static str, Result<BTreeSet<String>>);
 
-/// The sidecar is compared with that of the release that this project follows, and all else with this repository.
-pub fn compare(source: &Path) -> Result<[Section; 8]> {
+/// What we lack is found by a comparison with this repository, and what has changed by one with `baseline`, the sources
+/// of an earlier release. `reviewed`: the newest patches whose notes have been read.
+pub fn compare(source: &Path, baseline: &Path, reviewed: &[Version]) -> Result<[Section; 12]> {
     ensure!(
         source.join("dapr/proto").is_dir(),
         "SOURCE is \"{}\", which has no folder dapr/proto; allowed is a checkout of dapr/dapr",
         source.display()
     );
-    let [theirs, followed, ours] = &[source.to_owned(), V1_19.sources()?, workspace().to_owned()].map(Checkout);
+    let [theirs, followed, ours] = &[source, baseline, workspace()].map(|folder| Checkout(folder.to_owned()));
     Ok([
         ("Methods and fields of protos that we lack", without(protos::theirs(theirs), protos::ours(ours))),
         ("Fields of CRDs that we lack", without(chart::fields(theirs), chart::fields(ours))),
@@ -37,6 +39,10 @@ pub fn compare(source: &Path) -> Result<[Section; 8]> {
             "Texts that the plugin has, and the sidecar has lost",
             without(go::shared_texts(followed, ours), go::shared_texts(theirs, ours)),
         ),
+        ("Changed libraries by which we recognise sidecars", go::changed_libraries(theirs, followed)),
+        ("Files of the chart with changed RBAC", chart::changed_rbac(theirs, followed)),
+        ("Release notes that are newer than our list of patches", releases::unread_notes(theirs, reviewed)),
+        ("Their headings about security", releases::security_headings(theirs, reviewed)),
     ])
 }
 
