@@ -37,7 +37,7 @@ CARGO_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # `make fix` writes that version into these files. Those with `:!` name the reviewed patches, or a former release.
 VERSIONED := README.md charts docs checks/chart/tests/chart/golden/arguments.json injector/tests/explain \
 	e2e/tests/installation/compat_documents.rs ':!charts/dapr/files/safe-sidecars.yaml' ':!docs/support.md' ':!docs/tests.md' \
-	':!docs/former-releases.md'
+	':!docs/former-releases.md' ':!docs/compatibility'
 WRITTEN := $(subst .,\.,$(RUNTIME))
 # Counts the releases of the chart for one version of the runtime: 1.19.2, 1.19.2+1, …
 REVISION ?=
