@@ -38,6 +38,26 @@ impl Trial {
         created(&self.dry_run(pod).await?).with_context(|| pod.to_string())
     }
 
+    /// Applies a controller that creates no pods, and returns `ownerReferences` that name it. A pod needs them to get the
+    /// containers of Components.
+    pub async fn idle_controller(&self, api_version: &str, kind: &str) -> Result<Value> {
+        let labels = json!({ "app": "idle" });
+        let mut pod = probe_pod("idle")["spec"].take();
+        pod["nodeSelector"] = labels.clone();
+        let mut spec = match kind {
+            "Job" => json!({ "suspend": true }),
+            "DaemonSet" => json!({ "selector": { "matchLabels": labels } }),
+            "ReplicationController" => json!({ "replicas": 0 }),
+            _ => json!({ "replicas": 0, "selector": { "matchLabels": labels } }),
+        };
+        pod["restartPolicy"] = if kind == "Job" { "Never" } else { "Always" }.into();
+        spec["template"] = json!({ "metadata": { "labels": labels }, "spec": pod });
+        let metadata = json!({ "name": "idle" });
+        self.apply(json!({ "apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec })).await?;
+        let uid = self.cluster.kubectl(&["get", kind, "idle", "-n", self.namespace, "-o=jsonpath={.metadata.uid}"])?;
+        Ok(json!([{ "apiVersion": api_version, "kind": kind, "name": "idle", "uid": uid.trim(), "controller": true }]))
+    }
+
     /// Applies a Component that declares a container, and waits until the injector adds that to pods.
     pub async fn declare_container(&self, component: &str, container: &Value) -> Result<()> {
         let annotations = json!({ "dapr.io/component-container": container.to_string() });
@@ -49,6 +69,7 @@ impl Trial {
         }))
         .await?;
         let mut pod = probe_pod("declared");
+        pod["metadata"]["ownerReferences"] = self.idle_controller("apps/v1", "ReplicaSet").await?;
         pod["metadata"]["annotations"]["dapr.io/inject-pluggable-components"] = "true".into();
         wait_for(&format!("pods get the container of Component {component}"), KNOWN, async || {
             let tried = self.dry_run_pod(&pod).await?;
@@ -63,6 +84,7 @@ impl Trial {
         let declared =
             json!({ "Image": "example.com/ledger:1", "volumeMounts": [{ "name": "own", "mountPath": "/own" }] });
         self.declare_container("ledger", &declared).await?;
+        let owners = self.idle_controller("apps/v1", "ReplicaSet").await?;
         let specs = [
             json!({}),
             json!({ "automountServiceAccountToken": false }),
@@ -71,6 +93,7 @@ impl Trial {
         ];
         for (set, spec) in (0..1 << INTERACTING.len()).flat_map(|set: u32| specs.iter().map(move |spec| (set, spec))) {
             let mut pod = probe_pod("combined");
+            pod["metadata"]["ownerReferences"] = owners.clone();
             let chosen = INTERACTING.iter().enumerate().filter(|(bit, _)| (set >> bit) & 1 == 1);
             chosen.for_each(|(_, (key, value))| pod["metadata"]["annotations"][*key] = json!(value));
             for (field, value) in spec.as_object().into_iter().flatten() {

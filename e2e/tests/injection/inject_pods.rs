@@ -21,6 +21,7 @@ e2e::tests! {
         the_user_who_applies_a_workload_of_any_kind_gets_warnings_about_its_pods,
         a_controller_manager_without_accounts_for_its_controllers_has_sidecars_injected,
         the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it,
+        only_the_pod_of_a_controller_that_exists_gets_the_containers_of_components,
         a_pod_without_annotations_for_resources_gets_those_in_the_users_values,
         the_users_annotations_take_effect_on_the_sidecar_of_order_service,
     ],
@@ -28,7 +29,7 @@ e2e::tests! {
 
 /// Time limit for the API server to apply a new role.
 const ROLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time limit for the injector to notice a changed Namespace.
+/// Time limit for the injector to notice a changed Namespace, or a Component in it.
 const NAMESPACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a pod to be created, and for the Event about it.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -172,6 +173,42 @@ async fn the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it() -> Resu
             Ok(Some(()))
         })
         .await
+    })
+    .await
+}
+
+/// Also shows that the chart lets the injector read each kind of controller.
+async fn only_the_pod_of_a_controller_that_exists_gets_the_containers_of_components() -> Result<()> {
+    with_namespace("owners", async |trial| {
+        trial.declare_container("ledger", &json!({ "image": "example.com/ledger:1" })).await?;
+        let has_ledger = |pod: &Pod| container_names(pod).any(|name| name == "ledger");
+        let mut pod = probe_pod("owned");
+        pod["metadata"]["annotations"]["dapr.io/inject-pluggable-components"] = "true".into();
+        let mut bare = pod.clone();
+        for (version, kind) in [
+            ("apps/v1", "ReplicaSet"),
+            ("apps/v1", "StatefulSet"),
+            ("apps/v1", "DaemonSet"),
+            ("batch/v1", "Job"),
+            ("v1", "ReplicationController"),
+        ] {
+            pod["metadata"]["ownerReferences"] = trial.idle_controller(version, kind).await?;
+            // The other replica of the injector may learn of the Component later.
+            wait_for(&format!("the pod of a {kind} gets the container"), NAMESPACE_TIMEOUT, async || {
+                Ok(has_ledger(&trial.dry_run_pod(&pod).await?).then_some(()))
+            })
+            .await?;
+        }
+        pod["metadata"]["ownerReferences"][0]["uid"] = "00000000-0000-4000-8000-000000000000".into();
+        for unverified in [&pod, &bare] {
+            let answer = trial.dry_run(unverified).await?;
+            let is_refused = answer.status == 400 && answer.body.contains("owner could not be verified");
+            ensure!(is_refused, "{}: {}", answer.status, answer.body);
+        }
+        bare["metadata"]["annotations"]["sidecar-injector.dapr.io/preview"] = "true".into();
+        let preview = trial.dry_run_pod(&bare).await?;
+        ensure!(has_sidecar(&preview) && !has_ledger(&preview), "{:?}", container_names(&preview).collect::<Vec<_>>());
+        Ok(())
     })
     .await
 }
