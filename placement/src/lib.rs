@@ -118,6 +118,8 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
     let grpc_up = health.target("placement-grpc-server");
     let listener = admin::listen(&config.listen.listen_address, config.port).await?;
     let address = listener.local_addr()?;
+    // Upstream's text, for which test setups wait.
+    tracing::info!("Placement service started on port {}", address.port());
     raft_tasks.spawn(&mut tasks, "placement");
     tasks.spawn("placement.leadership", |stop| leadership.run(stop));
     let routes = Routes::new(replica.node().service().into_server()).add_service(actors.links.clone().server());

@@ -8,6 +8,7 @@
 use std::any::TypeId;
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
+use std::path::Path;
 
 use clap::builder::{OsStr, PossibleValue, PossibleValuesParser, RangedI64ValueParser, TypedValueParser as _};
 use clap::{Arg, ArgAction, Args, Command, CommandFactory, Parser};
@@ -117,8 +118,19 @@ pub fn try_parse<A: Parser>(component: &str, arguments: &[&str]) -> Result<A, cl
 
 fn parse_line<A: Parser>(component: &str, line: impl IntoIterator<Item = OsString>) -> Result<A, clap::Error> {
     let command = command::<A>(component);
-    let line = normalized(&command, line);
+    let line = normalized(&command, without_repeated_program(component, line));
     A::from_arg_matches(&command.try_get_matches_from(line)?)
+}
+
+/// Drops a first argument such as `./placement`. Upstream's images have no entry point, so the commands in Compose
+/// files begin with the program. A container runtime appends such a command to the entry point of our images.
+fn without_repeated_program(component: &str, line: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut line = Vec::from_iter(line);
+    let is_program = |path: &OsString| Flag::of(path).is_none() && Path::new(path).ends_with(component);
+    if line.get(1).is_some_and(is_program) {
+        line.remove(1);
+    }
+    line
 }
 
 /// The clap command of [`parse`], with Go's booleans and the environment variables.
@@ -265,6 +277,17 @@ mod tests {
     fn what_is_no_flag_ends_the_flags_and_is_an_error() {
         for word in ["word", "-", "---port", "-=7", "--=7"] {
             assert_eq!(try_parse::<Flags>("sample", &[word, "-h"]).expect_err(word).exit_code(), 2, "{word}");
+        }
+    }
+
+    #[test]
+    fn the_command_for_an_image_without_an_entry_point_is_accepted() {
+        for program in ["./sample", "/sample", "sample"] {
+            assert_eq!(parsed(&[program, "-port", "7"]).port, 7, "{program}");
+        }
+        assert_eq!(parsed(&["--log-file=logs/sample"]).log.log_file, "logs/sample");
+        for line in [&["./other"][..], &["./resample"], &["--port=7", "./sample"]] {
+            assert_eq!(try_parse::<Flags>("sample", line).expect_err("it is no flag").exit_code(), 2, "{line:?}");
         }
     }
 
