@@ -1,12 +1,14 @@
 //! The address at which sidecars reach this replica.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::{fs, io};
 
 use runtime::admin::host_port;
 
 /// Addresses for documentation. Connecting a UDP socket to one sends nothing, but selects the source address.
 const ELSEWHERE: [&str; 2] = ["192.0.2.1:80", "[2001:db8::1]:80"];
+const NO_ADDRESS: &str = "this host has no address for sidecars besides loopback: set \
+    --override-broadcast-host-port=HOST:PORT, or --listen-address=localhost if they run on this host";
 
 /// Settings for the address.
 #[derive(Clone, Debug, Default)]
@@ -34,15 +36,40 @@ impl Broadcast {
     }
 }
 
+/// The source address of the default route, or without one the address of an interface.
 fn own_ip() -> io::Result<IpAddr> {
-    let mut outcome = Err(io::Error::other("this host has no address"));
-    for elsewhere in ELSEWHERE {
-        outcome = source_towards(elsewhere);
-        if outcome.is_ok() {
-            break;
+    let table = |name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
+    let routed = ELSEWHERE.into_iter().find_map(|elsewhere| source_towards(elsewhere).ok());
+    routed.or_else(|| best_local(&table("fib_trie"), &table("if_inet6"))).ok_or_else(|| io::Error::other(NO_ADDRESS))
+}
+
+/// Chooses among the addresses in Linux's `/proc/net/fib_trie` and `/proc/net/if_inet6`.
+fn best_local(fib_trie: &str, if_inet6: &str) -> Option<IpAddr> {
+    let (mut all, mut leaf) = (Vec::new(), None);
+    for line in fib_trie.lines().map(str::trim) {
+        if let Some(address) = line.strip_prefix("|-- ") {
+            leaf = address.parse().ok();
+        } else if line == "/32 host LOCAL" {
+            all.extend(leaf.map(IpAddr::V4));
         }
     }
-    outcome
+    let bits = if_inet6.lines().filter_map(|line| u128::from_str_radix(line.split(' ').next()?, 16).ok());
+    all.extend(bits.map(|bits| IpAddr::V6(bits.into())));
+    all.into_iter().filter_map(|ip| Some((rank(ip)?, ip))).min().map(|(_, ip)| ip)
+}
+
+/// Upstream's order of preference; `None` for an address that another host cannot dial.
+fn rank(ip: IpAddr) -> Option<u8> {
+    match ip {
+        _ if ip.is_loopback() => None,
+        IpAddr::V6(ip) if ip.is_unicast_link_local() => None,
+        IpAddr::V4(ip) if ip.is_link_local() => Some(4),
+        IpAddr::V6(ip) if ip.is_unique_local() => Some(3),
+        // The second range is for carrier-grade NAT.
+        IpAddr::V4(ip) if ip.is_private() || matches!(ip.octets(), [100, 64..=127, ..]) => Some(2),
+        IpAddr::V6(_) => Some(1),
+        IpAddr::V4(_) => Some(0),
+    }
 }
 
 fn source_towards(elsewhere: &str) -> io::Result<IpAddr> {
@@ -66,6 +93,21 @@ mod tests {
         assert_eq!(told(None, Some("10.0.0.1"), "localhost"), "localhost:7");
         assert_eq!(told(None, None, "[::1]"), "[::1]:7");
         assert_eq!(told(None, Some("fd00::1"), "0.0.0.0"), "[fd00::1]:7");
+    }
+
+    #[test]
+    fn without_a_default_route_the_address_of_an_interface_is_announced() {
+        let loopback = "Main:\n  +-- 0.0.0.0/1 2 0 2\n     |-- 127.0.0.0\n        /8 host LOCAL\n     |-- 127.0.0.1\n        \
+                        /32 host LOCAL\n";
+        let network = "     |-- 10.1.0.0\n        /24 link UNICAST\n     |-- 10.1.0.7\n        /32 host LOCAL\n     \
+                       |-- 10.1.0.255\n        /32 link BROADCAST\n";
+        let link =
+            "00000000000000000000000000000001 01 80 10 80 lo\nfe800000000000000000000000000007 02 40 20 80 eth0\n";
+        let unique = "fd000000000000000000000000000007 02 40 00 80 eth0\n";
+        let best = |v4: &[&str], v6: &[&str]| best_local(&v4.concat(), &v6.concat()).map(|ip| ip.to_string());
+        assert_eq!(best(&[loopback, network], &[link, unique]).as_deref(), Some("10.1.0.7"));
+        assert_eq!(best(&[loopback], &[link, unique]).as_deref(), Some("fd00::7"));
+        assert_eq!(best(&[loopback], &[link]), None);
     }
 
     #[test]
