@@ -8,6 +8,7 @@ use identity::Peer;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use proto::scheduler::v1::WatchJobsRequestInitial;
+use runtime::CancellationToken;
 use runtime::log_limiter::cut;
 use tokio::sync::Notify;
 
@@ -41,15 +42,38 @@ struct Shared {
 struct Known {
     /// Sidecars that know `ReportActorTypes`, with the number of their streams.
     capable: BTreeMap<Origin, usize>,
+    /// The other sidecars, likewise.
+    older: BTreeMap<Origin, usize>,
+    /// The tokens of [`Sidecars::while_older`].
+    presumed_older: BTreeMap<Origin, CancellationToken>,
     /// With the number of streams that name each.
     addresses: BTreeMap<String, usize>,
+}
+
+impl Known {
+    fn streams(&mut self, are_capable: bool) -> &mut BTreeMap<Origin, usize> {
+        if are_capable { &mut self.capable } else { &mut self.older }
+    }
+
+    fn is_older(&self, origin: &Origin) -> bool {
+        origin.is_some() && self.older.contains_key(origin) && !self.capable.contains_key(origin)
+    }
+
+    /// To be called when a stream of this origin has opened or ended.
+    fn reconsider(&mut self, origin: &Origin) {
+        if !self.is_older(origin)
+            && let Some(token) = self.presumed_older.remove(origin)
+        {
+            token.cancel();
+        }
+    }
 }
 
 /// Counts a stream until it is dropped.
 pub struct Registration {
     sidecars: Sidecars,
-    /// `None` for an older sidecar.
-    capable: Option<Origin>,
+    origin: Origin,
+    is_capable: bool,
     addresses: Vec<String>,
 }
 
@@ -65,10 +89,9 @@ impl Sidecars {
         let addresses: Vec<_> = named.filter(|address| address.len() <= LONGEST_ADDRESS).cloned().collect();
         let mut known = shared.known.lock();
         let before = (known.capable.is_empty(), known.addresses.len());
-        let capable = is_capable.then(|| peer.and_then(origin));
-        if let Some(origin) = &capable {
-            *known.capable.entry(origin.clone()).or_default() += 1;
-        }
+        let origin = peer.and_then(origin);
+        *known.streams(is_capable).entry(origin.clone()).or_default() += 1;
+        known.reconsider(&origin);
         for address in &addresses {
             *known.addresses.entry(address.clone()).or_default() += 1;
         }
@@ -84,7 +107,7 @@ impl Sidecars {
                 });
             }
         }
-        Registration { sidecars: self.clone(), capable, addresses }
+        Registration { sidecars: self.clone(), origin, is_capable, addresses }
     }
 
     /// Whether any sidecar may need this scheduler for its actors, and the placement addresses of all.
@@ -99,6 +122,12 @@ impl Sidecars {
         origin.is_some() && self.0.known.lock().capable.contains_key(&origin)
     }
 
+    /// If this peer has streams, and all are of a sidecar before 1.19: a token that is cancelled when that ends.
+    pub fn while_older(&self, peer: &Peer) -> Option<CancellationToken> {
+        let (origin, mut known) = (origin(peer), self.0.known.lock());
+        known.is_older(&origin).then(|| known.presumed_older.entry(origin).or_default().clone())
+    }
+
     /// Returns when [`Self::read`] has more to tell.
     pub(super) async fn changed(&self) {
         self.0.changed.notified().await;
@@ -109,9 +138,10 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let shared = &self.sidecars.0;
         let mut known = shared.known.lock();
-        match &self.capable {
-            Some(origin) => count_down(&mut known.capable, origin),
-            None => drop(shared.incapable.dec()),
+        count_down(known.streams(self.is_capable), &self.origin);
+        known.reconsider(&self.origin);
+        if !self.is_capable {
+            shared.incapable.dec();
         }
         for address in &self.addresses {
             count_down(&mut known.addresses, address);

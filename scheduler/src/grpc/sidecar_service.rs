@@ -1,7 +1,7 @@
 //! The service for sidecars. Authorizes the caller, then passes requests to the leader and streams to the hub.
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use identity::{Caller, peer};
+use identity::{Caller, Peer, peer};
 use prost::Message as _;
 use proto::scheduler::v1::scheduler_server::Scheduler;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
@@ -11,7 +11,7 @@ use proto::scheduler::v1::{
     PlacementOrder, ReportActorTypesRequest, ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest,
     WatchHostsResponse, WatchJobsRequest, WatchJobsResponse,
 };
-use tokio_stream::wrappers::WatchStream;
+use tokio::sync::watch;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -82,19 +82,41 @@ impl SidecarService {
         let JobMetadata { namespace, app_id, .. } = metadata;
         self.authorize(request, namespace, app_id)?;
         let Some(actor_type) = wire::actor_type(metadata) else { return Ok(None) };
+        let Err(foreign) = ForeignType::check(actor_type, namespace, app_id) else { return Ok(None) };
         let ScheduleJobRequest { name, job, .. } = request.get_ref();
-        let is_brief = || job.as_ref().is_none_or(|job| wire::is_due_once_and_soon(job, self.leader.jobs().now()));
-        match ForeignType::check(actor_type, namespace, app_id) {
-            Ok(()) => Ok(None),
-            // One that stays would use up the quota of the other app.
-            Err(foreign) if is_activity_result(actor_type, namespace, name) && is_brief() => Ok(Some(foreign)),
-            Err(foreign) => Err(self.refuse(foreign)),
+        let (timing, now) = (job.as_ref().and_then(|job| wire::timing(job).ok()), self.leader.jobs().now());
+        if timing.is_some_and(|timing| is_activity_result(actor_type, namespace, name, &timing, now)) {
+            Ok(Some(foreign))
+        } else {
+            Err(self.refuse(foreign))
         }
     }
 
     fn refuse(&self, foreign: ForeignType) -> Status {
         self.metrics.identity_refused();
         Refusal::from(foreign).into()
+    }
+}
+
+/// The state of one `WatchHosts` stream.
+struct HostsWatcher {
+    lists: watch::Receiver<HostList>,
+    sent: SentHosts,
+    /// `None` without `--placement-enabled`.
+    sidecar: Option<(Sidecars, Peer)>,
+}
+
+impl HostsWatcher {
+    /// Waits until a message is due. `None` when the hub has stopped.
+    async fn next(&mut self) -> Option<WatchHostsResponse> {
+        loop {
+            let older = self.sidecar.as_ref().and_then(|(sidecars, peer)| sidecars.while_older(peer));
+            let due = self.sent.next(&self.lists.borrow_and_update(), older.is_some());
+            if let Some(hosts) = due {
+                return Some(WatchHostsResponse { hosts });
+            }
+            older.unwrap_or_default().run_until_cancelled(self.lists.changed()).await.transpose().ok()?;
+        }
     }
 }
 
@@ -231,10 +253,13 @@ impl Scheduler for SidecarService {
             Caller::Named(id) => Some(id.namespace().as_str().into()),
             Caller::Nameless | Caller::Unauthenticated => None,
         };
-        let mut sent = SentHosts::new(user_agent.unwrap_or_default(), namespace);
-        let list =
-            move |list: HostList| std::future::ready(sent.next(&list).map(|hosts| Ok(WatchHostsResponse { hosts })));
-        Ok(Response::new(WatchStream::new(self.hub.hosts()).filter_map(list).boxed()))
+        let watcher = HostsWatcher {
+            lists: self.hub.hosts(),
+            sent: SentHosts::new(user_agent.unwrap_or_default(), namespace),
+            sidecar: self.sidecars.clone().zip(peer::of(&request).cloned()),
+        };
+        let next = |mut watcher: HostsWatcher| async move { Some((Ok(watcher.next().await?), watcher)) };
+        Ok(Response::new(futures::stream::unfold(watcher, next).boxed()))
     }
 
     /// With `--placement-enabled` the [`SidecarServer`](super::SidecarServer) passes these calls to placement instead.

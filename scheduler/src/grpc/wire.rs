@@ -63,36 +63,35 @@ pub fn spec(request: ScheduleJobRequest, now: Timestamp) -> Result<Spec, Refusal
     let known = metadata(&kept)?;
     let target = target(Some(&known))?;
     let key = target.key(&name)?;
-    let WireJob { schedule, repeats, due_time, ttl, data, failure_policy } = job.ok_or(Refusal::NoJob)?;
-    let failure_policy = JobFailurePolicy::decode(failure_policy.unwrap_or_default());
-    let failure_policy = failure_policy.map_err(|_| Refusal::MalformedPolicy)?.policy.map(read_policy);
-    let plan =
-        Request { schedule, due_time, ttl, repeats, failure_policy }.plan(now).map_err(|error| match &error {
-            InvalidJob::Schedule(wrong) if wrong.is_of_time_zone() && actor_type(&known).is_none() => {
-                Refusal::TimeZone(error)
-            }
-            _ => error.into(),
-        })?;
+    let job = job.ok_or(Refusal::NoJob)?;
+    let plan = timing(&job)?.plan(now).map_err(|error| match &error {
+        InvalidJob::Schedule(wrong) if wrong.is_of_time_zone() && actor_type(&known).is_none() => {
+            Refusal::TimeZone(error)
+        }
+        _ => error.into(),
+    })?;
     Ok(Spec {
         key,
         target,
         concurrency_key: concurrency_key(&known)?,
         plan,
-        content: write_content(data, kept)?,
+        content: write_content(job.data, kept)?,
         upload: None,
     })
+}
+
+/// The schedule and the retries that a job asks for.
+pub fn timing(job: &WireJob) -> Result<Request, Refusal> {
+    let WireJob { schedule, repeats, due_time, ttl, data: _, failure_policy } = job.clone();
+    let failure_policy = JobFailurePolicy::decode(failure_policy.unwrap_or_default());
+    let failure_policy = failure_policy.map_err(|_| Refusal::MalformedPolicy)?.policy.map(read_policy);
+    Ok(Request { schedule, due_time, ttl, repeats, failure_policy })
 }
 
 /// Whether the failure policy is of a kind that only a newer sidecar knows. The job then gets the default.
 pub fn has_unknown_policy(job: &WireJob) -> bool {
     let encoded = job.failure_policy.as_deref().unwrap_or_default();
     !encoded.is_empty() && JobFailurePolicy::decode(encoded).is_ok_and(|known| known.policy.is_none())
-}
-
-/// Whether a job has no schedule, and is due within an hour or invalid.
-pub fn is_due_once_and_soon(job: &WireJob, now: Timestamp) -> bool {
-    let plan = Request { due_time: job.due_time.clone(), ..Request::default() }.plan(now);
-    job.schedule.is_none() && plan.ok().is_none_or(|plan| plan.begin.time().duration_since(now).as_mins() <= 60)
 }
 
 pub fn concurrency_key(metadata: &JobMetadata) -> Result<Option<Arc<str>>, Refusal> {

@@ -1,19 +1,20 @@
 //! With mTLS an app can only act for itself, in every method.
 
+use futures::FutureExt as _;
 use identity::PeerRule;
 use prost::Message as _;
 use proto::scheduler::v1::scheduler_client::SchedulerClient;
 use proto::scheduler::v1::watch_jobs_request::WatchJobRequestType;
 use proto::scheduler::v1::{
     ConcurrencyLimit, ConcurrencyLimitActor, DeleteByMetadataRequest, DeleteByNamePrefixRequest, DeleteJobRequest,
-    GetJobRequest, Job, JobMetadata, ListJobsRequest, ScheduleJobRequest, WatchHostsRequest, WatchJobsRequestInitial,
-    concurrency_limit, job_target_metadata,
+    GetJobRequest, Job, JobFailurePolicy, JobFailurePolicyConstant, JobMetadata, ListJobsRequest, ScheduleJobRequest,
+    WatchHostsRequest, WatchJobsRequestInitial, concurrency_limit, job_failure_policy, job_target_metadata,
 };
 use testkit::sentry::Sentry;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::placement::{ActorHost, watch_jobs};
+use crate::placement::{ActorHost, leader, watch_jobs};
 use crate::server::Server;
 use crate::sidecar::{Sidecar, once};
 
@@ -206,10 +207,6 @@ async fn an_activity_may_leave_its_result_for_a_workflow_of_another_app_but_repl
     shop.schedule(&workflow, "activity-result-b", once("1h")).await.expect("it is new");
     let again = shop.schedule(&workflow, "activity-result-b", once("1h")).await;
     assert_eq!(again.expect_err("it exists").code(), Code::AlreadyExists);
-    for lasting in [once("87600h"), Job { schedule: Some("@every 1s".into()), ..once("0s") }] {
-        let refused = shop.schedule(&workflow, "activity-result-c", lasting).await.expect_err("it would stay");
-        assert_eq!(refused.code(), Code::PermissionDenied);
-    }
     for (kind, name) in [
         (BILLING, "activity-result-a"),
         (BILLING, "new-event-a"),
@@ -221,6 +218,77 @@ async fn an_activity_may_leave_its_result_for_a_workflow_of_another_app_but_repl
         assert_eq!(refused.code(), Code::PermissionDenied, "{kind} {name}");
     }
     assert_eq!(billing.list(billing.reminders(BILLING, "1")).await, ["activity-result-a", "activity-result-b"]);
+}
+
+/// Due at once, and retried without end.
+fn retried_every(millis: i64) -> Job {
+    let nanos = i32::try_from(millis % 1000 * 1_000_000).expect("less than a second");
+    let interval = Some(prost_types::Duration { seconds: millis / 1000, nanos });
+    let constant = job_failure_policy::Policy::Constant(JobFailurePolicyConstant { interval, max_retries: None });
+    let policy = JobFailurePolicy { policy: Some(constant) };
+    Job { failure_policy: Some(policy.encode_to_vec().into()), ..once("0s") }
+}
+
+#[tokio::test]
+async fn a_result_for_another_app_can_neither_loop_nor_stay_nor_come_before_its_own_reminders() {
+    let cluster = Cluster::start(&[]).await;
+    let mut shop = cluster.sidecar("ns", "shop");
+    let (workflow, mut accepted) = (shop.reminders(BILLING, "1"), Vec::new());
+    let beneath = shop.reminders(&format!("{BILLING}||1||x.workflow"), "1");
+    for (case, target, job) in [
+        ("the shortest interval of daprd 1.19", &workflow, retried_every(50)),
+        ("the interval of daprd 1.17 and 1.18", &workflow, retried_every(1000)),
+        ("the longest interval of daprd 1.19", &workflow, retried_every(2000)),
+        ("a shorter interval", &workflow, retried_every(49)),
+        ("no interval", &workflow, retried_every(0)),
+        ("a negative interval", &workflow, retried_every(-1000)),
+        ("an interval of years", &workflow, retried_every(1 << 40)),
+        ("due in years", &workflow, once("87600h")),
+        ("due years ago", &workflow, once("2001-01-01T00:00:00Z")),
+        ("a schedule", &workflow, Job { schedule: Some("@every 1s".into()), ..once("0s") }),
+        ("repeats", &workflow, Job { repeats: Some(1), ..once("0s") }),
+        ("a type with the keys of the workflow", &beneath, once("0s")),
+    ] {
+        match shop.schedule(target, &format!("activity-result-{case}"), job).await {
+            Ok(()) => accepted.push(case),
+            Err(refused) => assert_eq!(refused.code(), Code::PermissionDenied, "{case}: {refused}"),
+        }
+    }
+    assert!(accepted.len() == 3 && accepted.iter().all(|case| case.contains("of daprd")), "{accepted:#?}");
+}
+
+/// Sidecars accept a result only from the app to which they gave the activity, and read that app from the metadata.
+#[tokio::test]
+async fn a_result_for_another_app_names_its_true_creator() {
+    let cluster = Cluster::start(&[]).await;
+    let (mut shop, mut billing) = (cluster.sidecar("ns", "shop"), cluster.sidecar("ns", "billing"));
+    let (true_one, forged) = (shop.reminders(BILLING, "1"), billing.reminders(BILLING, "1"));
+    // In protobuf, the last of repeated fields counts.
+    for (twice, is_stored) in [([&true_one, &forged], false), ([&forged, &true_one], true)] {
+        let metadata = twice.map(JobMetadata::encode_to_vec).concat().into();
+        let request =
+            ScheduleJobRequest { name: "activity-result-a".into(), job: Some(once("0s")), metadata, overwrite: false };
+        assert_eq!(shop.client.schedule_job(request).await.is_ok(), is_stored);
+    }
+    let delivered = billing.watch(&[BILLING]).await.next().await;
+    assert_eq!(JobMetadata::decode(delivered.metadata), Ok(true_one));
+}
+
+/// daprd 1.17.21 and 1.18.12 have the user agent of 1.19, but cancel their running jobs after any further list.
+#[tokio::test]
+async fn a_sidecar_whose_job_streams_are_older_than_1_19_is_not_told_of_a_new_placement_leader() {
+    let cluster = Cluster::start(&["--placement-enabled"]).await;
+    let (mut old, mut new) = (cluster.sidecar("ns", "old"), cluster.sidecar("ns", "new"));
+    let (mut of_old, mut of_new) = (old.hosts().await, new.hosts().await);
+    assert!(!of_old.next_whole().await[0].leader);
+    let _streams = (old.watch(&[]).await, watch_jobs(&mut new, None, &[]).await);
+    leader(&mut of_new).await;
+    // The answer follows all that was sent on this connection.
+    old.list(old.jobs()).await;
+    assert_eq!(of_old.next_whole().now_or_never(), None);
+    // Behind a proxy, two pods of an app have one address. The list may be for the newer one.
+    let _newer = watch_jobs(&mut old, None, &[]).await;
+    assert!(of_old.next_whole().await[0].leader);
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ pub async fn watch_jobs(sidecar: &mut Sidecar, address: Option<&str>, placement:
 }
 
 /// Waits for a list with a leader, and returns its address.
-async fn leader(hosts: &mut Hosts) -> String {
+pub async fn leader(hosts: &mut Hosts) -> String {
     loop {
         if let Some(leader) = hosts.next_whole().await.into_iter().find(|host| host.leader) {
             return leader.address;

@@ -36,8 +36,8 @@ fn needs_repeats(user_agent: &str) -> bool {
 #[derive(Debug)]
 pub struct SentHosts {
     needs_repeats: bool,
-    /// Whether it is of 1.19 or later, which has grpc-go 1.83; `None` for other clients.
-    is_of_1_19: Option<bool>,
+    /// Whether it has grpc-go 1.83 or later, as 1.19 does, but also 1.17.21 and 1.18.12; `None` for other clients.
+    may_be_1_19: Option<bool>,
     namespace: Option<Arc<str>>,
     last: Vec<Host>,
     generations: Vec<u64>,
@@ -46,27 +46,33 @@ pub struct SentHosts {
 impl SentHosts {
     /// `user_agent` of the sidecar, and the `namespace` in its certificate.
     pub fn new(user_agent: &str, namespace: Option<Arc<str>>) -> Self {
-        let (needs_repeats, is_of_1_19) = (needs_repeats(user_agent), grpc_go(user_agent).map(|minor| minor >= 83));
-        Self { needs_repeats, is_of_1_19, namespace, last: Vec::new(), generations: Vec::new() }
+        let (needs_repeats, may_be_1_19) = (needs_repeats(user_agent), grpc_go(user_agent).map(|minor| minor >= 83));
+        Self { needs_repeats, may_be_1_19, namespace, last: Vec::new(), generations: Vec::new() }
     }
 
     /// Returns the hosts that the sidecar gets now; `None` if it gets no message.
-    pub fn next(&mut self, list: &HostList) -> Option<Vec<Host>> {
-        if list.is_stand_in && self.is_of_1_19 == Some(true) {
+    ///
+    /// `seems_older`: its job streams are those of a release before 1.19. They may be another pod's, so that only
+    /// postpones news of who places actors, and never changes what a list says.
+    pub fn next(&mut self, list: &HostList, seems_older: bool) -> Option<Vec<Host>> {
+        if list.is_stand_in && self.may_be_1_19 == Some(true) {
             // It would deactivate its actors if the list named another leader.
             return None;
         }
         let hosts = self.hosts(list);
         let generations =
             list.replicas.values().map(|replica| replica.generation).filter(|_| self.needs_repeats).collect();
-        let is_due = !hosts.is_empty() && (hosts != self.last || generations != self.generations);
+        let has_same_addresses = hosts.iter().map(|host| &host.address).eq(self.last.iter().map(|host| &host.address));
+        if generations == self.generations && (hosts == self.last || (seems_older && has_same_addresses)) {
+            return None;
+        }
         (self.last, self.generations) = (hosts, generations);
-        is_due.then(|| self.last.clone())
+        (!self.last.is_empty()).then(|| self.last.clone())
     }
 
     fn hosts(&self, list: &HostList) -> Vec<Host> {
         // Older sidecars would reconnect for news that they ignore.
-        let reads_authority = self.is_of_1_19 != Some(false);
+        let reads_authority = self.may_be_1_19 != Some(false);
         let authority = if reads_authority { list.authority(self.namespace.as_deref()) } else { Authority::Ring };
         let replicas = list.replicas.iter().map(|(address, replica)| (address, replica.offer.state != OfferState::Off));
         // Listed whoever places actors, because a change of the addresses cancels the running jobs.
@@ -229,8 +235,9 @@ mod tests {
             let mut sent = SentHosts::new(user_agent, None);
             let [first, restarted] = [1, 2].map(|generation| Addresses::from([("a".into(), listed(generation))]));
             let lists = [list(&[]), first, restarted, list(&["a", "b"])];
-            lists
-                .map(|replicas| sent.next(&HostList { replicas, ..HostList::default() }).map_or(0, |hosts| hosts.len()))
+            lists.map(|replicas| {
+                sent.next(&HostList { replicas, ..HostList::default() }, false).map_or(0, |hosts| hosts.len())
+            })
         };
         assert_eq!(messages("grpc-go/1.73.0"), [0, 1, 1, 2]);
         assert_eq!(messages("grpc-go/1.82.1"), [0, 1, 0, 2]);
@@ -242,7 +249,8 @@ mod tests {
             let mut sent = SentHosts::new(user_agent, Some("ns".into()));
             [OfferState::Waiting, OfferState::Serving, OfferState::Yielded].map(|state| {
                 let replica = Listed { generation: 1, offer: Offer { state, address: Some("any".into()) } };
-                let hosts = sent.next(&HostList { replicas: [("a".into(), replica)].into(), ..HostList::default() });
+                let hosts =
+                    sent.next(&HostList { replicas: [("a".into(), replica)].into(), ..HostList::default() }, false);
                 let mark = |is_set, mark| if is_set { mark } else { "" };
                 let show =
                     |h: Host| [&h.address, mark(h.scheduler_placement_enabled, "+"), mark(h.leader, "!")].concat();
@@ -252,8 +260,23 @@ mod tests {
         assert_eq!(messages("grpc-go/1.83.2"), ["a+ any+", "a+ any+!", "a any"]);
         assert_eq!([messages("grpc-go/1.82.1"), messages("grpc-go/1.73.0")], [["a", "", ""]; 2]);
         let stand_in = HostList { replicas: list(&["a"]), is_stand_in: true, ..HostList::default() };
-        let gets_it = |user_agent| SentHosts::new(user_agent, None).next(&stand_in).is_some();
+        let gets_it = |user_agent| SentHosts::new(user_agent, None).next(&stand_in, false).is_some();
         assert_eq!(["grpc-go/1.83.2", "grpc-go/1.73.0"].map(gets_it), [false, true]);
+    }
+
+    #[test]
+    fn a_sidecar_that_seems_older_gets_only_new_addresses_until_it_no_longer_does() {
+        let mut sent = SentHosts::new("grpc-go/1.83.2", Some("ns".into()));
+        let mut has_leader = |addresses: &[&str], state, seems_older| {
+            let replica = Listed { generation: 1, offer: Offer { state, address: None } };
+            let replicas = addresses.iter().map(|address| ((*address).into(), replica.clone())).collect();
+            sent.next(&HostList { replicas, ..HostList::default() }, seems_older).map(|hosts| hosts[0].leader)
+        };
+        assert_eq!(has_leader(&["a"], OfferState::Serving, true), Some(true));
+        assert_eq!(has_leader(&["a"], OfferState::Yielded, true), None);
+        assert_eq!(has_leader(&["a", "b"], OfferState::Yielded, true), Some(false));
+        assert_eq!(has_leader(&["a", "b"], OfferState::Serving, true), None);
+        assert_eq!(has_leader(&["a", "b"], OfferState::Serving, false), Some(true));
     }
 
     #[test]

@@ -8,6 +8,12 @@ use schedule::ScheduleError;
 /// has 500 bytes.
 pub const MAX_TEXT_LENGTH: usize = 1024;
 
+/// The shortest interval that the workflow engine of daprd gives its retries.
+pub(super) const SHORTEST_RETRY: SignedDuration = SignedDuration::from_millis(50);
+/// Retries of a tick that may come sooner than that. Without a limit, one job that always fails keeps a sidecar and
+/// the leader busy.
+const QUICK_RETRIES: u32 = 100;
+
 /// Schedule and retries of a job, with the texts of the request. Readers of the job get them back unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
@@ -42,7 +48,7 @@ impl FailurePolicy {
     pub(in crate::core) fn pause(self, failures: u32) -> Option<SignedDuration> {
         match self {
             Self::Constant { interval, max_retries } if max_retries.is_none_or(|most| failures <= most) => {
-                Some(interval)
+                Some(if failures > QUICK_RETRIES { interval.max(SHORTEST_RETRY) } else { interval })
             }
             Self::Constant { .. } | Self::Drop => None,
         }

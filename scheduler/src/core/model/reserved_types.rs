@@ -1,15 +1,20 @@
 //! Who may use the reminders of workflows, whose actor types are reserved for one app.
 
 use identity::may_host;
+use jiff::{SignedDuration, Timestamp};
 
 use super::key::{Audience, Recipients};
+use super::point_in_time;
+use super::request::{FailurePolicy, Request, SHORTEST_RETRY};
 
 /// Beginning of these actor types.
 const RESERVED: &str = "dapr.internal.";
 /// The last parts of the actor types that the workflow engine of daprd registers for an app.
 const OF_WORKFLOWS: [&str; 4] = ["workflow", "activity", "executor", "retentioner"];
 /// Beginning of the name of a reminder that carries the result of an activity.
-const ACTIVITY_RESULT: &str = "activity-result-";
+pub(in crate::core) const ACTIVITY_RESULT: &str = "activity-result-";
+/// How far the due time of a result for another app may be from now, and the longest interval of its retries.
+const SOON: SignedDuration = SignedDuration::from_hours(1);
 
 /// The text is upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,9 +57,23 @@ pub(in crate::core) fn app_of_workflows(audience: &Audience) -> Option<(&str, &s
 }
 
 /// Whether every app of the namespace may create this reminder, unless it exists. An activity of one app leaves its
-/// result in this way for a workflow of another (docs/compatibility/scheduler.md#keys).
-pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str) -> bool {
+/// result in this way for a workflow of another (docs/compatibility/scheduler.md#reminders-for-another-app).
+pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str, request: &Request, now: Timestamp) -> bool {
     let of_app = actor_type.strip_prefix(RESERVED).and_then(|rest| rest.strip_prefix(namespace));
     let app_id = of_app.and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".workflow"));
-    app_id.is_some() && name.starts_with(ACTIVITY_RESULT)
+    // With the separator of keys in its type, the reminder would lie among those of another type, undelivered.
+    app_id.is_some_and(|app_id| !app_id.contains('|')) && name.starts_with(ACTIVITY_RESULT) && is_brief(request, now)
+}
+
+/// Whether a reminder can neither loop, nor stay in its app's quota, nor overtake that app's other reminders.
+fn is_brief(request: &Request, now: Timestamp) -> bool {
+    let Request { schedule: None, repeats: None, ttl: None, due_time: Some(due_time), failure_policy } = request else {
+        return false;
+    };
+    let is_paced = match failure_policy {
+        Some(FailurePolicy::Constant { interval, .. }) => (SHORTEST_RETRY..=SOON).contains(interval),
+        Some(FailurePolicy::Drop) | None => true,
+    };
+    let is_soon = |due: Timestamp| due.duration_since(now).abs() <= SOON;
+    is_paced && request.check_parts().is_ok() && point_in_time::parse(due_time, now).is_ok_and(is_soon)
 }

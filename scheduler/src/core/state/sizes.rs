@@ -12,7 +12,7 @@ use std::sync::Arc;
 use crate::core::cluster::room::Room;
 use crate::core::model::job::{MAX_INLINE, Spec};
 use crate::core::model::key::Audience;
-use crate::core::model::reserved_types::is_of_workflows;
+use crate::core::model::reserved_types::{ACTIVITY_RESULT, is_of_workflows};
 
 /// A share of the reserve is this fraction of the limit.
 const SHARES: usize = 20;
@@ -105,6 +105,8 @@ impl Quotas {
         if more > 0 && used.namespace + more > with(self.namespace, shares) {
             return Err(NoRoom::OfNamespace(self.namespace));
         }
+        // Other apps may store the results of activities, and must not use up this app's reserve with them.
+        let shares = if spec.name().starts_with(ACTIVITY_RESULT) { 0 } else { shares };
         if own > 0 && used.audience + own > with(self.each, shares) { Err(NoRoom::OfEach(self.each)) } else { Ok(()) }
     }
 }

@@ -51,6 +51,15 @@ fn after_a_negative_interval_of_any_length_a_job_is_retried_at_once() {
     }
 }
 
+/// This also slows down a reminder that another app has stored with an earlier release, or that was imported.
+#[test]
+fn after_a_hundred_retries_the_next_ones_are_at_least_50_ms_apart() {
+    for interval in [0, -1] {
+        let times = times(usize::MAX, Some(constant(interval, Some(103))), 60);
+        assert_eq!(times[99..], [0, 0, 50, 100, 150]);
+    }
+}
+
 #[test]
 fn with_the_policy_drop_a_failed_job_is_delivered_once() {
     assert_eq!(times(usize::MAX, Some(FailurePolicy::Drop), 60), [0]);

@@ -218,6 +218,15 @@ fn running_workflows_have_more_room_than_new_ones_and_those_more_than_other_jobs
     }
 }
 
+/// Any app of the namespace may store such results.
+#[test]
+fn results_of_activities_leave_an_app_the_reserve_of_its_quota() {
+    let (mut model, quotas) = (Model::new(), Quotas { each: 1_000_000, ..Quotas::NONE });
+    let workflow = actor("dapr.internal.ns.a.workflow", "1");
+    let stored = ["activity-result-", "start-", "timer-"].map(|name| fill(&mut model, &workflow, name, &quotas));
+    assert!(stored.iter().all(|count| (99..=105).contains(count)), "{stored:?}");
+}
+
 #[test]
 fn the_largest_namespace_cannot_take_the_reserve_of_the_others() {
     let (mut model, quotas) = (Model::new(), Quotas { total: 10_000_000, ..Quotas::NONE });
