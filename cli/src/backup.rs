@@ -1,15 +1,17 @@
-//! `backup` and `restore`: a folder with the jobs, the CA, and their checksums.
+//! `backup` and `restore`: a folder with the jobs, the CA, and their checksums. `restore` also reads the file of
+//! `dapr scheduler export`.
 
 mod etcd;
 mod files;
-mod upstream;
+mod records;
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use job_backup::{Export, FileError};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use proto::jobs::v1::backups_client::BackupsClient;
@@ -20,10 +22,12 @@ use tonic::{Code, Status};
 
 use self::etcd::Etcd;
 use self::files::{complete, create, draft, next_chunk, sum, write};
+use self::records::{Format, JobsFile};
 use crate::args::Part;
 use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE};
 use crate::core::backup::{
-    CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, UPSTREAM_JOBS, ca_step, portable, read_sums, saved_ca,
+    CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, UPSTREAM_JOBS, ca_step, export_command, portable, read_sums,
+    saved_ca,
 };
 use crate::core::facts::role::Role;
 use crate::core::facts::seen::optional;
@@ -33,11 +37,12 @@ use crate::jobs;
 /// A transfer may take any time, but not stall for longer. Also the time for a request after a transfer.
 const STALL: Duration = Duration::from_mins(1);
 
-fn refused(status: &Status) -> anyhow::Error {
+fn refused(cluster: &Cluster, status: &Status) -> anyhow::Error {
     if status.code() == Code::Unimplemented {
         return anyhow!(
             "this scheduler has no backups, because it is upstream's or of an earlier release: \
-             use --only ca, and `dapr scheduler export` for the jobs"
+             use --only ca, and for the jobs `{}`, whose file `restore` reads",
+            export_command(cluster.dapr_namespace())
         );
     }
     anyhow!(jobs::explained(status))
@@ -54,9 +59,9 @@ async fn save_jobs(cluster: &Cluster, mut file: File) -> Result<()> {
     let stalled = "the scheduler has sent nothing for a minute";
     let mut client = BackupsClient::new(jobs::scheduler(cluster).await.context("cannot reach the scheduler")?);
     let answer = timeout(STALL, client.save(SaveBackup {})).await.context(stalled)?;
-    let mut chunks = answer.map_err(|status| refused(&status))?.into_inner();
+    let mut chunks = answer.map_err(|status| refused(cluster, &status))?.into_inner();
     while let Some(chunk) =
-        timeout(STALL, chunks.message()).await.context(stalled)?.map_err(|status| refused(&status))?
+        timeout(STALL, chunks.message()).await.context(stalled)?.map_err(|status| refused(cluster, &status))?
     {
         file.write_all(&chunk.data).context("cannot write the jobs")?;
     }
@@ -104,14 +109,17 @@ pub struct Options {
 
 /// A backup whose wanted files are intact.
 pub struct Verified<'a> {
+    /// Or the file of an export.
     folder: &'a Path,
-    /// The name of their file.
-    jobs: Option<&'static str>,
+    jobs: Option<JobsFile>,
     ca: Option<Value>,
 }
 
 impl<'a> Verified<'a> {
     pub fn open(folder: &'a Path, only: Option<Part>) -> Result<Self> {
+        if folder.is_file() {
+            return Self::of_export(folder, only);
+        }
         let sums = fs::read_to_string(folder.join(SUMS));
         let sums =
             sums.with_context(|| format!("{} is no folder of `kubectl dapr backup`: {SUMS}", folder.display()))?;
@@ -124,20 +132,41 @@ impl<'a> Verified<'a> {
             ensure!(sum(&path)? == *expected, "{} does not match {SUMS}; nothing was restored", path.display());
         }
         let ca = sums.contains_key(CA).then(|| anyhow::Ok(serde_json::from_slice(&fs::read(folder.join(CA))?)?));
-        Ok(Self { folder, jobs: sums.into_keys().find(|file| *file != CA), ca: ca.transpose().context(CA)? })
+        let jobs = sums.into_keys().find(|file| *file != CA).map(|file| JobsFile {
+            path: folder.join(file),
+            format: if file == JOBS { Format::Backup } else { Format::Replaced },
+        });
+        Ok(Self { folder, jobs, ca: ca.transpose().context(CA)? })
     }
 
-    /// The namespace that the backup came from. Those of release 1.19.0 have at most Helm's note on the Secret.
+    fn of_export(path: &'a Path, only: Option<Part>) -> Result<Self> {
+        match File::open(path).map_err(FileError::from).and_then(Export::open) {
+            Err(FileError::Foreign) => bail!(
+                "{} is neither a folder of `kubectl dapr backup` nor a file of `dapr scheduler export`",
+                path.display()
+            ),
+            other => other.with_context(|| format!("cannot read {}", path.display()))?,
+        };
+        ensure!(only != Some(Part::Ca), "the backup has no {CA}: an export has only jobs");
+        Ok(Self { folder: path, jobs: Some(JobsFile { path: path.into(), format: Format::Export }), ca: None })
+    }
+
+    /// The namespace that the backup came from. Those of release 1.19.0 have at most Helm's note on the Secret,
+    /// and exports have nothing.
     pub fn origin(&self) -> Result<String> {
         let path = self.folder.join(ORIGIN);
         let noted = match fs::read_to_string(&path) {
             Ok(line) if line.ends_with('\n') => line,
             // The start of a name may be another name.
             Ok(_) => bail!("{} is cut off, because its line has no end; use --dapr-namespace", path.display()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.helms_namespace().unwrap_or_else(|| {
-                eprintln!("note: the backup does not say where it came from; --dapr-namespace names another target");
-                DEFAULT_DAPR_NAMESPACE.into()
-            }),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                self.helms_namespace().unwrap_or_else(|| {
+                    eprintln!(
+                        "note: the backup does not say where it came from; --dapr-namespace names another target"
+                    );
+                    DEFAULT_DAPR_NAMESPACE.into()
+                })
+            }
             Err(error) => return Err(error).context(format!("cannot read {}; use --dapr-namespace", path.display())),
         };
         let name = crate::connection::name(noted.trim_start_matches('\u{feff}').trim());
@@ -222,27 +251,30 @@ impl<'a> Verified<'a> {
     }
 
     async fn restore_jobs(&self, cluster: &Cluster, options: Options) -> Result<()> {
-        let Some(name) = self.jobs else { return Ok(()) };
+        let Some(file) = &self.jobs else { return Ok(()) };
         let channel = jobs::scheduler(cluster).await?;
-        if let Some(etcd) = Etcd::of(cluster, channel.clone()).await? {
-            let restore = upstream::Restore { cluster, etcd, folder: self.folder, file: name };
+        let etcd = Etcd::of(cluster, channel.clone()).await?;
+        let only_upstream =
+            |what| anyhow!("{what} is only for upstream's scheduler, and the cluster runs this project's");
+        ensure!(etcd.is_upstreams || !options.replace_jobs, only_upstream("--replace-jobs"));
+        ensure!(etcd.is_upstreams || file.format != Format::Replaced, only_upstream(UPSTREAM_JOBS));
+        if etcd.is_upstreams || file.format == Format::Export {
+            let restore = records::Restore { cluster, etcd, file };
             return Box::pin(restore.run(options.replace_jobs, options.dry_run)).await;
         }
-        ensure!(
-            !options.replace_jobs,
-            "--replace-jobs is only for upstream's scheduler, and the cluster runs this project's"
-        );
-        ensure!(name == JOBS, "{UPSTREAM_JOBS} is only for upstream's scheduler, and the cluster runs this project's");
         if options.dry_run {
             eprintln!("would store the jobs that the scheduler lacks");
             return Ok(());
         }
-        let mut file = File::open(self.folder.join(JOBS))?;
+        let mut file = File::open(&file.path)?;
         // After a failed read the file ends early, which the scheduler reports.
         let chunks = std::iter::from_fn(move || next_chunk(&mut file).ok().flatten().map(|data| BackupChunk { data }));
         let mut client = BackupsClient::new(channel);
-        let restored =
-            client.restore(futures::stream::iter(chunks)).await.map_err(|status| refused(&status))?.into_inner();
+        let restored = client
+            .restore(futures::stream::iter(chunks))
+            .await
+            .map_err(|status| refused(cluster, &status))?
+            .into_inner();
         eprintln!("jobs stored: {}, existing: {}", restored.stored, restored.existing);
         Ok(())
     }

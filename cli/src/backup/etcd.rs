@@ -1,4 +1,4 @@
-//! The jobs in the etcd of upstream's scheduler. Its own API would demand the identity of each app.
+//! The jobs of a scheduler, through etcd's API. The API for sidecars would demand the identity of each app.
 
 use std::time::Duration;
 
@@ -22,8 +22,13 @@ use crate::{control_plane, jobs};
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Names in one answer. etcd walks through all further keys for each.
 const PAGE: i64 = 10_000;
+/// Parts of the errors with which etcd, gRPC and this project's scheduler refuse one job, but would take others.
+const UNFIT: [&str; 4] = ["too large", "larger than max", "is above the limit", "cannot be stored"];
 
-pub struct Etcd(KvClient<Channel>);
+pub struct Etcd {
+    client: KvClient<Channel>,
+    pub is_upstreams: bool,
+}
 
 /// What came of a write.
 pub enum Stored {
@@ -36,11 +41,21 @@ fn key(folder: &str, name: &[u8]) -> Vec<u8> {
     [folder.as_bytes(), name].concat()
 }
 
+/// The range from this key to the last job.
+fn jobs_from(first: Vec<u8>) -> RangeRequest {
+    // The character after the slash.
+    RangeRequest { key: first, range_end: key(JOBS.trim_end_matches('/'), b"0"), ..RangeRequest::default() }
+}
+
 /// Runs the requests if the job has been written so many times since it was created.
 fn if_version(name: &[u8], version: i64, requests: impl IntoIterator<Item = Request>) -> TxnRequest {
     let compare = Compare { key: key(JOBS, name), target: Some(Target::Version(version)), ..Compare::default() };
+    TxnRequest { compare: vec![compare], ..always(requests) }
+}
+
+fn always(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
     let success = requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
-    TxnRequest { compare: vec![compare], success, failure: Vec::new() }
+    TxnRequest { success, ..TxnRequest::default() }
 }
 
 async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Result<T, Status>> {
@@ -53,40 +68,37 @@ fn explained<T>(answer: Result<T, Status>) -> Result<T> {
 }
 
 impl Etcd {
-    /// `None` for this project's scheduler. Its pods may lack their label, but it refuses conditions.
-    pub async fn of(cluster: &Cluster, channel: Channel) -> Result<Option<Self>> {
+    /// The pods of this project's scheduler may lack their label, but it refuses conditions.
+    pub async fn of(cluster: &Cluster, channel: Channel) -> Result<Self> {
+        let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         let pods = control_plane::pods(cluster, Role::Scheduler).await?;
         if pods.iter().all(|pod| pod.is_ours) {
-            return Ok(None);
+            return Ok(Self { client, is_upstreams: false });
         }
         ensure!(
             !pods.iter().any(|pod| pod.is_ours),
             "only some pods of the scheduler are upstream's: wait until its rollout has ended"
         );
-        let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
-        match answer(client.txn(if_version(b"", 0, []))).await? {
-            Err(status) if matches!(status.code(), Code::InvalidArgument | Code::Unimplemented) => Ok(None),
-            other => explained(other).map(|_| Some(Self(client))),
-        }
+        let is_upstreams = match answer(client.txn(if_version(b"", 0, []))).await? {
+            Err(status) if matches!(status.code(), Code::InvalidArgument | Code::Unimplemented) => false,
+            other => explained(other).map(|_| true)?,
+        };
+        Ok(Self { client, is_upstreams })
     }
 
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
-        explained(answer(self.0.clone().range(request)).await?)
+        explained(answer(self.client.clone().range(request)).await?)
     }
 
+    pub async fn count(&self) -> Result<i64> {
+        Ok(self.range(RangeRequest { count_only: true, ..jobs_from(key(JOBS, b"")) }).await?.count)
+    }
+
+    /// The scheduler of release 1.18.3 refuses all pages but the first.
     pub async fn names(&self) -> Result<Vec<Vec<u8>>> {
         let (mut names, mut from) = (Vec::new(), key(JOBS, b""));
-        // The character after the slash.
-        let end = key(JOBS.trim_end_matches('/'), b"0");
         loop {
-            let request = RangeRequest {
-                key: from,
-                range_end: end.clone(),
-                limit: PAGE,
-                keys_only: true,
-                ..RangeRequest::default()
-            };
-            let page = self.range(request).await?;
+            let page = self.range(RangeRequest { limit: PAGE, keys_only: true, ..jobs_from(from) }).await?;
             names.extend(page.kvs.iter().filter_map(|entry| entry.key.strip_prefix(JOBS.as_bytes()).map(Vec::from)));
             let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(names) };
             from = [&last.key[..], &[0]].concat();
@@ -108,17 +120,22 @@ impl Etcd {
         let delete = |folder| {
             Request::RequestDeleteRange(DeleteRangeRequest { key: key(folder, name), ..DeleteRangeRequest::default() })
         };
-        explained(answer(self.0.clone().txn(if_version(name, version, [JOBS, COUNTERS].map(delete)))).await?).map(drop)
+        explained(answer(self.client.clone().txn(if_version(name, version, [JOBS, COUNTERS].map(delete)))).await?)
+            .map(drop)
     }
 
     /// One job in each transaction, because upstream tells jobs apart by their revisions.
     pub async fn create(&self, Record { name, job, counter }: Record) -> Result<Stored> {
         let put = |folder, value| Request::RequestPut(PutRequest { key: key(folder, &name), value, lease: 0 });
         let puts = counter.map(|counter| put(COUNTERS, counter)).into_iter().chain([put(JOBS, job)]);
-        match answer(self.0.clone().txn(if_version(&name, 0, puts))).await? {
-            Err(status) if ["too large", "larger than max"].iter().any(|text| status.message().contains(text)) => {
-                Ok(Stored::Unfit)
-            }
+        // This project's scheduler takes no conditions, so it is asked first.
+        let lookup = RangeRequest { key: key(JOBS, &name), keys_only: true, ..RangeRequest::default() };
+        if !self.is_upstreams && !self.range(lookup).await?.kvs.is_empty() {
+            return Ok(Stored::Exists);
+        }
+        let transaction = if self.is_upstreams { if_version(&name, 0, puts) } else { always(puts) };
+        match answer(self.client.clone().txn(transaction)).await? {
+            Err(status) if UNFIT.iter().any(|text| status.message().contains(text)) => Ok(Stored::Unfit),
             other => Ok(if explained(other)?.succeeded { Stored::Yes } else { Stored::Exists }),
         }
     }

@@ -49,6 +49,11 @@ pub enum BackupError {
     Expired(String),
 }
 
+/// The command of the `dapr` CLI that saves the jobs of the control plane in this namespace.
+pub fn export_command(namespace: &str) -> String {
+    format!("dapr scheduler export -k --scheduler-namespace {namespace} -o jobs.export")
+}
+
 pub fn write_sums(sums: &BTreeMap<&str, String>) -> String {
     sums.iter().map(|(file, sum)| [sum, "  ", file, "\n"].concat()).collect()
 }

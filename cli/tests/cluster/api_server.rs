@@ -14,7 +14,8 @@ use hyper_util::rt::TokioIo;
 use rules::Kind;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -28,6 +29,8 @@ pub struct World {
     pub objects: Vec<Value>,
     /// By `POD:PORT/PATH?QUERY`. A request for another page ends the connection.
     pub pages: HashMap<String, Value>,
+    /// For a port of any pod, the port on loopback of a server that gets its connections.
+    pub servers: HashMap<u16, u16>,
     /// By pod. The others have an empty one.
     pub logs: HashMap<String, String>,
     /// Method, path and authorization of each request.
@@ -166,6 +169,21 @@ fn forward(world: Arc<World>, pod: String, port: u16, request: Request) -> Respo
         let mut socket = WebSocketStream::from_raw_socket(stream, Role::Server, None).await;
         for channel in [0, 1] {
             socket.send(Message::binary([&[channel][..], &port.to_le_bytes()].concat())).await?;
+        }
+        if let Some(server) = world.servers.get(&port) {
+            let (mut server, mut buffer) = (TcpStream::connect(("127.0.0.1", *server)).await?, vec![0; 1 << 16]);
+            loop {
+                tokio::select! {
+                    sent = socket.next() => match sent.transpose()? {
+                        Some(Message::Binary(data)) => server.write_all(&data[1..]).await?,
+                        _ => return Ok(()),
+                    },
+                    length = server.read(&mut buffer[1..]) => match length? {
+                        0 => return Ok(()),
+                        length => socket.send(Message::binary(buffer[..=length].to_vec())).await?,
+                    },
+                }
+            }
         }
         let asked = socket.next().await.transpose()?.map(Message::into_data).unwrap_or_default();
         let page = format!("{pod}:{port}{}", String::from_utf8_lossy(&asked).split(' ').nth(1).unwrap_or_default());

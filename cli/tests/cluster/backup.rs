@@ -1,4 +1,6 @@
-//! Where the key of the CA goes.
+//! Where the key of the CA goes, and how the jobs of an export are restored.
+
+mod exports;
 
 use std::process::Command;
 use std::sync::Arc;

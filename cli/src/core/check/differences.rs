@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::facts::Facts;
 use super::verdict::Verdict;
+use crate::core::backup::export_command;
 use crate::core::facts::object::{annotation, namespace, typed};
 use crate::core::facts::pod::{Pod, container_named, memory_limit};
 use crate::core::facts::role::Role;
@@ -280,7 +281,12 @@ fn jobs_in_memory(services: &[&k8s::Pod]) -> Option<Verdict> {
     let mut volumes = scheduler.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let has_volume = volumes.any(|volume| volume.persistent_volume_claim.is_some());
     let message = "upstream's scheduler has its jobs and reminders only in memory, so the upgrade loses them";
-    (!is_external && !has_volume).then(|| Verdict::warning(message, "run `dapr scheduler export` first", TAKEOVER))
+    let dapr_namespace = namespace(&scheduler.metadata);
+    let fix = format!(
+        "run `{}` before it, and `kubectl dapr restore jobs.export --dapr-namespace {dapr_namespace}` after it",
+        export_command(dapr_namespace)
+    );
+    (!is_external && !has_volume).then(|| Verdict::warning(message, fix, TAKEOVER))
 }
 
 /// The size of etcd's data includes old revisions, so the jobs may fit all the same.

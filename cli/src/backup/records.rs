@@ -1,14 +1,15 @@
-//! Restores jobs into upstream's scheduler, which has outdated ones after a rollback.
+//! Restores jobs as upstream's records, through etcd's API: any backup into upstream's scheduler, which has outdated
+//! jobs after a rollback, and an export of the `dapr` CLI into either scheduler.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::iter::from_fn;
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
-use job_backup::Reader;
 use job_backup::upstream::Record;
+use job_backup::{Export, Reader};
 use prost::Message as _;
 
 use super::etcd::{Etcd, Stored};
@@ -20,12 +21,26 @@ use crate::core::output::words::{printable, some};
 /// Requests at a time, so that they share the writes to etcd's disk.
 const AT_ONCE: usize = 32;
 
+/// What has written a file with jobs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// This project's scheduler.
+    Backup,
+    /// `--replace-jobs`.
+    Replaced,
+    /// `dapr scheduler export`.
+    Export,
+}
+
+pub struct JobsFile {
+    pub path: PathBuf,
+    pub format: Format,
+}
+
 pub struct Restore<'a> {
     pub cluster: &'a Cluster,
     pub etcd: Etcd,
-    pub folder: &'a Path,
-    /// The name of the file with the jobs.
-    pub file: &'a str,
+    pub file: &'a JobsFile,
 }
 
 fn name_of(record: &Record) -> String {
@@ -47,10 +62,11 @@ impl Restore<'_> {
     pub async fn run(&self, replaces: bool, is_dry_run: bool) -> Result<()> {
         self.warn_of_running_apps().await;
         // Nothing is deleted for a file that cannot be read to its end.
-        let total = self.survey().with_context(|| format!("cannot read {}", self.folder.join(self.file).display()))?;
-        let names = self.etcd.names().await?;
-        eprintln!("jobs in the backup: {total}, in upstream's scheduler: {}", names.len());
-        if !replaces && !names.is_empty() {
+        let total = self.survey().with_context(|| format!("cannot read {}", self.file.path.display()))?;
+        let present = self.etcd.count().await?;
+        let whose = if self.etcd.is_upstreams { "upstream's" } else { "the" };
+        eprintln!("jobs in the backup: {total}, in {whose} scheduler: {present}");
+        if self.etcd.is_upstreams && !replaces && present > 0 {
             eprintln!(
                 "note: the scheduler's jobs stay; if a rollback has brought back outdated ones, use --replace-jobs"
             );
@@ -60,7 +76,8 @@ impl Restore<'_> {
             eprintln!("would {first}store the jobs that the scheduler lacks");
             return Ok(());
         }
-        if replaces && !names.is_empty() {
+        if replaces && present > 0 {
+            let names = self.etcd.names().await?;
             let saved = self.save(names).await.context("the scheduler's jobs cannot be saved, so none was deleted")?;
             eprintln!(
                 "deleting them: until this command has succeeded, the scheduler lacks jobs, so keep the apps stopped"
@@ -88,7 +105,7 @@ impl Restore<'_> {
             total += 1;
             zoned.extend((readable_by_upstream(&record) == Readable::WithZones).then(|| name_of(&record)));
         }
-        if !zoned.is_empty() {
+        if self.etcd.is_upstreams && !zoned.is_empty() {
             eprintln!(
                 "warning: these jobs name a time zone, and stop a scheduler whose image lacks /usr/share/zoneinfo; upstream's \
                  own images have it: {}",
@@ -99,18 +116,25 @@ impl Restore<'_> {
     }
 
     fn records(&self) -> Result<Box<dyn Iterator<Item = Result<Record>>>> {
-        let mut file = BufReader::new(File::open(self.folder.join(self.file))?);
-        if self.file == UPSTREAM_JOBS {
-            return Ok(Box::new(from_fn(move || next_saved(&mut file).transpose()).fuse()));
-        }
-        let mut reader = Reader::begin(file)?;
-        Ok(Box::new(from_fn(move || Record::read(&mut reader, rand::random()).map_err(Into::into).transpose()).fuse()))
+        let mut file = BufReader::new(File::open(&self.file.path)?);
+        let mut next: Box<dyn FnMut() -> Result<Option<Record>>> = match self.file.format {
+            Format::Backup => {
+                let mut reader = Reader::begin(file)?;
+                Box::new(move || Ok(Record::read(&mut reader, rand::random())?))
+            }
+            Format::Replaced => Box::new(move || next_saved(&mut file)),
+            Format::Export => {
+                let mut export = Export::open(file.into_inner())?;
+                Box::new(move || Ok(export.next_job()?))
+            }
+        };
+        Ok(Box::new(from_fn(move || next().transpose()).fuse()))
     }
 
-    /// Writes a backup inside of the folder. Returns the names and versions of its jobs.
+    /// Writes a backup beside the file. Returns the names and versions of its jobs.
     async fn save(&self, names: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, i64)>> {
-        let folder =
-            self.folder.join(jiff::Timestamp::now().strftime("replaced-jobs-%Y-%m-%dT%H-%M-%S%.3fZ").to_string());
+        let name = jiff::Timestamp::now().strftime("replaced-jobs-%Y-%m-%dT%H-%M-%S%.3fZ").to_string();
+        let folder = self.file.path.with_file_name(name);
         let draft = draft(&folder)?;
         let (mut file, mut saved) = (BufWriter::new(create(&draft.path().join(UPSTREAM_JOBS))?), Vec::new());
         let mut jobs = iter(names).map(|name| self.etcd.get(name)).buffered(AT_ONCE);
@@ -145,7 +169,7 @@ impl Restore<'_> {
         eprintln!("jobs stored: {stored}, existing: {existing}");
         ensure!(
             unfit.is_empty(),
-            "all others are stored, but these are too large for upstream's scheduler, or have a schedule that it cannot read: {}",
+            "all others are stored, but these are too large for the scheduler, or it cannot read them: {}",
             some(&unfit)
         );
         Ok(())
