@@ -18,6 +18,8 @@ pub struct Host {
     pub app_id: String,
     /// The pods whose sidecar runs. Those with a worker come first.
     pub pods: Vec<String>,
+    /// The sidecar of the first of them.
+    pub gateway: Option<Gateway>,
     /// Those that report a worker.
     pub workers: usize,
     /// Whether a running sidecar has not reported.
@@ -28,6 +30,16 @@ pub struct Host {
     pub turns: BTreeMap<String, Vec<Job>>,
     /// The reminders that run an activity here, by instance. The instance may be another app's.
     pub activities: BTreeMap<String, Vec<Job>>,
+}
+
+/// A sidecar through which a user can steer the workflows of its app.
+#[derive(Clone, Debug, Default)]
+pub struct Gateway {
+    pub pod: String,
+    /// The `dapr` CLI does not find a native sidecar.
+    pub is_native: bool,
+    /// The name and the key of the Secret with its API token, which the `dapr` CLI does not read.
+    pub token: Option<(String, String)>,
 }
 
 /// The ID of an activity's actor is that of the instance, then `::TASK::GENERATION`.
@@ -45,6 +57,9 @@ impl Hosts {
             let has_worker =
                 sidecar.actor_types().any(|actors| actors.is_internal() && actors.actor_type.ends_with(".workflow"));
             host.pods.insert(if has_worker { 0 } else { host.pods.len() }, sidecar.pod.clone());
+            if has_worker || host.gateway.is_none() {
+                host.gateway = Some(Gateway { pod: sidecar.pod.clone(), ..Gateway::default() });
+            }
             host.workers += usize::from(has_worker);
             host.is_silent |= sidecar.reported.is_err();
             let is_its = |one: &&Value| {

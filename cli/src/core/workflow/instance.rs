@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::history::Step;
-use super::host::Host;
+use super::host::{Gateway, Host};
 use super::status::Status;
 use super::{history, wire};
 
@@ -39,6 +39,8 @@ pub struct Instance {
     /// The app and the ID of each child for which it waits.
     #[serde(skip)]
     pub children: Vec<(String, String)>,
+    #[serde(skip)]
+    pub gateway: Option<Gateway>,
 }
 
 impl Instance {
@@ -58,6 +60,7 @@ impl Instance {
             standstill: None,
             history: None,
             children: Vec::new(),
+            gateway: host.gateway.clone(),
         }
     }
 

@@ -5,6 +5,7 @@ mod host;
 mod instance;
 mod standstill;
 mod status;
+mod steering;
 #[cfg(test)]
 mod tests;
 mod view;

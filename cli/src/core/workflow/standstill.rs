@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::history::Kind;
 use super::instance::{Instance, Standstill};
 use super::status::Status;
+use super::steering::{Action, word};
 use super::{Host, Hosts, Step};
 use crate::core::facts::log::Log;
 use crate::core::jobs::{JANITOR, Job};
@@ -39,20 +40,7 @@ fn has_failed(failed: &[&Step]) -> String {
     format!("{} has failed {}: {error}", failed[0].title(), count(failed.len(), "time"))
 }
 
-/// A word for a shell.
-fn word(text: &str) -> String {
-    let is_plain = !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_./:".contains(&c));
-    if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
-
 impl Instance {
-    /// The command of the `dapr` CLI. `suffix` follows the ID.
-    pub fn command(&self, verb: &str, suffix: &str) -> String {
-        let (end_of_flags, id) =
-            (if self.id.starts_with('-') { "-- " } else { "" }, word(&format!("{}{suffix}", self.id)));
-        format!("dapr workflow {verb} -k -n {} -a {} {end_of_flags}{id}", word(&self.namespace), word(&self.app_id))
-    }
-
     pub fn explain(&mut self, hosts: &Hosts, logs: &[Log], now: Timestamp) {
         let Some(host) = hosts.get(&self.namespace, &self.app_id) else { return };
         let case = Case { instance: self, host, hosts, logs, now };
@@ -122,7 +110,7 @@ impl<'a> Case<'a> {
     fn halted(&self) -> Option<Standstill> {
         match self.instance.status {
             Status::Suspended => {
-                Some(waiting("Suspended", "it is suspended".into(), Some(self.instance.command("resume", ""))))
+                Some(waiting("Suspended", "it is suspended".into(), self.instance.command(Action::Resume)))
             }
             Status::Stalled => {
                 let stall = self.steps().iter().rfind(|step| step.kind == Kind::Stall);
@@ -240,11 +228,7 @@ impl<'a> Case<'a> {
         if let Some(wait) = self.open(Kind::Wait).next() {
             let limit = wait.due.map(|due| format!("; the wait ends {}", when(due, self.now))).unwrap_or_default();
             let message = format!("it has waited for the event {}{}{limit}", wait.name, self.lasted(wait));
-            return Some(waiting(
-                "Event",
-                message,
-                Some(self.instance.command("raise-event", &format!("/{}", wait.name))),
-            ));
+            return Some(waiting("Event", message, self.instance.command(Action::Raise(&wait.name))));
         }
         let timer = self.open(Kind::Timer).min_by_key(|timer| timer.due)?;
         // Older SDKs record the wait for an event as a timer with its name.
@@ -276,7 +260,7 @@ impl<'a> Case<'a> {
             None if self.instance.history.is_none() => waiting("NotKnown", "its history was not read".into(), None),
             None => {
                 let message = "no step is open, so it waits for an event whose name only its code knows".into();
-                waiting("Event", message, Some(self.instance.command("raise-event", "/NAME")))
+                waiting("Event", message, self.instance.command(Action::Raise("NAME")))
             }
         }
     }

@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 
+use super::host::Gateway;
+use super::steering::Action;
 use super::wire::{Call, Child, Completed, Event, Failed, Failure, Fired, Raised, Router, State, Timer, What};
 use super::*;
 use crate::core::facts::log::Log;
@@ -116,6 +118,39 @@ fn waiting_for_an_event_a_timer_a_child_or_an_activity_is_not_being_stuck() {
     let child = What::ChildCreated(Child { instance: "o-2".into(), name: "ship".into(), input: None });
     assert!(Case::of([child]).is("Child", false).contains("describe workflow o-2"));
     assert!(Case::of([activity("charge")]).is("Activity", false).contains("charge has been running for 5m"));
+}
+
+/// The `dapr` CLI refuses an argument with a second slash.
+#[test]
+fn an_event_with_a_slash_is_raised_over_http() {
+    let words = Case::of([timer(Some("paid/it's $all"))]).is("Event", false);
+    let call = "kubectl port-forward -n shop cart-0 13500:3500 & curl --retry 5 --retry-connrefused -X POST \
+                127.0.0.1:13500/v1.0/workflows/dapr/o%3A%3A1/raiseEvent/paid%2Fit%27s%20%24all; kill $!";
+    assert!(words.ends_with(call), "{words}");
+}
+
+#[test]
+fn a_sidecar_that_the_cli_cannot_use_is_called_over_http() {
+    let command = |is_native, token: Option<&str>, action| {
+        let (pod, token) = ("cart-0".into(), token.map(|secret| (secret.into(), "token".into())));
+        Instance { gateway: Some(Gateway { pod, is_native, token }), ..Case::default().explained() }.command(action)
+    };
+    assert_eq!(command(false, None, Action::Suspend).unwrap(), "dapr workflow suspend -k -n shop -a cart o::1");
+    let native = command(true, None, Action::Suspend).unwrap();
+    assert!(native.ends_with("POST 127.0.0.1:13500/v1.0/workflows/dapr/o%3A%3A1/pause; kill $!"), "{native}");
+    assert_eq!(command(true, None, Action::Rerun), None);
+    let header = r#"-H "dapr-api-token: $(kubectl get secret -n shop api -o 'go-template={{index .data "token" | base64decode}}')" 127"#;
+    assert!(command(false, Some("api"), Action::Purge).unwrap().contains(header));
+}
+
+#[test]
+fn no_command_is_printed_for_an_app_without_a_sidecar() {
+    let mut hosts = Hosts::default();
+    let state = State { status: 7, ..State::default() };
+    let mut instance = Instance::new(hosts.entry("shop", "cart"), "o::1", Some(state));
+    instance.explain(&hosts, &[], now());
+    let shown = format!("{instance:?} {:?}", instance.view(now()));
+    assert!(shown.contains("Suspended") && !shown.contains("dapr workflow"), "{shown}");
 }
 
 #[test]

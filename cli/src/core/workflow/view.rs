@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::history::Kind;
 use super::instance::Instance;
 use super::status::Status;
+use super::steering::Action;
 use super::{Step, Workflows};
 use crate::core::output::view::{Block, Cell, Tone};
 use crate::core::output::words::{span, when};
@@ -129,9 +130,13 @@ impl Instance {
         );
         blocks.extend(self.payloads());
         blocks.push(Block::Heading("To steer it".into()));
-        let verbs: &[&str] =
-            if self.status.has_ended() { &["rerun", "purge"] } else { &["suspend", "resume", "terminate"] };
-        blocks.extend(verbs.iter().map(|verb| Block::Note(self.command(verb, "").into())));
+        let actions: &[Action<'_>] = if self.status.has_ended() {
+            &[Action::Rerun, Action::Purge]
+        } else {
+            &[Action::Suspend, Action::Resume, Action::Terminate]
+        };
+        blocks.extend(actions.iter().filter_map(|action| Some(Block::Note(self.command(*action)?.into()))));
+        blocks.extend(self.gateway.is_none().then(|| Block::note("Start the app first: that needs its sidecar.")));
         blocks
     }
 
