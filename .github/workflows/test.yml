@@ -33,7 +33,7 @@ jobs:
       - run: .ci/run
         env:
           # `long-tests.yml` tries the chart's default sidecar.
-          DAPRCP_SIDECAR: 1.18.3
+          DAPRCP_SIDECAR: "1.18"
       - if: failure() || cancelled()
         uses: ./.github/actions/failure-logs
         with:

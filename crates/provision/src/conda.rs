@@ -37,6 +37,7 @@ pub const PROMETHEUS: Package = Package::of("prometheus", "2.34.0");
 /// A registry and its client.
 pub const CRANE: Package = Package::of("crane", "0.21.6");
 pub const COSIGN: Package = Package::of("cosign", "3.0.4");
+pub const PYTHON: Package = Package::of("python", "3.12.15");
 pub const ACTIONLINT: Package = Package::of("actionlint", "1.7.12");
 /// The newest compiler for which conda-forge has the standard libraries of both architectures.
 pub const RUST: Package = Package {

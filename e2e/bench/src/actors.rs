@@ -35,7 +35,7 @@ pub const RELEASES: [&Release; 3] = [&V1_18, &V1_17, &V1_16];
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// Version of the sidecar. Can be repeated. Default: 1.18.3, 1.17.5 and 1.16.5.
+    /// Version of the sidecar. Can be repeated. Default: the tested patches of 1.18, 1.17 and 1.16.
     #[arg(long = "sidecar", value_name = "VERSION", value_parser = RELEASES.map(|release| release.version))]
     pub sidecars: Vec<String>,
     /// Folder for CSV files with the counts of each second, one for each scenario.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use programs::upstream::{Release, V1_17, V1_18, V1_19};
+use programs::upstream::{Release, V1_17, V1_18_3, V1_19};
 
 use crate::kind::engine::{self, Choice};
 use crate::mode::{Mode, Platform};
@@ -60,7 +60,7 @@ pub enum ControlPlane {
     Ours,
     /// Upstream's, to compare it or to test an upgrade.
     Upstream,
-    /// Upstream's previous release, with its sidecar.
+    /// Upstream's previous release, with the newest sidecar of 1.18.
     #[value(name = "upstream-1.18")]
     Upstream118,
     /// The release before that, with its sidecar.
@@ -74,7 +74,7 @@ impl ControlPlane {
         match self {
             Self::Ours => None,
             Self::Upstream => Some(&V1_19),
-            Self::Upstream118 => Some(&V1_18),
+            Self::Upstream118 => Some(&V1_18_3),
             Self::Upstream117 => Some(&V1_17),
         }
     }

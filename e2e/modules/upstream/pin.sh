@@ -1,12 +1,16 @@
 #!/usr/bin/env bash
-# Writes the module files in this folder: go.mod and go.sum for 1.18.3, and <version>.mod and <version>.sum for the
-# others; and those in ../upstream-1.19. Each has the dependency versions of upstream's go.mod, for the modules that
-# the programs import.
+# Writes the module files in this folder and in ../upstream-1.19. Here, go.mod and go.sum are for the newest sidecar of
+# 1.18, and <version>.mod and <version>.sum for the other releases. Each has the dependency versions of upstream's
+# go.mod, for the modules that the programs import.
 #
 # `go mod tidy` cannot do this: it also loads the dependencies of unused components, and the module proxy lacks some.
 set -euo pipefail
 cd "$(dirname "$0")"
-export CGO_ENABLED=0 GOFLAGS=-buildvcs=false GOWORK=off
+export CGO_ENABLED=0 GOFLAGS=-buildvcs=false GOWORK=off GOTOOLCHAIN=go1.27.3
+
+# The sidecars of the tests. e2e/programs/src/upstream.rs names the same versions.
+patch_of_1_18=1.18.12
+patch_of_1_17=1.17.21
 
 dapr=github.com/dapr/dapr
 durabletask=github.com/dapr/durabletask-go
@@ -65,14 +69,14 @@ finish() {
 
 start 1.18.3
 replace "$durabletask" v0.12.1
-finish go ./daprd "${control_plane[@]}" "$dapr/cmd/scheduler"
-finish 1.18.3-sqlite -tags=sqlite ./daprd
+finish 1.18.3 -tags=early_1_18 ./daprd "${control_plane[@]}" "$dapr/cmd/scheduler"
 
-start 1.17.5
-replace "$durabletask" v0.11.3
-# The replacement needs a newer Go. The programs keep the defaults of the version that the release names.
-edit -go=1.26.0 -godebug=default=go1.25
-finish 1.17.5 -tags=before_1_18 ./daprd "${control_plane[@]}"
+start "$patch_of_1_18"
+finish go ./daprd
+finish 1.18-sqlite -tags=sqlite ./daprd
+
+start "$patch_of_1_17"
+finish 1.17 -tags=before_1_18 ./daprd "${control_plane[@]}"
 
 start 1.16.5
 finish 1.16.5 -tags=before_1_18 ./daprd
@@ -88,10 +92,9 @@ finish 1.11.2 "$dapr/pkg/buildinfo"
 
 # Go lets only packages below this path import the internal ones of the sidecar.
 cd ../upstream-1.19
-start 1.18.3
+start "$patch_of_1_18"
 edit "-module=$dapr/pkg"
-replace "$durabletask" v0.12.1
-finish 1.18.3 -tags=before_1_19 ./policy
+finish 1.18 -tags=before_1_19 ./policy
 
 export GOTOOLCHAIN=go1.26.10
 start 1.19.0

@@ -11,7 +11,7 @@ use crate::cache::{Cache, Entry};
 use crate::command::{logged, output};
 use crate::debian::{self, Variant};
 use crate::images::Image;
-use crate::modules::{e2e_folder, go_build, sources_of};
+use crate::modules::{e2e_folder, go, go_build, sources_of};
 use crate::node_image::use_legacy_iptables;
 use crate::registry::{Loadable, Registries};
 
@@ -49,7 +49,7 @@ fn module() -> PathBuf {
 }
 
 fn sources() -> Result<PathBuf> {
-    sources_of("github.com/cilium/cilium/daemon", Command::new("go").arg("list").current_dir(module()))
+    sources_of("github.com/cilium/cilium/daemon", go().arg("list").current_dir(module()))
 }
 
 fn root_file_system(cache: &Cache) -> Result<PathBuf> {

@@ -9,6 +9,7 @@
 //! | | `robustness` | the checker of `make robustness` |
 //! | prebuilt | `debian` | root file systems |
 //! | | `artifacts` | what an API server needs as a plain process |
+//! | | `python_sdk` | Python and Dapr's SDK |
 //! | images | `registry`, `sidecar` | pulls published images; chooses the cluster's sidecar |
 //! | | `node_image`, `backend_images`, `cilium` | a node of kind, the backends and Cilium, if no registry provides them |
 //! | | `parts` | everything that a cluster is made of |
@@ -27,6 +28,7 @@ pub mod node_image;
 pub mod ours;
 pub mod parts;
 pub mod platforms;
+pub mod python_sdk;
 pub mod registry;
 pub mod robustness;
 pub mod samples;

@@ -10,11 +10,22 @@ use crate::cache::{Cache, Entry};
 use crate::command;
 
 const KIND: &str = "sigs.k8s.io/kind";
+/// The version of Go that the `go` command downloads and runs. The sidecars and Flux's module need a newer one than
+/// `README.md` asks for. The other programs use it too, because two versions share no compiled packages.
+const TOOLCHAIN: &str = "go1.27.3";
 
 /// The folder `e2e` of this repository, with module files, samples and manifests.
 pub fn e2e_folder() -> &'static Path {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.parent().unwrap_or(package)
+}
+
+/// Returns the `go` command with the pinned toolchain.
+pub fn go() -> Command {
+    let mut go = Command::new("go");
+    // The user's own flags must not affect the result.
+    go.env("GOTOOLCHAIN", TOOLCHAIN).env("GOFLAGS", "-buildvcs=false");
+    go
 }
 
 /// Returns `go build` with the common settings. The caller adds the package.
@@ -26,10 +37,8 @@ pub fn go_build(link_flags: &str, to: &Path) -> Command {
 
 /// Returns a command of Go that shares its compiled packages with all others from here.
 pub fn go_compiling(verb: &str) -> Command {
-    let mut go = Command::new("go");
+    let mut go = go();
     go.env("CGO_ENABLED", "0")
-        // The user's own settings must not affect the result.
-        .env("GOFLAGS", "-buildvcs=false")
         // Together these save an eighth of the processor time. The linker would remove the debug information anyway.
         .env("GOGC", "400")
         .args([verb, "-trimpath", "-gcflags=all=-dwarf=false"]);
@@ -67,7 +76,7 @@ pub fn cert_manager(cache: &Cache) -> Result<PathBuf> {
 /// Returns the folder of cert-manager's module, which has its CRDs.
 pub fn cert_manager_sources() -> Result<PathBuf> {
     let package = "github.com/cert-manager/cert-manager/pkg/controller";
-    sources_of(package, Command::new("go").arg("list").current_dir(e2e_folder().join("modules/cert-manager")))
+    sources_of(package, go().arg("list").current_dir(e2e_folder().join("modules/cert-manager")))
 }
 
 fn tool(cache: &Cache, name: &str, version: &str, package: &str) -> Result<PathBuf> {
@@ -84,12 +93,12 @@ fn tool(cache: &Cache, name: &str, version: &str, package: &str) -> Result<PathB
 
 /// Returns the folder of kind's module in Go's module cache.
 pub fn kind_sources() -> Result<PathBuf> {
-    sources_of(KIND, Command::new("go").arg("list").current_dir(e2e_folder().join("modules/kind")))
+    sources_of(KIND, go().arg("list").current_dir(e2e_folder().join("modules/kind")))
 }
 
 /// Returns the folder of the module with this package. If it is not in Go's module cache, Go downloads it and verifies
 /// its checksum. `go_list` is a `go list` that selects the module files with the version.
 pub fn sources_of(package: &str, go_list: &mut Command) -> Result<PathBuf> {
-    go_list.env("GOFLAGS", "-buildvcs=false").args(["-find", "-f", "{{.Module.Dir}}", package]);
+    go_list.args(["-find", "-f", "{{.Module.Dir}}", package]);
     Ok(command::output(go_list)?.trim_end().into())
 }

@@ -1,14 +1,12 @@
 //! The CRDs of Flux, Argo CD and Cilium, from their Go modules.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::command::output;
+use crate::modules::go;
 
-/// The module of Flux's helm-controller asks for it, although nothing is compiled.
-const TOOLCHAIN: &str = "go1.27.3";
 /// Module, checksum and file.
 const CRDS: [[&str; 3]; 4] = [
     [
@@ -36,9 +34,7 @@ const CRDS: [[&str; 3]; 4] = [
 /// Returns their files in Go's module cache, and downloads what that lacks.
 pub fn crds() -> Result<Vec<PathBuf>> {
     let file = |[module, sum, file]: [&str; 3]| {
-        let mut go = Command::new("go");
-        go.env("GOTOOLCHAIN", TOOLCHAIN).args(["mod", "download", "-json", module]);
-        let found: serde_json::Value = serde_json::from_str(&output(&mut go)?)?;
+        let found: serde_json::Value = serde_json::from_str(&output(go().args(["mod", "download", "-json", module]))?)?;
         ensure!(found["Sum"] == sum, "{module} has the checksum {}, not {sum}", found["Sum"]);
         Ok(PathBuf::from(found["Dir"].as_str().with_context(|| format!("{module} has no folder"))?).join(file))
     };

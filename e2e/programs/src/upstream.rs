@@ -18,7 +18,7 @@ use anyhow::{Context, Result, ensure};
 use crate::cache::{Cache, Entry};
 use crate::command;
 use crate::images::Image;
-use crate::modules::{e2e_folder, go_build, go_compiling, quick_flags, sources_of};
+use crate::modules::{e2e_folder, go, go_build, go_compiling, quick_flags, sources_of};
 use crate::registry::{Registries, extract};
 
 /// A release of upstream's Dapr.
@@ -28,7 +28,7 @@ pub struct Release {
     pub version: &'static str,
     /// The folder in `e2e/modules`.
     folder: &'static str,
-    /// The version of Go to download, if the release needs a newer one than `README.md` names.
+    /// Replaces the common version of Go by the release's own, for programs that the benchmarks measure.
     toolchain: Option<&'static str>,
     /// Name of the files `.mod` and `.sum`.
     module_files: &'static str,
@@ -50,26 +50,35 @@ pub const V1_19: Release = Release {
 
 /// The newest release whose sidecar can be built.
 pub const V1_18: Release = Release {
-    version: "1.18.3",
+    version: "1.18.12",
     folder: "upstream",
     toolchain: None,
     module_files: "go",
     tags: "",
-    parts: &[Part::Daprd, Part::ControlPlane, Part::Scheduler],
+    parts: &[Part::Daprd],
 };
 
-/// Its sidecar with the state store SQLite.
-pub const V1_18_SQLITE: Release =
-    Release { module_files: "1.18.3-sqlite", tags: "sqlite", parts: &[Part::Daprd], ..V1_18 };
+/// The sidecar of [`V1_18`] with the state store SQLite.
+pub const V1_18_SQLITE: Release = Release { module_files: "1.18-sqlite", tags: "sqlite", ..V1_18 };
 
-/// The evaluator of policies in 1.18.
+/// The evaluator of workflow access policies in [`V1_18`].
 pub const V1_18_POLICY: Release =
-    Release { folder: V1_19.folder, module_files: "1.18.3", tags: "before_1_19", parts: &[Part::Policy], ..V1_18 };
+    Release { folder: V1_19.folder, module_files: "1.18", tags: "before_1_19", parts: &[Part::Policy], ..V1_18 };
 
-/// Its sidecars must work with this control plane.
+/// Upstream's control plane of 1.18: the scheduler of later patches needs a job library that the module proxy lacks.
+/// The sidecar of this patch is only for the test of its hang at the end of a lease.
+pub const V1_18_3: Release = Release {
+    version: "1.18.3",
+    module_files: "1.18.3",
+    tags: "early_1_18",
+    parts: &[Part::Daprd, Part::ControlPlane, Part::Scheduler],
+    ..V1_18
+};
+
+/// The newest patch of 1.17, whose sidecars must work with this control plane.
 pub const V1_17: Release = Release {
-    version: "1.17.5",
-    module_files: "1.17.5",
+    version: "1.17.21",
+    module_files: "1.17",
     tags: "before_1_18",
     parts: &[Part::Daprd, Part::ControlPlane],
     ..V1_18
@@ -257,7 +266,7 @@ impl Release {
 
     /// Returns upstream's sources in Go's module cache.
     pub fn sources(&self) -> Result<PathBuf> {
-        sources_of(BUILD_INFO, self.select_module(Command::new("go").arg("list")).current_dir(self.module_folder()))
+        sources_of(BUILD_INFO, self.select_module(go().arg("list")).current_dir(self.module_folder()))
     }
 
     /// The read-only folder with upstream's chart.
@@ -272,8 +281,8 @@ mod tests {
 
     #[test]
     fn the_module_files_require_their_release() {
-        let unchanged =
-            [V1_19, V1_18, V1_18_SQLITE, V1_18_POLICY, V1_17, V1_16, V1_11].map(|release| (release.version, release));
+        let unchanged = [V1_19, V1_18, V1_18_SQLITE, V1_18_POLICY, V1_18_3, V1_17, V1_16, V1_11]
+            .map(|release| (release.version, release));
         for (required, release) in unchanged.into_iter().chain([(V1_16.version, V1_16_PATCHED)]) {
             let file = release.module_folder().join(format!("{}.mod", release.module_files));
             let text = fs::read_to_string(file).unwrap();
@@ -282,12 +291,21 @@ mod tests {
     }
 
     #[test]
+    fn the_tests_run_the_patches_that_the_chart_recommends() {
+        let list = fs::read_to_string(release::workspace().join("charts/dapr/files/safe-sidecars.yaml")).unwrap();
+        let newest = list.lines().find(|line| line.starts_with("newest:")).unwrap();
+        for release in [V1_18, V1_17] {
+            assert!(newest.split([' ', ',', '[', ']']).any(|patch| patch == release.version), "{release:?}: {newest}");
+        }
+    }
+
+    #[test]
     fn a_changed_file_changes_the_recipes_of_the_programs_that_use_it() {
         let folder = tempfile::tempdir().unwrap();
         let write = |file: &str, text: &str| fs::write(folder.path().join(file), text).unwrap();
-        let recipes = || [Part::Daprd, Part::Scheduler].map(|part| V1_18.recipe(folder.path(), part).unwrap());
+        let recipes = || [Part::Daprd, Part::Scheduler].map(|part| V1_18_3.recipe(folder.path(), part).unwrap());
         fs::create_dir(folder.path().join("daprd")).unwrap();
-        let files = [("go.mod", true), ("go.sum", true), ("daprd/main.go", false)];
+        let files = [("1.18.3.mod", true), ("1.18.3.sum", true), ("daprd/main.go", false)];
         for (file, _) in files {
             write(file, "old");
         }

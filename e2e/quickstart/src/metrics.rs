@@ -49,7 +49,7 @@ pub async fn table(access: &Access) -> Result<String> {
     }
     let active = match sidecars.sum(ACTIVE_ACTORS) {
         Some(sum) => sum.to_string(),
-        None => format!("{actors} by the sidecars' metadata (daprd 1.18.3 has no such metric)"),
+        None => format!("{actors} by the sidecars' metadata (daprd 1.18 has no such metric)"),
     };
     lines.push(vec![ACTIVE_ACTORS.to_owned(), active]);
     let injector = control_plane::scrape(access, "dapr-sidecar-injector").await?;

@@ -11,9 +11,12 @@ use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
 use programs::conda::{COSIGN, CRANE, ETCD, HELM, HELM_4, PROMETHEUS};
 use programs::progress::side_by_side;
+use programs::python_sdk::PythonApp;
 use programs::registry::Registries;
 use programs::sidecar::sidecar;
-use programs::upstream::{Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_POLICY, V1_18_SQLITE, V1_19};
+use programs::upstream::{
+    Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_3, V1_18_POLICY, V1_18_SQLITE, V1_19,
+};
 use programs::{backend_images, former, modules, ours, packages, platforms, robustness, samples};
 
 use super::unit::{self, TestProgram};
@@ -26,6 +29,8 @@ pub enum Program {
     Daprd,
     /// daprd 1.16 to 1.18, also as images.
     AllSidecars,
+    /// daprd 1.18.3, which hangs when its lease expires.
+    HangingSidecar,
     Upstream117,
     Upstream118,
     Upstream119,
@@ -49,6 +54,8 @@ pub enum Program {
     Robustness,
     /// OpenBao, cert-manager, a released sentry and an API server as plain programs.
     ExternalAuthorities,
+    /// Python with Dapr's SDK.
+    PythonSdk,
     Helm4,
     /// Those of Flux, Argo CD and Cilium.
     PlatformCrds,
@@ -72,8 +79,9 @@ impl Program {
         match self {
             Self::Daprd => go(&[(&V1_18, Part::Daprd)]).and_then(|()| samples::build(cache)).map(drop),
             Self::AllSidecars => go(&SIDECARS.map(|release| (release, Part::Daprd))),
-            Self::Upstream117 => go(&[(&V1_17, Part::ControlPlane), (&V1_18, Part::Scheduler)]),
-            Self::Upstream118 => go(&[(&V1_18, Part::ControlPlane), (&V1_18, Part::Scheduler)]),
+            Self::HangingSidecar => go(&[(&V1_18_3, Part::Daprd)]),
+            Self::Upstream117 => go(&[(&V1_17, Part::ControlPlane), (&V1_18_3, Part::Scheduler)]),
+            Self::Upstream118 => go(&[(&V1_18_3, Part::ControlPlane), (&V1_18_3, Part::Scheduler)]),
             Self::Upstream119 => go(&[(&V1_19, Part::ControlPlane), (&V1_19, Part::Scheduler)]),
             Self::UpstreamsCases => {
                 HELM.install(cache)?;
@@ -100,6 +108,7 @@ impl Program {
                 former::build_only(cache, former::THIRD, &["sentry"])?;
                 backend_images::bao(cache).map(drop)
             }
+            Self::PythonSdk => PythonApp::install(cache).map(drop),
             Self::Helm4 => HELM_4.install(cache).map(drop),
             Self::PlatformCrds => platforms::crds().map(drop),
             Self::Kstatus => modules::kstatus(cache).map(drop),
@@ -119,6 +128,7 @@ impl Program {
                 side_by_side(SIDECARS, |of| cluster.load(&sidecar(of, &registries)?, &nodes::ALL)).map(drop)
             }
             Self::Daprd => cluster.load(&sidecar(&V1_18, &Registries::of_user()?)?, &nodes::ALL).map(drop),
+            Self::HangingSidecar => cluster.load(&sidecar(&V1_18_3, &Registries::of_user()?)?, &nodes::ALL).map(drop),
             Self::PolicyController => network_policies::enforce(cluster),
             _ => Ok(()),
         }

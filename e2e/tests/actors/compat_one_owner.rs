@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bench::actors::stage::{HOSTS, Load, Stage};
-use bench::actors::turns::{Overlap, overlaps};
+use bench::actors::turns::overlaps;
 use cluster::control_plane::NAMESPACE;
 use cluster::nodes::{CONTROL_PLANE, WORKERS};
+use cluster::process::Suspended;
 use cluster::wait_for;
 use e2e::compat::control_plane_is_rolled_out;
 use e2e::compat::placement_hosts::PlacementHosts;
@@ -18,22 +19,26 @@ use e2e::compat::replicas::{self, PLACEMENT};
 use e2e::traffic::timeline::now;
 use e2e::trial::{Trial, holds_for, with_namespace};
 use programs::progress::say;
-use programs::upstream::V1_18;
-use rustix::process::Signal;
+use programs::upstream::{V1_18, V1_18_3};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 e2e::tests! {
-    NEW_INSTALLATION.values(with_the_lease).with(&[AllSidecars, PlacementHost]).timed() => [one_owner],
+    NEW_INSTALLATION.values(with_the_lease).with(&[Daprd, PlacementHost]).timed() => [one_owner],
+    NEW_INSTALLATION.values(with_the_lease).with(&[HangingSidecar]).timed() => [
+        a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted,
+    ],
 }
 
 const TIMEOUT: Duration = Duration::from_mins(3);
-const SUSPENDED: Duration = Duration::from_mins(2);
+/// Within this time the operator evicts a stranded sidecar.
+const STRANDED: Duration = Duration::from_mins(2);
 /// For so long a fault goes on after the actors have moved. A second owner would be seen several times meanwhile.
 const AFTER_THE_MOVE: Duration = Duration::from_secs(12);
 /// Within this time the operator names a stranded sidecar.
 const NAMED: Duration = Duration::from_mins(1);
 const REAL_HOSTS: usize = 4;
+const PLACEMENT_PORT: u16 = 50005;
 
 fn with_the_lease() -> Value {
     json!({
@@ -49,13 +54,17 @@ struct Victim {
     pod: String,
     node: String,
     hosts: BTreeSet<String>,
+    /// The IP addresses of `hosts`.
+    addresses: Vec<String>,
 }
 
-/// The replica that has last logged a stream of each address.
-fn carriers(trial: &Trial, replicas: &[String]) -> Result<BTreeMap<String, String>> {
+/// The replica that has last logged a stream of each address, in its whole log or since this millisecond.
+fn carriers(trial: &Trial, replicas: &[String], since: Option<i64>) -> Result<BTreeMap<String, String>> {
     let mut streams = Vec::new();
     for replica in replicas {
-        let log = trial.cluster.kubectl(&["logs", "--namespace", NAMESPACE, "--timestamps", replica])?;
+        // kubectl takes 0 for the whole log.
+        let age = format!("--since={}ms", since.map_or(0, |since| (now() - since).max(1)));
+        let log = trial.cluster.kubectl(&["logs", "--namespace", NAMESPACE, "--timestamps", &age, replica])?;
         let opened = |line: &str| {
             let address = line.split_once("Received status report")?.1.split_once("host=")?.1.split_once(':')?.0;
             Some((line.split_once(' ')?.0.to_owned(), address.to_owned(), replica.clone()))
@@ -73,16 +82,17 @@ async fn prepare(trial: &Trial, stage: &mut Stage) -> Result<Victim> {
     control_plane_is_rolled_out(&trial.cluster)?;
     let victim = wait_for("a replica on a worker carries some of the hosts", TIMEOUT, async || {
         stage.wait_for_hosts(REAL_HOSTS).await?;
-        let (carriers, hosts) = (carriers(trial, &replicas)?, trial.access.pods(stage.namespace(), HOSTS).await?);
+        let (carriers, hosts) = (carriers(trial, &replicas, None)?, trial.access.pods(stage.namespace(), HOSTS).await?);
         for replica in trial.access.pods(NAMESPACE, PLACEMENT).await? {
             let pod = replica.metadata.name.unwrap_or_default();
             let node = replica.spec.and_then(|spec| spec.node_name).unwrap_or_default();
-            let carried = hosts.iter().filter(|host| {
-                host.status.as_ref().and_then(|status| carriers.get(status.pod_ip.as_ref()?)) == Some(&pod)
-            });
-            let carried: BTreeSet<_> = carried.filter_map(|host| host.metadata.name.clone()).collect();
+            let (carried, addresses): (BTreeSet<_>, Vec<_>) = hosts
+                .iter()
+                .filter_map(|host| Some((host.metadata.name.clone()?, host.status.as_ref()?.pod_ip.clone()?)))
+                .filter(|(_, address)| carriers.get(address) == Some(&pod))
+                .unzip();
             if node != CONTROL_PLANE && (1..REAL_HOSTS).contains(&carried.len()) {
-                return Ok(Some(Victim { pod, node, hosts: carried }));
+                return Ok(Some(Victim { pod, node, hosts: carried, addresses }));
             }
         }
         let any = hosts.first().and_then(|host| host.metadata.name.as_deref()).context("there is no host")?;
@@ -120,14 +130,9 @@ async fn actors_move(stage: &Stage, victim: &Victim, began: i64) -> Result<()> {
     holds_for(AFTER_THE_MOVE, async || had_one_owner(stage, victim, began).await).await
 }
 
-async fn two_owners(stage: &Stage, victim: &Victim, since: i64) -> Result<Vec<Overlap>> {
+async fn had_one_owner(stage: &Stage, victim: &Victim, since: i64) -> Result<()> {
     let mut found = overlaps(&stage.turns_read_by(|pod| !victim.hosts.contains(pod)).await?);
     found.retain(|overlap| overlap.has_two_owners() && overlap.begun.begin / 1_000_000 >= since);
-    Ok(found)
-}
-
-async fn had_one_owner(stage: &Stage, victim: &Victim, since: i64) -> Result<()> {
-    let found = two_owners(stage, victim, since).await?;
     ensure!(found.is_empty(), "{} times an actor had two owners; {}", found.len(), found[0]);
     Ok(())
 }
@@ -139,25 +144,43 @@ fn is_named(trial: &Trial, stage: &Stage, pod: &str) -> Result<Option<()>> {
     Ok((!events.trim().is_empty()).then_some(()))
 }
 
-/// daprd 1.18.3 hangs after its lease has expired, so the operator names its pod, and then evicts it.
-async fn suspend(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<()> {
+/// The victim's hosts stay without placement. The operator names their pods, their actors move, and they are evicted.
+async fn hosts_are_stranded(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<()> {
+    let (began, until, stranded) = (now(), Instant::now() + STRANDED, victim.hosts.first().context("a host")?);
+    wait_for("an Event names the stranded sidecar", NAMED, async || is_named(trial, stage, stranded)).await?;
+    say(format!("an Event named {stranded} after {} ms", now() - began));
+    actors_move(stage, victim, began).await?;
+    holds_for(until - Instant::now(), async || had_one_owner(stage, victim, began).await).await?;
+    let pods = trial.access.pod_names(stage.namespace(), HOSTS).await?;
+    ensure!(pods.iter().all(|pod| !victim.hosts.contains(pod)), "the operator has not evicted all of {pods:?}");
+    Ok(())
+}
+
+/// The victim's hosts give up their silent streams, connect to other replicas, and run actors again in the same pods.
+async fn hosts_reconnect(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<()> {
+    let began = now();
+    let mut others = trial.access.pod_names(NAMESPACE, PLACEMENT).await?;
+    others.retain(|replica| *replica != victim.pod);
+    let reconnected = wait_for("the hosts connect to other replicas", TIMEOUT, async || {
+        let carriers = carriers(trial, &others, Some(began))?;
+        Ok(victim.addresses.iter().all(|address| carriers.contains_key(address)).then(now))
+    })
+    .await?;
+    say(format!("{} hosts had reconnected after {} ms", victim.hosts.len(), reconnected - began));
+    wait_for("each of them runs actors again", TIMEOUT, async || {
+        let turns = stage.turns_read_by(|pod| !victim.hosts.contains(pod)).await?;
+        let runs = |host: &String| turns.iter().any(|turn| turn.host == *host && turn.begin / 1_000_000 >= reconnected);
+        Ok(victim.hosts.iter().all(runs).then_some(()))
+    })
+    .await?;
+    holds_for(AFTER_THE_MOVE, async || had_one_owner(stage, victim, began).await).await
+}
+
+/// Suspends the victim's process while `check` runs.
+async fn while_suspended(stage: &Stage, victim: &Victim, check: impl Future<Output = Result<()>>) -> Result<()> {
     say(format!("{} is suspended", victim.pod));
-    let (process, stranded) =
-        (stage.process(NAMESPACE, &victim.pod, PLACEMENT)?, victim.hosts.first().context("a host")?);
-    process.signal(Signal::STOP)?;
-    let (began, until) = (now(), Instant::now() + SUSPENDED);
-    let checked = async {
-        wait_for("an Event names the stranded sidecar", NAMED, async || is_named(trial, stage, stranded)).await?;
-        say(format!("an Event named {stranded} after {} ms", now() - began));
-        actors_move(stage, victim, began).await?;
-        holds_for(until - Instant::now(), async || had_one_owner(stage, victim, began).await).await?;
-        let pods = trial.access.pod_names(stage.namespace(), HOSTS).await?;
-        ensure!(pods.iter().all(|pod| !victim.hosts.contains(pod)), "the operator has not evicted all of {pods:?}");
-        Ok(())
-    };
-    let checked = checked.await;
-    process.signal(Signal::CONT)?;
-    checked
+    let _suspended = Suspended::suspend(vec![stage.process(NAMESPACE, &victim.pod, PLACEMENT)?])?;
+    check.await
 }
 
 async fn one_owner() -> Result<()> {
@@ -168,26 +191,44 @@ async fn one_owner() -> Result<()> {
         let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, (&V1_18, Load::TEST), REAL_HOSTS).await?;
 
         let victim = prepare(trial, &mut stage).await?;
-        suspend(trial, &stage, &victim).await?;
+        while_suspended(&stage, &victim, hosts_reconnect(trial, &stage, &victim)).await?;
+
+        let victim = prepare(trial, &mut stage).await?;
+        say(format!("{:?} reach no replica", victim.hosts));
+        let partition = nodes.block(CONTROL_PLANE, &victim.addresses, PLACEMENT_PORT)?;
+        hosts_are_stranded(trial, &stage, &victim).await?;
+        drop(partition);
 
         let victim = prepare(trial, &mut stage).await?;
         say(format!("{} is cut off", victim.node));
-        let (partition, began) = (nodes.cut_off(&victim.node)?, now());
-        actors_move(&stage, &victim, began).await?;
+        let partition = nodes.cut_off(&victim.node)?;
+        hosts_reconnect(trial, &stage, &victim).await?;
         drop(partition);
 
         let (ended, victim) = (now(), prepare(trial, &mut stage).await?);
-        let late = two_owners(&stage, &victim, ended).await?.len();
-        say(format!("{late} calls that had waited inside daprd ran beside a turn of the new owner"));
+        had_one_owner(&stage, &victim, ended).await?;
         say(format!("{} loses power", victim.node));
         nodes.power_off(&[&victim.node])?;
-        actors_move(&stage, &victim, now()).await?;
+        hosts_reconnect(trial, &stage, &victim).await?;
         nodes.power_on(&[&victim.node])?;
 
         replicas::voters(&trial.access, PLACEMENT, 3).await?;
         newer.had_single_owners().await?;
         let halts: usize = newer.reports().await?.iter().map(|report| report.halts.len()).sum();
         say(format!("the clients of 1.19 stopped their actors {halts} times, and always reconnected"));
+        trial.cluster.kubectl(&[&["uncordon"], &WORKERS[..]].concat())?;
+        stage.remove().await
+    })
+    .await
+}
+
+/// Up to 1.18.4, daprd does not reconnect after its lease has expired, until the silent replica answers.
+async fn a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted() -> Result<()> {
+    with_namespace("hanging-sidecar", async |trial| {
+        trial.cluster.kubectl(&[&["cordon"], &WORKERS[..]].concat())?;
+        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, (&V1_18_3, Load::TEST), REAL_HOSTS).await?;
+        let victim = prepare(trial, &mut stage).await?;
+        while_suspended(&stage, &victim, hosts_are_stranded(trial, &stage, &victim)).await?;
         trial.cluster.kubectl(&[&["uncordon"], &WORKERS[..]].concat())?;
         stage.remove().await
     })

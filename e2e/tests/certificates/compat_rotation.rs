@@ -24,7 +24,7 @@ use e2e::traffic::timeline::{Event, Tally, Timeline, now};
 use programs::cache::Cache;
 use programs::images::Image;
 use programs::progress::say;
-use programs::upstream::{Part, V1_18};
+use programs::upstream::{Part, V1_18_3};
 use quickstart::applications::{NAMESPACE, create_in_dry_run, created, probe_pod};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -77,7 +77,7 @@ impl Rotation {
     async fn start() -> Result<Self> {
         let (access, cluster) = (Access::running().await?, Cluster::current()?);
         let cache = Cache::of_user()?;
-        let upstreams = V1_18.build(&cache, Part::ControlPlane)?.join("sentry");
+        let upstreams = V1_18_3.build(&cache, Part::ControlPlane)?.join("sentry");
         cluster.load_image(&Image::of_program(UPSTREAMS_SENTRY, "sentry", &upstreams)?)?;
         Ok(Self { access, cluster, began: now(), sums: Mutex::default() })
     }

@@ -19,7 +19,7 @@ use e2e::compat::app_group::RELEASES;
 use programs::cache::Cache;
 use programs::progress::say;
 use programs::samples;
-use programs::upstream::{Part, Release, V1_18};
+use programs::upstream::{Part, Release, V1_18_3};
 use testkit::free_port;
 
 e2e::tests! {
@@ -93,7 +93,7 @@ impl Mesh {
             _folder: folder,
             root,
             ours,
-            upstreams: V1_18.build(&cache, Part::ControlPlane)?.join("sentry"),
+            upstreams: V1_18_3.build(&cache, Part::ControlPlane)?.join("sentry"),
             application: application.context("the samples have no order-processor")?,
             sidecars: sidecars.into_iter().collect::<Result<_>>()?,
             sentry_port: free_port(),

@@ -15,7 +15,7 @@ use programs::cache::Cache;
 use programs::command::{output, output_with_input};
 use programs::modules::kstatus;
 use programs::ours::chart_folder;
-use programs::upstream::{Part, V1_18};
+use programs::upstream::{Part, V1_18, V1_18_3};
 use serde_json::json;
 
 e2e::tests! {
@@ -74,7 +74,7 @@ async fn an_outdated_status_makes_nobody_wait(trial: &Trial) -> Result<()> {
     wait_for("only upstream's operator runs", TIMEOUT, async || {
         let images = "--output=jsonpath={.items[*].spec.containers[*].image}";
         let images = trial.cluster.kubectl(&["get", "pods", "--namespace", SYSTEM, "-lapp=dapr-operator", images])?;
-        Ok(images.split_whitespace().all(|image| image.ends_with(V1_18.version)).then_some(()))
+        Ok(images.split_whitespace().all(|image| image.ends_with(V1_18_3.version)).then_some(()))
     })
     .await?;
     for name in ["calls", "sound"] {
@@ -96,8 +96,8 @@ async fn an_outdated_status_makes_nobody_wait(trial: &Trial) -> Result<()> {
 }
 
 async fn applications_that_worked_with_upstream_are_still_deployed() -> Result<()> {
-    let values = values_file(&json!({ "global": { "registry": "ghcr.io/dapr", "tag": V1_18.version } }))?;
-    let chart = Some(V1_18.build(&Cache::of_user()?, Part::ControlPlane)?.join("chart"));
+    let values = values_file(&json!({ "global": { "registry": "ghcr.io/dapr", "tag": V1_18_3.version } }))?;
+    let chart = Some(V1_18_3.build(&Cache::of_user()?, Part::ControlPlane)?.join("chart"));
     change_control_plane(Up {
         control_plane: ControlPlane::Upstream118,
         chart,

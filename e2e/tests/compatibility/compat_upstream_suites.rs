@@ -128,6 +128,6 @@ fn the_programs_around_upstreams_packages_pass_go_vet() -> Result<()> {
     [V1_19, V1_18_POLICY, V1_18_SQLITE].iter().try_for_each(Release::vet)?;
     output(go_compiling("vet").arg(".").current_dir(e2e_folder().join("modules/cert-manager")))?;
     let mut vet = go_compiling("vet");
-    vet.arg(workspace().join("operator/tests/golden/record.go")).env("GOTOOLCHAIN", "auto");
+    vet.arg(workspace().join("operator/tests/golden/record.go"));
     output(vet.current_dir(e2e_folder().join("modules/upstream-1.19"))).map(drop)
 }

@@ -37,7 +37,7 @@ const SIDECARS: usize = 25;
 const OUTAGE: Duration = Duration::from_secs(10);
 /// Time limit for all pods.
 const TIMEOUT: Duration = Duration::from_mins(8);
-const IMAGE: &str = "localhost/compat/gated-daprd:1.18.3";
+const IMAGE: &str = "localhost/compat/gated-daprd:1.18";
 /// Starts the unmodified daprd, which reads its token from a pipe. The pipe is empty until the file exists.
 const GATE: &str = r#"#!/bash
 exec 3< <(

@@ -3,6 +3,7 @@
 //! jobs above 2 MiB.
 
 mod mixed;
+mod python_sdk;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -23,7 +24,7 @@ use cluster::wait_for;
 use e2e::trial::holds_for;
 use programs::cache::Cache;
 use programs::progress::say;
-use programs::upstream::{Part, V1_18};
+use programs::upstream::{Part, V1_18, V1_18_3};
 use programs::{former, samples};
 use serde_json::{Value, json};
 use testkit::free_port;
@@ -34,8 +35,10 @@ use self::mixed::{
     placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
     schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
 };
+use self::python_sdk::the_python_sdk_runs_a_reminder_a_job_and_a_workflow;
 
 e2e::tests! {
+    PROCESSES.with(&[Daprd, PythonSdk]) => [the_python_sdk_runs_a_reminder_a_job_and_a_workflow],
     PROCESSES.with(&[Daprd, SlowSync]) => [no_job_is_acknowledged_before_its_fsync_has_returned],
     PROCESSES.with(&[Daprd]) => [
         jobs_with_data_of_5_and_64_mib_arrive,
@@ -205,15 +208,14 @@ impl Stage {
     }
 
     /// Starts all programs. The application listens at this port.
-    fn start(app_port: u16, setup: Setup<'_>) -> Result<Self> {
+    fn start(app_port: u16, setup: Setup<'_>, worker: Program) -> Result<Self> {
         let (cache, folder) = (Cache::of_user()?, tempfile::tempdir()?);
         let stop = StopOnDrop(Processes::of_command(&State::at(folder.path().to_owned()))?);
         let replicas = std::array::from_fn(|_| Ports::free());
         let (placements, grpc_port) = ((0..setup.placements).map(|_| Ports::free()).collect(), free_port());
-        let worker = Program::new("worker", samples::build(&cache)?.join("payment-service"));
-        let worker = worker.env("LISTEN", "127.0.0.1:0").env("DAPR_GRPC_PORT", grpc_port.to_string());
-        let stage =
-            Self { stop, folder, inbox: Inbox::default(), http_port: free_port(), replicas, placements, worker };
+        let http_port = free_port();
+        let worker = worker.env("DAPR_HTTP_PORT", http_port.to_string()).env("DAPR_GRPC_PORT", grpc_port.to_string());
+        let stage = Self { stop, folder, inbox: Inbox::default(), http_port, replicas, placements, worker };
         (0..REPLICAS).try_for_each(|id| stage.start_replica(id, setup.scheduler, setup.flags))?;
         (0..setup.placements).try_for_each(|id| stage.start_placement(id, setup.placement))?;
         let sidecar = stage.sidecar(&V1_18.build(&cache, Part::Daprd)?.join("daprd"))?.args([
@@ -325,7 +327,7 @@ impl Stage {
 
 async fn with_stage(test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
     let folder = match std::env::var(SCHEDULER_VARIABLE).as_deref() {
-        Ok("upstream") => V1_18.build(&Cache::of_user()?, Part::Scheduler)?,
+        Ok("upstream") => V1_18_3.build(&Cache::of_user()?, Part::Scheduler)?,
         _ => programs::ours::programs()?,
     };
     with_scheduler(&folder, test).await
@@ -338,7 +340,8 @@ async fn with_scheduler(folder: &Path, test: impl AsyncFnOnce(&Stage) -> Result<
 
 async fn with_setup(setup: Setup<'_>, test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let stage = Stage::start(listener.local_addr()?.port(), setup)?;
+    let worker = Program::new("worker", samples::build(&Cache::of_user()?)?.join("payment-service"));
+    let stage = Stage::start(listener.local_addr()?.port(), setup, worker.env("LISTEN", "127.0.0.1:0"))?;
     let outcome = tokio::select! {
         outcome = Box::pin(async { stage.delivers_jobs().await?; test(&stage).await }) => outcome,
         ended = stage.inbox.serve(listener) => ended.and(Err(anyhow::anyhow!("the application has ended"))),

@@ -17,6 +17,7 @@ use anyhow::{Context, Result, ensure};
 use cluster::wait_for_slowly;
 use e2e::trial::{Trial, with_namespace};
 use programs::progress::say;
+use programs::upstream::V1_18;
 use quickstart::applications;
 use serde_json::Value;
 
@@ -127,7 +128,8 @@ async fn are_named(namespace: &'static str, file: &str) -> Result<()> {
 }
 
 async fn pods_that_never_become_ready_or_never_end_are_named() -> Result<()> {
-    are_named("broken-pods", include_str!("broken_apps/pods.yaml")).await
+    let pods = include_str!("broken_apps/pods.yaml").replace("SIDECAR_IMAGE", &V1_18.sidecar_image_name());
+    are_named("broken-pods", &pods).await
 }
 
 async fn components_that_do_not_start_are_named() -> Result<()> {

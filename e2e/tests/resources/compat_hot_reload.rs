@@ -1,4 +1,4 @@
-//! Changed objects reach unmodified sidecars of 1.18.3. daprd applies changes of some kinds while it runs, and reloads
+//! Changed objects reach unmodified sidecars of 1.18. daprd applies changes of some kinds while it runs, and reloads
 //! its runtime once for the others. An object whose relevant fields are the same causes no reload. Some tests restart,
 //! remove or suspend the operator or the API server meanwhile.
 

@@ -3,7 +3,7 @@
 // the module components-contrib, the others are folders of dapr, from old to new:
 //
 //	modules=$(go env GOMODCACHE)/github.com/dapr
-//	go run . "$modules"/{components-contrib@v1.18.4,dapr@v1.18.3,dapr@v1.19.0} > ../components.txt
+//	go run . "$modules"/{components-contrib@v1.18.8,dapr@v1.18.12,dapr@v1.19.3} > ../components.txt
 //
 // A type that is newer than components-contrib is listed without keys.
 // crates/rules/src/catalog.rs describes the format.

@@ -12,7 +12,7 @@ use programs::images::Image;
 use programs::ours::{self, CONTROL_PLANE};
 use programs::progress::side_by_side;
 use programs::registry::{Loadable, Registries};
-use programs::upstream::{Part, Release, V1_16, V1_17, V1_18, V1_19};
+use programs::upstream::{Part, Release, V1_16, V1_17, V1_18, V1_18_3, V1_19};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -46,7 +46,7 @@ pub struct Imported {
 
 /// Returns the release that the tag of a reference names. The Go module has no later patch of 1.19 than the first.
 fn release_of(reference: &str) -> Result<&'static Release> {
-    let mut releases = [&V1_19, &V1_18, &V1_17, &V1_16].into_iter();
+    let mut releases = [&V1_19, &V1_18, &V1_18_3, &V1_17, &V1_16].into_iter();
     let named = releases.find(|release| reference.ends_with(&format!(":{}", release.version)));
     let named = named.or(reference.ends_with(&format!(":{DEFAULT_TAG}")).then_some(&V1_19));
     named.with_context(|| format!("{reference} is not of a release that can be built here"))
@@ -94,7 +94,7 @@ impl Binaries {
             }
             "scheduler" if self.upstream.is_some() || is_upstreams_scheduler(reference) => {
                 let is_current = release_of(reference)?.version == V1_19.version;
-                of_upstream(if is_current { &V1_19 } else { &V1_18 }, Part::Scheduler, &self.cache)
+                of_upstream(if is_current { &V1_19 } else { &V1_18_3 }, Part::Scheduler, &self.cache)
             }
             _ => Image::of_service(reference, name, &self.for_image(name)?),
         };

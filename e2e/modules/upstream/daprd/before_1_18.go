@@ -15,4 +15,4 @@ func untilShutdown(run func(context.Context) error) error {
 }
 
 // setMeter keeps the default meter.
-func setMeter(*metrics.Options) {}
+func setMeter(*metrics.Options) (stop func()) { return func() {} }

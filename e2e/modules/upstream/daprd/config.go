@@ -24,7 +24,6 @@ func runtimeConfig(flags *options.Options, handler security.Handler, health heal
 		Namespace:     metrics.DefaultMetricNamespace,
 		Port:          flags.Metrics.Port(),
 	}
-	setMeter(&exporter)
 	named := map[string]any{
 		"ApplicationPort":  flags.AppPort,
 		"Healthz":          health,

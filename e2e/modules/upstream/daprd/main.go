@@ -85,7 +85,10 @@ func runOnce(ctx context.Context, flags *options.Options) error {
 		if err != nil {
 			return err
 		}
-		sidecar, err := runtime.FromConfig(ctx, runtimeConfig(flags, handler, health))
+		config := runtimeConfig(flags, handler, health)
+		stopMeter := setMeter(&config.Metrics)
+		defer stopMeter()
+		sidecar, err := runtime.FromConfig(ctx, config)
 		if err != nil {
 			return err
 		}

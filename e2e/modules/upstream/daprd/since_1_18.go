@@ -5,9 +5,7 @@ package main
 import (
 	"context"
 
-	"github.com/dapr/dapr/pkg/metrics"
 	"github.com/dapr/kit/signals"
-	"go.opencensus.io/stats/view"
 )
 
 // untilShutdown calls run again after each SIGHUP. The runtime sends itself that signal to reload a resource.
@@ -25,9 +23,4 @@ func untilShutdown(run func(context.Context) error) error {
 		}
 	}
 	return nil
-}
-
-// setMeter gives each runtime a meter of its own, so that it can register its metrics again after SIGHUP.
-func setMeter(exporter *metrics.Options) {
-	exporter.Meter = view.NewMeter()
 }

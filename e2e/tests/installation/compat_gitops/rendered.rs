@@ -14,7 +14,7 @@ use e2e::trial::{App, Trial, with_namespace};
 use programs::command::{output, output_with_input};
 use programs::ours::chart_folder;
 use programs::progress::say;
-use programs::upstream::V1_18;
+use programs::upstream::V1_18_3;
 use quickstart::applications::deploy_applications_as;
 use quickstart::test_blocks;
 use serde_json::{Value, json};
@@ -78,8 +78,8 @@ async fn is_judged(trial: &Trial, manifests: &NamedTempFile, id: &str, status: &
 }
 
 fn sync_upstream(application: &mut Application<'_>) -> Result<()> {
-    let (cluster, chart) = (application.cluster, V1_18.chart()?);
-    let global = json!({ "registry": "ghcr.io/dapr", "tag": V1_18.version, "ha": { "enabled": true } });
+    let (cluster, chart) = (application.cluster, V1_18_3.chart()?);
+    let global = json!({ "registry": "ghcr.io/dapr", "tag": V1_18_3.version, "ha": { "enabled": true } });
     let file = values_file(&json!({ "global": global, "dapr_sentry": { "trustDomain": "fuse.openova.io" } }))?;
     let (control_plane, values) = (ControlPlane::Upstream118, vec![file.path().to_owned()]);
     let options = Up { control_plane, chart: Some(chart.clone()), values, ..Up::default() };

@@ -43,7 +43,7 @@ spec:
           containers:
           - name: app
             imagePullPolicy: IfNotPresent
-            image: ghcr.io/dapr/daprd:1.18.3
+            image: SIDECAR_IMAGE
             command: [/daprd, --version]
 ---
 # https://github.com/dapr/dapr/issues/4949

@@ -14,6 +14,8 @@ require (
 	github.com/alphadose/haxmap v1.4.0
 	github.com/anshal21/go-worker v1.1.0
 	github.com/antlr4-go/antlr/v4 v4.13.0
+	github.com/argoproj/argo-rollouts v1.4.1
+	github.com/armon/go-metrics v0.4.1
 	github.com/asaskevich/govalidator v0.0.0-20230301143203-a9d515a09cc2
 	github.com/aws/aws-msk-iam-sasl-signer-go v1.0.1-0.20241125194140-078c08b8574a
 	github.com/aws/aws-sdk-go-v2 v1.42.0
@@ -41,6 +43,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/ssooidc v1.35.21
 	github.com/aws/aws-sdk-go-v2/service/sts v1.42.1
 	github.com/aws/smithy-go v1.27.3
+	github.com/benbjohnson/clock v1.3.5
 	github.com/beorn7/perks v1.0.1
 	github.com/blang/semver/v4 v4.0.0
 	github.com/bufbuild/protocompile v0.6.0
@@ -50,18 +53,22 @@ require (
 	github.com/chebyrash/promise v0.0.0-20230709133807-42ec49ba1459
 	github.com/cloudevents/sdk-go/binding/format/protobuf/v2 v2.15.2
 	github.com/cloudevents/sdk-go/v2 v2.15.2
+	github.com/coreos/go-semver v0.3.1
+	github.com/coreos/go-systemd/v22 v22.5.0
 	github.com/dapr/components-contrib v1.18.4
 	github.com/dapr/dapr v1.18.3
 	github.com/dapr/durabletask-go v0.12.4
 	github.com/dapr/kit v0.18.3
 	github.com/davecgh/go-spew v1.1.2-0.20180830191138-d8f796af33cc
 	github.com/dgryski/go-rendezvous v0.0.0-20200823014737-9f7001d12a5f
+	github.com/diagridio/go-etcd-cron v0.12.7
 	github.com/dlclark/regexp2 v1.11.5
 	github.com/dustin/go-humanize v1.0.1
 	github.com/eapache/go-resiliency v1.7.0
 	github.com/eapache/queue v1.1.0
 	github.com/emicklei/go-restful/v3 v3.11.0
 	github.com/evanphx/json-patch/v5 v5.9.0
+	github.com/fatih/color v1.18.0
 	github.com/fsnotify/fsnotify v1.9.0
 	github.com/fxamacker/cbor/v2 v2.7.0
 	github.com/gage-technologies/mistral-go v1.1.0
@@ -72,26 +79,38 @@ require (
 	github.com/go-logfmt/logfmt v0.5.1
 	github.com/go-logr/logr v1.4.3
 	github.com/go-logr/stdr v1.2.2
+	github.com/go-logr/zapr v1.3.0
 	github.com/go-openapi/jsonpointer v0.21.0
 	github.com/go-openapi/jsonreference v0.21.0
 	github.com/go-openapi/swag v0.23.0
 	github.com/go-redis/redis/v8 v8.11.5
 	github.com/gogo/protobuf v1.3.2
+	github.com/golang-jwt/jwt/v4 v4.5.2
 	github.com/golang-jwt/jwt/v5 v5.3.1
 	github.com/golang/groupcache v0.0.0-20241129210726-2c02b8208cf8
 	github.com/golang/protobuf v1.5.4
 	github.com/golang/snappy v1.0.0
+	github.com/google/btree v1.1.3
 	github.com/google/cel-go v0.20.1
 	github.com/google/gnostic-models v0.6.9
 	github.com/google/go-cmp v0.7.0
 	github.com/google/jsonschema-go v0.4.3
 	github.com/google/uuid v1.6.0
+	github.com/gorilla/websocket v1.5.3
 	github.com/grpc-ecosystem/go-grpc-middleware v1.4.0
+	github.com/grpc-ecosystem/go-grpc-prometheus v1.2.0
+	github.com/grpc-ecosystem/grpc-gateway v1.16.0
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0
 	github.com/hashicorp/go-cleanhttp v0.5.2
+	github.com/hashicorp/go-hclog v1.6.3
+	github.com/hashicorp/go-immutable-radix v1.3.1
+	github.com/hashicorp/go-metrics v0.5.4
+	github.com/hashicorp/go-msgpack/v2 v2.1.5
 	github.com/hashicorp/go-retryablehttp v0.7.8
 	github.com/hashicorp/go-uuid v1.0.3
+	github.com/hashicorp/golang-lru v1.0.2
 	github.com/hashicorp/golang-lru/v2 v2.0.7
+	github.com/hashicorp/raft v1.7.3
 	github.com/jackc/pgpassfile v1.0.0
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761
 	github.com/jackc/pgx/v5 v5.9.2
@@ -102,8 +121,10 @@ require (
 	github.com/jcmturner/gokrb5/v8 v8.4.4
 	github.com/jcmturner/rpc/v2 v2.0.3
 	github.com/jhump/protoreflect v1.15.3
+	github.com/jonboulle/clockwork v0.5.0
 	github.com/josharian/intern v1.0.0
 	github.com/json-iterator/go v1.1.12
+	github.com/kelseyhightower/envconfig v1.4.0
 	github.com/klauspost/compress v1.18.7
 	github.com/kylelemons/godebug v1.1.0
 	github.com/lestrrat-go/blackmagic v1.0.3
@@ -114,6 +135,8 @@ require (
 	github.com/lestrrat-go/option v1.0.1
 	github.com/linkedin/goavro/v2 v2.14.1
 	github.com/mailru/easyjson v0.7.7
+	github.com/mattn/go-colorable v0.1.14
+	github.com/mattn/go-isatty v0.0.20
 	github.com/mikeee/aws_credential_helper v0.0.1
 	github.com/mitchellh/mapstructure v1.5.1-0.20220423185008-bf980b35cac4
 	github.com/modelcontextprotocol/go-sdk v1.6.0
@@ -134,12 +157,12 @@ require (
 	github.com/prometheus/statsd_exporter v0.22.7
 	github.com/rcrowley/go-metrics v0.0.0-20250401214520-65e299d6c5c9
 	github.com/redis/go-redis/v9 v9.21.0
-	github.com/remyoudompheng/bigfft v0.0.0-20230129092748-24d4a6f8daec
 	github.com/riferrei/srclient v0.7.3
 	github.com/santhosh-tekuri/jsonschema/v5 v5.3.1
 	github.com/segmentio/asm v1.2.0
 	github.com/segmentio/encoding v0.5.4
 	github.com/sirupsen/logrus v1.9.4
+	github.com/soheilhy/cmux v0.1.5
 	github.com/sony/gobreaker v0.5.0
 	github.com/sourcegraph/conc v0.3.0
 	github.com/spf13/cast v1.8.0
@@ -148,16 +171,27 @@ require (
 	github.com/spiffe/go-spiffe/v2 v2.6.0
 	github.com/stoewer/go-strcase v1.3.0
 	github.com/tidwall/transform v0.0.0-20201103190739-32f242e2dbde
+	github.com/tmc/grpc-websocket-proxy v0.0.0-20220101234140-673ab2c3ae75
 	github.com/tmc/langchaingo v0.1.15-0.20251029190607-e35755df7084
 	github.com/vmware/vmware-go-kcl-v2 v1.0.0
 	github.com/x448/float16 v0.8.4
 	github.com/xdg-go/pbkdf2 v1.0.0
 	github.com/xdg-go/scram v1.1.2
 	github.com/xdg-go/stringprep v1.0.4
+	github.com/xiang90/probing v0.0.0-20221125231312-a49e3df8f510
 	github.com/yosida95/uritemplate/v3 v3.0.2
+	go.etcd.io/bbolt v1.4.0
+	go.etcd.io/etcd/api/v3 v3.5.30
+	go.etcd.io/etcd/client/pkg/v3 v3.5.30
+	go.etcd.io/etcd/client/v2 v2.305.30
+	go.etcd.io/etcd/client/v3 v3.5.30
+	go.etcd.io/etcd/pkg/v3 v3.5.30
+	go.etcd.io/etcd/raft/v3 v3.5.30
+	go.etcd.io/etcd/server/v3 v3.5.30
 	go.mongodb.org/mongo-driver v1.17.7
 	go.opencensus.io v0.24.0
 	go.opentelemetry.io/auto/sdk v1.2.1
+	go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.60.0
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace v1.44.0
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc v1.44.0
@@ -169,6 +203,9 @@ require (
 	go.opentelemetry.io/proto/otlp v1.10.0
 	go.uber.org/atomic v1.11.0
 	go.uber.org/automaxprocs v1.6.0
+	go.uber.org/multierr v1.11.0
+	go.uber.org/ratelimit v0.3.0
+	go.uber.org/zap v1.27.0
 	golang.org/x/crypto v0.54.0
 	golang.org/x/exp v0.0.0-20250408133849-7e4ce0ab07d0
 	golang.org/x/mod v0.37.0
@@ -179,6 +216,8 @@ require (
 	golang.org/x/term v0.45.0
 	golang.org/x/text v0.40.0
 	golang.org/x/time v0.11.0
+	gomodules.xyz/jsonpatch/v2 v2.4.0
+	google.golang.org/genproto v0.0.0-20250512202823-5a2f75b736a9
 	google.golang.org/genproto/googleapis/api v0.0.0-20260526163538-3dc84a4a5aaa
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260727163830-6c54dddc4772
 	google.golang.org/grpc v1.82.1
@@ -194,13 +233,10 @@ require (
 	k8s.io/apiserver v0.31.0
 	k8s.io/client-go v0.32.3
 	k8s.io/component-base v0.31.0
+	k8s.io/klog v1.0.0
 	k8s.io/klog/v2 v2.130.1
 	k8s.io/kube-openapi v0.0.0-20250318190949-c8a335a9a2ff
 	k8s.io/utils v0.0.0-20250502105355-0f33e8f1c979
-	modernc.org/libc v1.61.9
-	modernc.org/mathutil v1.7.1
-	modernc.org/memory v1.8.2
-	modernc.org/sqlite v1.34.5
 	sigs.k8s.io/controller-runtime v0.19.0
 	sigs.k8s.io/json v0.0.0-20241010143419-9aa6b5e7a4b3
 	sigs.k8s.io/randfill v1.0.0
