@@ -52,7 +52,7 @@ fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
         let start = format!("kubectl annotate secret dapr-trust-bundle --namespace {}", facts.namespace);
         Verdict::warning(message, format!("renew your own CA, or: {start} dapr.io/ca-rotation=start"), ROTATION)
     } else {
-        Verdict::warning(message, "dapr mtls renew-certificate --kubernetes, and restart all apps", OWN_CA)
+        Verdict::warning(message, "dapr mtls renew-certificate --kubernetes --restart, and restart all apps", OWN_CA)
     }
 }
 

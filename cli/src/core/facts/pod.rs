@@ -73,6 +73,8 @@ pub struct Container {
     /// The end of the last run that has ended.
     pub exit: Option<Exit>,
     pub memory_limit: Option<String>,
+    /// `Always` for a native sidecar.
+    pub restart_policy: Option<String>,
     /// The name and the key of the Secret with the token that its API asks for.
     pub api_token: Option<(String, String)>,
     /// Whether it is not ready and has exited, so that its log tells why.
@@ -204,6 +206,7 @@ impl Container {
             exit,
             api_token: token.map(|secret| (secret.name.clone(), secret.key.clone())),
             memory_limit: memory_limit(container).map(Into::into),
+            restart_policy: container.restart_policy.clone(),
             health_port: readiness_port(container).unwrap_or(8080),
             metrics_port: metrics.and_then(|port| port.container_port.try_into().ok()),
         }

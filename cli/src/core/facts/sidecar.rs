@@ -80,6 +80,11 @@ pub struct Sidecar {
     pub problem: Option<String>,
     pub roots: Option<Trust>,
     pub configuration: Option<String>,
+    #[serde(skip)]
+    pub is_native: bool,
+    /// The name and the key of the Secret with the token that its API asks for.
+    #[serde(skip)]
+    pub api_token: Option<(String, String)>,
     #[serde(serialize_with = "seen::serialize")]
     pub reported: Seen<Metadata>,
 }
@@ -154,6 +159,8 @@ impl Sidecar {
             problem,
             roots: container.and_then(|container| Trust::of(&container.anchors, published)),
             configuration: configuration.filter(|name| !name.is_empty()).map(Into::into),
+            is_native: container.is_some_and(|container| container.restart_policy.as_deref() == Some("Always")),
+            api_token: container.and_then(|container| container.api_token.clone()),
             reported,
         }
     }

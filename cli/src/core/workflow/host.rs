@@ -33,7 +33,7 @@ pub struct Host {
 }
 
 /// A sidecar through which a user can steer the workflows of its app.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Gateway {
     pub pod: String,
     /// The `dapr` CLI does not find a native sidecar.
@@ -58,7 +58,8 @@ impl Hosts {
                 sidecar.actor_types().any(|actors| actors.is_internal() && actors.actor_type.ends_with(".workflow"));
             host.pods.insert(if has_worker { 0 } else { host.pods.len() }, sidecar.pod.clone());
             if has_worker || host.gateway.is_none() {
-                host.gateway = Some(Gateway { pod: sidecar.pod.clone(), ..Gateway::default() });
+                let (pod, token) = (sidecar.pod.clone(), sidecar.api_token.clone());
+                host.gateway = Some(Gateway { pod, is_native: sidecar.is_native, token });
             }
             host.workers += usize::from(has_worker);
             host.is_silent |= sidecar.reported.is_err();

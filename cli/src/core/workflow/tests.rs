@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::host::Gateway;
 use super::steering::Action;
 use super::wire::{Call, Child, Completed, Event, Failed, Failure, Fired, Raised, Router, State, Timer, What};
 use super::*;
 use crate::core::facts::log::Log;
+use crate::core::facts::sidecar::{Metadata, Sidecar};
 use crate::core::jobs::Job;
 use crate::core::sample::{self, now};
 
@@ -132,8 +132,17 @@ fn an_event_with_a_slash_is_raised_over_http() {
 #[test]
 fn a_sidecar_that_the_cli_cannot_use_is_called_over_http() {
     let command = |is_native, token: Option<&str>, action| {
-        let (pod, token) = ("cart-0".into(), token.map(|secret| (secret.into(), "token".into())));
-        Instance { gateway: Some(Gateway { pod, is_native, token }), ..Case::default().explained() }.command(action)
+        let mut pod = sample::pod("cart-0", "cart");
+        let from = token.map(|secret| json!({"secretKeyRef": {"name": secret, "key": "token"}}));
+        let mut daprd = json!({"name": "daprd", "env": [{"name": "DAPR_API_TOKEN", "valueFrom": from}]});
+        pod["spec"] = if is_native {
+            daprd["restartPolicy"] = "Always".into();
+            json!({"containers": [], "initContainers": [daprd]})
+        } else {
+            json!({"containers": [daprd]})
+        };
+        let sidecar = Sidecar::new(&sample::read_pod(&pod), Ok(Metadata::default()), &[]);
+        Instance::new(Hosts::new(&[sidecar], Vec::new(), &[]).entry("shop", "cart"), "o::1", None).command(action)
     };
     assert_eq!(command(false, None, Action::Suspend).unwrap(), "dapr workflow suspend -k -n shop -a cart o::1");
     let native = command(true, None, Action::Suspend).unwrap();
