@@ -9,60 +9,62 @@ use std::net::IpAddr;
 #[derive(Debug)]
 pub struct FairQueue<T> {
     addresses: Rotation<IpAddr, Rotation<String, Items<T>>>,
-    /// Limit for the weights of all items.
+    /// Sum of the weights of all items, and its limit.
+    weight: usize,
     room: usize,
 }
 
 /// Items with their weights, the oldest first.
 type Items<T> = VecDeque<(T, usize)>;
 
-/// Queues that take turns. The first has the next turn, and none is empty.
+/// Queues that take turns, each with its key and its weight. The first has the next turn, and none is empty.
 #[derive(Debug)]
-struct Rotation<K, Q>(VecDeque<(K, Q)>);
+struct Rotation<K, Q>(VecDeque<(K, Q, usize)>);
 
+/// Both methods remove an item, and return it with its weight.
 trait Queue: Default {
     type Item;
 
-    fn weight(&self) -> usize;
-    fn take_next(&mut self) -> Option<Self::Item>;
-    /// Removes the newest item of the heaviest origin.
-    fn shed(&mut self);
+    fn take_next(&mut self) -> Option<(Self::Item, usize)>;
+    /// Takes the newest item of the heaviest origin.
+    fn shed(&mut self) -> Option<(Self::Item, usize)>;
 }
 
 impl<T> FairQueue<T> {
     pub fn new(room: usize) -> Self {
-        Self { addresses: Rotation::default(), room }
+        Self { addresses: Rotation::default(), weight: 0, room }
     }
 
     /// `weight` is at least 1. Without room, drops the newest items of the heaviest origin, which may be this one.
     /// Returns whether it dropped any.
     pub fn add(&mut self, address: IpAddr, namespace: &str, item: T, weight: usize) -> bool {
-        self.addresses.of(address).of(namespace.to_owned()).push_back((item, weight));
-        let is_over = self.addresses.weight() > self.room;
-        while self.addresses.weight() > self.room {
-            self.addresses.shed();
+        self.addresses.grow(address, weight).grow(namespace.to_owned(), weight).push_back((item, weight));
+        self.weight += weight;
+        let is_over = self.weight > self.room;
+        while self.weight > self.room
+            && let Some((_, weight)) = self.addresses.shed()
+        {
+            self.weight -= weight;
         }
         is_over
     }
 
     pub fn take_next(&mut self) -> Option<T> {
-        self.addresses.take_next()
+        let (item, weight) = self.addresses.take_next()?;
+        self.weight -= weight;
+        Some(item)
     }
 }
 
 impl<T> Queue for Items<T> {
     type Item = T;
 
-    fn weight(&self) -> usize {
-        self.iter().map(|(_, weight)| weight).sum()
+    fn take_next(&mut self) -> Option<(T, usize)> {
+        self.pop_front()
     }
 
-    fn take_next(&mut self) -> Option<T> {
-        self.pop_front().map(|(item, _)| item)
-    }
-
-    fn shed(&mut self) {
-        self.pop_back();
+    fn shed(&mut self) -> Option<(T, usize)> {
+        self.pop_back()
     }
 }
 
@@ -73,40 +75,38 @@ impl<K, Q> Default for Rotation<K, Q> {
 }
 
 impl<K: PartialEq, Q: Queue> Rotation<K, Q> {
-    /// The caller must add an item to it.
-    fn of(&mut self, key: K) -> &mut Q {
-        let at = self.0.iter().position(|(known, _)| *known == key).unwrap_or(self.0.len());
+    /// Returns the queue of `key`, to which the caller must add an item of this weight.
+    fn grow(&mut self, key: K, weight: usize) -> &mut Q {
+        let at = self.0.iter().position(|(known, ..)| *known == key).unwrap_or(self.0.len());
         if at == self.0.len() {
-            self.0.push_back((key, Q::default()));
+            self.0.push_back((key, Q::default(), 0));
         }
-        &mut self.0[at].1
+        let (_, queue, held) = &mut self.0[at];
+        *held += weight;
+        queue
     }
 }
 
 impl<K, Q: Queue> Queue for Rotation<K, Q> {
     type Item = Q::Item;
 
-    fn weight(&self) -> usize {
-        self.0.iter().map(|(_, queue)| queue.weight()).sum()
-    }
-
-    fn take_next(&mut self) -> Option<Q::Item> {
-        let (key, mut queue) = self.0.pop_front()?;
-        let next = queue.take_next();
-        if queue.weight() > 0 {
-            self.0.push_back((key, queue));
+    fn take_next(&mut self) -> Option<(Q::Item, usize)> {
+        let (key, mut queue, held) = self.0.pop_front()?;
+        let (item, weight) = queue.take_next()?;
+        if held > weight {
+            self.0.push_back((key, queue, held - weight));
         }
-        next
+        Some((item, weight))
     }
 
-    fn shed(&mut self) {
-        let Some((at, (_, queue))) = self.0.iter_mut().enumerate().max_by_key(|(_, (_, queue))| queue.weight()) else {
-            return;
-        };
-        queue.shed();
-        if queue.weight() == 0 {
+    fn shed(&mut self) -> Option<(Q::Item, usize)> {
+        let (at, (_, queue, held)) = self.0.iter_mut().enumerate().max_by_key(|(_, (.., held))| *held)?;
+        let (item, weight) = queue.shed()?;
+        *held -= weight;
+        if *held == 0 {
             self.0.remove(at);
         }
+        Some((item, weight))
     }
 }
 
