@@ -71,14 +71,15 @@ fn long() -> Vec<(&'static str, String)> {
     let with = |annotations: Value, spec: Value| request("shop", &dapr_pod(&annotations, &spec));
     let typos: serde_json::Map<_, _> =
         (0..32).map(|n| (format!("dapr.io/sidecar-liveness-probe-period-{n:07}"), json!(""))).collect();
-    let ports = json!({"containers": [{"ports": vec![json!({"containerPort": 1}); 49_000]}]});
+    // As text, because parsed values would take more memory than the injector does.
+    let filled = |spec: Value, item: &str| with(json!({}), spec).replace("\"<items>\"", &vec![item; 49_000].join(","));
     vec![
         ("most variables", with(json!({"dapr.io/env": list("A=,", ANNOTATION)}), json!({}))),
         ("most mounts", with(json!({"dapr.io/volume-mounts": list(":,", ANNOTATION)}), json!({"volumes": [{}]}))),
         ("the longest quantity", with(json!({"dapr.io/sidecar-cpu-limit": "9".repeat(ANNOTATION)}), json!({}))),
         ("misspelt annotations", with(typos.into(), json!({}))),
-        ("most tolerations", with(json!({}), json!({"tolerations": vec![json!({}); 49_000]}))),
-        ("most ports", with(json!({}), ports)),
+        ("most tolerations", filled(json!({"tolerations": ["<items>"]}), "{}")),
+        ("most ports", filled(json!({"containers": [{"ports": ["<items>"]}]}), r#"{"containerPort":1}"#)),
         ("the longest label", request("shop", &pod(1, &json!({}))).replace("\"annotations\"", &label())),
         ("the longest namespace", request(&"n".repeat(BODY), &pod(1, &json!({})))),
         ("the longest uid", format!(r#"{{"request": {{"uid": "{}"}}}}"#, "u".repeat(BODY))),

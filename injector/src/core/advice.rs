@@ -32,8 +32,8 @@ pub enum Advice {
 /// Answers the admission review of a workload or resource. Accepts workloads that another workload created, and
 /// updates that do not change the pods, without warnings.
 pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Reviewed {
-    let Review { api_version, kind, request } = serde_json::from_slice(body).unwrap_or_default();
-    let request = request.unwrap_or_default();
+    let mut review: Review<'_> = serde_json::from_slice(body).unwrap_or_default();
+    let request = review.request.get_or_insert_default();
     let nothing = (Outcome::NotAsked, Vec::new(), String::new());
     let [new, old] =
         [request.object, request.old_object].map(|object| rules::parse_checkable(object.map(RawValue::get)));
@@ -54,14 +54,21 @@ pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Revie
     } else {
         Response::allow(None, &findings)
     };
-    let answer = Answer { kind, api_version, response: Response { uid: request.uid, ..response } };
-    Reviewed { answer, outcome, findings, notice: None, unverified: None, namespace: request.namespace, app_id }
+    let namespace = std::mem::take(&mut request.namespace);
+    Reviewed {
+        answer: Answer::to(&review, response),
+        outcome,
+        findings,
+        notice: None,
+        unverified: None,
+        namespace,
+        app_id,
+    }
 }
 
 /// Accepts the object without looking at it.
 pub fn without_advice(body: &[u8]) -> Answer {
-    let Review { api_version, kind, request } = serde_json::from_slice(body).unwrap_or_default();
-    Answer { kind, api_version, response: Response { uid: request.unwrap_or_default().uid, ..Response::warn(&[]) } }
+    Answer::to(&serde_json::from_slice(body).unwrap_or_default(), Response::warn(&[]))
 }
 
 /// Returns the result for the pods of `workload`, with all findings. Their creator is a controller; that of a bare pod

@@ -7,19 +7,22 @@ use serde::Serialize;
 
 use super::finding::{PodFinding, cut};
 use super::patch::Patch;
+use super::request::Review;
 
 /// Kubernetes forwards up to this many bytes of warnings. If there are more, it truncates each to 256.
 const MAX_WARNINGS: usize = 4096;
 const MAX_WARNING: usize = 256;
+/// Characters of the texts that an answer repeats. The API server's longest is a UID with 36.
+const MAX_REPEATED: usize = 256;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Answer {
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) kind: Option<String>,
+    kind: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) api_version: Option<String>,
-    pub(super) response: Response,
+    api_version: Option<String>,
+    response: Response,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -50,6 +53,13 @@ pub(super) struct Status {
 struct Empty {}
 
 impl Answer {
+    pub(super) fn to(review: &Review<'_>, response: Response) -> Self {
+        let repeated = |text: &str| cut(text, MAX_REPEATED).into_owned();
+        let uid = review.request.as_ref().map(|request| repeated(&request.uid)).unwrap_or_default();
+        let [kind, api_version] = [&review.kind, &review.api_version].map(|text| text.as_deref().map(repeated));
+        Self { kind, api_version, response: Response { uid, ..response } }
+    }
+
     pub fn is_allowed(&self) -> bool {
         self.response.allowed
     }

@@ -68,14 +68,13 @@ pub fn review(body: &[u8], context: &ReviewContext<'_>) -> Reviewed {
         Err(error) => (Review::default(), Denial::Undecodable(shown(&error)).into()),
     };
     let Decision { outcome, patch, findings, unverified, app_id } = decision;
-    let request = review.request.unwrap_or_default();
-    let notice = Notice::of(&request, &outcome, &findings);
     let response = match &outcome {
         Outcome::Denied(denial) => Response::deny(denial.to_string()),
         _ => Response::allow(patch, &findings),
     };
-    let response = Response { uid: request.uid, audit_annotations: outcome.audit(), ..response };
-    let answer = Answer { kind: review.kind, api_version: review.api_version, response };
+    let answer = Answer::to(&review, Response { audit_annotations: outcome.audit(), ..response });
+    let request = review.request.unwrap_or_default();
+    let notice = Notice::of(&request, &outcome, &findings);
     Reviewed { answer, outcome, findings, notice, unverified, namespace: request.namespace, app_id }
 }
 

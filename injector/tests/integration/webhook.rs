@@ -157,6 +157,13 @@ async fn the_message_of_a_refusal_is_short() {
     }
 }
 
+#[tokio::test]
+async fn an_answer_repeats_no_long_text_of_its_review() {
+    let long = "x".repeat(100_000);
+    let answer = answer_to(json!({"apiVersion": long, "kind": long, "request": {"uid": long}}).to_string()).await;
+    assert!(answer.to_string().len() < 1000, "{}", answer.to_string().len());
+}
+
 #[tokio::test(start_paused = true)]
 async fn whoever_floods_the_webhook_does_not_fill_the_log() {
     let lines = LogLines::of("injector");
