@@ -10,6 +10,7 @@ use axum::routing::get;
 use identity::{AppId, Namespace};
 use informer::{Object, list};
 use kube::Client;
+use runtime::admin::paced;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -80,7 +81,7 @@ pub fn router(store: Arc<ResourceStore>, tags: ImageTags) -> Router {
             page(&store, &tags)
         }
     };
-    Router::new().route("/sidecars", get(answer))
+    paced(Router::new().route("/sidecars", get(answer)))
 }
 
 fn page(store: &ResourceStore, tags: &HashMap<Caller, String>) -> String {

@@ -1,15 +1,15 @@
 //! The routes `/placement/state` and `/readyz`. The state has upstream's JSON.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use serde_json::{Map, Value, json};
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use runtime::admin::paced;
+use serde::Serialize;
 
 use crate::raft::Replica;
 use actor_placement::core::{Host, SidecarVersion};
@@ -17,29 +17,6 @@ use actor_placement::hub::{HubHandle, NamespaceSummary};
 
 /// Number of REPORT in the protocol.
 const REPORT: u64 = 1;
-/// The hub has this many times as long for its other work as it spends on the state.
-const PAUSE: u32 = 9;
-
-/// Answers one request at a time, with pauses. Any pod can send requests, and the hub copies all hosts for each.
-struct Throttle {
-    /// When the next request may be answered.
-    next: Mutex<Instant>,
-}
-
-impl Throttle {
-    fn new() -> Self {
-        Self { next: Mutex::new(Instant::now()) }
-    }
-
-    async fn run<T>(&self, answer: impl Future<Output = T>) -> T {
-        let mut next = self.next.lock().await;
-        tokio::time::sleep_until(*next).await;
-        let began = Instant::now();
-        let answer = answer.await;
-        *next = Instant::now() + began.elapsed() * PAUSE;
-        answer
-    }
-}
 
 /// `metadata`: whether to serve `/placement/state`.
 pub fn routes(hub: HubHandle, replica: Replica, metadata: bool) -> Router {
@@ -47,7 +24,8 @@ pub fn routes(hub: HubHandle, replica: Replica, metadata: bool) -> Router {
     if !metadata {
         return ready;
     }
-    ready.merge(Router::new().route("/placement/state", get(state)).with_state((hub, Arc::new(Throttle::new()))))
+    // The hub copies all hosts for each request.
+    ready.merge(paced(Router::new().route("/placement/state", get(state)).with_state(hub)))
 }
 
 async fn readyz(State(replica): State<Replica>) -> Response {
@@ -56,58 +34,78 @@ async fn readyz(State(replica): State<Replica>) -> Response {
     (code, Json(status)).into_response()
 }
 
-async fn state(State((hub, throttle)): State<(HubHandle, Arc<Throttle>)>) -> Response {
-    let body = throttle.run(hub.summaries()).await.map_or(Value::Null, |namespaces| render(&namespaces));
-    ([(header::CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+async fn state(State(hub): State<HubHandle>) -> Response {
+    Json(hub.summaries().await.as_deref().map(Tables::of)).into_response()
 }
 
-/// Omits zero and empty fields. Hosts and namespaces are sorted by name.
-fn render(namespaces: &[NamespaceSummary]) -> Value {
-    let tables: Map<String, Value> = namespaces.iter().map(|n| (n.namespace.to_string(), namespace(n))).collect();
-    if tables.is_empty() { json!({}) } else { json!({ "tables": tables }) }
+/// Like its parts, it omits zero and empty fields, and borrows the names: a table may have a million.
+#[derive(Serialize)]
+struct Tables<'a> {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    tables: BTreeMap<&'a str, Table<'a>>,
 }
 
-fn namespace(summary: &NamespaceSummary) -> Value {
-    let mut hosts = summary.hosts.clone();
-    hosts.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
-    let hosts: Vec<_> = hosts.iter().map(|(h, version)| host(h, *version, &summary.namespace)).collect();
-    let fields = [("hosts", Value::from(hosts)), ("version", summary.version.into())];
-    Value::Object(fields.into_iter().filter(|(_, v)| !is_zero(v)).map(|(k, v)| (k.to_owned(), v)).collect())
+#[derive(Serialize)]
+struct Table<'a> {
+    /// Sorted by name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hosts: Vec<Row<'a>>,
+    #[serde(skip_serializing_if = "is_zero")]
+    version: u64,
 }
 
-fn host(host: &Host, sidecar_version: Option<SidecarVersion>, namespace: &str) -> Value {
-    let reports = !matches!(sidecar_version, Some(SidecarVersion::OpLess | SidecarVersion::V116));
-    let entities: Vec<Value> = host.entities.iter().map(|e| Value::from(&**e)).collect();
-    let fields = [
-        ("name", Value::from(&*host.name)),
-        ("port", host.port.into()),
-        ("entities", entities.into()),
-        ("id", (&*host.id).into()),
-        ("api_level", host.api_level.into()),
-        ("namespace", namespace.into()),
-        ("operation", (if reports { REPORT } else { 0 }).into()),
-    ];
-    Value::Object(fields.into_iter().filter(|(_, v)| !is_zero(v)).map(|(k, v)| (k.to_owned(), v)).collect())
+#[derive(Serialize)]
+struct Row<'a> {
+    #[serde(skip_serializing_if = "is_zero")]
+    name: &'a str,
+    #[serde(skip_serializing_if = "is_zero")]
+    port: i64,
+    #[serde(skip_serializing_if = "is_zero")]
+    entities: &'a [Arc<str>],
+    #[serde(skip_serializing_if = "is_zero")]
+    id: &'a str,
+    #[serde(skip_serializing_if = "is_zero")]
+    api_level: u32,
+    #[serde(skip_serializing_if = "is_zero")]
+    namespace: &'a str,
+    #[serde(skip_serializing_if = "is_zero")]
+    operation: u64,
 }
 
-fn is_zero(value: &Value) -> bool {
-    value.as_i64() == Some(0) || value.as_str() == Some("") || value.as_array().is_some_and(Vec::is_empty)
+impl<'a> Tables<'a> {
+    fn of(namespaces: &'a [NamespaceSummary]) -> Self {
+        let table = |summary: &'a NamespaceSummary| {
+            let namespace: &str = &summary.namespace;
+            let mut hosts: Vec<_> =
+                summary.hosts.iter().map(|(host, version)| Row::of(host, *version, namespace)).collect();
+            hosts.sort_by_key(|row| row.name);
+            (namespace, Table { hosts, version: summary.version })
+        };
+        Self { tables: namespaces.iter().map(table).collect() }
+    }
+}
+
+impl<'a> Row<'a> {
+    fn of(host: &'a Host, sidecar_version: Option<SidecarVersion>, namespace: &'a str) -> Self {
+        let reports = !matches!(sidecar_version, Some(SidecarVersion::OpLess | SidecarVersion::V116));
+        let Host { name, port, entities, id, api_level, .. } = host;
+        let operation = if reports { REPORT } else { 0 };
+        Self { name, port: *port, entities, id, api_level: *api_level, namespace, operation }
+    }
+}
+
+fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use actor_placement::core::Protocol;
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn the_hub_spends_a_tenth_of_its_time_on_the_state_at_most() {
-        let (throttle, began, each) = (Throttle::new(), Instant::now(), Duration::from_millis(10));
-        let ask = || throttle.run(async { tokio::time::sleep(each).await });
-        tokio::join!(ask(), ask(), ask());
-        assert!(began.elapsed() >= each * 21, "{:?}", began.elapsed());
+    fn render(namespaces: &[NamespaceSummary]) -> String {
+        serde_json::to_string(&Tables::of(namespaces)).unwrap()
     }
 
     #[test]
@@ -122,16 +120,15 @@ mod tests {
         };
         let hosts = vec![(host, Some(SidecarVersion::V118))];
         assert_eq!(
-            render(&[NamespaceSummary { namespace: "default".into(), version: 3, protocol: Protocol::Ring, hosts }])
-                .to_string(),
+            render(&[NamespaceSummary { namespace: "default".into(), version: 3, protocol: Protocol::Ring, hosts }]),
             r#"{"tables":{"default":{"hosts":[{"name":"10.244.0.5:50002","entities":["a","b"],"id":"app","api_level":20,"namespace":"default","operation":1}],"version":3}}}"#
         );
     }
 
     #[test]
     fn empty_fields_are_omitted() {
-        assert_eq!(render(&[]).to_string(), "{}");
+        assert_eq!(render(&[]), "{}");
         let summary = NamespaceSummary { namespace: "ns".into(), version: 0, protocol: Protocol::Ring, hosts: vec![] };
-        assert_eq!(render(&[summary]).to_string(), r#"{"tables":{"ns":{}}}"#);
+        assert_eq!(render(&[summary]), r#"{"tables":{"ns":{}}}"#);
     }
 }

@@ -1,11 +1,11 @@
 //! The plain HTTP endpoints of every process: health and metrics.
 
-mod limited_listener;
+mod pace;
+mod server;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
@@ -18,10 +18,9 @@ use tokio_util::sync::CancellationToken;
 use crate::BoxError;
 use crate::health::Health;
 use crate::metrics::Registry;
-use limited_listener::LimitedListener;
+pub use pace::paced;
+pub use server::{limit_socket_buffers, serve_http};
 
-/// Time for open connections to finish after `stop`.
-const GRACE: Duration = Duration::from_secs(5);
 /// Length of the listen queue. The sidecars of a whole cluster may connect within milliseconds; one that finds the
 /// queue full is reset or retries after a second. The kernel limits this to `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
@@ -127,7 +126,7 @@ pub async fn serve_metrics(
     serve_metrics_beside(listener, registry, Router::new(), stop).await
 }
 
-/// Like [`serve_metrics`], except on the paths of `routes`.
+/// Like [`serve_metrics`], except on the paths of `routes`, which are [`paced`] apart from the metrics.
 pub async fn serve_metrics_beside(
     listener: TcpListener,
     registry: Arc<Registry>,
@@ -136,12 +135,12 @@ pub async fn serve_metrics_beside(
 ) -> Result<(), BoxError> {
     // Upstream's tests wait for this text.
     tracing::info!("metrics server started on {}/", listener.local_addr()?);
-    serve_http(listener, routes.merge(metrics_router(registry)), stop).await
+    serve_http(listener, paced(routes).merge(metrics_router(registry)), stop).await
 }
 
 /// The router of [`serve_metrics`].
 pub fn metrics_router(registry: Arc<Registry>) -> Router {
-    Router::new().fallback(scrape).with_state(registry)
+    paced(Router::new().fallback(scrape).with_state(registry))
 }
 
 async fn scrape(State(registry): State<Arc<Registry>>, method: Method, headers: HeaderMap) -> Response {
@@ -165,25 +164,10 @@ async fn scrape(State(registry): State<Arc<Registry>>, method: Method, headers: 
     }
 }
 
-/// Serves `router` over plain HTTP. After `stop`, open connections have five seconds left. The number of
-/// connections is limited by address, see `LimitedListener`.
-pub async fn serve_http(listener: TcpListener, router: Router, stop: CancellationToken) -> Result<(), BoxError> {
-    let graceful = stop.clone();
-    let server = axum::serve(LimitedListener::new(listener), router)
-        .with_graceful_shutdown(async move { graceful.cancelled().await });
-    let overdue = async {
-        stop.cancelled().await;
-        tokio::time::sleep(GRACE).await;
-    };
-    tokio::select! {
-        served = async { server.await } => served.map_err(Into::into),
-        () = overdue => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicI64, Ordering};
+    use std::time::Duration;
 
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
