@@ -22,9 +22,11 @@ mod holders;
 mod in_use;
 mod limiter;
 pub mod log_limiter;
+mod memory;
 mod proxy;
 
 pub use holders::{Activity, Bounds, Displaceable, Holders, Id, Newcomer, Outcome};
 pub use in_use::{InUse, KeyedSemaphores};
 pub use limiter::{Handle, Limiter, Permit};
+pub use memory::memory_limit;
 pub use proxy::is_local_proxy;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use client_limits::{Bounds, Displaceable, Limiter, Newcomer, Permit};
+use client_limits::{Bounds, Displaceable, Limiter, Newcomer, Permit, memory_limit};
 use futures::FutureExt as _;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
@@ -36,9 +36,19 @@ pub use refused::refusal_delay;
 
 /// Limits of concurrent handshakes. Ten thousand sidecars may reconnect at once, and a whole node may share an address.
 const HANDSHAKES: Bounds = Bounds { total: 12_288, per_address: 1024 };
+/// Memory of a handshake whose client sends all that it may, and then waits.
+const HANDSHAKE_MEMORY: u64 = 64 << 10;
+/// Handshakes take at most this part of the memory limit. A service has up to three ports with TLS.
+const MEMORY_PART: u64 = 8;
 /// Limit of connections that have sent nothing yet. Each needs about 1 KiB, so they need not displace handshakes.
 /// They get at most a quarter of the open files.
 const SILENT: usize = 8192;
+
+/// The limits of handshakes for a container with this `memory_limit` in bytes. Clients need no certificate to begin one.
+fn handshakes_within(memory_limit: Option<u64>) -> Bounds {
+    let fitting = memory_limit.and_then(|limit| usize::try_from(limit / MEMORY_PART / HANDSHAKE_MEMORY).ok());
+    Bounds { total: fitting.unwrap_or(usize::MAX).clamp(HANDSHAKES.per_address, HANDSHAKES.total), ..HANDSHAKES }
+}
 
 /// A listener that does the handshakes.
 pub struct Incoming {
@@ -89,10 +99,15 @@ impl Incoming {
     pub fn new(listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
         let total = SILENT.min(open_file_limit() / 4);
         let silent = Stage::new(Bounds { total, per_address: total });
-        Self { listener: Listener::new(listener, tls), silent, handshakes: Stage::new(HANDSHAKES) }
+        Self {
+            listener: Listener::new(listener, tls),
+            silent,
+            handshakes: Stage::new(handshakes_within(memory_limit())),
+        }
     }
 
-    /// Limits concurrent handshakes. The default is 12,288, and 1,024 for one address.
+    /// Limits concurrent handshakes. The default is 1,024 for one address, and 1,024 to 12,288 in total, depending on
+    /// the memory limit of the container.
     #[must_use]
     pub fn handshakes(mut self, bounds: Bounds) -> Self {
         self.handshakes = Stage::new(bounds);
@@ -168,5 +183,16 @@ impl Stream for Incoming {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.poll_accept(cx, &|_| false).map(|connection| Some(Ok(connection)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handshakes_fit_into_the_memory_limit() {
+        let limits = [Some(64 << 20), Some(512 << 20), Some(2 << 30), Some(u64::MAX), None];
+        assert_eq!(limits.map(|limit| handshakes_within(limit).total), [1024, 1024, 4096, 12_288, 12_288]);
     }
 }
