@@ -1,5 +1,5 @@
-//! The conversion webhook for Subscriptions, and on the same port the webhooks of [`advice`]. Only the API server calls
-//! them.
+//! The conversion webhook for Subscriptions, and on the same port the webhooks of [`advice`]. They are meant for the API
+//! server, but every pod can reach them.
 //!
 //! Every replica serves them with the operator's SVID. Objects that are converted only in part are logged and
 //! counted.
@@ -9,20 +9,23 @@ pub mod crd;
 pub mod metrics;
 pub mod registration;
 
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{any, post};
-use bytes::Bytes;
+use client_limits::KeyedSemaphores;
 use http::{StatusCode, header};
+use runtime::admin::limit_socket_buffers;
 use runtime::log_limiter::LogLimiter;
 use runtime::{BoxError, CancellationToken};
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use webhook_server::{BodyError, Limits, Server, not_found, read_body, text};
 
@@ -30,14 +33,14 @@ use self::advice::Advisor;
 use self::metrics::WebhookMetrics;
 use crate::core::conversion::{self, Answer, NoReview, PartialConversion};
 
-/// The API server sends one object at a time, of at most 3 MiB. This also allows reviews with several.
+/// The API server sends all objects of a list in one review. It stores none above 3 MiB.
 const BODY_LIMIT: usize = 16 << 20;
-/// Limit of all requests under way. Their answers take the same again.
+/// Limit of all requests under way. Their answers take up to three times as much.
 const BODIES_LIMIT: usize = 64 << 20;
+/// Time for a long list to pass the small buffers of a socket, in each direction. The API server waits 30 s.
+const TRANSFER: Duration = Duration::from_secs(20);
 /// Reviews up to this size take well under a millisecond and are converted on the async worker.
 const CONVERTED_IN_PLACE: usize = 64 << 10;
-/// Concurrent conversions of larger reviews, on blocking threads.
-const CONVERSIONS_AT_ONCE: usize = 2;
 
 /// After `stop`, sends clients to other replicas before it closes.
 pub async fn serve(
@@ -52,7 +55,9 @@ pub async fn serve(
         .route("/convert", post(convert).with_state(Arc::new(Conversions::new(metrics))))
         .route("/{topic}/{*token}", any(advice::answer).with_state(Arc::new(advisor)))
         .fallback(not_found);
-    let server = Server::new(router, Limits::new(BODY_LIMIT, BODIES_LIMIT), counters);
+    limit_socket_buffers(&listener)?;
+    let limits = Limits { body_arrives: TRANSFER, write: TRANSFER, ..Limits::new(BODY_LIMIT, BODIES_LIMIT) };
+    let server = Server::new(router, limits, counters);
     let shutdown = server.graceful_shutdown();
     let quiet = async {
         stop.cancelled().await;
@@ -62,56 +67,67 @@ pub async fn serve(
     Ok(())
 }
 
-async fn convert(State(conversions): State<Arc<Conversions>>, body: Body) -> Result<Response, BodyError> {
-    Ok(conversions.convert(read_body(body).await?).await)
+async fn convert(
+    State(conversions): State<Arc<Conversions>>,
+    ConnectInfo(address): ConnectInfo<IpAddr>,
+    body: Body,
+) -> Result<Response, BodyError> {
+    let body = read_body(body).await?;
+    if body.len() <= CONVERTED_IN_PLACE {
+        return Ok(conversions.convert(&body, address));
+    }
+    let own = conversions.of_address.of(address);
+    let _first_of_address = own.acquire().await;
+    // The turn goes with the conversion, which runs on if the client leaves.
+    let turn = Arc::clone(&conversions.turn).lock_owned().await;
+    let converted = spawn_blocking(move || {
+        let _turn = turn;
+        conversions.convert(&body, address)
+    });
+    Ok(converted.await.unwrap_or_else(|error| {
+        tracing::error!(%error, "conversion of Subscriptions panicked");
+        text(StatusCode::INTERNAL_SERVER_ERROR, "internal error")
+    }))
 }
 
 struct Conversions {
     metrics: WebhookMetrics,
-    /// Limits the conversions of large reviews.
-    large: Semaphore,
-    /// By namespace. Refusals share the key "", because anyone can cause them.
-    log: LogLimiter<String>,
+    /// Large reviews are converted one at a time, on a blocking thread.
+    turn: Arc<Mutex<()>>,
+    /// Only one review of each address waits for the turn, so a flood delays the API server by one conversion.
+    of_address: KeyedSemaphores<IpAddr>,
+    /// By the client's address, because the names in a review may be forged.
+    log: LogLimiter<IpAddr>,
 }
 
 impl Conversions {
     fn new(metrics: WebhookMetrics) -> Self {
-        Self { metrics, large: Semaphore::new(CONVERSIONS_AT_ONCE), log: LogLimiter::strict() }
+        Self { metrics, turn: Arc::default(), of_address: KeyedSemaphores::new(1), log: LogLimiter::strict() }
     }
 
-    async fn convert(&self, body: Bytes) -> Response {
-        let answer = if body.len() <= CONVERTED_IN_PLACE {
-            Ok(answer(&body))
-        } else {
-            let _slot = self.large.acquire().await;
-            spawn_blocking(move || answer(&body)).await
-        };
-        match answer {
-            Ok(Ok(answer)) => self.report(answer),
-            Ok(Err(error)) => {
-                if let Some(left_out) = self.log.next(String::new()) {
-                    tracing::info!(%error, left_out, "request is no ConversionReview");
+    fn convert(&self, body: &[u8], address: IpAddr) -> Response {
+        match answer(body) {
+            Ok(answer) => self.report(answer, address),
+            Err(error) => {
+                if let Some(left_out) = self.log.next(address) {
+                    tracing::info!(%error, %address, left_out, "request is no ConversionReview");
                 }
                 StatusCode::BAD_REQUEST.into_response()
-            }
-            Err(error) => {
-                tracing::error!(%error, "conversion of Subscriptions panicked");
-                text(StatusCode::INTERNAL_SERVER_ERROR, "internal error")
             }
         }
     }
 
-    fn report(&self, answer: Answer) -> Response {
+    fn report(&self, answer: Answer, address: IpAddr) -> Response {
         for PartialConversion { namespace, name, problem } in &answer.partial {
             self.metrics.converted_in_part(*problem);
-            if let Some(left_out) = self.log.next(namespace.clone()) {
-                tracing::warn!(namespace, name, %problem, left_out, "Subscription converted only in part");
+            if let Some(left_out) = self.log.next(address) {
+                tracing::warn!(namespace, name, %problem, %address, left_out, "Subscription converted only in part");
             }
         }
         if let Some(refusal) = &answer.refusal {
             self.metrics.refused.inc();
-            if let Some(left_out) = self.log.next(String::new()) {
-                tracing::info!(error = %refusal, left_out, "conversion refused");
+            if let Some(left_out) = self.log.next(address) {
+                tracing::info!(error = %refusal, %address, left_out, "conversion refused");
             }
         }
         ([(header::CONTENT_TYPE, "application/json")], answer.review).into_response()

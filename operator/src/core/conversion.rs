@@ -12,15 +12,24 @@
 //!
 //! The API server converts every object of a list, and one failure fails the list. So a field of an unexpected type
 //! is left as it is. Of the metadata only the annotation changes; the API server ignores other changes.
+//!
+//! No object is refused for its size or shape. Memory and time are proportional to the bytes of the review, and the
+//! answer has at most three times as many: a route is also in the annotation, with each backslash and quote escaped.
 
 pub mod crd_claim;
 mod form;
+mod members;
 
+use std::fmt;
+
+use serde::Deserializer as _;
+use serde::de::{SeqAccess, Visitor};
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use self::form::Form;
-use super::encoding::raw_json::{RawMap, map, present, raw_map, raw_text};
+use self::members::{Members, quoted};
+use super::encoding::raw_json::present;
 
 const V1: &str = "dapr.io/v1alpha1";
 const V2: &str = "dapr.io/v2alpha1";
@@ -32,6 +41,8 @@ pub const NOT_CARRIED: &str = "not carried";
 const ANNOTATIONS_LIMIT: usize = 256 << 10;
 /// Characters of a name, version or kind that a message shows.
 const SHOWN: usize = 253;
+/// The members of `spec` in which the versions differ.
+const ROUTING: [&str; 3] = ["route", "routes", "scopes"];
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("body is no ConversionReview with a request")]
@@ -84,66 +95,70 @@ pub enum ConversionError {
     },
 }
 
-#[derive(serde::Deserialize)]
-struct Review<'a> {
-    #[serde(default)]
-    kind: String,
-    #[serde(default, rename = "apiVersion")]
-    api_version: String,
-    #[serde(borrow)]
-    request: Option<Request<'a>>,
-}
-
-#[derive(serde::Deserialize)]
-struct Request<'a> {
-    #[serde(default)]
-    uid: String,
-    #[serde(default, rename = "desiredAPIVersion")]
-    desired: String,
-    #[serde(default, borrow)]
-    objects: Option<Vec<&'a RawValue>>,
-}
-
 /// Converts all objects of a review, or none.
 pub fn answer(body: &str) -> Result<Answer, NoReview> {
-    let review: Review<'_> = serde_json::from_str(body).map_err(|_| NoReview)?;
-    let request = review.request.ok_or(NoReview)?;
-    let (mut converted, mut partial, mut refusal) = (String::with_capacity(body.len()), Vec::new(), None);
-    for object in request.objects.unwrap_or_default() {
-        match convert(object, &request.desired) {
-            Ok((object, problem)) => {
-                if !converted.is_empty() {
-                    converted.push(',');
-                }
-                converted.push_str(object.get());
-                partial.extend(problem);
+    let review = Members::read(serde_json::from_str(body).ok(), &["apiVersion", "kind", "request"]).ok_or(NoReview)?;
+    let request = Members::read(review.get("request"), &["desiredAPIVersion", "objects", "uid"]).ok_or(NoReview)?;
+    let objects = present(request.get("objects")).map_or("[]", RawValue::get);
+    // serde's error for a string would repeat it, up to six times as long.
+    if !objects.starts_with('[') {
+        return Err(NoReview);
+    }
+    let [kind, version, uid] =
+        [review.text("kind"), review.text("apiVersion"), request.text("uid")].map(|text| quoted(&text));
+    let review = format!(r#"{{"kind":{kind},"apiVersion":{version},"response":{{"uid":{uid},"convertedObjects":"#);
+    let head = review.len();
+    let mut answer = Answer { review, partial: Vec::new(), refusal: None };
+    let convert_all = Objects { desired: &request.text("desiredAPIVersion"), answer: &mut answer };
+    serde_json::Deserializer::from_str(objects).deserialize_seq(convert_all).map_err(|_| NoReview)?;
+    let result = if let Some(refusal) = &answer.refusal {
+        answer.review.replace_range(head.., "null");
+        json!({ "metadata": {}, "status": "Failure", "message": refusal.to_string() })
+    } else {
+        json!({ "metadata": {}, "status": "Success" })
+    };
+    answer.review.extend([r#","result":"#, &result.to_string(), "}}"]);
+    answer.review.shrink_to_fit();
+    Ok(answer)
+}
+
+/// Reads a list of objects one by one, and appends the list of their conversions to the answer.
+struct Objects<'a> {
+    desired: &'a str,
+    answer: &'a mut Answer,
+}
+
+impl<'de> Visitor<'de> for Objects<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_seq<S: SeqAccess<'de>>(self, mut objects: S) -> Result<(), S::Error> {
+        let Answer { review, partial, refusal } = self.answer;
+        let mut separator = "";
+        review.push('[');
+        while let Some(object) = objects.next_element::<&RawValue>()? {
+            if refusal.is_some() {
+                continue;
             }
-            Err(refused) => {
-                refusal = Some(refused);
-                break;
+            match convert(object, self.desired) {
+                Ok((object, problem)) => {
+                    review.extend([std::mem::replace(&mut separator, ","), object.get()]);
+                    partial.extend(problem);
+                }
+                Err(refused) => *refusal = Some(refused),
             }
         }
+        review.push(']');
+        Ok(())
     }
-    let uid = raw_text(&request.uid);
-    let response = match &refusal {
-        None => format!(
-            r#"{{"uid":{uid},"convertedObjects":[{converted}],"result":{{"metadata":{{}},"status":"Success"}}}}"#
-        ),
-        Some(refusal) => json!({
-            "uid": request.uid,
-            "convertedObjects": null,
-            "result": { "metadata": {}, "status": "Failure", "message": refusal.to_string() },
-        })
-        .to_string(),
-    };
-    let (kind, version) = (raw_text(&review.kind), raw_text(&review.api_version));
-    let review = format!(r#"{{"kind":{kind},"apiVersion":{version},"response":{response}}}"#);
-    Ok(Answer { review, partial, refusal })
 }
 
 fn convert(object: &RawValue, desired: &str) -> Result<(Box<RawValue>, Option<PartialConversion>), ConversionError> {
-    let members = map(Some(object)).unwrap_or_default();
-    let (kind, version) = (text(&members, "kind"), text(&members, "apiVersion"));
+    let object = Members::read(Some(object), &["apiVersion", "kind", "metadata", "scopes", "spec"]).unwrap_or_default();
+    let (kind, version) = (object.text("kind"), object.text("apiVersion"));
     if version == desired && !version.is_empty() {
         return Err(ConversionError::SameVersion { kind: shown(&kind), version: shown(&version) });
     }
@@ -152,12 +167,17 @@ fn convert(object: &RawValue, desired: &str) -> Result<(Box<RawValue>, Option<Pa
         let version = if is_known(&version) { desired } else { &version };
         return Err(ConversionError::Unknown { kind: shown(&kind), version: shown(version) });
     }
-    let metadata = map(members.get("metadata").copied()).unwrap_or_default();
-    let (namespace, name) = (shown(&text(&metadata, "namespace")), shown(&text(&metadata, "name")));
+    let metadata = Members::read(object.get("metadata"), &["annotations", "name", "namespace"]).unwrap_or_default();
+    let (namespace, name) = (shown(&metadata.text("namespace")), shown(&metadata.text("name")));
+    let annotations = match present(metadata.get("annotations")) {
+        None => Some(Members::default()),
+        annotations => Members::read(annotations, &[FORM]),
+    };
+    let metadata = Metadata { members: metadata, annotations };
     let (object, problem) = if desired == V1 {
-        to_v1(&members, &metadata)
+        to_v1(object, metadata)
     } else {
-        to_v2(&members, &metadata)
+        to_v2(object, metadata)
             .map_err(|NotCarried| ConversionError::NotCarried { object: format!("{namespace}/{name}") })?
     };
     Ok((object, problem.map(|problem| PartialConversion { namespace, name, problem })))
@@ -167,105 +187,94 @@ type Converted = (Box<RawValue>, Option<Problem>);
 
 struct NotCarried;
 
-fn to_v1(object: &RawMap<'_>, metadata: &RawMap<'_>) -> Converted {
-    let version = raw_text(V1);
-    let spec = map(object.get("spec").copied());
-    let form = spec.as_ref().map(|spec| Form::of(object, spec));
-    let mut object = object.clone();
-    object.insert("apiVersion".to_owned(), &version);
-    let (Some(mut spec), Some(form)) = (spec, form) else {
-        return (raw_map(&object), Some(Problem::NoSpec));
+struct Metadata<'a> {
+    members: Members<'a>,
+    /// `None` if they are not an object.
+    annotations: Option<Members<'a>>,
+}
+
+impl Metadata<'_> {
+    /// The value of [`FORM`], if there is one.
+    fn form(&self) -> Option<String> {
+        let annotations = self.annotations.as_ref()?;
+        annotations.get(FORM).map(|_| annotations.text(FORM))
+    }
+
+    /// The value of [`FORM`] for this JSON: the JSON itself, or [`NOT_CARRIED`] if it does not fit or could not be read
+    /// back, or `None` if not even that fits.
+    fn carried<'f>(&self, form: &'f str) -> Option<&'f str> {
+        // In JSON a value is never shorter than its text.
+        let others = self.annotations.as_ref().map_or(0, Members::others_size);
+        let fits = |value: &str| others + FORM.len() + value.len() <= ANNOTATIONS_LIMIT;
+        let form = Some(form).filter(|form| fits(form) && Form::parse(form).is_some());
+        form.or_else(|| fits(NOT_CARRIED).then_some(NOT_CARRIED))
+    }
+
+    /// The metadata with this value of [`FORM`], or without the annotation; `None` if that changes nothing.
+    fn with_form(self, form: Option<&str>) -> Option<Box<RawValue>> {
+        let (mut members, mut annotations) = (self.members, self.annotations?);
+        if form.is_none() && annotations.get(FORM).is_none() {
+            return None;
+        }
+        let form = form.map(quoted);
+        annotations.set(FORM, form.as_deref());
+        let annotations = (form.is_some() || annotations.others_size() > 0).then(|| annotations.into_json());
+        members.set("annotations", annotations.as_deref());
+        Some(members.into_json())
+    }
+}
+
+fn to_v1(object: Members<'_>, metadata: Metadata<'_>) -> Converted {
+    let (mut object, version) = (object, quoted(V1));
+    let Some(mut spec) = Members::read(object.get("spec"), &ROUTING) else {
+        return (put_together(object, &version, None, None), Some(Problem::NoSpec));
     };
-    let (route, scopes) = (form.effective_route(), form.effective_scopes());
-    for key in ["routes", "route", "scopes"] {
-        spec.remove(key);
+    let form = Form::of(&object, &spec);
+    let (metadata, problem) = {
+        let json = (!form.is_plain()).then(|| form.to_json());
+        let json = json.as_deref().map(RawValue::get);
+        let annotation = json.and_then(|json| metadata.carried(json));
+        (metadata.with_form(annotation), (annotation != json).then_some(Problem::NotCarried))
+    };
+    let route = form.effective_route();
+    for key in ROUTING {
+        spec.set(key, None);
     }
-    if let Some(route) = &route {
-        spec.insert("route".to_owned(), route);
-    }
-    if let Some(scopes) = scopes {
-        object.insert("scopes".to_owned(), scopes);
-    }
-    let json = (!form.is_plain()).then(|| form.to_json());
-    let annotation = json.as_deref().and_then(|json| annotation(json, metadata));
-    let problem = (json.is_some() && annotation != json.as_deref()).then_some(Problem::NotCarried);
-    let metadata = with_annotation(metadata, annotation);
-    if let Some(metadata) = &metadata {
-        object.insert("metadata".to_owned(), metadata);
-    }
-    let spec = raw_map(&spec);
-    object.insert("spec".to_owned(), &spec);
-    (raw_map(&object), problem)
+    spec.set("route", route.as_deref());
+    object.set("scopes", form.effective_scopes());
+    (put_together(object, &version, metadata.as_deref(), Some(spec)), problem)
 }
 
-/// The value of [`FORM`]: the JSON itself, or [`NOT_CARRIED`] if it does not fit or could not be read back, or
-/// `None` if not even that fits.
-fn annotation<'a>(form: &'a str, metadata: &RawMap<'_>) -> Option<&'a str> {
-    let others = map(metadata.get("annotations").copied()).unwrap_or_default();
-    let others = others.iter().filter(|(key, _)| *key != FORM);
-    // In JSON a value is never shorter than its text.
-    let others: usize = others.map(|(key, value)| key.len() + value.get().len()).sum();
-    let fits = |value: &str| others + FORM.len() + value.len() <= ANNOTATIONS_LIMIT;
-    let form = Some(form).filter(|form| fits(form) && Form::parse(form).is_some());
-    form.or_else(|| fits(NOT_CARRIED).then_some(NOT_CARRIED))
-}
-
-fn to_v2(object: &RawMap<'_>, metadata: &RawMap<'_>) -> Result<Converted, NotCarried> {
-    let version = raw_text(V2);
-    let annotations = map(metadata.get("annotations").copied()).unwrap_or_default();
-    let annotation = annotations.contains_key(FORM).then(|| text(&annotations, FORM));
+fn to_v2(object: Members<'_>, metadata: Metadata<'_>) -> Result<Converted, NotCarried> {
+    let (mut object, version, annotation) = (object, quoted(V2), metadata.form());
     if annotation.as_deref() == Some(NOT_CARRIED) {
         return Err(NotCarried);
     }
-    let form = annotation.as_deref().map(Form::parse);
+    // The API server accepts no longer annotation, and its lists would take many times their bytes.
+    let form = annotation.as_deref().map(|json| (json.len() <= ANNOTATIONS_LIMIT).then(|| Form::parse(json)).flatten());
     let problem = matches!(form, Some(None)).then_some(Problem::Malformed);
-    let form = form.flatten().unwrap_or_default();
-    let mut object = object.clone();
-    object.insert("apiVersion".to_owned(), &version);
-    let metadata = with_annotation(metadata, None);
-    if let Some(metadata) = &metadata {
-        object.insert("metadata".to_owned(), metadata);
-    }
-    let Some(mut spec) = map(object.get("spec").copied()) else {
-        return Ok((raw_map(&object), Some(Problem::NoSpec)));
+    let (form, metadata) = (form.flatten().unwrap_or_default(), metadata.with_form(None));
+    let Some(mut spec) = Members::read(object.get("spec"), &ROUTING) else {
+        return Ok((put_together(object, &version, metadata.as_deref(), None), Some(Problem::NoSpec)));
     };
-    let form = form.with(present(spec.remove("route")), object.remove("scopes"));
-    // v1alpha1 has no such fields, so the API server never checked them.
-    spec.remove("routes");
-    spec.remove("scopes");
+    let form = form.with(present(spec.get("route")), object.get("scopes"));
+    // This also replaces `spec.routes` and `spec.scopes`. v1alpha1 has no such fields, so the API server never checked them.
     form.put_into(&mut object, &mut spec);
-    let spec = raw_map(&spec);
-    object.insert("spec".to_owned(), &spec);
-    Ok((raw_map(&object), problem))
+    Ok((put_together(object, &version, metadata.as_deref(), Some(spec)), problem))
 }
 
-/// `metadata` with this value of [`FORM`], or without the annotation; `None` if that changes nothing.
-fn with_annotation(metadata: &RawMap<'_>, form: Option<&str>) -> Option<Box<RawValue>> {
-    let annotations = present(metadata.get("annotations").copied());
-    let mut annotations = match annotations {
-        Some(annotations) => map(Some(annotations))?,
-        None => RawMap::new(),
-    };
-    if form.is_none() && !annotations.contains_key(FORM) {
-        return None;
+/// `object` with this version. It keeps its own `metadata` or `spec` where that is `None`.
+fn put_together(
+    object: Members<'_>,
+    version: &RawValue,
+    metadata: Option<&RawValue>,
+    spec: Option<Members<'_>>,
+) -> Box<RawValue> {
+    let (mut object, spec) = (object, spec.map(Members::into_json));
+    for (key, value) in [("apiVersion", Some(version)), ("metadata", metadata), ("spec", spec.as_deref())] {
+        object.set(key, value.or(object.get(key)));
     }
-    let form = form.map(raw_text);
-    match &form {
-        Some(form) => annotations.insert(FORM.to_owned(), form),
-        None => annotations.remove(FORM),
-    };
-    let mut metadata = metadata.clone();
-    let annotations = (!annotations.is_empty()).then(|| raw_map(&annotations));
-    match &annotations {
-        Some(annotations) => metadata.insert("annotations".to_owned(), annotations),
-        None => metadata.remove("annotations"),
-    };
-    Some(raw_map(&metadata))
-}
-
-/// Empty if the member is not a string.
-fn text(members: &RawMap<'_>, key: &str) -> String {
-    members.get(key).and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
+    object.into_json()
 }
 
 fn shown(text: &str) -> String {

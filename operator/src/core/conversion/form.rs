@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::core::encoding::raw_json::{RawMap, map, present, raw_map, raw_text};
+use super::members::{Members, quoted};
+use crate::core::encoding::raw_json::present;
 
 #[derive(Debug, Default, Clone)]
 pub struct Form<'a> {
@@ -54,8 +55,8 @@ struct Rule {
 }
 
 impl<'a> Form<'a> {
-    pub fn of(object: &RawMap<'a>, spec: &RawMap<'a>) -> Self {
-        let member = |members: &RawMap<'a>, key| members.get(key).copied().map(Cow::Borrowed);
+    pub fn of(object: &Members<'a>, spec: &Members<'a>) -> Self {
+        let member = |members: &Members<'a>, key| members.get(key).map(Cow::Borrowed);
         Self {
             routes: member(spec, "routes"),
             route: member(spec, "route"),
@@ -80,25 +81,21 @@ impl<'a> Form<'a> {
     }
 
     /// Contains `scopes` only if there is a short form of it.
-    pub fn to_json(&self) -> String {
-        let mut spec = RawMap::new();
-        for (key, value) in [("routes", &self.routes), ("route", &self.route), ("scopes", &self.short_scopes)] {
-            insert(&mut spec, key, value.as_ref());
+    pub fn to_json(&self) -> Box<RawValue> {
+        let (mut object, mut spec) = (Members::default(), Members::default());
+        self.put_into(&mut object, &mut spec);
+        if self.short_scopes.is_none() {
+            object.set("scopes", None);
         }
-        let spec = raw_map(&spec);
-        let mut object = RawMap::from([("spec".to_owned(), &*spec)]);
-        if self.short_scopes.is_some() {
-            insert(&mut object, "scopes", self.scopes.as_ref());
-        }
-        raw_map(&object).get().to_owned()
+        let spec = spec.into_json();
+        object.set("spec", Some(&spec));
+        object.into_json()
     }
 
     /// Whether v1alpha1 can express everything: there are no short forms, and `spec.routes` has at most `default`.
     pub fn is_plain(&self) -> bool {
-        let routes_are_plain = match &self.routes {
-            None => true,
-            Some(routes) => map(Some(routes)).is_some_and(|routes| routes.len() == 1 && routes.contains_key("default")),
-        };
+        let is_plain = |routes: Members<'_>| routes.get("default").is_some() && routes.others_size() == 0;
+        let routes_are_plain = self.routes.is_none() || self.routes().is_some_and(is_plain);
         self.route.is_none() && self.short_scopes.is_none() && routes_are_plain
     }
 
@@ -111,7 +108,7 @@ impl<'a> Form<'a> {
         let default = self.default();
         let short = self.route.as_deref().filter(|route| !is_empty(route));
         let route = default.or(short);
-        Some(route.map_or_else(|| raw_text(""), RawValue::to_owned))
+        Some(route.map_or_else(|| quoted(""), RawValue::to_owned))
     }
 
     /// `scopes` of the v1alpha1 object. The top-level field wins unless it is empty.
@@ -129,7 +126,7 @@ impl<'a> Form<'a> {
         let has_no_place = self.routes.is_none() && self.route.is_none();
         let is_given = route.is_some_and(|route| has_no_place || !is_empty(route));
         let default_stands = self.default().is_some() || !short_stands && is_given;
-        let value = route.map_or_else(|| Cow::Owned(raw_text("")), Cow::Borrowed);
+        let value = route.map_or_else(|| Cow::Owned(quoted("")), Cow::Borrowed);
         let routes = if default_stands { Some(self.with_default(&value)) } else { self.routes.clone() };
         let route = if short_stands { Some(value) } else { self.route.clone() };
         if self.short_scopes.is_none() {
@@ -139,37 +136,36 @@ impl<'a> Form<'a> {
         Form { routes, route, scopes: self.scopes.as_ref().map(|_| value.clone()), short_scopes: Some(value) }
     }
 
-    pub fn put_into<'b>(&'b self, object: &mut RawMap<'b>, spec: &mut RawMap<'b>) {
+    /// Sets or removes each of the fields.
+    pub fn put_into<'b>(&'b self, object: &mut Members<'b>, spec: &mut Members<'b>) {
         for (key, value) in [("routes", &self.routes), ("route", &self.route), ("scopes", &self.short_scopes)] {
-            insert(spec, key, value.as_ref());
+            spec.set(key, value.as_deref());
         }
-        insert(object, "scopes", self.scopes.as_ref());
+        object.set("scopes", self.scopes.as_deref());
+    }
+
+    fn routes(&self) -> Option<Members<'_>> {
+        Members::read(self.routes.as_deref(), &["default"])
     }
 
     /// `spec.routes.default`, unless it is empty.
     fn default(&self) -> Option<&RawValue> {
-        let default = map(self.routes.as_deref())?.remove("default")?;
-        (!is_empty(default)).then_some(default)
+        self.routes()?.get("default").filter(|default| !is_empty(default))
     }
 
     fn with_default(&self, default: &RawValue) -> Cow<'a, RawValue> {
-        let mut routes = map(self.routes.as_deref()).unwrap_or_default();
-        routes.insert("default".to_owned(), default);
-        Cow::Owned(raw_map(&routes))
-    }
-}
-
-fn insert<'a>(members: &mut RawMap<'a>, key: &str, value: Option<&'a Cow<'_, RawValue>>) {
-    if let Some(value) = value {
-        members.insert(key.to_owned(), value);
+        let mut routes = self.routes().unwrap_or_default();
+        routes.set("default", Some(default));
+        Cow::Owned(routes.into_json())
     }
 }
 
 fn are_routes(raw: &RawValue) -> bool {
     let routes = serde_json::from_str::<Routes<'_>>(raw.get());
     // A list would do for a struct too.
-    let is_rule = |rule: &&RawValue| map(Some(rule)).is_some() && is::<Rule>(Some(rule));
-    map(Some(raw)).is_some() && routes.is_ok_and(|routes| routes.rules.iter().flatten().all(is_rule))
+    let is_object = |raw: &RawValue| raw.get().starts_with('{');
+    let is_rule = |rule: &&RawValue| is_object(rule) && is::<Rule>(Some(rule));
+    is_object(raw) && routes.is_ok_and(|routes| routes.rules.iter().flatten().all(is_rule))
 }
 
 /// Whether a value that is there is of type `T`.
