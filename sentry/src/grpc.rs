@@ -15,6 +15,7 @@ use crate::config::JwtConfig;
 use crate::core::issuance::approval::{Caller, approve};
 use crate::core::issuance::dns_names::ClusterNames;
 use crate::core::issuance::identity_request::IdentityRequest;
+use crate::core::tokens::jwt::deciding_audiences;
 use crate::credentials::{CredentialSigner, Credentials};
 use crate::issuer::Issuer;
 use crate::metrics::{Metrics, Outcome, Reason};
@@ -46,7 +47,9 @@ impl Ca for CaService {
         }
         let unknown = || CallContext::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
         let context = request.extensions().get().copied().unwrap_or_else(unknown);
-        let request = request.into_inner();
+        let mut request = request.into_inner();
+        // The request may wait seconds for its token review, and only its bytes are reserved.
+        request.jwt_audiences = deciding_audiences(request.jwt_audiences);
         let mut call = Call {
             service: self,
             validator: self.validators.name(request.token_validator),

@@ -136,6 +136,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     start_oidc(&config, &issuer, &health, &mut tasks).await?;
     let service = CaService::new(validators, Arc::clone(&issuer), cluster_names, config.jwt.clone(), metrics.clone());
     let listener = admin::listen(&config.address, config.port).await?;
+    admin::limit_socket_buffers(&listener)?;
     let incoming = Incoming::new(listener, Some(tls::server_auth_only(serving.svid_rx(), Alpn::H2)));
     tracing::info!(port = config.port, id = %config.sentry, "Sentry server is listening");
     tasks.spawn("sentry.bundle", |stop| reconciler.run(issuer, stop));
@@ -339,7 +340,7 @@ async fn start_oidc(
     issuer: &Arc<Issuer>,
     health: &Health,
     tasks: &mut TaskSet,
-) -> Result<(), ListenError> {
+) -> Result<(), BoxError> {
     let (Some(oidc), Some(jwt)) = (&config.oidc, &config.jwt) else {
         return Ok(());
     };
@@ -357,6 +358,7 @@ async fn start_oidc(
         target: health.target("oidc-server"),
     };
     let listener = admin::listen(&oidc.address, oidc.port).await?;
+    admin::limit_socket_buffers(&listener)?;
     tracing::info!(port = oidc.port, "OIDC server is listening");
     tasks.spawn("sentry.oidc", |stop| server.run(listener, stop));
     Ok(())

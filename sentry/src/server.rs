@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use client_limits::{Bounds, Displaceable, Limiter, Newcomer, Permit};
 use grpc_server::{Admission, PREFIX, RequestBody, announced_length};
 use http::request::Parts;
-use http::{Request, Response};
+use http::{HeaderValue, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full};
 use identity::Peer;
 use identity::server::{Incoming, refusal_delay};
@@ -38,10 +38,12 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_BYTES: Bounds = Bounds { total: 32 << 20, per_address: 8 << 20 };
 /// Messages normally have 3 KiB.
 const NORMAL_MESSAGE: usize = 8 << 10;
-/// Memory for a request with a normal message and 16 KiB of headers. Larger messages need more.
+/// Memory for a request with a normal message, and for its task. Larger messages need more.
 const NORMAL_REQUEST: usize = NORMAL_MESSAGE + (16 << 10);
 /// Size limit of a message: the largest token and the other fields.
 const MESSAGE_LIMIT: usize = 128 << 10;
+/// Bytes that are kept of a path or a header. No known one has as many.
+const KEPT: usize = 128;
 
 pub struct Server {
     shared: Arc<Shared>,
@@ -90,19 +92,38 @@ impl grpc_server::Service for Server {
 impl grpc_server::Connection for Connection {
     type Body = Body;
 
-    async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
-        let turned_away = match self.answer(request, CallContext::new(self.address)).await {
-            Ok(response) => return response,
-            Err(turned_away) => turned_away,
-        };
-        self.shared.metrics.turned_away.get_or_create(&Reason { reason: turned_away.reason() }).inc();
-        if turned_away == TurnedAway::Overload {
-            tokio::time::sleep(refusal_delay()).await;
+    fn call(self: Arc<Self>, request: Request<RequestBody>) -> impl Future<Output = Response<Body>> + Send + 'static {
+        // Not in the future: thousands of requests may wait for their tasks to start, before they reserve anything.
+        let request = with_short_head(request);
+        async move {
+            let turned_away = match self.answer(request, CallContext::new(self.address)).await {
+                Ok(response) => return response,
+                Err(turned_away) => turned_away,
+            };
+            self.shared.metrics.turned_away.get_or_create(&Reason { reason: turned_away.reason() }).inc();
+            if turned_away == TurnedAway::Overload {
+                tokio::time::sleep(refusal_delay()).await;
+            }
+            Status::from(turned_away).into_http()
         }
-        Status::from(turned_away).into_http()
     }
 
     fn ended(&self, _end: grpc_server::End) {}
+}
+
+/// Copies what tonic reads of the head, and drops the rest. Hundreds of short headers take several times their bytes.
+fn with_short_head(request: Request<RequestBody>) -> Request<RequestBody> {
+    const ENCODING: &str = "grpc-encoding";
+    let kept = |bytes: &[u8]| Bytes::copy_from_slice(&bytes[..bytes.len().min(KEPT)]);
+    let (head, body) = request.into_parts();
+    let mut short = Request::new(body);
+    *short.uri_mut() = Uri::from_maybe_shared(kept(head.uri.path().as_bytes())).unwrap_or_default();
+    if let Some(Ok(encoding)) =
+        head.headers.get(ENCODING).map(|value| HeaderValue::from_maybe_shared(kept(value.as_bytes())))
+    {
+        short.headers_mut().insert(ENCODING, encoding);
+    }
+    short
 }
 
 /// Why a request did not reach the service.

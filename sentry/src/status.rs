@@ -13,6 +13,9 @@ use crate::crypto::CryptoError;
 use crate::issuer::IssueError;
 use crate::validators::AuthError;
 
+/// Bytes of a status text. Some repeat parts of the request, and each stays in memory until its client reads it.
+const TEXT_LIMIT: usize = 1 << 10;
+
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
     #[error(transparent)]
@@ -94,7 +97,7 @@ impl From<&SignError> for Status {
             | SignError::Jwt(_)
             | SignError::AudienceJwt { .. } => error.to_string(),
         };
-        Self::new(error.code(), text)
+        Self::new(error.code(), &text[..text.floor_char_boundary(TEXT_LIMIT)])
     }
 }
 

@@ -211,3 +211,41 @@ async fn requests_with_many_audiences_delay_no_others() {
     hostile.at(HONEST).assert_served(&request("app", "ns")).await;
     assert_well(&sentry).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_that_wait_for_their_token_review_keep_few_audiences() {
+    let _alone = ALONE.lock().await;
+    let api = Api::start().await;
+    let sentry = api.sentry().ready().await;
+    let hostile = Neighbour::new(HOSTILE, sentry.grpc, api.value("secrets", "ca.crt").unwrap());
+    let invalid = SignCertificateRequest { token: "x".into(), token_validator: 0, ..request("app", "ns") };
+    assert_eq!(hostile.sign(invalid.clone()).await.unwrap_err().code(), tonic::Code::PermissionDenied);
+    let before = sentry.process.most_memory_mib();
+    api.world.broken.store(true, Ordering::Relaxed);
+    // 1.4 MiB each, once they are decoded.
+    let greedy = SignCertificateRequest { jwt_audiences: vec![String::new(); 60_000], ..invalid };
+    let call = |(hostile, greedy): (Neighbour, _)| async move { hostile.sign(greedy).await };
+    let _calls: JoinSet<_> = std::iter::repeat_n((hostile, greedy), 20).map(call).collect();
+    let received =
+        async || sentry.metric("dapr_sentry_cert_sign_request_received_total").await.filter(|all| *all > 20.0);
+    wait_until("all requests are decoded", DEADLINE, received).await;
+    let grown = sentry.process.most_memory_mib() - before;
+    assert!(grown < 18, "{grown} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refusal_repeats_little_of_its_request() {
+    let _alone = ALONE.lock().await;
+    let api = Api::start().await;
+    api.pod("p", "app", "sa", &serde_json::json!({}));
+    let sentry = api.sentry().ready().await;
+    let hostile = Neighbour::new(HOSTILE, sentry.grpc, api.value("secrets", "ca.crt").unwrap());
+    let (mut client, long) = (CaClient::new(hostile.channel().await.unwrap()), "x".repeat(8000));
+    let in_namespace = SignCertificateRequest { token: token("app", "sa", "p"), ..request("p", &long) };
+    let mut compressed = tonic::Request::new(request("p", "app"));
+    compressed.metadata_mut().insert("grpc-encoding", long.parse().unwrap());
+    for call in [tonic::Request::new(in_namespace), compressed] {
+        let refused = client.sign_certificate(call).await.unwrap_err();
+        assert!(refused.message().contains("xxx") && refused.message().len() <= 1024, "{refused}");
+    }
+}

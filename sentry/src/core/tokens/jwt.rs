@@ -115,6 +115,19 @@ pub fn audiences(trust_domain: &str, wanted: &[String]) -> Result<Vec<String>, A
     Ok(audiences)
 }
 
+/// The part of the requested audiences from which [`audiences`] gets the same result. A request can name 65,000, which
+/// take twelve times its bytes.
+pub fn deciding_audiences(wanted: Vec<String>) -> Vec<String> {
+    let mut distinct = Vec::new();
+    for audience in wanted {
+        // The trust domain, the allowed ones, and one too many.
+        if distinct.len() < MAX_AUDIENCES + 2 && !distinct.contains(&audience) {
+            distinct.push(audience);
+        }
+    }
+    distinct
+}
+
 /// The claims of a token.
 #[derive(Debug)]
 pub struct Token<'a> {
@@ -193,5 +206,15 @@ mod tests {
         assert_eq!(audiences("public", &[some(16), some(16)].concat()).unwrap().len(), 17);
         assert_eq!(audiences("public", &[String::new()]), Err(AudienceError::Length { found: 0 }));
         assert_eq!(audiences("public", &["a".repeat(257)]), Err(AudienceError::Length { found: 257 }));
+    }
+
+    #[test]
+    fn few_audiences_decide_like_all() {
+        for (distinct, trust_domain) in [(16, "public"), (17, "public"), (17, "0"), (18, "0"), (500, "0")] {
+            let wanted: Vec<_> = (0..2 * distinct).map(|n| (n / 2).to_string()).collect();
+            let deciding = deciding_audiences(wanted.clone());
+            assert!(deciding.len() <= 18);
+            assert_eq!(audiences(trust_domain, &deciding), audiences(trust_domain, &wanted), "{distinct}");
+        }
     }
 }
