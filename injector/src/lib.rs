@@ -39,7 +39,7 @@ use identity::{Alpn, ControlPlaneService, Workload};
 use k8s_openapi::api::admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration};
 use kube::core::ApiResource;
 use kube::{Client, Resource};
-use runtime::admin::{listen, serve_health, serve_metrics};
+use runtime::admin::{limit_socket_buffers, listen, serve_health, serve_metrics};
 use runtime::events::Events;
 use runtime::health::{Health, Target};
 use runtime::metrics::Registry;
@@ -202,6 +202,7 @@ impl WebhookTask {
             tracing::warn!("system Configuration, Namespaces or Components cannot be read, continuing without them");
         }
         let listener = listen(&self.listen_address, self.port).await?;
+        limit_socket_buffers(&listener)?;
         let bound = listener.local_addr()?;
         let tls = self.workload.server_auth_only(Alpn::Http11);
         self.service_target.ready();

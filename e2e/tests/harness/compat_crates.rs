@@ -85,5 +85,5 @@ fn the_costly_properties_hold_in_all_cases() -> Result<()> {
     ] {
         pass_whole(&Program::IgnoredTests.test_program(package, "integration")?, module)?;
     }
-    Ok(())
+    pass_whole(&Program::IgnoredTests.test_program("injector", "costly_reviews")?, "")
 }
