@@ -258,6 +258,10 @@ impl<'a> Case<'a> {
                 None,
             ),
             None if self.instance.history.is_none() => waiting("NotKnown", "its history was not read".into(), None),
+            None if self.instance.status == Status::Pending => {
+                let message = "it has not started; if that lasts, the request that created it has failed";
+                waiting("NotKnown", message.into(), None)
+            }
             None => {
                 let message = "no step is open, so it waits for an event whose name only its code knows".into();
                 waiting("Event", message, self.instance.command(Action::Raise("NAME")))

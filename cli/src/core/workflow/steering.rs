@@ -3,8 +3,11 @@
 use super::host::Gateway;
 use super::instance::Instance;
 
-/// The local end of the forwarded port. It differs from 3500, on which a self-hosted sidecar may listen.
-const LOCAL_PORT: u16 = 13_500;
+/// Runs the following words as a command, after printing its process id.
+const WITH_PID: &str = r#"sh -c 'echo $$; exec "$@"' -"#;
+/// Reads that id and the address from kubectl's `Forwarding from ADDRESS -> 3500`, and ends kubectl afterwards. With a
+/// fixed port, curl could reach an earlier forward, and so the sidecar of another app.
+const ONCE_FORWARDED: &str = r#"read -r pid; trap 'kill "$pid"' EXIT; read -r _ _ address _ &&"#;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Action<'a> {
@@ -72,8 +75,8 @@ impl Instance {
             format!(r#"-H "dapr-api-token: $(kubectl get secret -n {namespace} {} -o {template})" "#, word(secret))
         });
         Some(format!(
-            "kubectl port-forward -n {namespace} {pod} {LOCAL_PORT}:3500 & curl --retry 5 --retry-connrefused -X POST \
-             {}127.0.0.1:{LOCAL_PORT}/v1.0/workflows/dapr/{}/{operation}; kill $!",
+            "{WITH_PID} kubectl port-forward -n {namespace} {pod} :3500 | ({ONCE_FORWARDED} \
+             curl -sS --fail-with-body -X POST {}\"$address/v1.0/workflows/dapr/{}/{operation}\")",
             header.unwrap_or_default(),
             segment(&self.id)
         ))

@@ -120,12 +120,22 @@ fn waiting_for_an_event_a_timer_a_child_or_an_activity_is_not_being_stuck() {
     assert!(Case::of([activity("charge")]).is("Activity", false).contains("charge has been running for 5m"));
 }
 
+/// daprd saves a new workflow before it schedules its start, which may then fail.
+#[test]
+fn a_workflow_that_has_not_started_waits_for_no_event() {
+    let words = Case { status: Status::Pending as i32, ..Case::default() }.is("NotKnown", false);
+    assert_eq!(words, "it has not started; if that lasts, the request that created it has failed; ");
+}
+
 /// The `dapr` CLI refuses an argument with a second slash.
 #[test]
 fn an_event_with_a_slash_is_raised_over_http() {
     let words = Case::of([timer(Some("paid/it's $all"))]).is("Event", false);
-    let call = "kubectl port-forward -n shop cart-0 13500:3500 & curl --retry 5 --retry-connrefused -X POST \
-                127.0.0.1:13500/v1.0/workflows/dapr/o%3A%3A1/raiseEvent/paid%2Fit%27s%20%24all; kill $!";
+    let call = concat!(
+        r#"sh -c 'echo $$; exec "$@"' - kubectl port-forward -n shop cart-0 :3500 | "#,
+        r#"(read -r pid; trap 'kill "$pid"' EXIT; read -r _ _ address _ && curl -sS --fail-with-body -X POST "#,
+        r#""$address/v1.0/workflows/dapr/o%3A%3A1/raiseEvent/paid%2Fit%27s%20%24all")"#,
+    );
     assert!(words.ends_with(call), "{words}");
 }
 
@@ -146,9 +156,9 @@ fn a_sidecar_that_the_cli_cannot_use_is_called_over_http() {
     };
     assert_eq!(command(false, None, Action::Suspend).unwrap(), "dapr workflow suspend -k -n shop -a cart o::1");
     let native = command(true, None, Action::Suspend).unwrap();
-    assert!(native.ends_with("POST 127.0.0.1:13500/v1.0/workflows/dapr/o%3A%3A1/pause; kill $!"), "{native}");
+    assert!(native.ends_with(r#"POST "$address/v1.0/workflows/dapr/o%3A%3A1/pause")"#), "{native}");
     assert_eq!(command(true, None, Action::Rerun), None);
-    let header = r#"-H "dapr-api-token: $(kubectl get secret -n shop api -o 'go-template={{index .data "token" | base64decode}}')" 127"#;
+    let header = r#"-H "dapr-api-token: $(kubectl get secret -n shop api -o 'go-template={{index .data "token" | base64decode}}')" "$address"#;
     assert!(command(false, Some("api"), Action::Purge).unwrap().contains(header));
 }
 
