@@ -113,6 +113,7 @@ pub enum Command {
     /// Restore a backup into the namespace that it came from, or that of --dapr-namespace.
     Restore {
         /// A folder that `backup` has written, or a file of `dapr scheduler export`.
+        #[arg(value_name = "BACKUP")]
         folder: PathBuf,
         /// Restore only this part.
         #[arg(long, value_name = "PART")]

@@ -117,7 +117,7 @@ pub struct Verified<'a> {
 
 impl<'a> Verified<'a> {
     pub fn open(folder: &'a Path, only: Option<Part>) -> Result<Self> {
-        if folder.is_file() {
+        if fs::metadata(folder).with_context(|| format!("open {}", folder.display()))?.is_file() {
             return Self::of_export(folder, only);
         }
         let sums = fs::read_to_string(folder.join(SUMS));

@@ -97,7 +97,7 @@ That day is over a month ago, so newer patches are likely. To choose one, set
 {{- $fixes := ($.Files.Get "files/safe-sidecars.yaml" | fromYaml).securityFixes }}
 {{- if semverCompare (printf "<1.%d.0" (semver (first $fixes)).Minor) $version }}
 
-> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which has published vulnerabilities.
+> Warning: {{ $key }} gives new pods the sidecar {{ $version }}, which probably has published vulnerabilities.
 > No patch of {{ regexFind "^[0-9]+[.][0-9]+" $version }} is known to be safe. Move to {{ first $fixes }} or a later version.
 {{- end }}
 {{- range $fixes }}

@@ -27,7 +27,7 @@ fn component(number: usize, container: &Value) -> ComponentResource {
 }
 
 fn with_components() -> ClusterState {
-    let mounts = |of| Vec::from_iter((0..20).map(|number| json!({"name": format!("{of}-{number}")})));
+    let mounts = |of| (0..20).map(|number| json!({"name": format!("{of}-{number}")})).collect::<Vec<_>>();
     let components = (0..10).map(|at| component(at, &json!({"image": at.to_string(), "volumeMounts": mounts(at)})));
     ClusterState { components: BTreeMap::from([("shop".to_owned(), components.collect())]), ..ClusterState::default() }
 }

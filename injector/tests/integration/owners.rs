@@ -280,7 +280,7 @@ async fn two_hundred_pods_of_one_controller_are_admitted_at_once() {
 /// Dry runs let a user of one namespace send forged owners from the address of the API server.
 #[tokio::test(start_paused = true)]
 async fn forged_reviews_cause_few_lookups_and_do_not_use_up_those_of_real_pods() {
-    let origins: [fn(usize) -> ([u8; 4], String); 4] = [
+    let origins: [fn(usize) -> _; 4] = [
         |_| (HOSTILE, "bank".to_owned()),
         |client| (HOSTILE, format!("made-up-{client}")),
         |client| ([10, 0, 7, u8::try_from(client % 30).unwrap()], "bank".to_owned()),

@@ -63,7 +63,7 @@ fn the_notes_warn_of_a_sidecar_with_published_vulnerabilities() {
         ("edge", None),
     ] {
         let text = notes_on("2027-03-01", &copy, &["--set", &format!("global.tag={tag}")]);
-        assert_eq!(text.contains("which has published vulnerabilities"), advice.is_some(), "{text}");
+        assert_eq!(text.contains("has published vulnerabilities"), advice.is_some(), "{text}");
         assert!(advice.is_none_or(|advice| text.contains(advice)), "{text}");
     }
 }

@@ -64,9 +64,15 @@ fn vulnerabilities(pods: &[Pod], patches: &Patches) -> Option<String> {
     let fixes: BTreeSet<_> = remedies.iter().map(|remedy| remedy.patch).collect();
     let unfixed: BTreeSet<_> = remedies.iter().filter_map(|remedy| remedy.unfixed).collect();
     let unfixed = (!unfixed.is_empty()).then(|| some(unfixed.iter().map(|[major, minor]| format!("{major}.{minor}"))));
+    // An unmaintained minor version may have got a patch that this release does not know.
+    let has = if unfixed.is_some() { "probably has" } else { "has" };
     let unfixed = unfixed.map(|versions| format!("no patch of {versions} is known to be safe; ")).unwrap_or_default();
     (!vulnerable.is_empty()).then(|| {
-        format!("daprd has published vulnerabilities in {}; {unfixed}use at least {}", listed(&vulnerable), some(fixes))
+        format!(
+            "daprd {has} published vulnerabilities in {}; {unfixed}use at least {}",
+            listed(&vulnerable),
+            some(fixes)
+        )
     })
 }
 

@@ -127,7 +127,8 @@ fn wildcards(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Compon
         let who = app.map_or_else(|| "any app".to_owned(), |app| format!("app {}", quoted(app)));
         let (title, wildcard) = (title(), quoted(text(topic)));
         let problem = format!("{title} has protectedTopics, and does not list the wildcard {wildcard} for {who}");
-        let fix = "list the wildcard, and the app's other topics, in its entry of subscriptionScopes";
+        let fix = "list the wildcard and the app's other topics in its entry of subscriptionScopes, \
+                   if the app may read every protected topic that the wildcard matches";
         (app, DENIED_TOPIC.at(topic, problem).fix(fix))
     };
     let release = app.and_then(|app| namespace.apps.get(app)?.pod?.sidecar_release());

@@ -264,7 +264,7 @@ fn a_refused_wildcard_is_an_error_only_if_the_running_sidecar_refuses_it() {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
         let pubsub = component("pubsub.mqtt3", &json!({"protectedTopics": "pay"}));
         let found = denied_topics(pubsub, [json!("#"), json!({}), json!(["cart"])], Some(pod));
-        assert_eq!(Vec::from_iter(found.iter().map(|found| found.severity)), [severity], "{tag}");
+        assert_eq!(found.iter().map(|found| found.severity).collect::<Vec<_>>(), [severity], "{tag}");
     }
 }
 

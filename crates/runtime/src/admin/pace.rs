@@ -83,6 +83,6 @@ mod tests {
         ask(2).await.unwrap();
         assert!(asked.elapsed() <= 2 * WITH_REST * EACH, "{:?}", asked.elapsed());
         flood.join_all().await;
-        assert!(began.elapsed() >= 100 * WITH_REST * EACH - BURST, "{:?}", began.elapsed());
+        assert!(began.elapsed() + BURST >= 100 * WITH_REST * EACH, "{:?}", began.elapsed());
     }
 }

@@ -50,7 +50,9 @@ fn a_sidecar_with_published_vulnerabilities_gets_a_note() {
         let mut facts = healthy();
         app(&mut facts).container.as_mut().unwrap().version = Some(version.into());
         let verdict = sidecars::versions(facts.pods.as_ref().unwrap(), &facts, &of_march());
-        let note = verdict.message.split_once("; note: daprd has published vulnerabilities in 1 pod (shop/cart-0); ");
+        let has = if advice.is_some_and(|advice| advice.starts_with("no patch")) { "probably has" } else { "has" };
+        let start = format!("; note: daprd {has} published vulnerabilities in 1 pod (shop/cart-0); ");
+        let note = verdict.message.split_once(&start);
         assert_eq!((verdict.status, note.map(|(_, advice)| advice)), (status, advice), "{version}");
     }
 }
