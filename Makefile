@@ -49,11 +49,12 @@ RISING_VERSION = $(shell echo $(RUNTIME).$(REVISION) | awk -F. '$$4 ~ /^[0-9]?[0
 # test's name may follow: ONLY=compat_nodes::all_nodes. With SHUFFLE=7 the tests run in a random order.
 ONLY ?=
 SHUFFLE ?=
-# RESUME=1 leaves out the tests that have passed on the same code. SHARD=2/4 runs the second of four parts.
+# RESUME=1 leaves out the tests that have passed with the same inputs. RESUME=strict also counts the programs that are not
+# a test's subject as inputs. SHARD=2/4 runs the second of four parts.
 RESUME ?=
 SHARD ?=
 SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE)) $(addprefix --shard ,$(SHARD)) \
-	$(if $(filter-out 0 no No NO false False FALSE off,$(RESUME)),--resume)
+	$(if $(filter-out 0 no No NO false False FALSE off,$(RESUME)),--resume) $(if $(filter strict,$(RESUME)),--strict)
 
 # Seeds that a simulation plays: a number, or a range like 5000..6000. All are 10,000 of placement, 1,000 of the scheduler.
 SEEDS ?= all
@@ -105,6 +106,11 @@ e2e: prerequisites ## Tests against a real cluster, which this brings up
 .PHONY: test-compat
 test-compat: prerequisites ## The long tests: older sidecars, IPv6, failures of nodes and services, upgrades, releases
 	$(E2E) test --compat $(SELECTION)
+
+.PHONY: affected
+affected: prerequisites ## List the tests that `make test test-compat RESUME=1` would run, with reasons and minutes
+	@$(E2E) test --list-affected --unit $(SELECTION)
+	@$(E2E) test --list-affected --compat $(SELECTION)
 
 .PHONY: test-upgrades
 test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from two former releases of this project

@@ -8,18 +8,25 @@
 //! | `test_bed` | brings the cluster into the state that a test needs |
 //! | `child` | each test is a process, with a log and a time limit |
 //! | `unit` | the test programs of all crates |
-//! | `record`, `code` | the table at the end; whether an earlier one is of the same code |
+//! | `results`, `record` | the table at the end; its file, and the logs |
+//! | `snapshot`, `packages`, `inputs` | the state of the files, and which of them can affect a test |
+//! | `affected` | the tests that a resumed call runs, and why |
 
+mod affected;
 mod child;
-mod code;
+mod inputs;
 pub mod needs;
 mod options;
+mod packages;
 mod plan;
 pub mod program;
 mod record;
+mod results;
+mod snapshot;
 mod test_bed;
 pub mod unit;
 
+use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -37,9 +44,13 @@ use programs::progress::{self, ELAPSED_VARIABLE, finished, in_turns, say};
 use programs::retry::retried;
 use quickstart::commands::{exit_code, is_ci};
 
+use self::affected::{Affected, Candidate};
+use self::inputs::Sources;
 use self::needs::{Bed, Suite, Test};
 pub use self::options::Options;
 use self::record::RunRecord;
+use self::results::{Code, Verdict};
+use self::snapshot::Snapshot;
 use self::test_bed::TestBed;
 use self::unit::PROGRAM;
 use crate::args::{self, Arguments};
@@ -67,7 +78,7 @@ pub fn main(tests: &[Test]) -> ExitCode {
             let test = tests.iter().find(|test| test.name() == name).with_context(|| format!("no test is {name}"));
             test.and_then(test_bed::run_in_it).map(|()| true)
         }
-        (_, Ok(Arguments { command: args::Command::Test(options) })) => run(tests, &options),
+        (_, Ok(Arguments { command: args::Command::Test(options) })) => Call::new(tests, &options).and_then(Call::run),
         _ => {
             println!("{} tests were not run: `make e2e` and `make test-compat` provide what they need", tests.len());
             Ok(true)
@@ -76,51 +87,104 @@ pub fn main(tests: &[Test]) -> ExitCode {
     exit_code(outcome)
 }
 
-/// Returns whether all selected tests passed.
-fn run(all: &[Test], options: &Options) -> Result<bool> {
-    let (selected, cache) = (plan::select(all, options)?, Cache::of_user()?);
-    // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
-    let lock = ClusterLock::acquire()?;
-    let had_cluster = lock.state().record()?.is_some();
-    let obstacle = match options.up.engine()? {
-        Choice::NoEngine(reason) => Some(reason),
-        Choice::Engine(_) => (options.spare_cluster && had_cluster).then(|| SPARED.to_owned()),
-    };
-    let can_run = |test: &Test| obstacle.is_none() || test.needs.bed == Bed::Processes;
-    if let Some(obstacle) = &obstacle {
-        ensure!(
-            options.has_unit_tests() || selected.iter().any(can_run),
-            "no selected test can run, because {obstacle}"
-        );
+/// One call of `e2e test`.
+struct Call<'a> {
+    options: &'a Options,
+    cache: Cache,
+    code: Code,
+    /// The names of all end-to-end tests of the suite.
+    suite: BTreeSet<String>,
+    /// The end-to-end tests that the flags select.
+    selected: Vec<Test>,
+    /// The selected tests including the unit tests.
+    candidates: Vec<Candidate>,
+}
+
+impl<'a> Call<'a> {
+    fn new(all: &[Test], options: &'a Options) -> Result<Self> {
+        let (selected, snapshot) = (plan::select(all, options)?, Snapshot::of(ours::workspace()));
+        let settings = snapshot.is_some().then(|| snapshot::settings(&options.up));
+        let snapshot = snapshot.unwrap_or_default();
+        let sources = Sources::read(&snapshot)?;
+        let mut inputs = unit::inputs(&sources);
+        inputs.extend(all.iter().map(|test| (test.name(), sources.of(test))));
+        let mut candidates = if options.has_unit_tests() { unit::candidates(&sources.packages) } else { Vec::new() };
+        let at_once = |test: &Test| if test.needs.shares_cluster() { AT_ONCE } else { 1 };
+        candidates.extend(selected.iter().map(|test| Candidate { name: test.name(), at_once: at_once(test) }));
+        let suite = all.iter().filter(|test| test.needs.suite == options.suite()).map(Test::name).collect();
+        let code = Code { settings, snapshot, inputs };
+        Ok(Self { options, cache: Cache::of_user()?, code, suite, selected, candidates })
     }
-    let (kind, profile) = (format!("{:?}", options.suite()).to_lowercase(), profile_for(&selected));
-    let code = code::fingerprint(ours::workspace(), &options.up);
-    let record = RunRecord::begin(&kind, code, options.earlier_results(), &cache)?;
-    record.expect(all.iter().filter(|test| test.suite() == options.suite()).map(Test::name))?;
-    let (due, left_out): (Vec<_>, Vec<_>) = record.select(selected, Test::name)?.into_iter().partition(can_run);
-    left_out.iter().try_for_each(|test| record.lacks_cluster(&test.name()))?;
-    // A build beside a test would break its bounds.
-    let programs = ours::programs_in(&profile)?;
-    program::prepare(due.iter().flat_map(|test| test.needs.programs), &cache)?;
-    if options.has_unit_tests() {
-        pause::during(lock.state(), || unit::run_all(&record))?;
+
+    /// Returns whether all selected tests passed.
+    fn run(self) -> Result<bool> {
+        let (options, suite) = (self.options, self.options.suite());
+        if options.list_affected {
+            let mut table = record::look_up(suite.name(), &self.code, &self.cache);
+            println!("== {}\n{}", suite.command(), Affected::among(&self.candidates, &mut table, options.threshold()));
+            return Ok(true);
+        }
+        if options.release {
+            self.refuse_earlier_code()?;
+        }
+        // Held until the tests have finished, so that no other `up` or `down` changes their cluster.
+        let lock = ClusterLock::acquire()?;
+        let had_cluster = lock.state().record()?.is_some();
+        let obstacle = match options.up.engine()? {
+            Choice::NoEngine(reason) => Some(reason),
+            Choice::Engine(_) => (options.spare_cluster && had_cluster).then(|| SPARED.to_owned()),
+        };
+        let can_run = |test: &Test| obstacle.is_none() || test.needs.bed == Bed::Processes;
+        if let Some(obstacle) = &obstacle {
+            ensure!(
+                options.has_unit_tests() || self.selected.iter().any(can_run),
+                "no selected test can run, because {obstacle}"
+            );
+        }
+        let mut record = RunRecord::begin(suite.name(), &self.code, options.earlier_results(), &self.cache)?;
+        record.expect(&self.suite);
+        // Only unit tests remain in this set.
+        let mut names = record.select(&self.candidates)?;
+        let (due, left_out): (Vec<_>, Vec<_>) =
+            self.selected.iter().copied().filter(|test| names.remove(&test.name())).partition(can_run);
+        left_out.iter().try_for_each(|test| record.add_obstacle(&test.name(), Verdict::LacksCluster))?;
+        // A build beside a test would break its bounds.
+        let programs = (!due.is_empty()).then(|| ours::programs_in(&profile_for(&self.selected))).transpose()?;
+        program::prepare(due.iter().flat_map(|test| test.needs.programs), &self.cache)?;
+        if !names.is_empty() {
+            pause::during(lock.state(), || unit::run_all(names, &record))?;
+        }
+        let ran = programs.map_or(Ok(()), |programs| {
+            Runner { record: &record, programs }.run_all(due, options, &mut TestBed::new(&options.up, &lock))
+        });
+        if options.release && !had_cluster {
+            cluster::cleanup::down(lock.state())?;
+        }
+        let mut has_passed = record.end();
+        if let Some(obstacle) = obstacle.filter(|_| !left_out.is_empty()) {
+            println!("{} tests were NOT RUN, because {obstacle}. The table names them.", left_out.len());
+            has_passed &= options.release || !options.compat && !is_ci();
+        }
+        ran.map(|()| has_passed)
     }
-    let runner = Runner { record: &record, programs };
-    let ran = runner.run_all(due, options, &mut TestBed::new(&options.up, &lock));
-    if options.release && !had_cluster {
-        cluster::cleanup::down(lock.state())?;
+
+    /// A test's subjects are only a guess at what can break it, on which a release must not rest.
+    fn refuse_earlier_code(&self) -> Result<()> {
+        for suite in [Suite::Test, Suite::Compat] {
+            let table = record::look_up(suite.name(), &self.code, &self.cache);
+            let (count, command) = (table.count(Verdict::PassedOnEarlierCode), suite.command());
+            ensure!(
+                count == 0,
+                "{count} tests have passed only on earlier code, which a release does not accept: run `{command} RESUME=strict`"
+            );
+        }
+        Ok(())
     }
-    let mut has_passed = record.end();
-    if let Some(obstacle) = obstacle.filter(|_| !left_out.is_empty()) {
-        println!("{} tests were NOT RUN, because {obstacle}. The table names them.", left_out.len());
-        has_passed &= options.release || !options.compat && !is_ci();
-    }
-    ran.map(|()| has_passed)
 }
 
 /// The bounds of the long tests are for optimised services. Debug builds leave two cores no time to spare in a rollout.
 fn profile_for(tests: &[Test]) -> String {
-    match tests.iter().map(Test::suite).max() {
+    match tests.iter().map(|test| test.needs.suite).max() {
         Some(Suite::Release) => ours::RELEASE.into(),
         Some(Suite::Compat) => ours::profile_or(ours::OPTIMISED),
         Some(Suite::Test) | None => ours::cluster_profile(),
@@ -151,11 +215,11 @@ impl Runner<'_> {
             return self.run_one(first, |_| ()).map(drop);
         }
         let provided = retried(|| bed.provide(tests));
-        self.record.add_set_up(began.elapsed());
+        self.record.add_set_up(&first.name(), began.elapsed());
         if let Err(error) = provided {
             say(format!("the set-up for {} failed: {error:#}", first.name()));
             test_bed::save_evidence(&self.record.folder_of(&first.name())?);
-            tests.iter().try_for_each(|test| self.record.lacks_set_up(&test.name()))?;
+            tests.iter().try_for_each(|test| self.record.add_obstacle(&test.name(), Verdict::SetUpFailed))?;
             ensure!(bed.has_worked(), "no further test is run, because the cluster does not start");
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! The tests that need a cluster or real sidecars, as one program. `e2e test` runs it.
 //!
-//! Each file lists its tests with what they need. Those of the files `compat_*` are the long ones.
+//! Each file lists its tests with what they need.
 
 mod actors;
 mod certificates;

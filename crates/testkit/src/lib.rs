@@ -122,7 +122,8 @@ pub fn assert_core_is_pure(manifest_dir: &str) {
     }
 }
 
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+/// Returns the files with this extension in a folder and below it.
+pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
     entries
         .filter_map(|entry| Some(entry.ok()?.path()))

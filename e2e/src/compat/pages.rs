@@ -1,6 +1,9 @@
 //! The commands that the documentation tells a user to type, and their output.
 
-use anyhow::{Context, Result};
+use std::hash::Hash;
+use std::sync::OnceLock;
+
+use anyhow::{Context, Result, ensure};
 use programs::ours::workspace;
 
 pub const README: &str = "README.md";
@@ -14,8 +17,16 @@ pub const INSTALL: &str = "docs/install.md";
 pub const SECURITY: &str = "docs/security.md";
 /// Sentry's tests run its commands with OpenBao.
 pub const EXTERNAL_ISSUER: &str = "docs/external-issuer.md";
+/// Has the values for production.
+pub const PRODUCTION: &str = "docs/production.md";
 /// Pages for an installed control plane, in the order in which their commands are run.
-pub const INSTALLED: [&str; 10] = [
+pub const INSTALLED: &[&str] = WITH_COMMANDS.split_at(4).1;
+/// The pages that install or remove the control plane, followed by [`INSTALLED`].
+pub const WITH_COMMANDS: &[&str] = &[
+    README,
+    SECURITY,
+    RELEASE,
+    INSTALL,
     "charts/dapr/README.md",
     "docs/injector.md",
     "docs/upgrade.md",
@@ -33,8 +44,11 @@ const NOT_RUN: &str = "<!-- Not run by a test: ";
 /// The comment above commands whose output takes a while to become the one that is shown.
 const REPEATED: &str = "<!-- A test repeats this until it prints what is shown. -->";
 
+/// The pages that the test in this process has declared.
+static ALLOWED: OnceLock<&[&str]> = OnceLock::new();
+
 /// A block of commands.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Step {
     pub heading: String,
     pub commands: String,
@@ -44,10 +58,35 @@ pub struct Step {
     is_run: bool,
 }
 
+/// Makes this process refuse other pages, because a change of those would not select its test.
+pub fn allow_only(pages: &'static [&'static str]) {
+    ALLOWED.get_or_init(|| pages);
+}
+
+fn read(page: &str) -> Result<String> {
+    let is_allowed = ALLOWED.get().is_none_or(|pages| pages.contains(&page));
+    ensure!(is_allowed, "this test reads {page}, so its needs must list that page in `.reading(…)`");
+    std::fs::read_to_string(workspace().join(page)).with_context(|| format!("read {page}"))
+}
+
 /// Returns all commands of a page that can be run.
 pub fn steps(page: &str) -> Result<Vec<Step>> {
-    let text = std::fs::read_to_string(workspace().join(page)).with_context(|| format!("read {page}"))?;
-    Ok(steps_in(&text).into_iter().filter(|step| step.is_run).collect())
+    Ok(steps_in(&read(page)?).into_iter().filter(|step| step.is_run).collect())
+}
+
+/// Returns the contents of a page's code blocks in YAML.
+pub fn yaml_blocks(page: &str) -> Result<Vec<String>> {
+    Ok(blocks_in(&read(page)?).filter_map(|block| block.strip_prefix("yaml")).map(str::to_owned).collect())
+}
+
+/// All that a test can learn about a page through [`steps`] and [`yaml_blocks`].
+pub fn without_prose(text: &str) -> impl Hash {
+    (steps_in(text), blocks_in(text).collect::<Vec<_>>())
+}
+
+/// The code blocks of a page, each beginning with its language.
+fn blocks_in(text: &str) -> impl Iterator<Item = &str> {
+    text.split("```").skip(1).step_by(2)
 }
 
 fn steps_in(text: &str) -> Vec<Step> {
@@ -108,7 +147,7 @@ mod tests {
 
     #[test]
     fn every_command_is_run_or_a_comment_says_why_not() {
-        let followed = [&[README, TUTORIAL, RELEASE, INSTALL, SECURITY, EXTERNAL_ISSUER][..], &INSTALLED].concat();
+        let followed = [&[TUTORIAL, EXTERNAL_ISSUER], WITH_COMMANDS].concat();
         for page in pages() {
             let text = std::fs::read_to_string(workspace().join(&page)).unwrap();
             for language in ["bash", "console", "shell"] {

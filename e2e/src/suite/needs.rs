@@ -12,7 +12,7 @@ macro_rules! tests {
     ($($needs:expr => [$($test:ident),+ $(,)?]),+ $(,)?) => {
         pub const TESTS: &[$crate::suite::needs::Test] = {
             #[allow(unused_imports, clippy::enum_glob_use, reason = "the words for needs, of which a file uses few")]
-            use $crate::suite::{needs::*, program::Program::*};
+            use $crate::suite::{needs::Subject::*, needs::*, program::Program::*};
             &[$($(Test { module: module_path!(), function: stringify!($test), needs: $needs, run: || $test().finish() },)+)+]
         };
     };
@@ -34,6 +34,60 @@ pub enum Suite {
     Release,
 }
 
+impl Suite {
+    /// The name of the suite in the files of its record, as in `last-compat.txt`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Test => "test",
+            Self::Compat => "compat",
+            Self::Release => "release",
+        }
+    }
+
+    /// The command that runs the suite.
+    pub fn command(self) -> &'static str {
+        match self {
+            Self::Test => "make test",
+            Self::Compat => "make test-compat",
+            Self::Release => "make release",
+        }
+    }
+}
+
+/// A program of this repository whose behaviour a test judges.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subject {
+    Operator,
+    Sentry,
+    Placement,
+    Injector,
+    Scheduler,
+    Plugin,
+}
+
+impl Subject {
+    pub const ALL: &[Self] =
+        &[Self::Operator, Self::Sentry, Self::Placement, Self::Injector, Self::Scheduler, Self::Plugin];
+
+    /// The folder of the program's package.
+    pub fn package(self) -> &'static str {
+        match self {
+            Self::Operator => "operator",
+            Self::Sentry => "sentry",
+            Self::Placement => "placement",
+            Self::Injector => "injector",
+            Self::Scheduler => "scheduler",
+            Self::Plugin => "cli",
+        }
+    }
+}
+
+/// All subjects but the plugin.
+pub const SERVICES: &[Subject] =
+    &[Subject::Operator, Subject::Sentry, Subject::Placement, Subject::Injector, Subject::Scheduler];
+/// The services to which a running sidecar connects.
+pub const SIDECARS_PEERS: &[Subject] = &[Subject::Operator, Subject::Sentry, Subject::Placement, Subject::Scheduler];
+
 impl Test {
     pub fn file(&self) -> &'static str {
         self.module.rsplit("::").next().unwrap_or(self.module)
@@ -41,14 +95,6 @@ impl Test {
 
     pub fn name(&self) -> String {
         format!("{}::{}", self.file(), self.function)
-    }
-
-    pub fn suite(&self) -> Suite {
-        match self.file().starts_with("compat_") {
-            _ if self.needs.is_released => Suite::Release,
-            true => Suite::Compat,
-            false => Suite::Test,
-        }
     }
 }
 
@@ -80,7 +126,6 @@ pub enum Bed {
 }
 
 #[derive(Debug, Clone, Copy)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a declaration of its own")]
 pub struct Needs {
     pub bed: Bed,
     pub programs: &'static [Program],
@@ -91,7 +136,10 @@ pub struct Needs {
     pub platform: Option<Platform>,
     pub is_timed: bool,
     pub spoils: bool,
-    pub is_released: bool,
+    pub suite: Suite,
+    pub subjects: &'static [Subject],
+    /// The pages of the manual whose code blocks the test may use.
+    pub pages: &'static [&'static str],
 }
 
 /// The test needs no cluster, and starts its own processes.
@@ -103,7 +151,9 @@ pub const PROCESSES: Needs = Needs {
     platform: None,
     is_timed: false,
     spoils: false,
-    is_released: false,
+    suite: Suite::Compat,
+    subjects: Subject::ALL,
+    pages: &[],
 };
 /// The control plane and the samples, beside other tests. The test changes neither.
 pub const OWN_NAMESPACE: Needs = Needs { bed: Bed::Namespace, ..PROCESSES };
@@ -151,7 +201,30 @@ impl Needs {
     /// The services must be compiled as for a release, which takes half an hour.
     #[must_use]
     pub const fn released(self) -> Self {
-        Self { is_released: true, ..self }
+        Self { suite: Suite::Release, ..self }
+    }
+
+    /// The test is quick and passes with debug builds, so `make test` runs it.
+    #[must_use]
+    pub const fn short(self) -> Self {
+        Self { suite: Suite::Test, ..self }
+    }
+
+    /// The test judges only these programs, so `RESUME=1` does not repeat it after a change of another one.
+    #[must_use]
+    pub const fn about(self, subjects: &'static [Subject]) -> Self {
+        Self { subjects, ..self }
+    }
+
+    /// The test uses commands or manifests from these pages. Reading any other page fails.
+    #[must_use]
+    pub const fn reading(self, pages: &'static [&'static str]) -> Self {
+        Self { pages, ..self }
+    }
+
+    /// Whether the test runs beside others in the same cluster.
+    pub(super) fn shares_cluster(&self) -> bool {
+        self.bed == Bed::Namespace && !self.is_timed
     }
 
     /// Equal for tests that can use the same Helm release.

@@ -5,8 +5,9 @@ use std::str::FromStr;
 use clap::Args;
 use cluster::options::Up;
 
+use super::inputs::Relevance;
 use super::needs::Suite;
-use super::record::Earlier;
+use super::results::Earlier;
 
 #[derive(Debug, Clone, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -30,9 +31,15 @@ pub struct Options {
     /// Run the tests in a random order, which this number determines.
     #[arg(long, value_name = "SEED")]
     pub shuffle: Option<u64>,
-    /// Leave out the tests that have already passed on the same code.
+    /// Leave out the tests that have already passed with the same inputs.
     #[arg(long)]
     pub resume: bool,
+    /// When resuming, also repeat a test after a change of a program that is not its subject.
+    #[arg(long, requires = "resume")]
+    pub strict: bool,
+    /// Only list the tests that resuming would run, with the reasons and the expected time.
+    #[arg(long)]
+    pub list_affected: bool,
     /// Divide the stages into N parts, and run part K.
     #[arg(long, value_name = "K/N")]
     pub shard: Option<Shard>,
@@ -65,10 +72,15 @@ impl Options {
     /// A call that runs only some tests adds to the record.
     pub(super) fn earlier_results(&self) -> Earlier {
         match self.shard.is_none() && self.only.is_empty() && self.skip.is_empty() {
-            _ if self.resume => Earlier::Resume,
+            _ if self.resume => Earlier::Resume(self.threshold()),
             true => Earlier::Forget,
             false => Earlier::Keep,
         }
+    }
+
+    /// The least relevant change for which a resumed call repeats a test.
+    pub(super) fn threshold(&self) -> Relevance {
+        if self.strict { Relevance::Indirect } else { Relevance::Input }
     }
 
     /// The unit tests belong to the first shard.

@@ -33,7 +33,7 @@ pub fn select(all: &[Test], options: &Options) -> Result<Vec<Test>> {
         ensure!(all.iter().any(|test| names(only, test)), "ONLY: no test is {only:?}; the files are {files}");
     }
     let is_wanted = |test: &&Test| match &options.only[..] {
-        [] => test.suite() == options.suite(),
+        [] => test.needs.suite == options.suite(),
         only => only.iter().any(|only| names(only, test)),
     };
     let is_kept = |test: &&Test| !options.skip.iter().any(|text| test.name().contains(text));
@@ -63,7 +63,7 @@ pub fn arrange(mut tests: Vec<Test>, shuffle: Option<u64>) -> Plan {
     }
     let (background, others): (Vec<_>, Vec<_>) =
         tests.into_iter().partition(|test| test.needs.bed == Bed::Processes && !test.needs.is_timed);
-    let shares = |test: &Test| test.needs.bed == Bed::Namespace && !test.needs.is_timed;
+    let shares = |test: &Test| test.needs.shares_cluster();
     let place = |test: &Test| (test.needs.platform, test.needs.release());
     let stages = others.chunk_by(|one, next| shares(one) && shares(next) && place(one) == place(next));
     let mut stages = stages.map(<[Test]>::to_vec).peekable();
@@ -90,9 +90,12 @@ mod tests {
 
     #[test]
     fn a_file_or_the_start_of_a_name_selects_tests_and_a_typo_is_an_error() {
-        let all =
-            [("suite::quick", "a"), ("suite::compat_x", "b"), ("suite::compat_x", "c"), ("suite::compat_xy", "d")]
-                .map(|(module, function)| test(module, function, PROCESSES));
+        let all = [
+            test("suite::quick", "a", PROCESSES.short()),
+            test("suite::compat_x", "b", PROCESSES),
+            test("suite::compat_x", "c", PROCESSES),
+            test("suite::compat_xy", "d", PROCESSES),
+        ];
         let selected = |only: &[&str]| {
             let only = only.iter().map(ToString::to_string).collect();
             select(&all, &Options { compat: true, only, ..Options::default() }).map(|tests| functions(&tests))
@@ -112,7 +115,7 @@ mod tests {
             ("d", WHOLE_CONTROL_PLANE),
             ("e", PROCESSES.timed()),
         ];
-        let all = all.map(|(function, needs)| test("file", function, needs));
+        let all = all.map(|(function, needs)| test("file", function, needs.short()));
         let shard = |text: &str| {
             let options = Options { shard: Some(text.parse().ok()?), shuffle: Some(7), ..Options::default() };
             select(&all, &options).ok().map(|tests| functions(&tests))

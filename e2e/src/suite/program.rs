@@ -134,6 +134,11 @@ impl Program {
         }
     }
 
+    /// Whether this stands for test programs of other packages.
+    pub(super) fn has_tests(self) -> bool {
+        matches!(self, Self::IgnoredTests | Self::Simulations)
+    }
+
     /// The file that tells the process of a test where cargo has put the test programs.
     fn list(self) -> Result<PathBuf> {
         Ok(ours::programs()?.join(format!("{self:?}.json")))
@@ -142,7 +147,7 @@ impl Program {
     /// Returns one of [`Self::IgnoredTests`] or [`Self::Simulations`].
     pub fn test_program(self, package: &str, target: &str) -> Result<TestProgram> {
         let all: Vec<TestProgram> = serde_json::from_slice(&fs::read(self.list()?)?)?;
-        let found = all.into_iter().find(|program| program.package.as_os_str() == package && program.target == target);
+        let found = all.into_iter().find(|program| program.package == package && program.target == target);
         found.with_context(|| format!("{package} has no test program {target}"))
     }
 }

@@ -13,7 +13,7 @@ use cluster::{Cluster, cleanup, evidence, reset, up};
 use programs::progress::{say, step};
 
 use super::needs::{Bed, Needs, Outcome, Test};
-use crate::compat::{control_plane_is_rolled_out, values_file};
+use crate::compat::{control_plane_is_rolled_out, pages, values_file};
 use quickstart::applications::deploy_applications;
 
 pub struct TestBed<'a> {
@@ -96,6 +96,7 @@ fn revisions(cluster: &Cluster) -> Result<String> {
 
 /// Runs a test in this process. What it does in its own namespace must not end a service.
 pub fn run_in_it(test: &Test) -> Result<()> {
+    pages::allow_only(test.needs.pages);
     if test.needs.bed != Bed::Namespace {
         return (test.run)();
     }

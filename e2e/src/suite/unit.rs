@@ -1,10 +1,11 @@
 //! The test programs of all crates. Cargo would run one at a time, although most of them wait for timeouts.
 
 use std::cmp::Reverse;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use programs::cache::Cache;
 use programs::ours::{cargo, workspace};
 use programs::progress::in_turns;
@@ -12,8 +13,12 @@ use release::compile::run;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::affected::Candidate;
 use super::child;
-use super::record::{Earlier, RunRecord};
+use super::inputs::{Inputs, Sources};
+use super::packages::{Packages, Target, folder_of};
+use super::record::RunRecord;
+use super::results::{Code, Earlier};
 
 const AT_ONCE: usize = 3;
 const EXAMPLES: &str = "unit::examples_in_comments";
@@ -22,8 +27,8 @@ pub(super) const PROGRAM: &str = "suite";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct TestProgram {
-    /// Relative to the repository.
-    pub package: PathBuf,
+    /// The folder of the package, relative to the repository.
+    pub package: String,
     pub target: String,
     pub path: PathBuf,
 }
@@ -31,16 +36,15 @@ pub struct TestProgram {
 impl TestProgram {
     fn in_message(line: &str) -> Option<Self> {
         let message = serde_json::from_str::<Value>(line).ok().filter(|message| message["profile"]["test"] == true)?;
-        let (manifest, target) = (PathBuf::from(message["manifest_path"].as_str()?), &message["target"]);
         Some(Self {
-            package: manifest.parent()?.strip_prefix(workspace()).ok()?.into(),
-            target: if target["kind"][0] == "lib" { "lib" } else { target["name"].as_str()? }.into(),
+            package: folder_of(Path::new(message["manifest_path"].as_str()?))?.into(),
+            target: Target::deserialize(&message["target"]).ok()?.label().into(),
             path: message["executable"].as_str()?.into(),
         })
     }
 
     fn name(&self) -> String {
-        format!("unit::{}::{}", self.package.display(), self.target)
+        name_of(&self.package, &self.target)
     }
 
     pub fn command(&self) -> Command {
@@ -75,23 +79,43 @@ fn build_with(test: &mut Command, doing: &str) -> Result<Vec<TestProgram>> {
     Ok(run(test, doing)?.lines().filter_map(TestProgram::in_message).collect())
 }
 
-/// `e2e unit`. Returns whether all passed.
-pub fn run_alone() -> Result<bool> {
-    let record = RunRecord::begin("unit", None, Earlier::Forget, &Cache::of_user()?)?;
-    run_all(&record).map(|()| record.end())
+fn name_of(package: &str, target: &str) -> String {
+    format!("unit::{package}::{target}")
 }
 
-pub(super) fn run_all(record: &RunRecord) -> Result<()> {
+/// The package and the name of each test program that counts as a unit test.
+fn listed(packages: &Packages) -> impl Iterator<Item = (&str, String)> {
+    let programs = packages.test_programs().filter(|(_, target)| *target != PROGRAM);
+    programs.map(|(package, target)| (package, name_of(package, target)))
+}
+
+pub(super) fn candidates(packages: &Packages) -> Vec<Candidate> {
+    let programs = listed(packages).map(|(_, name)| Candidate { name, at_once: AT_ONCE });
+    programs.chain([Candidate { name: EXAMPLES.into(), at_once: 1 }]).collect()
+}
+
+pub(super) fn inputs(sources: &Sources) -> BTreeMap<String, Inputs> {
+    let programs = listed(&sources.packages).map(|(package, name)| (name, sources.of_unit_tests(package)));
+    programs.chain([(EXAMPLES.into(), sources.of_examples())]).collect()
+}
+
+/// `e2e unit`. Returns whether all passed.
+pub fn run_alone() -> Result<bool> {
+    let mut record = RunRecord::begin("unit", &Code::default(), Earlier::Forget, &Cache::of_user()?)?;
+    let due = record.select(&candidates(&Packages::of_workspace()?))?;
+    run_all(due, &record).map(|()| record.end())
+}
+
+/// Builds and runs the unit tests with these names.
+pub(super) fn run_all(mut due: BTreeSet<String>, record: &RunRecord) -> Result<()> {
     let mut programs = build(&[])?;
-    programs.retain(|program| program.target != PROGRAM);
-    anyhow::ensure!(!programs.is_empty(), "cargo has named no test program in {}", workspace().display());
+    programs.retain(|program| due.remove(&program.name()));
     // Those of the services take minutes. The short ones fill the gaps at the end.
     programs.sort_by_key(|it| (it.target == "lib" || it.package.starts_with("crates"), Reverse(it.name())));
-    record.expect(programs.iter().map(TestProgram::name).chain([EXAMPLES.into()]))?;
-    for name in record.select(vec![EXAMPLES], ToString::to_string)? {
-        child::run(name, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
+    if due.remove(EXAMPLES) {
+        child::run(EXAMPLES, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
     }
-    let programs = record.select(programs, TestProgram::name)?;
+    ensure!(due.is_empty(), "cargo has not built {due:?}");
     let run = |program: &TestProgram| {
         // A plain `cargo test` ignores those of its tests that install programs.
         let ignored = (program.target == "analyze").then_some("--include-ignored");

@@ -11,7 +11,7 @@ use e2e::traffic::timeline::{ACTOR, Call, Event, Tally, Timeline};
 use programs::upstream::V1_17;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed() => [
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().about(&[Placement]) => [
         no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturbed,
     ],
 }

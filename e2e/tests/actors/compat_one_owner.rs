@@ -24,8 +24,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 e2e::tests! {
-    NEW_INSTALLATION.values(with_the_lease).with(&[Daprd, PlacementHost]).timed() => [one_owner],
-    NEW_INSTALLATION.values(with_the_lease).with(&[HangingSidecar]).timed() => [
+    NEW_INSTALLATION.values(with_the_lease).with(&[Daprd, PlacementHost]).timed().about(&[Operator, Placement]) => [
+        one_owner,
+    ],
+    NEW_INSTALLATION.values(with_the_lease).with(&[HangingSidecar]).timed().about(&[Operator, Placement]) => [
         a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted,
     ],
 }

@@ -24,7 +24,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars, PlacementHost]).timed() => [
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars, PlacementHost]).timed().about(&[Placement, Scheduler]) => [
         actors_keep_a_single_owner_while_the_scheduler_places_them_and_its_replicas_are_killed,
     ],
 }

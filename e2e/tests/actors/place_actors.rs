@@ -11,7 +11,7 @@ use kube::api::{Api, DeleteParams};
 use quickstart::applications::{NAMESPACE, port_of, wait_until_ready};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE => [actors_of_a_deleted_host_move_with_their_state],
+    WHOLE_CONTROL_PLANE.short() => [actors_of_a_deleted_host_move_with_their_state],
 }
 
 /// Sidecars drain for up to 5 s, and the host's stream must end before its actors move.

@@ -30,7 +30,8 @@ use crate::plugin::compat_check::{item, json};
 use crate::plugin::compat_restart::{restart, workload};
 
 e2e::tests! {
-    NEW_INSTALLATION.chart_defaults().values(hardened).with(&[PolicyController]).timed() => [
+    NEW_INSTALLATION.chart_defaults().values(hardened).with(&[PolicyController]).timed()
+        .about(&[Operator, Sentry, Plugin]).reading(&[EXTERNAL_ISSUER]) => [
         no_call_fails_on_a_certificate_while_all_applications_move_to_openbao,
     ],
 }

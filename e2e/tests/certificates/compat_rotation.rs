@@ -31,7 +31,7 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, sleep, sleep_until};
 
 e2e::tests! {
-    NEW_INSTALLATION.values(short_lifetimes).with(&[AllSidecars, Upstream118]).timed() => [
+    NEW_INSTALLATION.values(short_lifetimes).with(&[AllSidecars, Upstream118]).timed().about(&[Sentry]) => [
         no_call_fails_and_no_pod_restarts_during_a_root_rotation,
     ],
 }

@@ -16,7 +16,7 @@ use serde_json::json;
 use time::OffsetDateTime;
 
 e2e::tests! {
-    EMPTY_CLUSTER.timed() => [signed_workflows_outlive_an_automatic_rotation_and_the_old_root],
+    EMPTY_CLUSTER.timed().about(&[Sentry]) => [signed_workflows_outlive_an_automatic_rotation_and_the_old_root],
 }
 
 /// The installation and the start of the workflows take the first half, and the rotation the second.

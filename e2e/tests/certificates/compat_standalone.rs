@@ -23,7 +23,9 @@ use programs::upstream::{Part, Release, V1_18_3};
 use testkit::free_port;
 
 e2e::tests! {
-    PROCESSES.with(&[Daprd, AllSidecars, Upstream118]) => [no_call_fails_during_a_root_rotation_in_standalone_mode],
+    PROCESSES.with(&[Daprd, AllSidecars, Upstream118]).about(&[Sentry]) => [
+        no_call_fails_during_a_root_rotation_in_standalone_mode,
+    ],
 }
 
 const READY: Duration = Duration::from_mins(1);

@@ -21,7 +21,7 @@ use serde::Deserialize;
 use tokio::task::JoinSet;
 
 e2e::tests! {
-    PROCESSES.with(&[Daprd]) => [a_peer_of_daprd_gets_a_jwt_svid_for_its_own_audience_only],
+    PROCESSES.with(&[Daprd]).short() => [a_peer_of_daprd_gets_a_jwt_svid_for_its_own_audience_only],
 }
 
 const READY: Duration = Duration::from_mins(1);

@@ -12,11 +12,11 @@ use programs::ours::chart_folder;
 use quickstart::applications::{APPLICATIONS, NAMESPACE};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.short() => [
         secret_config_map_and_sidecars_have_the_same_anchors,
         upgrades_that_would_disconnect_sidecars_are_refused,
     ],
-    WHOLE_CONTROL_PLANE => [sentry_counts_the_certificate_of_a_new_pod_and_refuses_it_nothing],
+    WHOLE_CONTROL_PLANE.short() => [sentry_counts_the_certificate_of_a_new_pod_and_refuses_it_nothing],
 }
 
 async fn secret_config_map_and_sidecars_have_the_same_anchors() -> Result<()> {

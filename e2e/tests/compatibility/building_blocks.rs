@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use cluster::Cluster;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE => [every_building_block_works],
+    WHOLE_CONTROL_PLANE.short() => [every_building_block_works],
 }
 
 fn every_building_block_works() -> Result<()> {

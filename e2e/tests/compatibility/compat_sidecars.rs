@@ -10,8 +10,10 @@ use quickstart::test_sidecar;
 use serde_json::json;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars]) => [every_building_block_works_with_older_sidecars],
-    OWN_NAMESPACE.with(&[AllSidecars]) => [every_sidecar_starts_with_headers_and_a_time_limit_for_traces],
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).about(SERVICES) => [every_building_block_works_with_older_sidecars],
+    OWN_NAMESPACE.with(&[AllSidecars]).about(SERVICES) => [
+        every_sidecar_starts_with_headers_and_a_time_limit_for_traces,
+    ],
 }
 
 async fn works_with(access: &Access, image: &str) -> Result<()> {

@@ -17,10 +17,8 @@ use programs::progress::{in_turns, say};
 use programs::upstream::{Part, Release, V1_18_POLICY, V1_18_SQLITE, V1_19};
 
 e2e::tests! {
-    PROCESSES.with(&[UpstreamsCases]) => [
-        upstreams_cases_pass_except_for_the_listed_differences,
-        the_programs_around_upstreams_packages_pass_go_vet,
-    ],
+    PROCESSES.with(&[UpstreamsCases]).about(SERVICES) => [upstreams_cases_pass_except_for_the_listed_differences],
+    PROCESSES.with(&[UpstreamsCases]).about(&[Operator]) => [the_programs_around_upstreams_packages_pass_go_vet],
 }
 
 const DIFFERENCES: &str = "docs/compatibility/upstream-tests.md";

@@ -14,7 +14,9 @@ use quickstart::applications::{APPLICATIONS, NAMESPACE};
 use serde_json::Value;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed() => [no_call_fails_while_each_control_plane_pod_is_deleted_in_turn],
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().about(SIDECARS_PEERS) => [
+        no_call_fails_while_each_control_plane_pod_is_deleted_in_turn,
+    ],
 }
 
 /// Checks that every sidecar is connected to placement.

@@ -10,6 +10,9 @@ use cluster::nodes::{ALL, CONTROL_PLANE};
 use cluster::pods::restarts;
 use cluster::wait_for;
 use e2e::compat;
+use e2e::compat::pages::{PRODUCTION, yaml_blocks};
+use e2e::suite::needs::{Needs, WHOLE_CONTROL_PLANE};
+use e2e::suite::program::Program;
 use e2e::traffic::Traffic;
 use e2e::trial::{App, Trial, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
@@ -21,11 +24,16 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.values(production).with(&[AllSidecars]).timed() => [
-        operator, sentry, injector, placement, way_to_placement, scheduler, api_server,
-    ],
+    IN_PRODUCTION.about(&[Operator]) => [operator],
+    IN_PRODUCTION.about(&[Sentry]) => [sentry],
+    IN_PRODUCTION.about(&[Operator, Injector]) => [injector],
+    IN_PRODUCTION.about(&[Operator, Placement]) => [placement, way_to_placement],
+    IN_PRODUCTION.about(&[Scheduler]) => [scheduler],
+    IN_PRODUCTION.about(SIDECARS_PEERS) => [api_server],
 }
 
+const IN_PRODUCTION: Needs =
+    WHOLE_CONTROL_PLANE.values(production).reading(&[PRODUCTION]).with(&[Program::AllSidecars]).timed();
 const OUTAGE: Duration = Duration::from_mins(3);
 const RECOVERY: Duration = Duration::from_mins(1);
 /// Outside of this code: daprd stays on its dead connection until TCP repeats a packet, after up to 120 s.
@@ -33,9 +41,8 @@ const RETRANSMISSION: Duration = Duration::from_secs(120 + 10);
 const TIMEOUT: Duration = Duration::from_mins(3);
 
 fn production() -> Value {
-    let page = std::fs::read_to_string(programs::ours::workspace().join("docs/production.md")).expect("the manual");
-    let block = page.split("```").find_map(|block| block.strip_prefix("yaml")).expect("it has the values");
-    serde_yaml::from_str(block).expect("they are YAML")
+    let blocks = yaml_blocks(PRODUCTION).expect("the manual");
+    serde_yaml::from_str(blocks.first().expect("it has the values")).expect("they are YAML")
 }
 
 async fn app_pods(trial: &Trial) -> Result<Vec<Pod>> {

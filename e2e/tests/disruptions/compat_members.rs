@@ -10,7 +10,9 @@ use e2e::trial::with_namespace;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.timed().spoiling() => [no_call_fails_and_no_job_is_lost_while_replicas_are_added_and_removed],
+    WHOLE_CONTROL_PLANE.timed().spoiling().about(&[Placement, Scheduler]) => [
+        no_call_fails_and_no_job_is_lost_while_replicas_are_added_and_removed,
+    ],
 }
 
 /// Helm values, which are added to the acceptance values, and the number of replicas that placement then has.

@@ -23,13 +23,13 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 e2e::tests! {
-    NEW_INSTALLATION.chart_defaults().with(&[AllSidecars]).timed() => [
+    NEW_INSTALLATION.chart_defaults().with(&[AllSidecars]).timed().about(SIDECARS_PEERS) => [
         workers_are_drained_cut_off_and_stopped_with_default_values,
     ],
-    NEW_INSTALLATION.values(short_keepalives).with(&[AllSidecars]).timed() => [
+    NEW_INSTALLATION.values(short_keepalives).with(&[AllSidecars]).timed().about(SIDECARS_PEERS) => [
         a_worker_is_drained_and_one_is_stopped_with_ha_and_short_keepalives,
     ],
-    WHOLE_CONTROL_PLANE.timed().spoiling() => [all_nodes_restart],
+    WHOLE_CONTROL_PLANE.timed().spoiling().about(SIDECARS_PEERS) => [all_nodes_restart],
 }
 
 const TIMEOUT: Duration = Duration::from_mins(5);

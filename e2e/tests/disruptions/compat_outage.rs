@@ -28,7 +28,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.with(&[Daprd]).timed() => [no_sidecar_exits_while_the_api_server_is_away_for_ten_seconds],
+    WHOLE_CONTROL_PLANE.with(&[Daprd]).timed().about(&[Operator, Sentry]) => [
+        no_sidecar_exits_while_the_api_server_is_away_for_ten_seconds,
+    ],
 }
 
 const NAMESPACE: &str = "outage";

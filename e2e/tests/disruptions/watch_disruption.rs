@@ -6,7 +6,7 @@ use e2e::traffic::Traffic;
 use e2e::trial::with_namespace;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.timed() => [no_call_fails_while_a_pod_of_each_service_is_replaced],
+    WHOLE_CONTROL_PLANE.timed().short() => [no_call_fails_while_a_pod_of_each_service_is_replaced],
 }
 
 async fn no_call_fails_while_a_pod_of_each_service_is_replaced() -> Result<()> {

@@ -13,7 +13,7 @@ use programs::command::output;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.short() => [
         the_administrator_is_that_of_kubeadm,
         the_cluster_is_not_reached_through_a_proxy,
         names_of_the_cluster_are_cached_for_30_seconds,

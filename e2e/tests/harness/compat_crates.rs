@@ -3,23 +3,28 @@
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
+use e2e::compat::pages::EXTERNAL_ISSUER;
 use e2e::suite::program::Program;
 use e2e::suite::unit::TestProgram;
 use programs::command::output;
 
 e2e::tests! {
-    PROCESSES.with(&[IgnoredTests]) => [
-        the_pages_of_the_plugin_work_in_a_browser,
+    PROCESSES.with(&[IgnoredTests]).about(&[Plugin]) => [the_pages_of_the_plugin_work_in_a_browser],
+    PROCESSES.with(&[IgnoredTests]).about(&[Operator]) => [
         upstreams_evaluators_agree_with_the_policies_that_the_operator_sends,
     ],
-    PROCESSES.with(&[IgnoredTests, ExternalAuthorities, AllSidecars]) => [sentry_gets_issuers_from_real_authorities],
+    PROCESSES.with(&[IgnoredTests, ExternalAuthorities, AllSidecars]).about(&[Sentry]).reading(&[EXTERNAL_ISSUER]) => [
+        sentry_gets_issuers_from_real_authorities,
+    ],
     // These leave no processor to other tests.
-    PROCESSES.with(&[IgnoredTests]).timed() => [the_costly_properties_hold_in_all_cases],
-    PROCESSES.with(&[Simulations]).timed() => [
+    PROCESSES.with(&[IgnoredTests]).timed().about(&[Sentry, Placement, Injector, Scheduler]) => [
+        the_costly_properties_hold_in_all_cases,
+    ],
+    PROCESSES.with(&[Simulations]).timed().about(&[Placement]) => [
         the_simulation_of_placement_plays_all_seeds,
-        the_simulation_of_the_scheduler_plays_all_seeds,
         placement_bears_the_whole_floods_of_a_namespace,
     ],
+    PROCESSES.with(&[Simulations]).timed().about(&[Scheduler]) => [the_simulation_of_the_scheduler_plays_all_seeds],
 }
 
 fn pass(package: &str, target: &str, module: &str) -> Result<()> {

@@ -19,8 +19,8 @@ use programs::upstream::{Part, V1_18};
 use serde_json::json;
 
 e2e::tests! {
-    OWN_NAMESPACE.with(&[Crane]) => [a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled],
-    PROCESSES.with(&[Crane]) => [
+    OWN_NAMESPACE.with(&[Crane]).short() => [a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled],
+    PROCESSES.with(&[Crane]).short() => [
         a_program_of_upstream_comes_from_its_image,
         a_silent_registry_is_waited_for_once_and_for_seconds,
     ],

@@ -15,7 +15,9 @@ use kube::api::{Api, ListParams};
 use quickstart::applications::wait_until_ready;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE => [no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away],
+    WHOLE_CONTROL_PLANE.about(&[Operator, Injector]) => [
+        no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away,
+    ],
 }
 
 const TIMEOUT: Duration = Duration::from_mins(3);

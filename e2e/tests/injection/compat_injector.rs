@@ -15,7 +15,7 @@ use quickstart::applications::probe_pod;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.values(values) => [values_for_sidecars_take_effect_in_real_pods],
+    WHOLE_CONTROL_PLANE.values(values).about(&[Injector]) => [values_for_sidecars_take_effect_in_real_pods],
 }
 
 const INJECTOR: &str = "app=dapr-sidecar-injector";

@@ -28,7 +28,9 @@ use tokio::time::{Instant, interval, interval_at};
 use tokio_stream::wrappers::IntervalStream;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.timed() => [every_pod_gets_its_sidecar_after_a_pause_and_while_the_injector_is_rolled_out],
+    WHOLE_CONTROL_PLANE.timed().about(&[Injector]) => [
+        every_pod_gets_its_sidecar_after_a_pause_and_while_the_injector_is_rolled_out,
+    ],
 }
 
 /// Connections that are idle between two calls. The API server caches the clients of 200 webhooks.

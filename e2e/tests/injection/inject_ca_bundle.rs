@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use cluster::{Cluster, wait_for};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE => [a_removed_ca_bundle_is_written_back],
+    WHOLE_CONTROL_PLANE.short() => [a_removed_ca_bundle_is_written_back],
 }
 
 const NAME: &str = "dapr-sidecar-injector";

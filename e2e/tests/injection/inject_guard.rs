@@ -5,7 +5,7 @@ use e2e::compat::{INJECTOR, replicas, scale};
 use e2e::trial::{App, with_namespace};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE => [pods_wait_for_the_injector_instead_of_starting_without_a_sidecar],
+    WHOLE_CONTROL_PLANE.short() => [pods_wait_for_the_injector_instead_of_starting_without_a_sidecar],
 }
 
 async fn pods_wait_for_the_injector_instead_of_starting_without_a_sidecar() -> Result<()> {

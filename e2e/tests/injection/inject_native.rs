@@ -12,7 +12,7 @@ use kube::api::Api;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [a_native_sidecar_serves_whoever_starts_after_it_and_lets_a_job_end],
+    OWN_NAMESPACE.short() => [a_native_sidecar_serves_whoever_starts_after_it_and_lets_a_job_end],
 }
 
 const ENDS: Duration = Duration::from_mins(2);

@@ -13,7 +13,7 @@ use quickstart::applications::{NAMESPACE, create_in_dry_run, created, probe_pod}
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.short() => [
         a_pod_without_the_annotation_is_untouched,
         an_annotated_pod_of_a_listed_requester_gets_its_sidecar,
         a_pod_of_an_unlisted_requester_is_admitted_bare_and_the_caller_is_told_why,

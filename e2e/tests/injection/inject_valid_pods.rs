@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.short() => [
         each_golden_pod_with_its_sidecar_is_valid,
         a_pod_for_windows_is_valid_with_its_sidecar,
         an_app_id_that_is_no_valid_label_is_refused_with_the_reason,

@@ -9,8 +9,10 @@ use cluster::control_plane::helm::RELEASE;
 use cluster::control_plane::{NAMESPACE as SYSTEM, SERVICES};
 use cluster::mode::{Cni, IpFamily, Platform};
 use cluster::{Cluster, nodes, wait_for};
+use e2e::compat::pages::SECURITY;
 use e2e::compat::replicas::fault_of_replacing;
 use e2e::compat::{change_values, control_plane_is_rolled_out, restart, restart_applications};
+use e2e::suite::needs::{Needs, WHOLE_CONTROL_PLANE};
 use e2e::traffic::Traffic;
 use e2e::trial::{App, Trial, with_namespace};
 use programs::command::{output, output_with_input};
@@ -26,14 +28,13 @@ use crate::installation::compat_hardened::{isolate_the_samples, reaches};
 const PLATFORM: Platform = Platform { ip_family: IpFamily::Ipv4, cni: Cni::Cilium, oldest_kubernetes: true };
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.on(PLATFORM).values(values).timed() => [
-        the_oldest_api_server_accepts_what_the_tests_of_the_chart_render,
-        building_blocks_and_rollouts_work_under_default_deny,
-        webhooks_on_another_node_need_ciliums_identities,
-        a_backend_without_pods_is_called_unreachable,
-    ],
+    WITH_CILIUM.about(&[]) => [the_oldest_api_server_accepts_what_the_tests_of_the_chart_render],
+    WITH_CILIUM.about(SIDECARS_PEERS).reading(&[SECURITY]) => [building_blocks_and_rollouts_work_under_default_deny],
+    WITH_CILIUM.about(&[Operator, Injector]) => [webhooks_on_another_node_need_ciliums_identities],
+    WITH_CILIUM.about(&[Plugin]) => [a_backend_without_pods_is_called_unreachable],
 }
 
+const WITH_CILIUM: Needs = WHOLE_CONTROL_PLANE.on(PLATFORM).values(values).timed();
 const TRIAL: &str = "cilium";
 const TIMEOUT: Duration = Duration::from_mins(2);
 

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use cluster::access::Access;
 use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::Bundle;
-use e2e::compat::pages::{INSTALL, INSTALLED, README, RELEASE, SECURITY, steps};
+use e2e::compat::pages::{INSTALL, INSTALLED, README, RELEASE, SECURITY, WITH_COMMANDS, steps};
 use e2e::compat::terminal::{Terminal, remove_control_plane};
 use e2e::trial::objects::component;
 use e2e::trial::{Trial, with_namespace};
@@ -16,7 +16,9 @@ use quickstart::applications::create_probe_pod;
 use serde_json::json;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[ShellTools]) => [documented_commands_print_what_the_documentation_shows],
+    EMPTY_CLUSTER.with(&[ShellTools]).reading(WITH_COMMANDS) => [
+        documented_commands_print_what_the_documentation_shows,
+    ],
 }
 
 /// The user's files in the documentation.

@@ -8,20 +8,20 @@ use anyhow::{Context, Result, ensure};
 use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, WAIT, chart};
 use cluster::options::Up;
 use cluster::{Cluster, control_plane, nodes};
-use e2e::compat::pages::SECURITY;
+use e2e::compat::pages::{SECURITY, yaml_blocks};
 use e2e::compat::replicas::{PLACEMENT, SCHEDULER};
 use e2e::compat::{SENTRY, control_plane_is_rolled_out, restart, restart_applications, values_file};
 use e2e::trial::objects::{shared_secret, store_with_prefix_from_secret};
 use e2e::trial::script::script;
 use e2e::trial::{App, Trial, with_namespace};
 use programs::command::output;
-use programs::ours::{chart_folder, workspace};
+use programs::ours::chart_folder;
 use quickstart::applications::{NAMESPACE, deploy_applications};
 use quickstart::test_blocks;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[PolicyController]) => [
+    EMPTY_CLUSTER.with(&[PolicyController]).about(SERVICES).reading(&[SECURITY]) => [
         both_profiles_work_where_the_level_restricted_is_enforced,
     ],
 }
@@ -111,10 +111,9 @@ pub async fn reaches(trial: &Trial, name: &str, open: &str) -> Result<()> {
 
 /// Leaves the samples only what the manual's policy allows, their backends, and the calls of the tests.
 pub fn isolate_the_samples(cluster: &Cluster) -> Result<()> {
-    let page = std::fs::read_to_string(workspace().join(SECURITY))?;
-    let mut blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let mut blocks = yaml_blocks(SECURITY)?.into_iter();
     let documented = blocks.find(|block| block.contains("kind: NetworkPolicy")).context("the manual has no policy")?;
-    let mut documented: Value = serde_yaml::from_str(documented)?;
+    let mut documented: Value = serde_yaml::from_str(&documented)?;
     documented["metadata"]["namespace"] = NAMESPACE.into();
     let of_backends =
         json!({ "key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": [NAMESPACE, SYSTEM] });

@@ -7,8 +7,12 @@ use cluster::mode::{IpFamily, Platform};
 use quickstart::test_blocks;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.on(Platform::with(IpFamily::Ipv6)) => [every_building_block_works_with_ipv6],
-    WHOLE_CONTROL_PLANE.on(Platform::with(IpFamily::Dual)) => [every_building_block_works_with_both_families],
+    WHOLE_CONTROL_PLANE.on(Platform::with(IpFamily::Ipv6)).about(SIDECARS_PEERS) => [
+        every_building_block_works_with_ipv6,
+    ],
+    WHOLE_CONTROL_PLANE.on(Platform::with(IpFamily::Dual)).about(SIDECARS_PEERS) => [
+        every_building_block_works_with_both_families,
+    ],
 }
 
 /// `is_ipv6`: for each address of a pod.

@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use testkit::process::Process;
 
 e2e::tests! {
-    NEW_INSTALLATION.with(&[PrometheusServer]) => [
+    NEW_INSTALLATION.with(&[PrometheusServer]).about(SERVICES) => [
         dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar,
     ],
 }

@@ -19,10 +19,12 @@ use quickstart::test_blocks;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    NEW_INSTALLATION.chart_defaults().values(|| mtls(false)) => [
+    NEW_INSTALLATION.chart_defaults().values(|| mtls(false)).about(SERVICES) => [
         every_building_block_works_without_mtls_between_sidecars,
     ],
-    EMPTY_CLUSTER.with(&[ExternalEtcd, Upstream119]) => [upstreams_scheduler_uses_an_external_etcd_with_a_password],
+    EMPTY_CLUSTER.with(&[ExternalEtcd, Upstream119]).about(&[Sentry]) => [
+        upstreams_scheduler_uses_an_external_etcd_with_a_password,
+    ],
 }
 
 const ETCD_IMAGE: &str = "localhost/dapr/etcd:test";

@@ -14,7 +14,7 @@ use cluster::processes::{Processes, Program, StopOnDrop};
 use cluster::state::State;
 use cluster::{Cluster, http};
 use e2e::compat::bundle::Bundle;
-use e2e::compat::pages::README;
+use e2e::compat::pages::{README, TUTORIAL};
 use e2e::compat::terminal::Terminal;
 use e2e::compat::{change_control_plane, control_plane_is_rolled_out, values_file};
 use e2e::traffic::jobs::JobApp;
@@ -36,11 +36,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[Former(former::FIRST), Helm4]) => [
+    EMPTY_CLUSTER.with(&[Former(former::FIRST), Helm4]).reading(&[README, TUTORIAL]) => [
         the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
     ],
-    EMPTY_CLUSTER => [the_static_manifest_installs_the_control_plane],
-    EMPTY_CLUSTER.with(&[Crane, Cosign, Helm4]) => [a_published_release_is_signed_and_runs_from_its_registry],
+    EMPTY_CLUSTER.about(&[Plugin]).reading(&[README]) => [the_static_manifest_installs_the_control_plane],
+    EMPTY_CLUSTER.with(&[Crane, Cosign, Helm4]).about(&[]) => [
+        a_published_release_is_signed_and_runs_from_its_registry,
+    ],
     EMPTY_CLUSTER.with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
     WHOLE_CONTROL_PLANE.with(&[OtherArchitecture]) => [the_commands_of_the_other_architecture_work_under_qemu],
     PROCESSES.with(&[OtherArchitecture]) => [the_services_of_the_other_architecture_work_under_qemu],

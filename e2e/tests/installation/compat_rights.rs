@@ -18,7 +18,7 @@ use serde_json::Value;
 use serde_json::json;
 
 e2e::tests! {
-    NEW_INSTALLATION.chart_defaults() => [every_right_is_used],
+    NEW_INSTALLATION.chart_defaults().about(SERVICES) => [every_right_is_used],
 }
 
 const ACCOUNTS: [&str; 4] = ["dapr-operator", "dapr-sentry", "dapr-injector", "dapr-scheduler"];

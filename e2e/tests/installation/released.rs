@@ -6,11 +6,12 @@ use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
 use cluster::control_plane::helm::NAMESPACE as SYSTEM;
 use cluster::kind::loaded_images::IMAGES_FILE;
+use e2e::compat::pages::{README, TUTORIAL};
 use e2e::compat::terminal::Terminal;
 use release::image_archives::{Images, write_images};
 
 e2e::tests! {
-    EMPTY_CLUSTER.released() => [the_readme_works_with_the_released_programs],
+    EMPTY_CLUSTER.released().reading(&[README, TUTORIAL]) => [the_readme_works_with_the_released_programs],
     WHOLE_CONTROL_PLANE.released() => [the_cluster_has_the_images_that_users_build],
 }
 

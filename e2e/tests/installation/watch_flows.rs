@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 e2e::tests! {
-    OWN_NAMESPACE => [network_policies_allow_every_connection_of_the_control_plane],
+    OWN_NAMESPACE.short() => [network_policies_allow_every_connection_of_the_control_plane],
 }
 
 /// Maps IP addresses to pods and Services.

@@ -9,8 +9,11 @@ use quickstart::applications::create_probe_pod;
 use quickstart::metrics::INJECTIONS;
 
 e2e::tests! {
-    OWN_NAMESPACE => [the_replicas_of_placement_and_of_the_scheduler_are_on_different_nodes, every_service_is_ready],
-    WHOLE_CONTROL_PLANE => [the_injector_counts_its_requests],
+    OWN_NAMESPACE.short() => [
+        the_replicas_of_placement_and_of_the_scheduler_are_on_different_nodes,
+        every_service_is_ready,
+    ],
+    WHOLE_CONTROL_PLANE.short() => [the_injector_counts_its_requests],
 }
 
 async fn every_service_is_ready() -> Result<()> {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 e2e::tests! {
-    NEW_INSTALLATION.values(values).with(&[PolicyController]).timed() => [
+    NEW_INSTALLATION.values(values).with(&[PolicyController]).timed().about(&[Scheduler]) => [
         backups_are_restored_before_the_namespace_exists_and_no_finished_tick_comes_again,
     ],
 }

@@ -7,7 +7,9 @@ use programs::cache::Cache;
 use programs::{ours, robustness};
 
 e2e::tests! {
-    PROCESSES.with(&[Robustness]).timed() => [the_scheduler_and_placement_recover_from_overlapping_faults],
+    PROCESSES.with(&[Robustness]).timed().about(&[Placement, Scheduler]) => [
+        the_scheduler_and_placement_recover_from_overlapping_faults,
+    ],
 }
 
 /// Each story and size with the scheduler, and three seeds with placement. Release e7fe1923 fails most of them.

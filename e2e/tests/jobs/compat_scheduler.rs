@@ -24,10 +24,12 @@ use serde_json::json;
 use tokio::time::sleep;
 
 e2e::tests! {
-    NEW_INSTALLATION.values(upstreams).with(&[Upstream119]) => [
+    NEW_INSTALLATION.values(upstreams).with(&[Upstream119]).about(&[Scheduler]) => [
         the_scheduler_takes_the_place_of_upstreams_and_gives_it_back,
     ],
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed() => [every_sidecar_gets_its_jobs_while_replicas_are_lost],
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().about(&[Scheduler]) => [
+        every_sidecar_gets_its_jobs_while_replicas_are_lost,
+    ],
 }
 
 const REPLICAS: usize = 3;

@@ -29,7 +29,9 @@ use serde_json::{Value, json};
 use self::volumes::{Part, SmallVolumes, Volume};
 
 e2e::tests! {
-    EMPTY_CLUSTER.timed() => [one_damaged_replica_heals_itself_and_a_damaged_majority_waits_for_the_repair],
+    EMPTY_CLUSTER.timed().about(&[Scheduler]) => [
+        one_damaged_replica_heals_itself_and_a_damaged_majority_waits_for_the_repair,
+    ],
 }
 
 const REPLICAS: usize = 3;

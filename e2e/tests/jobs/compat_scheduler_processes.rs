@@ -38,22 +38,24 @@ use self::mixed::{
 use self::python_sdk::the_python_sdk_runs_a_reminder_a_job_and_a_workflow;
 
 e2e::tests! {
-    PROCESSES.with(&[Daprd, PythonSdk]) => [the_python_sdk_runs_a_reminder_a_job_and_a_workflow],
-    PROCESSES.with(&[Daprd, SlowSync]) => [no_job_is_acknowledged_before_its_fsync_has_returned],
-    PROCESSES.with(&[Daprd]) => [
-        jobs_with_data_of_5_and_64_mib_arrive,
+    PROCESSES.with(&[Daprd, PythonSdk]).about(&[Placement, Scheduler]) => [
+        the_python_sdk_runs_a_reminder_a_job_and_a_workflow,
+    ],
+    PROCESSES.with(&[Daprd, SlowSync]).about(&[Scheduler]) => [no_job_is_acknowledged_before_its_fsync_has_returned],
+    PROCESSES.with(&[Daprd]).about(&[Scheduler]) => [jobs_with_data_of_5_and_64_mib_arrive],
+    PROCESSES.with(&[Daprd]).about(&[Placement, Scheduler]) => [
         workflows_with_activity_inputs_of_5_and_64_mib_complete,
     ],
-    PROCESSES.with(&[Daprd]).timed() => [
+    PROCESSES.with(&[Daprd]).timed().about(&[Scheduler]) => [
         a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_running_job,
     ],
-    PROCESSES.with(&[Daprd, FormerService(former::FIRST, "scheduler")]) => [
+    PROCESSES.with(&[Daprd, FormerService(former::FIRST, "scheduler")]).about(&[Scheduler]) => [
         a_rollback_works_until_the_format_is_raised_and_then_harms_nothing,
     ],
-    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "scheduler")]).timed() => [
+    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "scheduler")]).timed().about(&[Placement, Scheduler]) => [
         schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
     ],
-    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "placement")]).timed() => [
+    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "placement")]).timed().about(&[Placement]) => [
         placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
     ],
 }

@@ -12,8 +12,10 @@ use programs::progress::say;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.timed() => [rollouts_and_drains_with_volumes_lose_no_job_and_hardly_delay_one],
-    NEW_INSTALLATION.chart_defaults().values(in_memory).timed() => [
+    WHOLE_CONTROL_PLANE.timed().about(&[Scheduler]) => [
+        rollouts_and_drains_with_volumes_lose_no_job_and_hardly_delay_one,
+    ],
+    NEW_INSTALLATION.chart_defaults().values(in_memory).timed().about(&[Scheduler]) => [
         rollouts_and_drains_in_memory_lose_no_job_and_hardly_delay_one,
     ],
 }

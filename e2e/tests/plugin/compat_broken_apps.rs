@@ -24,8 +24,10 @@ use serde_json::Value;
 use crate::plugin::compat_check::{dapr, item, json};
 
 e2e::tests! {
-    OWN_NAMESPACE.with(&[Daprd]) => [pods_that_never_become_ready_or_never_end_are_named],
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.with(&[Daprd]).about(&[Operator, Injector, Plugin]) => [
+        pods_that_never_become_ready_or_never_end_are_named,
+    ],
+    OWN_NAMESPACE.about(&[Operator, Injector, Plugin]) => [
         components_that_do_not_start_are_named,
         apps_that_cannot_be_called_are_named,
         sidecars_that_exit_or_are_missing_are_named,

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::plugin::compat_check::{item, json};
 
 e2e::tests! {
-    OWN_NAMESPACE.timed() => [failing_requests_are_shown_in_time_and_unusual_ones_give_no_warning],
+    OWN_NAMESPACE.timed().about(&[Plugin]) => [failing_requests_are_shown_in_time_and_unusual_ones_give_no_warning],
 }
 
 /// For a failure to be shown, and for its warning to end.

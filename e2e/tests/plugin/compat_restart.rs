@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::plugin::compat_check::{dapr, item, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [restart_stops_at_a_failure_resumes_and_leaves_unsafe_workloads_alone],
+    OWN_NAMESPACE.about(&[Injector, Plugin]) => [restart_stops_at_a_failure_resumes_and_leaves_unsafe_workloads_alone],
 }
 
 const TIMEOUT: Duration = Duration::from_mins(1);

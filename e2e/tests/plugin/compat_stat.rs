@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::plugin::compat_check::{item, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [stat_shows_the_errors_and_latencies_of_calls_and_components],
+    OWN_NAMESPACE.about(&[Plugin]) => [stat_shows_the_errors_and_latencies_of_calls_and_components],
 }
 
 /// Half of the calls fail.

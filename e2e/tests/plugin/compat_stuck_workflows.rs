@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::plugin::compat_check::{item, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [workflows_are_listed_and_explained_with_and_without_their_app],
+    OWN_NAMESPACE.about(&[Scheduler, Plugin]) => [workflows_are_listed_and_explained_with_and_without_their_app],
 }
 
 const TIMEOUT: Duration = Duration::from_mins(2);

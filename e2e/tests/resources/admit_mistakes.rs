@@ -8,7 +8,7 @@ use e2e::trial::{App, Trial, with_namespace};
 use serde_json::Value;
 
 e2e::tests! {
-    OWN_NAMESPACE => [seven_mistakes_are_named_with_their_fixes_until_they_are_mended],
+    OWN_NAMESPACE.short() => [seven_mistakes_are_named_with_their_fixes_until_they_are_mended],
 }
 
 /// An operator that has just been replaced needs some time to lead.

@@ -8,7 +8,7 @@ use quickstart::applications::NAMESPACE;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.short() => [
         sidecars_get_the_short_form_as_a_rule,
         a_sidecar_outside_the_scopes_has_no_subscription,
         both_forms_of_the_route_are_accepted_if_they_agree,

@@ -13,7 +13,7 @@ use programs::upstream::V1_17;
 use serde_json::json;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE => [only_what_older_crds_lack_has_to_wait_for_newer_ones],
+    WHOLE_CONTROL_PLANE.about(&[Operator]) => [only_what_older_crds_lack_has_to_wait_for_newer_ones],
 }
 
 /// Kinds that 1.17 does not have.

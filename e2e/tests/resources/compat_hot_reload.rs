@@ -18,20 +18,22 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.about(&[Operator]) => [
         components_subscriptions_mcp_servers_and_policies_apply_without_a_reload,
         configurations_endpoints_and_resiliencies_reload_once_for_a_change_and_never_for_a_label,
         a_component_comes_and_goes_with_its_scopes,
         a_rotated_secret_reaches_its_components_and_reloads_nobody,
     ],
-    WHOLE_CONTROL_PLANE => [
+    WHOLE_CONTROL_PLANE.about(&[Operator]) => [
         changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_they_concern,
         no_sidecar_reloads_when_the_operator_is_suspended_for_a_minute,
         no_sidecar_reloads_when_the_api_server_is_suspended_for_a_minute,
         changes_behind_an_expired_version_arrive_and_reload_nobody,
         a_missing_secret_delays_no_other_change_after_a_restart_of_the_operator,
     ],
-    WHOLE_CONTROL_PLANE.timed() => [a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidecar],
+    WHOLE_CONTROL_PLANE.timed().about(&[Operator]) => [
+        a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidecar,
+    ],
 }
 
 /// Time limit for a change to reach a sidecar with open streams.

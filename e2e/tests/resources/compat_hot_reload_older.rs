@@ -12,7 +12,9 @@ use futures::future::try_join_all;
 use serde_json::json;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars]) => [older_sidecars_apply_every_change_and_replace_only_changed_resources],
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).about(&[Operator]) => [
+        older_sidecars_apply_every_change_and_replace_only_changed_resources,
+    ],
 }
 
 /// Time limit for a change to reach a sidecar with open streams.

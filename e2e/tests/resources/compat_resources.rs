@@ -16,12 +16,12 @@ use prost::Message;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.about(&[Operator]) => [
         every_field_of_a_v1alpha1_subscription_works,
         a_call_to_an_http_endpoint_needs_its_root,
         a_workflow_access_policy_limits_who_may_start_workflows,
     ],
-    OWN_NAMESPACE.with(&[AllSidecars]) => [exported_traces_have_plain_and_secret_headers],
+    OWN_NAMESPACE.with(&[AllSidecars]).about(&[Operator]) => [exported_traces_have_plain_and_secret_headers],
 }
 
 /// daprd sends traces every five seconds, and needs some seconds to find actors.

@@ -15,8 +15,8 @@ use programs::modules::e2e_folder;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [services_select_their_pods_have_one_owner_and_are_deleted_with_the_annotation],
-    WHOLE_CONTROL_PLANE => [the_watchdog_evicts_only_pods_whose_controller_replaces_them],
+    OWN_NAMESPACE.about(&[Operator]) => [services_select_their_pods_have_one_owner_and_are_deleted_with_the_annotation],
+    WHOLE_CONTROL_PLANE.about(&[Operator]) => [the_watchdog_evicts_only_pods_whose_controller_replaces_them],
 }
 
 /// The operator may be restarted meanwhile. It deletes a Service 30 s after the workload no longer needs it.

@@ -1,5 +1,5 @@
 //! Invalid or unusual objects must not harm running sidecars or other namespaces. The sidecars are unmodified (daprd
-//! 1.18.3). Each test has its own namespaces, so the tests run concurrently.
+//! 1.18). Each test has its own namespaces, so the tests run concurrently.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use e2e::trial::{App, Sidecar, Trial, holds_for, with_namespace};
 use serde_json::{Value, json};
 
 e2e::tests! {
-    OWN_NAMESPACE => [
+    OWN_NAMESPACE.short() => [
         an_http_endpoint_with_a_header_from_the_environment_is_one_reload_and_no_more,
         an_http_endpoint_with_a_header_from_another_secret_store_is_one_reload_and_no_more,
         an_unreadable_edit_of_a_configuration_disturbs_none_of_its_sidecars,

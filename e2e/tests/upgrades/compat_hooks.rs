@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 use upgrade_hooks::{Change, PLACEMENT, Plan, REVISION, Release, SCHEDULER, Step};
 
 e2e::tests! {
-    OWN_NAMESPACE => [healthy_pods_stay_whatever_happens_after_any_write_of_the_hooks],
+    OWN_NAMESPACE.about(&[Operator]) => [healthy_pods_stay_whatever_happens_after_any_write_of_the_hooks],
 }
 
 const SETS: [&str; 2] = [PLACEMENT, SCHEDULER];

@@ -38,20 +38,22 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[AllSidecars, Upstream117]).timed() => [upstreams_1_17_is_replaced_under_load_and_comes_back],
-    EMPTY_CLUSTER.with(&[AllSidecars, Upstream118, Helm4]).timed() => [
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream117]).timed().about(SIDECARS_PEERS) => [
+        upstreams_1_17_is_replaced_under_load_and_comes_back,
+    ],
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream118, Helm4]).timed().about(SIDECARS_PEERS) => [
         the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_back,
     ],
     EMPTY_CLUSTER.with(&[AllSidecars, Upstream119]).timed() => [
         upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back,
     ],
-    EMPTY_CLUSTER.with(&[PlacementHost, Upstream119]).timed() => [
+    EMPTY_CLUSTER.with(&[PlacementHost, Upstream119]).timed().about(SIDECARS_PEERS) => [
         upstreams_1_19_with_placement_in_its_scheduler_is_replaced_and_comes_back,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::FIRST)]).timed() => [
+    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::FIRST)]).timed().about(SIDECARS_PEERS) => [
         the_former_release_with_ha_is_replaced_under_load,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::THIRD)]).timed() => [
+    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::THIRD)]).timed().about(SIDECARS_PEERS) => [
         the_latest_release_with_ha_is_replaced_under_load_and_comes_back,
     ],
 }
@@ -195,7 +197,7 @@ impl Installed {
             global["tag"] = release.version.into();
         }
         if self.commit == former::THIRD {
-            // Its images would otherwise have the names of the current ones, and no pod would be replaced.
+            // While the version is unchanged, its images would have the current names, and no pod would be replaced.
             global["controlPlane"] = json!({ "tag": self.commit });
         }
         if self.scheduler_places {

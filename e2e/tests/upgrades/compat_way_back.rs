@@ -22,7 +22,9 @@ use crate::plugin::compat_check::messages;
 use crate::upgrades::compat_upgrade::{Change, Installed, hooks_have_cleaned_up};
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[AllSidecars, Upstream119]) => [a_failed_upgrade_is_undone_and_a_later_rollback_keeps_the_jobs],
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream119]).about(&[Operator, Scheduler, Plugin]) => [
+        a_failed_upgrade_is_undone_and_a_later_rollback_keeps_the_jobs,
+    ],
 }
 
 const UPSTREAM: Installed = Installed::upstreams(ControlPlane::Upstream, false);

@@ -1,0 +1,115 @@
+//! Identifies the files and the settings on which a test has run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use cluster::options::Up;
+use programs::command::output;
+use serde::{Deserialize, Serialize};
+
+use crate::compat::pages;
+
+/// The variables that change the tested programs, or how thoroughly they are tested.
+const VARIABLES: [&str; 13] = [
+    "DAPRCP_CASES",
+    "DAPRCP_PROFILE",
+    "DAPRCP_SCHEDULER",
+    "DAPRCP_SIDECAR",
+    "DAPRCP_ROLLOUTS",
+    "DAPRCP_PULL",
+    "DAPRCP_MIRROR",
+    "PROPTEST_CASES",
+    "PROPTEST_RNG_SEED",
+    "RUSTFLAGS",
+    "SIM_SEED",
+    "SIM_SEEDS",
+    "UPDATE_GOLDEN",
+];
+
+/// Ends the name of a page's second entry in a snapshot, which ignores the page's prose.
+pub const CODE_BLOCKS: &str = " (code blocks)";
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+}
+
+/// A hash of the flags and variables that affect every test. Results with different settings never add up.
+pub fn settings(options: &Up) -> u64 {
+    hash((format!("{options:?}"), VARIABLES.map(std::env::var_os)))
+}
+
+/// The hash of each file of a repository, by its relative path.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshot(pub BTreeMap<String, u64>);
+
+impl Snapshot {
+    /// Reads the working tree, so a commit alone changes nothing. Untracked files at the top, such as a log of the run,
+    /// are left out. Returns `None` without git.
+    pub fn of(repository: &Path) -> Option<Self> {
+        let list = |flags: &[&str]| {
+            output(Command::new("git").args(["ls-files", "-z"]).args(flags).current_dir(repository)).ok()
+        };
+        let (names, mut files) = (list(&[])? + &list(&["--others", "--exclude-standard", "*/*"])?, BTreeMap::new());
+        for name in names.split('\0') {
+            let path = repository.join(name);
+            let (Ok(contents), Ok(metadata)) = (fs::read(&path), path.metadata()) else { continue };
+            let is_executable = metadata.permissions().mode() & 0o100 != 0;
+            files.insert(name.to_owned(), hash((&contents, is_executable)));
+            if path.extension().is_some_and(|extension| extension == "md") {
+                let text = String::from_utf8_lossy(&contents);
+                files.insert(format!("{name}{CODE_BLOCKS}"), hash(pages::without_prose(&text)));
+            }
+        }
+        Some(Self(files))
+    }
+
+    pub fn id(&self) -> u64 {
+        hash(&self.0)
+    }
+
+    pub fn files(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// The files that were added, changed or removed since an earlier snapshot.
+    pub fn changes_since<'a>(&'a self, earlier: &'a Self) -> BTreeSet<&'a str> {
+        self.files().chain(earlier.files()).filter(|file| self.0.get(*file) != earlier.0.get(*file)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contents_and_modes_count_but_neither_the_index_nor_a_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let run = |script: &str| output(Command::new("sh").args(["-ec", script]).current_dir(&folder)).unwrap();
+        run("git init; mkdir src");
+        for (script, changes) in [
+            ("echo one >src/a.rs", "src/a.rs"),
+            ("git add src; echo text >run.log", ""),
+            ("echo two >src/a.rs", "src/a.rs"),
+            ("chmod +x src/a.rs", "src/a.rs"),
+            ("mv src/a.rs src/b.rs", "src/a.rs, src/b.rs"),
+            (r"printf '```sh\nls\n```\n' >src/a.md", "src/a.md, src/a.md (code blocks)"),
+            ("echo Prose. >>src/a.md", "src/a.md"),
+            ("sed -i s/ls/pwd/ src/a.md", "src/a.md, src/a.md (code blocks)"),
+            ("sed -i '1i <!-- Not run by a test: why -->' src/a.md", "src/a.md, src/a.md (code blocks)"),
+        ] {
+            let before = Snapshot::of(folder.path()).unwrap();
+            run(script);
+            let after = Snapshot::of(folder.path()).unwrap();
+            assert_eq!(Vec::from_iter(after.changes_since(&before)).join(", "), changes, "{script}");
+        }
+    }
+
+    #[test]
+    fn flags_are_settings() {
+        assert_ne!(settings(&Up { no_chart: true, ..Up::default() }), settings(&Up::default()));
+    }
+}
