@@ -144,10 +144,14 @@ impl Program {
         Ok(ours::programs()?.join(format!("{self:?}.json")))
     }
 
-    /// Returns one of [`Self::IgnoredTests`] or [`Self::Simulations`].
+    /// Returns the programs of [`Self::IgnoredTests`] or [`Self::Simulations`].
+    pub fn test_programs(self) -> Result<Vec<TestProgram>> {
+        Ok(serde_json::from_slice(&fs::read(self.list()?)?)?)
+    }
+
+    /// Returns one of [`Self::test_programs`].
     pub fn test_program(self, package: &str, target: &str) -> Result<TestProgram> {
-        let all: Vec<TestProgram> = serde_json::from_slice(&fs::read(self.list()?)?)?;
-        let found = all.into_iter().find(|program| program.package == package && program.target == target);
+        let found = self.test_programs()?.into_iter().find(|it| it.package == package && it.target == target);
         found.with_context(|| format!("{package} has no test program {target}"))
     }
 }

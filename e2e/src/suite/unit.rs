@@ -79,13 +79,18 @@ fn build_with(test: &mut Command, doing: &str) -> Result<Vec<TestProgram>> {
     Ok(run(test, doing)?.lines().filter_map(TestProgram::in_message).collect())
 }
 
+/// Whether a test program floods a server. It then needs the processors for itself, and is one of the long tests.
+pub fn is_flood(target: &str) -> bool {
+    target.starts_with("hostile")
+}
+
 fn name_of(package: &str, target: &str) -> String {
     format!("unit::{package}::{target}")
 }
 
 /// The package and the name of each test program that counts as a unit test.
 fn listed(packages: &Packages) -> impl Iterator<Item = (&str, String)> {
-    let programs = packages.test_programs().filter(|(_, target)| *target != PROGRAM);
+    let programs = packages.test_programs().filter(|(_, target)| *target != PROGRAM && !is_flood(target));
     programs.map(|(package, target)| (package, name_of(package, target)))
 }
 
@@ -121,8 +126,5 @@ pub(super) fn run_all(mut due: BTreeSet<String>, record: &RunRecord) -> Result<(
         let ignored = (program.target == "analyze").then_some("--include-ignored");
         child::run(&program.name(), program.command().args(ignored), record)
     };
-    // These flood a server and bound its answers in seconds, so they need the processors for themselves.
-    let (floods, others): (Vec<_>, Vec<_>) = programs.into_iter().partition(|it| it.target.starts_with("hostile"));
-    in_turns(&floods, 1, run)?;
-    in_turns(&others, AT_ONCE, run).map(drop)
+    in_turns(&programs, AT_ONCE, run).map(drop)
 }

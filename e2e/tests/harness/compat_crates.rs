@@ -1,11 +1,12 @@
-//! The tests of other crates that `make unit` ignores, because they need large programs or many seeds.
+//! The tests of other crates that `make unit` ignores, because they need large programs, many seeds, or the
+//! processors for themselves.
 
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 use e2e::compat::pages::EXTERNAL_ISSUER;
 use e2e::suite::program::Program;
-use e2e::suite::unit::TestProgram;
+use e2e::suite::unit::{TestProgram, is_flood};
 use programs::command::output;
 
 e2e::tests! {
@@ -17,6 +18,7 @@ e2e::tests! {
         sentry_gets_issuers_from_real_authorities,
     ],
     // These leave no processor to other tests.
+    PROCESSES.with(&[IgnoredTests]).timed().about(SERVICES) => [servers_bear_floods],
     PROCESSES.with(&[IgnoredTests]).timed().about(&[Sentry, Placement, Injector, Scheduler]) => [
         the_costly_properties_hold_in_all_cases,
     ],
@@ -48,6 +50,16 @@ fn upstreams_evaluators_agree_with_the_policies_that_the_operator_sends() -> Res
 
 fn sentry_gets_issuers_from_real_authorities() -> Result<()> {
     pass("sentry", "integration", "real_authorities::")
+}
+
+fn servers_bear_floods() -> Result<()> {
+    let mut floods = Program::IgnoredTests.test_programs()?;
+    floods.retain(|program| is_flood(&program.target));
+    ensure!(!floods.is_empty(), "no crate has a test program with floods");
+    floods.iter().try_for_each(|program| {
+        ensure!(program.command().status()?.success(), "{} of {} did not pass", program.target, program.package);
+        Ok(())
+    })
 }
 
 /// Runs tests with all their seeds, cases or streams.
