@@ -98,12 +98,6 @@ impl Access {
             .with_context(|| format!("{method} {path} of pod {}", port.pod))
     }
 
-    /// Sends bytes to a port of a pod, through the API server.
-    pub async fn post(&self, port: Port<'_>, path: &str, body: Vec<u8>) -> Result<Answer> {
-        let request = http::Request::post(port.url(path)).header("Content-Type", "application/octet-stream");
-        send(&self.to_pods, request.body(body)?).await.with_context(|| format!("POST {path} of pod {}", port.pod))
-    }
-
     /// Returns the JSON in an answer with status 200. Any other answer is an error.
     pub async fn ask_json(&self, port: Port<'_>, method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
         let answer = self.ask(port, method, path, body).await?;

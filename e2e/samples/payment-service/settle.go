@@ -51,6 +51,7 @@ func startSettling(ctx context.Context, seen *arrivals.Log) (*settling, error) {
 		registry.AddActivityN("pay", pay(seen)),
 		registry.AddWorkflowN("carry", carry),
 		registry.AddActivityN("measure", measure),
+		registry.AddWorkflowN("outsource", outsource),
 		addDeclined(registry),
 	); err != nil {
 		return nil, err

@@ -130,11 +130,6 @@ impl Sidecar {
         self.access.ask(self.port(API_PORT), method, path, body).await
     }
 
-    /// Sends bytes to the sidecar's API.
-    pub async fn post(&self, path: &str, body: Vec<u8>) -> Result<Answer> {
-        self.access.post(self.port(API_PORT), path, body).await
-    }
-
     /// Fails unless a state store returns the value that was saved in it.
     pub async fn keeps_state(&self, store: &str) -> Result<()> {
         let entry = json!([{ "key": "kept", "value": self.pod }]);

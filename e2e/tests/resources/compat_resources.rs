@@ -12,7 +12,6 @@ use e2e::trial::objects::component;
 use e2e::trial::{App, Peer, Received, Sidecar, Trial, with_namespace};
 use futures::future::try_join_all;
 use programs::upstream::{V1_17, V1_18};
-use prost::Message;
 use serde_json::{Value, json};
 
 e2e::tests! {
@@ -157,52 +156,18 @@ async fn a_call_to_an_http_endpoint_needs_its_root() -> Result<()> {
     .await
 }
 
-/// The request with which a sidecar starts a workflow in another one, with the required fields only.
-#[derive(Message)]
-struct CreateWorkflow {
-    #[prost(message, tag = "1")]
-    start_event: Option<StartEvent>,
-}
-
-#[derive(Message)]
-struct StartEvent {
-    #[prost(message, tag = "2")]
-    timestamp: Option<Timestamp>,
-    #[prost(message, tag = "3")]
-    started: Option<Started>,
-}
-
-#[derive(Message)]
-struct Timestamp {
-    #[prost(int64, tag = "1")]
-    seconds: i64,
-}
-
-#[derive(Message)]
-struct Started {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(message, tag = "4")]
-    instance: Option<Instance>,
-}
-
-#[derive(Message)]
-struct Instance {
-    #[prost(string, tag = "1")]
-    id: String,
-}
-
-/// Starts a workflow of the application `guarded` from the sidecar of another one. The workflow ends at once, because
-/// no worker has its name.
-async fn start_workflow(caller: &Sidecar, namespace: &str) -> Result<(u16, String)> {
-    let now = time::OffsetDateTime::now_utc();
-    let id = now.unix_timestamp_nanos().to_string();
-    let started = Started { name: "unknown".to_owned(), instance: Some(Instance { id: id.clone() }) };
-    let timestamp = Some(Timestamp { seconds: now.unix_timestamp() });
-    let request = CreateWorkflow { start_event: Some(StartEvent { timestamp, started: Some(started) }) };
-    let path = format!("/v1.0/actors/dapr.internal.{namespace}.guarded.workflow/{id}/method/CreateWorkflowInstance");
-    let answer = caller.post(&path, request.encode_to_vec()).await?;
-    Ok((answer.status, answer.body))
+/// Runs a workflow that starts a child in the application `guarded`, and returns the parent's final state.
+async fn run_child_in_guarded(caller: &Sidecar) -> Result<Value> {
+    let started = caller.ask("POST", "/v1.0/workflows/dapr/outsource/start", Some(&json!("guarded"))).await?;
+    ensure!(started.status == 202, "the start answered {}: {}", started.status, started.body);
+    let started: Value = serde_json::from_str(&started.body)?;
+    let path = format!("/v1.0/workflows/dapr/{}", started["instanceID"].as_str().context("the workflow has no id")?);
+    wait_for("the workflow ends", ARRIVES, async || {
+        let state: Value = serde_json::from_str(&caller.ask("GET", &path, None).await?.body)?;
+        ensure!(matches!(state["runtimeStatus"].as_str(), Some("COMPLETED" | "FAILED")), "it is {state}");
+        Ok(Some(state))
+    })
+    .await
 }
 
 async fn a_workflow_access_policy_limits_who_may_start_workflows() -> Result<()> {
@@ -213,8 +178,8 @@ async fn a_workflow_access_policy_limits_who_may_start_workflows() -> Result<()>
         let sidecars = try_join_all(apps.iter().map(|app| trial.deploy(app))).await?.concat();
         let caller = sidecars.first().context("no sidecar")?;
         let allowed = async || {
-            let (status, body) = start_workflow(caller, trial.namespace).await?;
-            ensure!(status == 200, "it answered {status}: {body}");
+            let state = run_child_in_guarded(caller).await?;
+            ensure!(state["runtimeStatus"] == "COMPLETED", "it ended as {state}");
             Ok(())
         };
         arrives("a start without any policy", allowed).await?;
@@ -224,8 +189,8 @@ async fn a_workflow_access_policy_limits_who_may_start_workflows() -> Result<()>
         let policy = json!({ "spec": { "rules": rules }, "scopes": ["guarded"] });
         trial.apply_dapr("WorkflowAccessPolicy", "guard", policy).await?;
         arrives("a refusal under a policy for another caller", async || {
-            let (status, body) = start_workflow(caller, trial.namespace).await?;
-            ensure!(body.contains("denied by workflow access policy"), "it answered {status}: {body}");
+            let state = run_child_in_guarded(caller).await?;
+            ensure!(state.to_string().contains("denied by workflow access policy"), "it ended as {state}");
             Ok(())
         })
         .await?;
