@@ -14,9 +14,10 @@ use serde::{Deserialize, Serialize};
 use crate::compat::pages;
 
 /// The variables that change the tested programs, or how thoroughly they are tested.
-const VARIABLES: [&str; 13] = [
+const VARIABLES: [&str; 14] = [
     "DAPRCP_CASES",
     "DAPRCP_PROFILE",
+    "DAPRCP_PROGRAMS",
     "DAPRCP_SCHEDULER",
     "DAPRCP_SIDECAR",
     "DAPRCP_ROLLOUTS",
