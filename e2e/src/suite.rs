@@ -7,7 +7,7 @@
 //! | `plan` | which tests run, in which order, and which side by side |
 //! | `test_bed` | brings the cluster into the state that a test needs |
 //! | `child` | each test is a process, with a log and a time limit |
-//! | `unit` | the test programs of all crates |
+//! | `test_programs`, `unit` | build and run the test programs of all crates |
 //! | `results`, `record` | the table at the end; its file, and the logs |
 //! | `snapshot`, `packages`, `inputs` | the state of the files, and which of them can affect a test |
 //! | `affected` | the tests that a resumed call runs, and why |
@@ -24,6 +24,7 @@ mod record;
 mod results;
 mod snapshot;
 mod test_bed;
+pub mod test_programs;
 pub mod unit;
 
 use std::collections::BTreeSet;
@@ -63,7 +64,7 @@ const SPARED: &str = "they would change the local cluster, which `make stop` rem
 
 /// Builds the program with the tests, and continues as that one with the same arguments.
 pub fn start() -> Result<bool> {
-    let built = unit::build(&["--test", PROGRAM])?;
+    let built = test_programs::build(&["--test", PROGRAM])?;
     let program = built.iter().find(|program| program.target == PROGRAM).context("cargo has built no tests")?;
     let mut tests = Command::new(&program.path);
     tests.args(std::env::args_os().skip(1)).env(ELAPSED_VARIABLE, progress::elapsed().as_secs().to_string());

@@ -19,7 +19,7 @@ use programs::upstream::{
 };
 use programs::{backend_images, former, modules, ours, packages, platforms, robustness, samples};
 
-use super::unit::{self, TestProgram};
+use super::test_programs::{self, TestProgram};
 
 const SIDECARS: [&Release; 4] = [&V1_18, &V1_17, &V1_16, &V1_16_PATCHED];
 
@@ -95,9 +95,11 @@ impl Program {
             Self::IgnoredTests => {
                 packages::ensure(packages::BROWSER)?;
                 go(&[(&V1_19, Part::Policy), (&V1_18_POLICY, Part::Policy)])?;
-                Ok(fs::write(self.list()?, serde_json::to_vec(&unit::build(&[])?)?)?)
+                Ok(fs::write(self.list()?, serde_json::to_vec(&test_programs::build(&[])?)?)?)
             }
-            Self::Simulations => Ok(fs::write(self.list()?, serde_json::to_vec(&unit::build_simulations()?)?)?),
+            Self::Simulations => {
+                Ok(fs::write(self.list()?, serde_json::to_vec(&test_programs::build_simulations()?)?)?)
+            }
             Self::PolicyController => modules::kube_router(cache).map(drop),
             Self::SlowSync => bench::go_programs::build("slow-sync").map(drop),
             Self::Robustness => robustness::build(cache).map(drop),

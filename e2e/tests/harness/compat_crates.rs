@@ -6,7 +6,7 @@ use std::process::Stdio;
 use anyhow::{Result, ensure};
 use e2e::compat::pages::EXTERNAL_ISSUER;
 use e2e::suite::program::Program;
-use e2e::suite::unit::{TestProgram, is_flood};
+use e2e::suite::test_programs::{TestProgram, is_flood};
 use programs::command::output;
 
 e2e::tests! {
