@@ -65,12 +65,13 @@ async fn a_store_of_format_1_is_migrated_with_all_jobs_and_their_progress() {
 
 #[tokio::test]
 async fn a_store_of_format_2_and_its_backup_have_all_jobs_and_their_progress() {
-    for name in ["stopped", "killed"] {
+    let stores = |commit| ["stopped", "killed"].map(|end| format!("{commit}/{end}"));
+    for name in ["15f06633", "e7fe1923", "76402e02"].into_iter().flat_map(stores) {
         let data = tempfile::tempdir().expect("a folder");
-        let (folder, archive) = (data.path().join("default-0"), golden(&format!("15f06633/{name}.tar.gz")));
+        let (folder, archive) = (data.path().join("default-0"), golden(&format!("{name}.tar.gz")));
         fs::create_dir(&folder).expect("a folder");
         assert!(Command::new("tar").arg("-xzf").arg(archive).current_dir(folder).status().expect("tar runs").success());
-        let expected = fs::read_to_string(golden(&format!("15f06633/{name}.txt"))).expect("a list");
+        let expected = fs::read_to_string(golden(&format!("{name}.txt"))).expect("a list");
         assert_eq!(jobs(&Box::pin(Server::member(data, &FLAGS)).await).await, expected, "{name}");
     }
     let port = testkit::free_port();
