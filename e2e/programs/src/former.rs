@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use release::compile::run;
 
 use crate::cache::{Cache, Entry};
-use crate::command::logged;
+use crate::command::{logged, output};
 use crate::ours::{CONTROL_PLANE, OPTIMISED, cargo, target_folder, workspace};
 
 /// The first release with the scheduler in Rust. Its store has format 1.
@@ -18,17 +18,20 @@ pub const FIRST: &str = "f76a02a5";
 pub const SECOND: &str = "15f06633";
 /// The first release with external issuers. Its store has format 2.
 pub const THIRD: &str = "e7fe1923";
+/// The latest release. Its store also records the health of the replica.
+pub const LATEST: &str = "76402e02";
 
 /// Returns a folder with the five programs and the folder `chart`.
 pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
     build_only(cache, commit, &CONTROL_PLANE)
 }
 
-/// The same with at least these programs. Each is compiled once, when it is first asked for.
+/// The same with at least these programs. Each is compiled once for a toolchain, when it is first asked for.
 pub fn build_only(cache: &Cache, commit: &str, names: &[&str]) -> Result<PathBuf> {
     let manifest = fs::read_to_string(workspace().join("Cargo.toml"))?;
     let profiles = profiles_of(&manifest)?;
-    let entry = Entry { name: "former-control-plane", version: commit, recipe: profiles.as_bytes() };
+    let toolchain = output(Command::new(cargo()).arg("--version").current_dir(workspace()))?;
+    let entry = Entry { name: "former-control-plane", version: commit, recipe: toolchain.as_bytes() };
     let folder = cache.get(&entry, |to, log| {
         let sources = to.join("sources");
         check_out(commit, &sources, log)

@@ -53,7 +53,7 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[AllSidecars, Former(former::FIRST)]).timed().about(SIDECARS_PEERS) => [
         the_former_release_with_ha_is_replaced_under_load,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::THIRD)]).timed().about(SIDECARS_PEERS) => [
+    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::LATEST)]).timed().about(SIDECARS_PEERS) => [
         the_latest_release_with_ha_is_replaced_under_load_and_comes_back,
     ],
 }
@@ -114,7 +114,7 @@ impl Change {
             return changed.and(installed.run_hook(cluster, "finish"));
         }
         helm.args(["--set", "dapr_sidecar_injector.guard=deny"]);
-        if installed.commit == former::THIRD {
+        if installed.commit == former::LATEST {
             helm.arg(format!("--set=global.controlPlane.tag={VERSION}"));
         }
         if let Some(file) = sidecar_values() {
@@ -196,7 +196,7 @@ impl Installed {
             global["registry"] = "ghcr.io/dapr".into();
             global["tag"] = release.version.into();
         }
-        if self.commit == former::THIRD {
+        if self.commit == former::LATEST {
             // While the version is unchanged, its images would have the current names, and no pod would be replaced.
             global["controlPlane"] = json!({ "tag": self.commit });
         }
@@ -256,7 +256,7 @@ impl Installed {
         let after = resources(trial)?;
         ensure!(after == before, "the resources were\n{before}\nand are\n{after}");
         hooks_have_cleaned_up(&trial.cluster).await?;
-        if self.commit == former::THIRD {
+        if self.commit == former::LATEST {
             all_services_have_the_tag(trial, if change == Change::Rollback { self.commit } else { VERSION }).await?;
         }
         // From older releases, this needs the CRDs that the upgrade has applied.
@@ -461,7 +461,7 @@ async fn the_former_release_with_ha_is_replaced_under_load() -> Result<()> {
 }
 
 async fn the_latest_release_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::former(former::THIRD), Change::AND_BACK).await
+    replace(Installed::former(former::LATEST), Change::AND_BACK).await
 }
 
 async fn upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
