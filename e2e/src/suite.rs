@@ -93,8 +93,7 @@ struct Call<'a> {
     options: &'a Options,
     cache: Cache,
     code: Code,
-    /// The names of all end-to-end tests of the suite.
-    suite: BTreeSet<String>,
+    all: &'a [Test],
     /// The end-to-end tests that the flags select.
     selected: Vec<Test>,
     /// The selected tests including the unit tests.
@@ -102,7 +101,7 @@ struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    fn new(all: &[Test], options: &'a Options) -> Result<Self> {
+    fn new(all: &'a [Test], options: &'a Options) -> Result<Self> {
         let (selected, snapshot) = (plan::select(all, options)?, Snapshot::of(ours::workspace()));
         let settings = snapshot.is_some().then(|| snapshot::settings(&options.up));
         let snapshot = snapshot.unwrap_or_default();
@@ -112,9 +111,8 @@ impl<'a> Call<'a> {
         let mut candidates = if options.has_unit_tests() { unit::candidates(&sources.packages) } else { Vec::new() };
         let at_once = |test: &Test| if test.needs.shares_cluster() { AT_ONCE } else { 1 };
         candidates.extend(selected.iter().map(|test| Candidate { name: test.name(), at_once: at_once(test) }));
-        let suite = all.iter().filter(|test| test.needs.suite == options.suite()).map(Test::name).collect();
         let code = Code { settings, snapshot, inputs };
-        Ok(Self { options, cache: Cache::of_user()?, code, suite, selected, candidates })
+        Ok(Self { options, cache: Cache::of_user()?, code, all, selected, candidates })
     }
 
     /// Returns whether all selected tests passed.
@@ -143,7 +141,7 @@ impl<'a> Call<'a> {
             );
         }
         let mut record = RunRecord::begin(suite.name(), &self.code, options.earlier_results(), &self.cache)?;
-        record.expect(&self.suite);
+        record.expect(&self.names_in(suite));
         // Only unit tests remain in this set.
         let mut names = record.select(&self.candidates)?;
         let (due, left_out): (Vec<_>, Vec<_>) =
@@ -169,14 +167,21 @@ impl<'a> Call<'a> {
         ran.map(|()| has_passed)
     }
 
+    /// The names of a suite's end-to-end tests.
+    fn names_in(&self, suite: Suite) -> BTreeSet<String> {
+        self.all.iter().filter(|test| test.needs.suite == suite).map(Test::name).collect()
+    }
+
     /// A test's subjects are only a guess at what can break it, on which a release must not rest.
     fn refuse_earlier_code(&self) -> Result<()> {
         for suite in [Suite::Test, Suite::Compat] {
-            let table = record::look_up(suite.name(), &self.code, &self.cache);
+            let (mut table, own) = (record::look_up(suite.name(), &self.code, &self.cache), self.names_in(suite));
+            // `ONLY` can add tests of other suites, which the advised command would not run.
+            table.rows.retain(|test, _| own.contains(test));
             let (count, command) = (table.count(Verdict::PassedOnEarlierCode), suite.command());
             ensure!(
                 count == 0,
-                "{count} tests have passed only on earlier code, which a release does not accept: run `{command} RESUME=strict`"
+                "a release accepts no results from earlier code, and the record has {count}: run `{command} RESUME=strict`"
             );
         }
         Ok(())
