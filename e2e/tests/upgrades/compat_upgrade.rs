@@ -44,7 +44,7 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[AllSidecars, Upstream118, Helm4]).timed().about(SIDECARS_PEERS) => [
         the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_back,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, Upstream119]).timed() => [
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream119]).timed().about(SIDECARS_PEERS) => [
         upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back,
     ],
     EMPTY_CLUSTER.with(&[PlacementHost, Upstream119]).timed().about(SIDECARS_PEERS) => [
@@ -53,7 +53,7 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[AllSidecars, Former(former::FIRST)]).timed().about(SIDECARS_PEERS) => [
         the_former_release_with_ha_is_replaced_under_load,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::LATEST)]).timed().about(SIDECARS_PEERS) => [
+    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::LATEST)]).timed().about(SERVICES) => [
         the_latest_release_with_ha_is_replaced_under_load_and_comes_back,
     ],
 }
@@ -241,6 +241,7 @@ impl Installed {
     fn fault(self, change: Change) -> Fault {
         let with_1_17 = self.control_plane == ControlPlane::Upstream117;
         match change {
+            _ if self.commit == former::FIRST => Fault::UpgradedFromFirst,
             _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
             Change::Rollback => Fault::RolledBack { scheduler_places: self.scheduler_places },
             Change::SchedulerPlaces(false) => Fault::UpgradedFromOurs,
