@@ -209,7 +209,7 @@ golden: ## Rewrite golden files; review the diff
 release: prerequisites ## Write images, chart, manifests and `kubectl dapr` for amd64 and arm64 to target/dist
 	@e2e/machine check tools
 	$(RELEASE) write $(DIST_FLAGS)
-	$(if $(filter no,$(CHECK)),,$(E2E) test --release)
+	$(if $(filter no,$(CHECK)),,$(E2E) test --release --architectures '$(ARCHITECTURES)')
 
 .PHONY: publish
 publish: prerequisites ## Write and test a release, then push and sign images and chart: make publish REGISTRY=registry.example.com/dapr

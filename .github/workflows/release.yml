@@ -26,6 +26,8 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
+          # `cargo install --git` cannot read a shallow clone.
+          fetch-depth: 0
       - uses: ./.github/actions/tools
       - name: Demand an engine, without which the programs would hardly be tested
         run: |

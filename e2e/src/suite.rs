@@ -5,6 +5,7 @@
 //! | `needs`, `program` | what a test can declare |
 //! | `options` | the flags that select tests |
 //! | `plan` | which tests run, in which order, and which side by side |
+//! | `runner` | builds their programs, and runs them |
 //! | `test_bed` | brings the cluster into the state that a test needs |
 //! | `child` | each test is a process, with a log and a time limit |
 //! | `test_programs`, `unit` | build and run the test programs of all crates |
@@ -22,6 +23,7 @@ mod plan;
 pub mod program;
 mod record;
 mod results;
+mod runner;
 mod snapshot;
 mod test_bed;
 pub mod test_programs;
@@ -29,20 +31,17 @@ pub mod unit;
 
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::thread;
-use std::time::Instant;
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use cluster::kind::engine::Choice;
 use cluster::kind::pause;
-use cluster::lock::{ClusterLock, LOCK_IS_HELD};
+use cluster::lock::ClusterLock;
 use programs::cache::Cache;
-use programs::ours::{self, PROGRAMS_VARIABLE};
-use programs::progress::{self, ELAPSED_VARIABLE, finished, in_turns, say};
-use programs::retry::retried;
+use programs::ours;
+use programs::progress::{self, ELAPSED_VARIABLE};
 use quickstart::commands::{exit_code, is_ci};
 
 use self::affected::{Affected, Candidate};
@@ -51,15 +50,13 @@ use self::needs::{Bed, Suite, Test};
 pub use self::options::Options;
 use self::record::RunRecord;
 use self::results::{Code, Verdict};
+use self::runner::Runner;
+pub use self::runner::TEST_VARIABLE;
 use self::snapshot::Snapshot;
 use self::test_bed::TestBed;
 use self::unit::PROGRAM;
 use crate::args::{self, Arguments};
 
-/// Names the test that this process is.
-pub const TEST_VARIABLE: &str = "DAPRCP_TEST";
-/// Tests in namespaces of their own mostly wait, but two cores start only a few pods at a time.
-const AT_ONCE: usize = 4;
 const SPARED: &str = "they would change the local cluster, which `make stop` removes";
 
 /// Builds the program with the tests, and continues as that one with the same arguments.
@@ -102,6 +99,7 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn new(all: &'a [Test], options: &'a Options) -> Result<Self> {
+        let read_at = Some(SystemTime::now());
         let (selected, snapshot) = (plan::select(all, options)?, Snapshot::of(ours::workspace()));
         let settings = snapshot.is_some().then(|| snapshot::settings(&options.up));
         let snapshot = snapshot.unwrap_or_default();
@@ -109,9 +107,8 @@ impl<'a> Call<'a> {
         let mut inputs = unit::inputs(&sources);
         inputs.extend(all.iter().map(|test| (test.name(), sources.of(test))));
         let mut candidates = if options.has_unit_tests() { unit::candidates(&sources.packages) } else { Vec::new() };
-        let at_once = |test: &Test| if test.needs.shares_cluster() { AT_ONCE } else { 1 };
-        candidates.extend(selected.iter().map(|test| Candidate { name: test.name(), at_once: at_once(test) }));
-        let code = Code { settings, snapshot, inputs };
+        candidates.extend(selected.iter().map(|test| Candidate { name: test.name(), lane: test.needs.lane() }));
+        let code = Code { settings, snapshot, read_at, inputs };
         Ok(Self { options, cache: Cache::of_user()?, code, all, selected, candidates })
     }
 
@@ -147,24 +144,36 @@ impl<'a> Call<'a> {
         let (due, left_out): (Vec<_>, Vec<_>) =
             self.selected.iter().copied().filter(|test| names.remove(&test.name())).partition(can_run);
         left_out.iter().try_for_each(|test| record.add_obstacle(&test.name(), Verdict::LacksCluster))?;
-        // A build beside a test would break its bounds.
+        let (due, remarks) = self.without_obstacles(due);
         let programs = (!due.is_empty()).then(|| ours::programs_in(&profile_for(&self.selected))).transpose()?;
-        program::prepare(due.iter().flat_map(|test| test.needs.programs), &self.cache)?;
         if !names.is_empty() {
             pause::during(lock.state(), || unit::run_all(names, &record))?;
         }
         let ran = programs.map_or(Ok(()), |programs| {
-            Runner { record: &record, programs }.run_all(due, options, &mut TestBed::new(&options.up, &lock))
+            let runner = Runner { record: &record, cache: &self.cache, programs };
+            runner.run(&plan::arrange(due, options.shuffle), &mut TestBed::new(&options.up, &lock))
         });
         if options.release && !had_cluster {
             cluster::cleanup::down(lock.state())?;
         }
         let mut has_passed = record.end();
+        print!("{remarks}");
         if let Some(obstacle) = obstacle.filter(|_| !left_out.is_empty()) {
             println!("{} tests were NOT RUN, because {obstacle}. The table names them.", left_out.len());
             has_passed &= options.release || !options.compat && !is_ci();
         }
         ran.map(|()| has_passed)
+    }
+
+    /// Returns the tests whose programs this machine can provide, and a line about each of the others.
+    fn without_obstacles(&self, mut tests: Vec<Test>) -> (Vec<Test>, String) {
+        let mut remarks = String::new();
+        tests.retain(|test| {
+            let obstacle = test.needs.programs.iter().find_map(|it| it.obstacle(&self.options.architectures));
+            remarks.extend(obstacle.map(|obstacle| format!("{} was NOT RUN, because {obstacle}.\n", test.name())));
+            obstacle.is_none()
+        });
+        (tests, remarks)
     }
 
     /// The names of a suite's end-to-end tests.
@@ -194,55 +203,5 @@ fn profile_for(tests: &[Test]) -> String {
         Some(Suite::Release) => ours::RELEASE.into(),
         Some(Suite::Compat) => ours::profile_or(ours::OPTIMISED),
         Some(Suite::Test) | None => ours::cluster_profile(),
-    }
-}
-
-struct Runner<'a> {
-    record: &'a RunRecord,
-    programs: PathBuf,
-}
-
-impl Runner<'_> {
-    fn run_all(&self, tests: Vec<Test>, options: &Options, bed: &mut TestBed<'_>) -> Result<()> {
-        let plan::Plan { background, before, beside, after } = plan::arrange(tests, options.shuffle);
-        let mut run = |stages: &[plan::Stage]| stages.iter().try_for_each(|stage| self.run_stage(stage, bed));
-        run(&before)?;
-        thread::scope(|scope| {
-            let background =
-                scope.spawn(|| background.iter().try_for_each(|test| self.run_one(test, |_| ()).map(drop)));
-            run(&beside).and(finished(background))
-        })?;
-        run(&after)
-    }
-
-    fn run_stage(&self, tests: &[Test], bed: &mut TestBed<'_>) -> Result<()> {
-        let (first, began) = (&tests[0], Instant::now());
-        if first.needs.bed == Bed::Processes {
-            return self.run_one(first, |_| ()).map(drop);
-        }
-        let provided = retried(|| bed.provide(tests));
-        self.record.add_set_up(&first.name(), began.elapsed());
-        if let Err(error) = provided {
-            say(format!("the set-up for {} failed: {error:#}", first.name()));
-            test_bed::save_evidence(&self.record.folder_of(&first.name())?);
-            tests.iter().try_for_each(|test| self.record.add_obstacle(&test.name(), Verdict::SetUpFailed))?;
-            ensure!(bed.has_worked(), "no further test is run, because the cluster does not start");
-            return Ok(());
-        }
-        let passed = in_turns(tests, AT_ONCE, |test| self.run_one(test, test_bed::save_evidence))?;
-        bed.was_used(&first.needs, !passed.contains(&false))
-    }
-
-    fn run_one(&self, test: &Test, explain: impl Fn(&Path)) -> Result<bool> {
-        // Cargo may replace the file of this program meanwhile.
-        let mut process = Command::new(format!("/proc/{}/exe", std::process::id()));
-        process.env(TEST_VARIABLE, test.name()).env(PROGRAMS_VARIABLE, &self.programs).env(LOCK_IS_HELD, "yes");
-        process.env_remove(ELAPSED_VARIABLE);
-        // Of the key that a test makes for itself.
-        let has_passed = child::run(&test.name(), process.env("COSIGN_PASSWORD", ""), self.record)?;
-        if !has_passed {
-            explain(&self.record.folder_of(&test.name())?);
-        }
-        Ok(has_passed)
     }
 }

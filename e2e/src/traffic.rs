@@ -23,6 +23,9 @@ use self::timeline::{Event, Timeline, now};
 use crate::compat::app_group::RELEASES;
 use crate::trial::Trial;
 
+/// The series and the namespace of the tests that replace pods of the control plane under the same applications.
+pub const REPLACED_PODS: &str = "replaced-pods";
+
 pub struct Traffic {
     caller: Caller,
     apps: Vec<JobApp>,

@@ -51,6 +51,16 @@ pub async fn with_namespace(namespace: &'static str, test: impl AsyncFnOnce(&Tri
     trial.delete_namespace().await
 }
 
+/// Runs a test in a namespace that stays for the next test of its series. The runner deletes it after the last one.
+pub async fn with_kept_namespace(namespace: &'static str, test: impl AsyncFnOnce(&Trial) -> Result<()>) -> Result<()> {
+    let trial = Trial { access: Access::running().await?, cluster: Cluster::current()?, namespace };
+    let kept = Api::<Namespace>::all(trial.access.client()).get_opt(namespace).await?;
+    if kept.is_none_or(|kept| kept.metadata.deletion_timestamp.is_some()) {
+        trial.create_namespace().await?;
+    }
+    Box::pin(test(&trial)).await
+}
+
 /// Waits until a deleted namespace has disappeared with its pods.
 pub async fn namespace_is_gone(access: &Access, namespace: &str) -> Result<()> {
     let namespaces = Api::<Namespace>::all(access.client());

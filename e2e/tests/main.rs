@@ -31,6 +31,8 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     disruptions::compat_disruption::TESTS,
     installation::compat_documents::TESTS,
     certificates::compat_external_issuer::TESTS,
+    // These two share an installation, which the second removes.
+    installation::compat_monitoring::TESTS,
     installation::compat_gitops::TESTS,
     installation::compat_hardened::TESTS,
     upgrades::compat_hooks::TESTS,
@@ -41,7 +43,6 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     disruptions::compat_long_outages::TESTS,
     disruptions::compat_members::TESTS,
     installation::compat_memory::TESTS,
-    installation::compat_monitoring::TESTS,
     disruptions::compat_nodes::TESTS,
     actors::compat_one_owner::TESTS,
     installation::compat_options::TESTS,

@@ -11,6 +11,7 @@ use provision::command::{output, status_while};
 use provision::progress::{say, step};
 use provision::{conda, packages};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::architecture::Architecture;
 use crate::workspace;
@@ -32,11 +33,16 @@ pub fn compile(names: &[&str], architecture: Architecture) -> Result<PathBuf> {
     let mut build = static_build(names, architecture)?;
     build.arg("--release").envs(commit().map(|commit| (COMMIT_VARIABLE, commit)));
     run(&mut build, &format!("building {} for {}", names.join(", "), architecture.name()))?;
+    folder_for(architecture)
+}
+
+/// The folder to which [`compile`] writes.
+pub fn folder_for(architecture: Architecture) -> Result<PathBuf> {
     Ok(target_folder()?.join(architecture.target()).join("release"))
 }
 
 /// Returns the command that builds static programs, and installs the compilers for it.
-pub fn static_build(names: &[&str], architecture: Architecture) -> Result<Command> {
+fn static_build(names: &[&str], architecture: Architecture) -> Result<Command> {
     let target = architecture.target();
     let setting = |name: &str| format!("CARGO_TARGET_{}_{name}", target.to_uppercase().replace('-', "_"));
     let mut build = cargo_build(names);
@@ -107,10 +113,14 @@ pub fn target_folder() -> Result<PathBuf> {
     struct Metadata {
         target_directory: PathBuf,
     }
+    Ok(metadata::<Metadata>()?.target_directory)
+}
+
+/// Cargo's description of the workspace, without foreign crates.
+pub fn metadata<T: DeserializeOwned>() -> Result<T> {
     let mut metadata = Command::new(cargo());
     metadata.args(["metadata", "--no-deps", "--format-version=1", "--locked"]).current_dir(workspace());
-    let metadata: Metadata = serde_json::from_str(&output(&mut metadata)?).context("read cargo's metadata")?;
-    Ok(metadata.target_directory)
+    serde_json::from_str(&output(&mut metadata)?).context("read cargo's metadata")
 }
 
 pub fn cargo() -> OsString {

@@ -29,7 +29,7 @@ fn main() -> Result<()> {
         Task::Publish { publish, check } => publish.run(|| {
             let programs = publish.dist.compile()?;
             if check {
-                test_programs()?;
+                test_programs(&publish.dist)?;
             }
             Ok(programs)
         }),

@@ -35,10 +35,11 @@ struct Tools {
 }
 
 /// Runs the tests of `make release`, as far as they do not disturb a local cluster. They name those that they leave out.
-pub fn test_programs() -> Result<()> {
+pub fn test_programs(dist: &Dist) -> Result<()> {
     let mut tests = Command::new(workspace().join("e2e/run"));
     // They write releases of their own, and must neither sign them nor give them this one's settings.
     tests.args(["test", "--release", "--spare-cluster"]).env_remove("COSIGN_KEY").env_remove("MAKEFLAGS");
+    tests.args(dist.architectures.iter().map(|architecture| format!("--architectures={}", architecture.name())));
     let status = tests.status().context("start e2e/run")?;
     ensure!(status.success(), "nothing was pushed, because the tests did not pass; CHECK=no publishes without them");
     Ok(())

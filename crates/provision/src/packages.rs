@@ -78,6 +78,11 @@ fn can_install() -> bool {
     rustix::process::geteuid().is_root() && find("apt-get").is_some()
 }
 
+/// Whether the packages are installed, or [`ensure`] may install them.
+pub fn are_available(needs: &[Need]) -> bool {
+    can_install() || needs.iter().all(|need| (need.is_there)())
+}
+
 /// Installs missing packages if the user is root and there is `apt-get`. Otherwise the error lists them.
 pub fn ensure(needs: &[Need]) -> Result<()> {
     // A second `apt-get` would fail at the lock of the first.

@@ -26,7 +26,7 @@ pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
     build_only(cache, commit, &CONTROL_PLANE)
 }
 
-/// The same with at least these programs. Each is compiled once for a toolchain, when it is first asked for.
+/// Returns the folder of a former release with at least these programs. Each is compiled once for a toolchain.
 pub fn build_only(cache: &Cache, commit: &str, names: &[&str]) -> Result<PathBuf> {
     let manifest = fs::read_to_string(workspace().join("Cargo.toml"))?;
     let profiles = profiles_of(&manifest)?;

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use anyhow::Result;
 use release::architecture::Architecture;
 pub use release::compile::{cargo, target_folder};
-use release::compile::{cargo_build, compile, run, static_build};
+use release::compile::{cargo_build, compile, run};
 pub use release::{CONTROL_PLANE, workspace};
 
 use crate::cache::{Cache, Entry};
@@ -50,7 +50,7 @@ pub fn programs_in(profile: &str) -> Result<PathBuf> {
         return Ok(folder);
     }
     let folder = match profile {
-        RELEASE => build_released(&CONTROL_PLANE).and_then(|_| build_released(&[PLUGIN]))?,
+        RELEASE => build_release_for(Architecture::HOST)?,
         profile => {
             // With the whole workspace, libraries have the same features as in the harness and in the tests.
             let mut build = cargo_build(&[]);
@@ -74,14 +74,16 @@ pub const OTHER_ARCHITECTURE: Architecture = match Architecture::HOST {
     Architecture::Arm64 => Architecture::Amd64,
 };
 
-/// Writes debug builds for the [`OTHER_ARCHITECTURE`] to [`cross_compiled`].
-pub fn cross_compile() -> Result<()> {
-    let mut build = static_build(&[&CONTROL_PLANE[..], &[PLUGIN]].concat(), OTHER_ARCHITECTURE)?;
-    run(&mut build, &format!("building the programs for {}", OTHER_ARCHITECTURE.name())).map(drop)
+/// Builds the services and the plugin as for a release, and returns their folder.
+pub fn build_release_for(architecture: Architecture) -> Result<PathBuf> {
+    compile(&CONTROL_PLANE, architecture).and_then(|_| compile(&[PLUGIN], architecture))
 }
 
-pub fn cross_compiled() -> Result<PathBuf> {
-    Ok(target_folder()?.join(OTHER_ARCHITECTURE.target()).join("debug"))
+/// Whether the repository is a clone with its whole history.
+pub fn has_history() -> bool {
+    let mut git = Command::new("git");
+    git.args(["rev-parse", "--is-shallow-repository"]).current_dir(workspace());
+    workspace().join(".git").exists() && output(&mut git).is_ok_and(|answer| answer.trim() == "false")
 }
 
 /// Runs `cargo install --git` with the last commit that changed the programs. Returns their folder and the commit.

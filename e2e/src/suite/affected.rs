@@ -5,13 +5,13 @@ use std::fmt::{self, Display};
 use std::time::Duration;
 
 use super::inputs::Relevance;
+use super::needs::Lane;
 use super::results::{ResultTable, Verdict};
 
 /// A test that a call has selected.
 pub struct Candidate {
     pub name: String,
-    /// The number of tests of its kind that run side by side.
-    pub at_once: usize,
+    pub lane: Lane,
 }
 
 #[derive(Default)]
@@ -26,29 +26,35 @@ pub struct Affected {
 impl Affected {
     /// Chooses among the candidates, and notes in the table which of them are left out on earlier code.
     pub fn among(candidates: &[Candidate], table: &mut ResultTable, threshold: Relevance) -> Self {
-        let (mut affected, mut pools) = (Self::default(), BTreeMap::<_, Vec<_>>::new());
-        for Candidate { name, at_once } in candidates {
+        let (mut affected, mut lanes) = (Self::default(), BTreeMap::<_, Vec<_>>::new());
+        for Candidate { name, lane } in candidates {
             let row = table.row(name);
             match row.resume(threshold) {
                 Some(reason) => {
                     affected.due.entry(reason).or_default().push((name.clone(), row.took));
-                    pools.entry(*at_once).or_default().push(row.took);
-                    affected.expected += row.set_up;
+                    lanes.entry(*lane).or_default().push(row.set_up + row.took);
                 }
                 None if row.verdict == Verdict::Passed => affected.unchanged += 1,
                 None => affected.on_earlier_code += 1,
             }
         }
-        for (at_once, times) in pools {
-            let shared = times.iter().sum::<Duration>() / u32::try_from(at_once).unwrap_or(1);
-            affected.expected += times.into_iter().fold(shared, Duration::max);
-        }
-        affected
+        Self { expected: duration_of(&lanes), ..affected }
     }
 
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.due.values().flatten().map(|(name, _)| name.as_str())
     }
+}
+
+/// The time in which tests with these durations run, with the overlaps of their lanes.
+fn duration_of(lanes: &BTreeMap<Lane, Vec<Duration>>) -> Duration {
+    let of = |lane: Lane| {
+        let times = lanes.get(&lane).into_iter().flatten().copied();
+        let shared = times.clone().sum::<Duration>() / u32::try_from(lane.width()).unwrap_or(1);
+        times.fold(shared, Duration::max)
+    };
+    let untimed = of(Lane::SharedCluster) + of(Lane::WholeCluster).max(of(Lane::Background));
+    of(Lane::Unit) + untimed.max(of(Lane::SpareTime)) + of(Lane::Timed)
 }
 
 impl Display for Affected {

@@ -10,22 +10,26 @@ use cluster::process::{Identity, find};
 use cluster::wait_until;
 use programs::progress::{say, step};
 
+use super::needs::Lane;
 use super::record::RunRecord;
 
 /// Three times as long as the longest test.
 const HANGS: Duration = Duration::from_mins(30);
+/// A test in spare time may get no processor until all tests without bounds have ended.
+const HANGS_IN_SPARE_TIME: Duration = Duration::from_hours(3);
 /// Lines at the end of a failed test's log that are printed.
 const SHOWN: usize = 60;
 /// Marks the processes that a test starts, which inherit it.
 const OWNER_VARIABLE: &str = "DAPRCP_STARTED_BY";
 
 /// Records and returns whether the test passed.
-pub fn run(name: &str, command: &mut Command, record: &RunRecord) -> Result<bool> {
+pub fn run(name: &str, lane: Lane, command: &mut Command, record: &RunRecord) -> Result<bool> {
     let (path, began) = (record.folder_of(name)?.join("test.log"), Instant::now());
     let log = File::create(&path).with_context(|| format!("create {}", path.display()))?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let ticks = Ticks::now()?;
-    let has_passed = step(&format!("running {name}"), || succeeds_within(HANGS, command))?;
+    let limit = if lane == Lane::SpareTime { HANGS_IN_SPARE_TIME } else { HANGS };
+    let has_passed = step(&format!("running {name}"), || succeeds_within(limit, command))?;
     record.add(name, has_passed, began.elapsed())?;
     if has_passed {
         say(format!("passed in {} s: {name}", began.elapsed().as_secs()));

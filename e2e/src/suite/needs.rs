@@ -125,7 +125,36 @@ pub enum Bed {
     Processes,
 }
 
+/// With which other tests a test shares the machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// The test programs of the crates, several at a time, before all other tests.
+    Unit,
+    /// Several tests at a time in one cluster.
+    SharedCluster,
+    /// One test at a time has the cluster, and mostly waits.
+    WholeCluster,
+    /// Plain processes, beside [`Self::WholeCluster`].
+    Background,
+    /// Computations at the lowest priority, beside all tests without time bounds.
+    SpareTime,
+    /// Nothing else runs.
+    Timed,
+}
+
+impl Lane {
+    /// The number of the lane's tests that run side by side.
+    pub fn width(self) -> usize {
+        match self {
+            // These tests mostly wait, but more of them would overload two cores.
+            Self::Unit | Self::SharedCluster => 4,
+            Self::WholeCluster | Self::Background | Self::SpareTime | Self::Timed => 1,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "a test declares each by itself")]
 pub struct Needs {
     pub bed: Bed,
     pub programs: &'static [Program],
@@ -135,6 +164,8 @@ pub struct Needs {
     /// Without one, that of the command line.
     pub platform: Option<Platform>,
     pub is_timed: bool,
+    pub uses_spare_time: bool,
+    pub series: Option<&'static str>,
     pub spoils: bool,
     pub suite: Suite,
     pub subjects: &'static [Subject],
@@ -150,11 +181,15 @@ pub const PROCESSES: Needs = Needs {
     has_acceptance_values: true,
     platform: None,
     is_timed: false,
+    uses_spare_time: false,
+    series: None,
     spoils: false,
     suite: Suite::Compat,
     subjects: Subject::ALL,
     pages: &[],
 };
+/// The test only computes and has no real clock, so it gets the processor time that other tests leave.
+pub const SPARE_TIME: Needs = Needs { uses_spare_time: true, ..PROCESSES };
 /// The control plane and the samples, beside other tests. The test changes neither.
 pub const OWN_NAMESPACE: Needs = Needs { bed: Bed::Namespace, ..PROCESSES };
 /// The same alone. The test may replace pods, change values and apply the samples again.
@@ -192,6 +227,13 @@ impl Needs {
         Self { is_timed: true, ..self }
     }
 
+    /// The tests of a series have the same values and follow each other. Each finds the cluster as the one before has
+    /// left it. After a failure, or if the test runs alone, it gets what its needs say.
+    #[must_use]
+    pub const fn in_series(self, name: &'static str) -> Self {
+        Self { series: Some(name), ..self }
+    }
+
     /// The test leaves changes that `helm upgrade` does not undo.
     #[must_use]
     pub const fn spoiling(self) -> Self {
@@ -222,9 +264,14 @@ impl Needs {
         Self { pages, ..self }
     }
 
-    /// Whether the test runs beside others in the same cluster.
-    pub(super) fn shares_cluster(&self) -> bool {
-        self.bed == Bed::Namespace && !self.is_timed
+    pub(super) fn lane(&self) -> Lane {
+        match self.bed {
+            _ if self.is_timed => Lane::Timed,
+            Bed::Processes if self.uses_spare_time => Lane::SpareTime,
+            Bed::Processes => Lane::Background,
+            Bed::Namespace => Lane::SharedCluster,
+            Bed::ControlPlane | Bed::Installation | Bed::EmptyCluster => Lane::WholeCluster,
+        }
     }
 
     /// Equal for tests that can use the same Helm release.

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use cluster::options::Up;
+use release::architecture::Architecture;
 
 use super::inputs::Relevance;
 use super::needs::Suite;
@@ -46,6 +47,9 @@ pub struct Options {
     /// If there is a local cluster, leave it alone, and run only the tests that need none.
     #[arg(long, requires = "release")]
     pub spare_cluster: bool,
+    /// The processors for which the release was built.
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Architecture::ALL)]
+    pub architectures: Vec<Architecture>,
     #[command(flatten)]
     pub up: Up,
 }

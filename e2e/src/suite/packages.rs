@@ -2,11 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result};
-use programs::command::output;
-use programs::ours::{cargo, workspace};
+use programs::ours::workspace;
 use serde::Deserialize;
 
 /// The packages by their folder, relative to the repository.
@@ -63,9 +61,7 @@ impl Packages {
         struct Metadata {
             packages: Vec<Package>,
         }
-        let mut metadata = Command::new(cargo());
-        metadata.args(["metadata", "--no-deps", "--format-version=1", "--locked"]).current_dir(workspace());
-        let metadata: Metadata = serde_json::from_str(&output(&mut metadata)?).context("read cargo's metadata")?;
+        let metadata: Metadata = release::compile::metadata()?;
         let by_folder = |package: Package| Some((folder_of(&package.manifest_path)?.to_owned(), package));
         let packages: Option<_> = metadata.packages.into_iter().map(by_folder).collect();
         packages.map(Self).with_context(|| format!("cargo names a package outside of {}", workspace().display()))

@@ -9,13 +9,15 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::needs::{Bed, Test};
+use super::needs::{Lane, Test};
 use super::options::{Options, Shard};
 
 /// Tests that run side by side.
 pub type Stage = Vec<Test>;
 
 pub struct Plan {
+    /// These tests run one after the other, beside all stages before the first timed one.
+    pub spare: Vec<Test>,
     /// These need no cluster, and run one after the other.
     pub background: Vec<Test>,
     /// The stages before the background. New clusters and several tests at once leave it no CPU time.
@@ -47,8 +49,8 @@ pub fn select(all: &[Test], options: &Options) -> Result<Vec<Test>> {
 
 /// Deals the stages out in turn. Neighbours in the plan take similar times, so the shards do too.
 fn part_of(tests: Vec<Test>, Shard { number, count }: Shard) -> Result<Vec<Test>> {
-    let Plan { background, before, beside, after } = arrange(tests, None);
-    let stages = [before, beside, after, background.into_iter().map(|test| vec![test]).collect()].concat();
+    let Plan { spare, background, before, beside, after } = arrange(tests, None);
+    let stages = [before, beside, after, background.into_iter().chain(spare).map(|test| vec![test]).collect()].concat();
     ensure!(count <= stages.len(), "SHARD is {number}/{count}, but the tests have only {} stages", stages.len());
     Ok(stages.into_iter().skip(number - 1).step_by(count).flatten().collect())
 }
@@ -56,28 +58,30 @@ fn part_of(tests: Vec<Test>, Shard { number, count }: Shard) -> Result<Vec<Test>
 pub fn arrange(mut tests: Vec<Test>, shuffle: Option<u64>) -> Plan {
     match shuffle {
         Some(seed) => tests.shuffle(&mut StdRng::seed_from_u64(seed)),
-        // Other platforms come first, so that the usual cluster remains.
         None => tests.sort_by_cached_key(|Test { needs, .. }| {
-            (needs.platform.is_none(), needs.is_timed, needs.bed, needs.spoils, Reverse(needs.release()))
+            // Other platforms come first or last, so that the usual cluster is created only once.
+            let is_late = needs.platform.is_some() == needs.is_timed;
+            (needs.is_timed, is_late, needs.bed, needs.spoils, Reverse(needs.release()), needs.series)
         }),
     }
-    let (background, others): (Vec<_>, Vec<_>) =
-        tests.into_iter().partition(|test| test.needs.bed == Bed::Processes && !test.needs.is_timed);
-    let shares = |test: &Test| test.needs.shares_cluster();
+    let [spare, background] = [Lane::SpareTime, Lane::Background]
+        .map(|lane| tests.extract_if(.., |test| test.needs.lane() == lane).collect());
+    let shares = |test: &Test| test.needs.lane() == Lane::SharedCluster;
     let place = |test: &Test| (test.needs.platform, test.needs.release());
-    let stages = others.chunk_by(|one, next| shares(one) && shares(next) && place(one) == place(next));
+    let stages = tests.chunk_by(|one, next| shares(one) && shares(next) && place(one) == place(next));
     let mut stages = stages.map(<[Test]>::to_vec).peekable();
     let mut take_while = |holds: &dyn Fn(&Test) -> bool| from_fn(|| stages.next_if(|stage| holds(&stage[0]))).collect();
-    let before = take_while(&|test| test.needs.platform.is_some() || shares(test));
+    let before = take_while(&|test| test.needs.platform.is_some() && !test.needs.is_timed || shares(test));
     let beside = take_while(&|test| !test.needs.is_timed);
-    Plan { background, before, beside, after: stages.collect() }
+    Plan { spare, background, before, beside, after: stages.collect() }
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster::mode::{IpFamily, Platform};
     use serde_json::json;
 
-    use super::super::needs::{Needs, OWN_NAMESPACE, PROCESSES, WHOLE_CONTROL_PLANE};
+    use super::super::needs::{Needs, OWN_NAMESPACE, PROCESSES, SPARE_TIME, WHOLE_CONTROL_PLANE};
     use super::*;
 
     fn test(module: &'static str, function: &'static str, needs: Needs) -> Test {
@@ -128,6 +132,7 @@ mod tests {
 
     #[test]
     fn only_tests_in_namespaces_with_the_same_values_share_a_stage_and_timed_ones_come_last() {
+        let elsewhere = WHOLE_CONTROL_PLANE.on(Platform::with(IpFamily::Ipv6));
         let tests = [
             ("a", PROCESSES.timed()),
             ("b", WHOLE_CONTROL_PLANE.spoiling()),
@@ -136,10 +141,21 @@ mod tests {
             ("e", WHOLE_CONTROL_PLANE),
             ("f", OWN_NAMESPACE),
             ("g", PROCESSES),
+            ("h", SPARE_TIME),
+            ("i", elsewhere.timed()),
+            ("j", elsewhere),
         ];
         let plan = arrange(tests.map(|(function, needs)| test("file", function, needs)).into(), None);
-        assert_eq!(functions(&plan.background), "g");
+        assert_eq!([functions(&plan.background), functions(&plan.spare)], ["g", "h"]);
         let names = |stages: Vec<Stage>| stages.iter().map(|stage| functions(stage)).collect::<Vec<_>>().join(" ");
-        assert_eq!([plan.before, plan.beside, plan.after].map(names), ["cf d", "e b", "a"]);
+        assert_eq!([plan.before, plan.beside, plan.after].map(names), ["j cf d", "e b", "a i"]);
+    }
+
+    #[test]
+    fn the_tests_of_a_series_follow_each_other() {
+        let in_series = WHOLE_CONTROL_PLANE.in_series("one");
+        let tests = [("a", in_series), ("b", WHOLE_CONTROL_PLANE), ("c", in_series)];
+        let plan = arrange(tests.map(|(function, needs)| test("file", function, needs)).into(), None);
+        assert_eq!(functions(&plan.beside.concat()), "bac");
     }
 }

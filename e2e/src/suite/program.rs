@@ -1,6 +1,5 @@
-//! Programs that only some tests need. All are built before the first test starts.
+//! Programs that only some tests need. None is built beside a test with time bounds.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
@@ -10,6 +9,7 @@ use cluster::{Cluster, nodes};
 use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
 use programs::conda::{COSIGN, CRANE, ETCD, HELM, HELM_4, PROMETHEUS};
+use programs::ours::{self, OTHER_ARCHITECTURE};
 use programs::progress::side_by_side;
 use programs::python_sdk::PythonApp;
 use programs::registry::Registries;
@@ -17,7 +17,8 @@ use programs::sidecar::sidecar;
 use programs::upstream::{
     Part, Release, V1_16, V1_16_PATCHED, V1_17, V1_18, V1_18_3, V1_18_POLICY, V1_18_SQLITE, V1_19,
 };
-use programs::{backend_images, former, modules, ours, packages, platforms, robustness, samples};
+use programs::{backend_images, cilium, former, modules, packages, platforms, robustness, samples};
+use release::architecture::Architecture;
 
 use super::test_programs::{self, TestProgram};
 
@@ -41,7 +42,9 @@ pub enum Program {
     /// Only one of its services.
     FormerService(&'static str, &'static str),
     CargoInstalled,
+    /// The released programs for the processor that this machine does not have, and qemu.
     OtherArchitecture,
+    Cilium,
     /// The test programs of other crates, and what their ignored tests need.
     IgnoredTests,
     /// The optimised simulations of placement and of the scheduler.
@@ -69,12 +72,20 @@ pub enum Program {
     ShellTools,
 }
 
-pub(super) fn prepare<'a>(programs: impl Iterator<Item = &'a Program>, cache: &Cache) -> Result<()> {
-    programs.collect::<BTreeSet<_>>().into_iter().try_for_each(|program| program.build(cache))
-}
-
 impl Program {
-    fn build(self, cache: &Cache) -> Result<()> {
+    /// Says why a release for these architectures must do without the program on this machine.
+    pub(super) fn obstacle(self, architectures: &[Architecture]) -> Option<&'static str> {
+        match self {
+            Self::OtherArchitecture if !architectures.contains(&OTHER_ARCHITECTURE) => {
+                Some("the release has no programs for another architecture")
+            }
+            Self::OtherArchitecture if !packages::are_available(packages::QEMU) => Some("qemu-user is not installed"),
+            Self::CargoInstalled if !ours::has_history() => Some("`cargo install --git` needs a whole clone"),
+            _ => None,
+        }
+    }
+
+    pub(super) fn build(self, cache: &Cache) -> Result<()> {
         let go = |parts: &[(&Release, Part)]| parts.iter().try_for_each(|(of, part)| of.build(cache, *part).map(drop));
         match self {
             Self::Daprd => go(&[(&V1_18, Part::Daprd)]).and_then(|()| samples::build(cache)).map(drop),
@@ -91,7 +102,10 @@ impl Program {
             Self::Former(commit) => former::build(cache, commit).map(drop),
             Self::FormerService(commit, name) => former::build_only(cache, commit, &[name]).map(drop),
             Self::CargoInstalled => ours::cargo_installed(cache).map(drop),
-            Self::OtherArchitecture => packages::ensure(packages::QEMU).and_then(|()| ours::cross_compile()),
+            Self::OtherArchitecture => {
+                packages::ensure(packages::QEMU).and_then(|()| ours::build_release_for(OTHER_ARCHITECTURE)).map(drop)
+            }
+            Self::Cilium => cilium::images(&Registries::of_user()?).map(drop),
             Self::IgnoredTests => {
                 packages::ensure(packages::BROWSER)?;
                 go(&[(&V1_19, Part::Policy), (&V1_18_POLICY, Part::Policy)])?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use programs::cache::Cache;
@@ -20,6 +20,7 @@ pub struct RunRecord {
     folder: PathBuf,
     earlier: Earlier,
     began: Instant,
+    code_read_at: Option<SystemTime>,
     took_before: Duration,
     table: Mutex<ResultTable>,
     /// The tests by which this call is judged.
@@ -67,8 +68,8 @@ impl RunRecord {
         table.revise(code);
         table.commit = release::compile::commit().unwrap_or_else(|| "unknown".into());
         table.calls += 1;
-        let (took_before, table) = (table.took, Mutex::new(table));
-        Ok(Self { folder, earlier, began: Instant::now(), took_before, table, selected: BTreeSet::new() })
+        let (code_read_at, took_before, table) = (code.read_at, table.took, Mutex::new(table));
+        Ok(Self { folder, earlier, began: Instant::now(), code_read_at, took_before, table, selected: BTreeSet::new() })
     }
 
     /// Lists the tests of the suite as not run, unless they have a result. Drops other rows without a result.
@@ -101,6 +102,9 @@ impl RunRecord {
 
     pub fn add(&self, test: &str, has_passed: bool, took: Duration) -> Result<()> {
         let mut table = self.table();
+        if let Some(time) = self.code_read_at {
+            table.distrust_writes_since(time);
+        }
         table.set(test, if has_passed { Verdict::Passed } else { Verdict::Failed }).took = took;
         self.save(&mut table)
     }

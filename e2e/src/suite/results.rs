@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use programs::ours::workspace;
 use serde::{Deserialize, Serialize};
 
 use super::inputs::{Inputs, Relevance};
@@ -47,6 +48,8 @@ pub struct Code {
     /// The hash of the flags and variables. `None` if the files are unknown, so that no result can be kept.
     pub settings: Option<u64>,
     pub snapshot: Snapshot,
+    /// The time just before the snapshot was taken.
+    pub read_at: Option<SystemTime>,
     /// The inputs of every test that exists, by its name.
     pub inputs: BTreeMap<String, Inputs>,
 }
@@ -164,6 +167,13 @@ impl ResultTable {
         }
         (self.settings, self.current) = (code.settings, code.snapshot.id());
         self.snapshots.insert(self.current, code.snapshot.clone());
+    }
+
+    /// Makes later results hold for no state of the files that were written since a time: a test may have read any.
+    pub fn distrust_writes_since(&mut self, time: SystemTime) {
+        let snapshot = self.snapshots[&self.current].with_unknown_writes_since(time, workspace());
+        self.current = snapshot.id();
+        self.snapshots.insert(self.current, snapshot);
     }
 
     pub fn row(&mut self, test: &str) -> &mut Row {

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::SystemTime;
 
 use cluster::options::Up;
 use programs::command::output;
@@ -33,6 +34,8 @@ const VARIABLES: [&str; 14] = [
 
 /// Ends the name of a page's second entry in a snapshot, which ignores the page's prose.
 pub const CODE_BLOCKS: &str = " (code blocks)";
+/// Stands for the hash of a file whose contents are not known.
+const UNKNOWN: u64 = u64::MAX;
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
@@ -66,6 +69,21 @@ impl Snapshot {
             }
         }
         Some(Self(files))
+    }
+
+    /// Returns a copy in which the files that were written or removed since a time differ from any contents.
+    pub fn with_unknown_writes_since(&self, time: SystemTime, repository: &Path) -> Self {
+        let is_untouched = |name: &str| {
+            let written = repository.join(name.trim_end_matches(CODE_BLOCKS)).metadata().and_then(|it| it.modified());
+            // A time in the future comes from a wrong clock.
+            written.is_ok_and(|written| written < time || written > SystemTime::now())
+        };
+        Self(
+            self.0
+                .iter()
+                .map(|(name, hash)| (name.clone(), if is_untouched(name) { *hash } else { UNKNOWN }))
+                .collect(),
+        )
     }
 
     pub fn id(&self) -> u64 {

@@ -23,11 +23,13 @@ pub struct TestBed<'a> {
     cluster: Option<Cluster>,
     /// The values of the last installation, and Helm's revisions after it.
     installed: Option<((bool, String), String)>,
+    /// The series of the last test on the cluster, if that test has passed.
+    series: Option<&'static str>,
 }
 
 impl<'a> TestBed<'a> {
     pub fn new(options: &'a Up, lock: &'a ClusterLock) -> Self {
-        Self { options, lock, cluster: None, installed: None }
+        Self { options, lock, cluster: None, installed: None, series: None }
     }
 
     pub fn has_worked(&self) -> bool {
@@ -37,7 +39,8 @@ impl<'a> TestBed<'a> {
     /// The needs of the tests differ only in their programs.
     pub fn provide(&mut self, tests: &[Test]) -> Result<()> {
         let needs = &tests[0].needs;
-        let cluster = self.clean_cluster(needs)?;
+        let continues = self.series.take().is_some_and(|series| needs.series == Some(series));
+        let cluster = self.cluster.clone().filter(|_| continues).map_or_else(|| self.clean_cluster(needs), Ok)?;
         // Until the tests have passed, because the run may be interrupted.
         reset::demand(cluster.state(), true)?;
         evidence::keep_logs_from_now(&cluster)?;
@@ -56,7 +59,8 @@ impl<'a> TestBed<'a> {
         async { deploy_applications(&Access::to(&cluster).await?, None).await }.finish()
     }
 
-    pub fn was_used(&self, needs: &Needs, has_passed: bool) -> Result<()> {
+    pub fn was_used(&mut self, needs: &Needs, has_passed: bool) -> Result<()> {
+        self.series = needs.series.filter(|_| has_passed);
         if let Some(cluster) = &self.cluster {
             cluster.nodes()?.favour_over_machine(false)?;
         }

@@ -1,7 +1,8 @@
 //! Runs the test programs of all crates. Cargo would run one at a time, although most of them wait for timeouts.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
+use std::thread::available_parallelism;
 
 use anyhow::{Result, ensure};
 use programs::cache::Cache;
@@ -10,12 +11,17 @@ use programs::progress::in_turns;
 use super::affected::Candidate;
 use super::child;
 use super::inputs::{Inputs, Sources};
+use super::needs::Lane;
 use super::packages::Packages;
 use super::record::RunRecord;
 use super::results::{Code, Earlier};
 use super::test_programs::{TestProgram, build, cargo_test, is_flood};
 
-const AT_ONCE: usize = 3;
+/// These programs wait for minutes. They start first, and the others use the processors meanwhile.
+const LONGEST: [&str; 3] = ["unit::scheduler::integration", "unit::placement::integration", MOSTLY_WAITING];
+/// The tests of this program sleep for nine tenths of their time, so more of them run at once than there are cores.
+const MOSTLY_WAITING: &str = "unit::sentry::integration";
+const WAITING_TESTS_PER_CORE: usize = 3;
 const EXAMPLES: &str = "unit::examples_in_comments";
 /// The program with the files of `e2e/tests`.
 pub(super) const PROGRAM: &str = "suite";
@@ -31,8 +37,8 @@ fn listed(packages: &Packages) -> impl Iterator<Item = (&str, String)> {
 }
 
 pub(super) fn candidates(packages: &Packages) -> Vec<Candidate> {
-    let programs = listed(packages).map(|(_, name)| Candidate { name, at_once: AT_ONCE });
-    programs.chain([Candidate { name: EXAMPLES.into(), at_once: 1 }]).collect()
+    let names = listed(packages).map(|(_, name)| name).chain([EXAMPLES.into()]);
+    names.map(|name| Candidate { name, lane: Lane::Unit }).collect()
 }
 
 pub(super) fn inputs(sources: &Sources) -> BTreeMap<String, Inputs> {
@@ -52,16 +58,24 @@ pub(super) fn run_all(mut due: BTreeSet<String>, record: &RunRecord) -> Result<(
     let name = |program: &TestProgram| name_of(&program.package, &program.target);
     let mut programs = build(&[])?;
     programs.retain(|program| due.remove(&name(program)));
-    // Those of the services take minutes. The short ones fill the gaps at the end.
-    programs.sort_by_key(|it| (it.target == "lib" || it.package.starts_with("crates"), Reverse(name(it))));
+    // The tests within libraries are short, and fill the gaps at the end.
+    programs.sort_by_key(|it| (!LONGEST.contains(&name(it).as_str()), it.target == "lib", name(it)));
     if due.remove(EXAMPLES) {
-        child::run(EXAMPLES, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
+        child::run(EXAMPLES, Lane::Unit, cargo_test().args(["--doc", "--no-fail-fast"]), record)?;
     }
     ensure!(due.is_empty(), "cargo has not built {due:?}");
-    let run = |program: &TestProgram| {
-        // A plain `cargo test` ignores those of its tests that install programs.
-        let ignored = (program.target == "analyze").then_some("--include-ignored");
-        child::run(&name(program), program.command().args(ignored), record)
-    };
-    in_turns(&programs, AT_ONCE, run).map(drop)
+    let run = |program: &TestProgram| child::run(&name(program), Lane::Unit, &mut command_for(program), record);
+    in_turns(&programs, Lane::Unit.width(), run).map(drop)
+}
+
+fn command_for(program: &TestProgram) -> Command {
+    let mut command = program.command();
+    // A plain `cargo test` ignores the tests of `analyze` that install programs.
+    command.args((program.target == "analyze").then_some("--include-ignored"));
+    let mostly_waits = name_of(&program.package, &program.target) == MOSTLY_WAITING;
+    if mostly_waits && std::env::var_os("RUST_TEST_THREADS").is_none() {
+        let threads = WAITING_TESTS_PER_CORE * available_parallelism().map_or(1, usize::from);
+        command.arg(format!("--test-threads={threads}"));
+    }
+    command
 }

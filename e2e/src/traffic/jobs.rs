@@ -35,6 +35,8 @@ pub struct JobApp {
     gets: &'static [Recurring],
     /// The id of the workflow. daprd 1.17 may refuse that of a completed one, so each has its own.
     workflow: String,
+    /// The prefix of the jobs that are due once. It is unique, because the pod may have got the jobs of an earlier test.
+    single: String,
 }
 
 /// Jobs that an application schedules one after the other. See `e2e/samples/payment-service/newjobs.go`.
@@ -75,8 +77,16 @@ impl JobApp {
 
     async fn deploy(trial: &Trial, app: &App, version: &'static str, gets: &'static [Recurring]) -> Result<Self> {
         let sidecar = trial.deploy(app).await?.remove(0);
-        let (access, namespace) = (trial.access.clone(), trial.namespace);
-        let started = Self { access, namespace, sidecar, version, gets, workflow: String::new() };
+        let (access, namespace, began) = (trial.access.clone(), trial.namespace, now());
+        let started = Self {
+            access,
+            namespace,
+            sidecar,
+            version,
+            gets,
+            workflow: String::new(),
+            single: format!("single-{began}"),
+        };
         let job = |name: &str, field: &str, time: &str| {
             (format!("/v1.0-alpha1/jobs/{name}"), json!({ field: time, "data": name, "overwrite": true }))
         };
@@ -90,12 +100,12 @@ impl JobApp {
                 (Recurring::Workflow, ..) => None,
             });
         let kept = names("kept").map(|name| job(&name, "dueTime", "24h"));
-        let single = names("single").zip(1..).map(|(name, nth)| job(&name, "dueTime", &format!("{}s", 3 * nth)));
+        let single = names(&started.single).zip(1..).map(|(name, nth)| job(&name, "dueTime", &format!("{}s", 3 * nth)));
         for (path, body) in recurring.chain(kept).chain(single) {
             // A new sidecar waits for the scheduler and for its actor types.
             wait_for(&path, RECOVERY_TIMEOUT, async || started.ask("POST", &path, Some(&body)).await.map(Some)).await?;
         }
-        started.gets_everything_after(0, false).await.map(|()| started)
+        started.gets_everything_after(began, false).await.map(|()| started)
     }
 
     /// Starts the workflow, if this application has one, and waits until everything arrives.
@@ -186,7 +196,7 @@ impl JobApp {
             let path = format!("/v1.0-alpha1/jobs/{name}");
             self.ask("GET", &path, None).await.with_context(|| format!("{name} of {} is lost", self.version))?;
         }
-        self.gets_jobs(&names("single").collect::<Vec<_>>()).await.map(drop)
+        self.gets_jobs(&names(&self.single).collect::<Vec<_>>()).await.map(drop)
     }
 
     async fn gets_jobs(&self, names: &[String]) -> Result<Arrivals> {

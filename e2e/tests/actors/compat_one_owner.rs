@@ -16,6 +16,7 @@ use cluster::wait_for;
 use e2e::compat::control_plane_is_rolled_out;
 use e2e::compat::placement_hosts::PlacementHosts;
 use e2e::compat::replicas::{self, PLACEMENT};
+use e2e::suite::needs::{NEW_INSTALLATION, Needs};
 use e2e::traffic::timeline::now;
 use e2e::trial::{Trial, holds_for, with_namespace};
 use programs::progress::say;
@@ -24,14 +25,13 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 e2e::tests! {
-    NEW_INSTALLATION.values(with_the_lease).with(&[Daprd, PlacementHost]).timed().about(&[Operator, Placement]) => [
-        one_owner,
-    ],
-    NEW_INSTALLATION.values(with_the_lease).with(&[HangingSidecar]).timed().about(&[Operator, Placement]) => [
+    LEASED.with(&[HangingSidecar]).about(&[Operator, Placement]) => [
         a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted,
     ],
+    LEASED.with(&[Daprd, PlacementHost]).about(&[Operator, Placement]) => [one_owner],
 }
 
+const LEASED: Needs = NEW_INSTALLATION.values(with_the_lease).timed().in_series("lease");
 const TIMEOUT: Duration = Duration::from_mins(3);
 /// Within this time the operator evicts a stranded sidecar.
 const STRANDED: Duration = Duration::from_mins(2);

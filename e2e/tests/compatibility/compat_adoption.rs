@@ -19,7 +19,7 @@ use programs::upstream::{Part, V1_18, V1_18_3};
 use serde_json::json;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[AllSidecars, Upstream118, Helm4, Kstatus]) => [
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream118, Helm4, Kstatus]).about(SERVICES) => [
         applications_that_worked_with_upstream_are_still_deployed,
     ],
 }

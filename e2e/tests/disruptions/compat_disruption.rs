@@ -5,16 +5,16 @@ use cluster::access::Access;
 use e2e::compat::app_group::RELEASES;
 use e2e::compat::bundle::Bundle;
 use e2e::compat::replicas::replace_in_each_service;
-use e2e::traffic::Traffic;
 use e2e::traffic::jobs::JobApp;
-use e2e::trial::with_namespace;
+use e2e::traffic::{REPLACED_PODS, Traffic};
+use e2e::trial::with_kept_namespace;
 use e2e::trial::{Sidecar, Watched};
 use futures::future::try_join_all;
 use quickstart::applications::{APPLICATIONS, NAMESPACE};
 use serde_json::Value;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().about(SIDECARS_PEERS) => [
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().in_series(REPLACED_PODS).about(SIDECARS_PEERS) => [
         no_call_fails_while_each_control_plane_pod_is_deleted_in_turn,
     ],
 }
@@ -32,7 +32,7 @@ async fn sidecars_are_connected(access: &Access) -> Result<()> {
 }
 
 async fn no_call_fails_while_each_control_plane_pod_is_deleted_in_turn() -> Result<()> {
-    with_namespace("each-pod", async |trial| {
+    with_kept_namespace(REPLACED_PODS, async |trial| {
         let access = &trial.access;
         let apps = try_join_all(RELEASES.map(|release| JobApp::with_actors(trial, release))).await?;
         let watched = Watched::with_applications(access, Vec::new()).await?;

@@ -14,7 +14,7 @@ use e2e::compat::pages::{PRODUCTION, yaml_blocks};
 use e2e::suite::needs::{Needs, WHOLE_CONTROL_PLANE};
 use e2e::suite::program::Program;
 use e2e::traffic::Traffic;
-use e2e::trial::{App, Trial, with_namespace};
+use e2e::trial::{App, Trial, with_kept_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
@@ -32,8 +32,13 @@ e2e::tests! {
     IN_PRODUCTION.about(SIDECARS_PEERS) => [api_server],
 }
 
-const IN_PRODUCTION: Needs =
-    WHOLE_CONTROL_PLANE.values(production).reading(&[PRODUCTION]).with(&[Program::AllSidecars]).timed();
+const SERIES: &str = "long-outage";
+const IN_PRODUCTION: Needs = WHOLE_CONTROL_PLANE
+    .values(production)
+    .reading(&[PRODUCTION])
+    .with(&[Program::AllSidecars])
+    .timed()
+    .in_series(SERIES);
 const OUTAGE: Duration = Duration::from_mins(3);
 const RECOVERY: Duration = Duration::from_mins(1);
 /// Outside of this code: daprd stays on its dead connection until TCP repeats a packet, after up to 120 s.
@@ -61,7 +66,7 @@ async fn restarts_by_pod(trial: &Trial) -> Result<BTreeMap<String, i32>> {
 
 /// `outage` returns when it has ended.
 async fn survives(recovery: Duration, outage: impl AsyncFnOnce(&Trial) -> Result<()>) -> Result<()> {
-    with_namespace("long-outage", async |trial| {
+    with_kept_namespace(SERIES, async |trial| {
         let has_keepalives =
             |pod: &Pod| pod.spec.iter().flat_map(|spec| &spec.security_context).any(|it| it.sysctls.is_some());
         if !app_pods(trial).await?.iter().all(has_keepalives) {
@@ -82,6 +87,8 @@ async fn survives(recovery: Duration, outage: impl AsyncFnOnce(&Trial) -> Result
             ensure!(*after.get(&pod).with_context(|| format!("{pod} is lost"))? == restarts, "{pod} was restarted");
         }
         ensure!(old? <= recovery && new? <= RECOVERY, "the recovery took too long");
+        // The next outage needs a pod that is new, and pods without the Events of this one.
+        trial.cluster.kubectl(&["delete", "deploy", "newcomer", "without-actors", "--namespace", trial.namespace])?;
         traffic.stop().await.map(drop)
     })
     .await

@@ -2,15 +2,17 @@
 
 use anyhow::Result;
 use e2e::compat::replicas::replace_in_each_service;
-use e2e::traffic::Traffic;
-use e2e::trial::with_namespace;
+use e2e::traffic::{REPLACED_PODS, Traffic};
+use e2e::trial::with_kept_namespace;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.timed().short() => [no_call_fails_while_a_pod_of_each_service_is_replaced],
+    WHOLE_CONTROL_PLANE.timed().in_series(REPLACED_PODS).about(SERVICES) => [
+        no_call_fails_while_a_pod_of_each_service_is_replaced,
+    ],
 }
 
 async fn no_call_fails_while_a_pod_of_each_service_is_replaced() -> Result<()> {
-    with_namespace("one-of-each", async |trial| {
+    with_kept_namespace(REPLACED_PODS, async |trial| {
         let mut traffic = Traffic::of_default_sidecar(trial).await?;
         replace_in_each_service(&trial.access, &mut traffic, 1).await?;
         traffic.end().await

@@ -19,14 +19,13 @@ e2e::tests! {
     ],
     // These leave no processor to other tests.
     PROCESSES.with(&[IgnoredTests]).timed().about(SERVICES) => [servers_bear_floods],
-    PROCESSES.with(&[IgnoredTests]).timed().about(&[Sentry, Placement, Injector, Scheduler]) => [
+    PROCESSES.with(&[IgnoredTests]).timed().about(&[Injector]) => [the_largest_inputs_take_bounded_time],
+    PROCESSES.with(&[Simulations]).timed().about(&[Placement]) => [placement_bears_the_whole_floods_of_a_namespace],
+    SPARE_TIME.with(&[IgnoredTests]).about(&[Sentry, Placement, Scheduler]) => [
         the_costly_properties_hold_in_all_cases,
     ],
-    PROCESSES.with(&[Simulations]).timed().about(&[Placement]) => [
-        the_simulation_of_placement_plays_all_seeds,
-        placement_bears_the_whole_floods_of_a_namespace,
-    ],
-    PROCESSES.with(&[Simulations]).timed().about(&[Scheduler]) => [the_simulation_of_the_scheduler_plays_all_seeds],
+    SPARE_TIME.with(&[Simulations]).about(&[Placement]) => [the_simulation_of_placement_plays_all_seeds],
+    SPARE_TIME.with(&[Simulations]).about(&[Scheduler]) => [the_simulation_of_the_scheduler_plays_all_seeds],
 }
 
 fn pass(package: &str, target: &str, module: &str) -> Result<()> {
@@ -93,7 +92,6 @@ fn placement_bears_the_whole_floods_of_a_namespace() -> Result<()> {
 
 fn the_costly_properties_hold_in_all_cases() -> Result<()> {
     for (package, module) in [
-        ("crates/rules", "cost::"),
         ("placement", "failover::"),
         ("scheduler", "volume::hostile::"),
         ("sentry", "bundle_decision::"),
@@ -102,5 +100,10 @@ fn the_costly_properties_hold_in_all_cases() -> Result<()> {
     ] {
         pass_whole(&Program::IgnoredTests.test_program(package, "integration")?, module)?;
     }
+    Ok(())
+}
+
+fn the_largest_inputs_take_bounded_time() -> Result<()> {
+    pass_whole(&Program::IgnoredTests.test_program("crates/rules", "integration")?, "cost::")?;
     pass_whole(&Program::IgnoredTests.test_program("injector", "costly_reviews")?, "")
 }

@@ -13,6 +13,7 @@ use e2e::compat::pages::SECURITY;
 use e2e::compat::replicas::fault_of_replacing;
 use e2e::compat::{change_values, control_plane_is_rolled_out, restart, restart_applications};
 use e2e::suite::needs::{Needs, WHOLE_CONTROL_PLANE};
+use e2e::suite::program::Program;
 use e2e::traffic::Traffic;
 use e2e::trial::{App, Trial, with_namespace};
 use programs::command::{output, output_with_input};
@@ -30,11 +31,11 @@ const PLATFORM: Platform = Platform { ip_family: IpFamily::Ipv4, cni: Cni::Ciliu
 e2e::tests! {
     WITH_CILIUM.about(&[]) => [the_oldest_api_server_accepts_what_the_tests_of_the_chart_render],
     WITH_CILIUM.about(SIDECARS_PEERS).reading(&[SECURITY]) => [building_blocks_and_rollouts_work_under_default_deny],
-    WITH_CILIUM.about(&[Operator, Injector]) => [webhooks_on_another_node_need_ciliums_identities],
+    WITH_CILIUM.about(&[Operator]) => [webhooks_on_another_node_need_ciliums_identities],
     WITH_CILIUM.about(&[Plugin]) => [a_backend_without_pods_is_called_unreachable],
 }
 
-const WITH_CILIUM: Needs = WHOLE_CONTROL_PLANE.on(PLATFORM).values(values).timed();
+const WITH_CILIUM: Needs = WHOLE_CONTROL_PLANE.on(PLATFORM).values(values).with(&[Program::Cilium]).timed();
 const TRIAL: &str = "cilium";
 const TIMEOUT: Duration = Duration::from_mins(2);
 

@@ -18,14 +18,14 @@ use self::rendered::rendered_manifests_take_over_upgrade_and_install;
 use self::umbrella::umbrella_chart_with_the_strict_values_passes_the_policies_and_is_rolled_back;
 
 e2e::tests! {
-    NEW_INSTALLATION.with(&[Helm4]).about(&[Operator, Sentry, Injector]) => [
+    NEW_INSTALLATION.with(&[Helm4]).in_series("first revision").about(&[Operator, Sentry, Injector]) => [
         the_chart_and_its_crds_are_applied_by_anybody_without_harm,
     ],
     OWN_NAMESPACE.with(&[PlatformCrds]).about(&[]) => [examples_and_ciliums_policies_pass_their_schemas],
-    EMPTY_CLUSTER.with(&[Upstream118]).about(&[Operator, Sentry, Placement, Scheduler, Plugin]) => [
+    EMPTY_CLUSTER.with(&[Upstream118]).about(SIDECARS_PEERS) => [
         rendered_manifests_take_over_upgrade_and_install,
     ],
-    EMPTY_CLUSTER.about(&[Operator, Sentry, Placement, Scheduler, Plugin]) => [
+    EMPTY_CLUSTER.about(SIDECARS_PEERS) => [
         umbrella_chart_with_the_strict_values_passes_the_policies_and_is_rolled_back,
     ],
 }

@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use testkit::process::Process;
 
 e2e::tests! {
-    NEW_INSTALLATION.with(&[PrometheusServer]).about(SERVICES) => [
+    NEW_INSTALLATION.with(&[PrometheusServer]).in_series("first revision").about(SERVICES) => [
         dashboards_have_data_and_alerts_are_quiet_until_a_pod_gets_no_sidecar,
     ],
 }

@@ -1,10 +1,9 @@
-//! A release works in every way in which a user can get it: from its folder, from a registry, as a static manifest, on
-//! the other architecture, and from `cargo install`.
+//! A release works in every way in which a user can get it: from its folder, from a registry, and as a static
+//! manifest.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -20,33 +19,27 @@ use e2e::compat::{change_control_plane, control_plane_is_rolled_out, values_file
 use e2e::traffic::jobs::JobApp;
 use e2e::trial::with_namespace;
 use programs::cache::Cache;
-use programs::command::output;
 use programs::conda::{COSIGN, CRANE, HELM_4};
 use programs::former;
-use programs::ours::{CONTROL_PLANE, OTHER_ARCHITECTURE, cargo_installed, cross_compiled, workspace};
-use programs::progress::say;
+use programs::ours::{CONTROL_PLANE, workspace};
 use quickstart::test_sidecar;
 use release::VERSION;
 use release::architecture::Architecture;
 use release::dist::Dist;
 use release::publish::Publish;
-use serde_json::{Value, json};
+use serde_json::json;
 use testkit::free_port;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[Former(former::FIRST), Helm4]).reading(&[README, TUTORIAL]) => [
+    EMPTY_CLUSTER.with(&[Former(former::FIRST), Helm4]).about(SIDECARS_PEERS).reading(&[README, TUTORIAL]) => [
         the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
     ],
     EMPTY_CLUSTER.about(&[Plugin]).reading(&[README]) => [the_static_manifest_installs_the_control_plane],
     EMPTY_CLUSTER.with(&[Crane, Cosign, Helm4]).about(&[]) => [
         a_published_release_is_signed_and_runs_from_its_registry,
     ],
-    EMPTY_CLUSTER.with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
-    WHOLE_CONTROL_PLANE.with(&[OtherArchitecture]) => [the_commands_of_the_other_architecture_work_under_qemu],
-    PROCESSES.with(&[OtherArchitecture]) => [the_services_of_the_other_architecture_work_under_qemu],
-    PROCESSES.released() => [the_released_programs_work_without_a_cluster],
 }
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -200,82 +193,4 @@ async fn a_published_release_is_signed_and_runs_from_its_registry() -> Result<()
         a_range_gets_the_newest_revision(&terminal, &dist)
     })
     .await
-}
-
-async fn programs_from_cargo_install_name_their_commit_and_work() -> Result<()> {
-    let (programs, head) = cargo_installed(&Cache::of_user()?)?;
-    for name in CONTROL_PLANE.iter().chain(&["kubectl-dapr"]) {
-        let version = output(Command::new(programs.join(name)).arg("--version"))?;
-        ensure!(version.contains(&head[..7]), "{version} does not name {head}");
-    }
-    with_namespace("release-installed", async |trial| {
-        change_control_plane(Up { binaries: Some(programs.clone()), ..Up::default() }).await?;
-        ensure!(test_sidecar(&trial.access, None).await?, "a building block failed");
-        let terminal = Terminal::of(&trial.cluster)?;
-        terminal.install(&programs.join("kubectl-dapr"))?;
-        terminal.run("kubectl dapr check").map(say)
-    })
-    .await
-}
-
-/// Returns the folder with the programs for the other architecture, and the name of its emulator.
-fn for_the_other_architecture() -> Result<(PathBuf, String)> {
-    Ok((cross_compiled()?, format!("qemu-{}", OTHER_ARCHITECTURE.machine())))
-}
-
-fn the_commands_of_the_other_architecture_work_under_qemu() -> Result<()> {
-    let (programs, qemu) = for_the_other_architecture()?;
-    let run = |name: &str, arguments: &[&str]| output(Command::new(&qemu).arg(programs.join(name)).args(arguments));
-    let kubeconfig = Cluster::current()?.kubeconfig().display().to_string();
-    let checks: Value = serde_json::from_str(&run(
-        "kubectl-dapr",
-        &["check", "-o", "json", "--timeout=30s", "--kubeconfig", &kubeconfig],
-    )?)?;
-    ensure!(checks.to_string().contains("scheduler-quorum"), "{checks}");
-    Ok(())
-}
-
-fn the_services_of_the_other_architecture_work_under_qemu() -> Result<()> {
-    let (programs, qemu) = for_the_other_architecture()?;
-    work_without_a_cluster(&programs, &qemu)
-}
-
-fn the_released_programs_work_without_a_cluster() -> Result<()> {
-    work_without_a_cluster(&programs::ours::programs()?, "env")
-}
-
-/// Each program starts, and the injector adds a sidecar. Sentry makes a certificate authority, and placement and the
-/// scheduler elect a leader and write their store.
-fn work_without_a_cluster(programs: &Path, launcher: &str) -> Result<()> {
-    let run = |name: &str, arguments: &[&str]| output(Command::new(launcher).arg(programs.join(name)).args(arguments));
-    for name in ["operator", "kubectl-dapr"] {
-        ensure!(run(name, &["--version"])?.contains(VERSION));
-    }
-    let workload = workspace().join("e2e/acceptance/deployment-order-service.yaml").display().to_string();
-    ensure!(run("injector", &["explain", "-f", &workload])?.contains("daprd"));
-    let scratch = tempfile::tempdir()?;
-    fs::create_dir(scratch.path().join("ca"))?;
-    let processes = StopOnDrop(Processes::of_command(&State::at(scratch.path().into()))?);
-    let folder = |name: &str| scratch.path().join(name).display().to_string();
-    for (name, flags) in [
-        ("sentry", vec![format!("--issuer-credentials={}", folder("ca")), "--config=/dev/null".into()]),
-        ("placement", vec![format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", free_port())]),
-        (
-            "scheduler",
-            vec![
-                format!("--etcd-data-dir={}", folder("jobs")),
-                format!("--etcd-client-port={}", free_port()),
-                format!("--etcd-initial-cluster=dapr-scheduler-server-0=http://127.0.0.1:{}", free_port()),
-            ],
-        ),
-    ] {
-        let health = free_port();
-        let program = Program::new(name, launcher).args([programs.join(name).display().to_string()]).args(flags);
-        let program = program.args([format!("--port={}", free_port()), format!("--healthz-port={health}")]);
-        processes.0.start(&program.args(["--listen-address=127.0.0.1", "--enable-metrics=false"]))?;
-        let is_healthy = || http::get("127.0.0.1", health, "/healthz?member").is_ok_and(|answer| answer.status == 200);
-        processes.0.wait_ready(name, TIMEOUT, is_healthy)?;
-    }
-    ensure!(scratch.path().join("ca/issuer.crt").exists(), "sentry has written no certificate");
-    Ok(())
 }

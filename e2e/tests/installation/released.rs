@@ -1,19 +1,45 @@
-//! What only the programs of a release can show, besides their memory. `make release` runs these tests.
+//! The programs of a release work on both architectures, and from `cargo install`. `make release` runs these tests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::Cluster;
 use cluster::control_plane::helm::NAMESPACE as SYSTEM;
 use cluster::kind::loaded_images::IMAGES_FILE;
+use cluster::options::Up;
+use cluster::processes::{Processes, Program, StopOnDrop};
+use cluster::state::State;
+use cluster::{Cluster, http};
+use e2e::compat::change_control_plane;
 use e2e::compat::pages::{README, TUTORIAL};
 use e2e::compat::terminal::Terminal;
+use e2e::trial::with_namespace;
+use programs::cache::Cache;
+use programs::command::output;
+use programs::ours::{CONTROL_PLANE, OTHER_ARCHITECTURE, cargo_installed, workspace};
+use programs::progress::say;
+use quickstart::test_sidecar;
+use release::VERSION;
+use release::compile::folder_for;
 use release::image_archives::{Images, write_images};
+use serde_json::Value;
+use testkit::free_port;
 
 e2e::tests! {
     EMPTY_CLUSTER.released().reading(&[README, TUTORIAL]) => [the_readme_works_with_the_released_programs],
     WHOLE_CONTROL_PLANE.released() => [the_cluster_has_the_images_that_users_build],
+    PROCESSES.released() => [the_released_programs_work_without_a_cluster],
+    WHOLE_CONTROL_PLANE.released().with(&[OtherArchitecture]) => [
+        the_commands_of_the_other_architecture_work_under_qemu,
+    ],
+    PROCESSES.released().with(&[OtherArchitecture]) => [the_services_of_the_other_architecture_work_under_qemu],
+    EMPTY_CLUSTER.released().with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
 }
+
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn the_readme_works_with_the_released_programs() -> Result<()> {
     Terminal::in_release(&Cluster::current()?)?.follow_readme()
@@ -37,5 +63,83 @@ fn the_cluster_has_the_images_that_users_build() -> Result<()> {
         let (digest, here) = (&built[name], imported.get(name));
         ensure!(here == Some(digest), "{name} is {digest}, but the cluster has {here:?}");
     }
+    Ok(())
+}
+
+async fn programs_from_cargo_install_name_their_commit_and_work() -> Result<()> {
+    let (programs, head) = cargo_installed(&Cache::of_user()?)?;
+    for name in CONTROL_PLANE.iter().chain(&["kubectl-dapr"]) {
+        let version = output(Command::new(programs.join(name)).arg("--version"))?;
+        ensure!(version.contains(&head[..7]), "{version} does not name {head}");
+    }
+    with_namespace("release-installed", async |trial| {
+        change_control_plane(Up { binaries: Some(programs.clone()), ..Up::default() }).await?;
+        ensure!(test_sidecar(&trial.access, None).await?, "a building block failed");
+        let terminal = Terminal::of(&trial.cluster)?;
+        terminal.install(&programs.join("kubectl-dapr"))?;
+        terminal.run("kubectl dapr check").map(say)
+    })
+    .await
+}
+
+/// Returns the folder with the programs for the other architecture, and the name of its emulator.
+fn for_the_other_architecture() -> Result<(PathBuf, String)> {
+    Ok((folder_for(OTHER_ARCHITECTURE)?, format!("qemu-{}", OTHER_ARCHITECTURE.machine())))
+}
+
+fn the_commands_of_the_other_architecture_work_under_qemu() -> Result<()> {
+    let (programs, qemu) = for_the_other_architecture()?;
+    let run = |name: &str, arguments: &[&str]| output(Command::new(&qemu).arg(programs.join(name)).args(arguments));
+    let kubeconfig = Cluster::current()?.kubeconfig().display().to_string();
+    let checks: Value = serde_json::from_str(&run(
+        "kubectl-dapr",
+        &["check", "-o", "json", "--timeout=30s", "--kubeconfig", &kubeconfig],
+    )?)?;
+    ensure!(checks.to_string().contains("scheduler-quorum"), "{checks}");
+    Ok(())
+}
+
+fn the_services_of_the_other_architecture_work_under_qemu() -> Result<()> {
+    let (programs, qemu) = for_the_other_architecture()?;
+    work_without_a_cluster(&programs, &qemu)
+}
+
+fn the_released_programs_work_without_a_cluster() -> Result<()> {
+    work_without_a_cluster(&programs::ours::programs()?, "env")
+}
+
+/// Each program starts, and the injector adds a sidecar. Sentry makes a certificate authority, and placement and the
+/// scheduler elect a leader and write their store.
+fn work_without_a_cluster(programs: &Path, launcher: &str) -> Result<()> {
+    let run = |name: &str, arguments: &[&str]| output(Command::new(launcher).arg(programs.join(name)).args(arguments));
+    for name in ["operator", "kubectl-dapr"] {
+        ensure!(run(name, &["--version"])?.contains(VERSION));
+    }
+    let workload = workspace().join("e2e/acceptance/deployment-order-service.yaml").display().to_string();
+    ensure!(run("injector", &["explain", "-f", &workload])?.contains("daprd"));
+    let scratch = tempfile::tempdir()?;
+    fs::create_dir(scratch.path().join("ca"))?;
+    let processes = StopOnDrop(Processes::of_command(&State::at(scratch.path().into()))?);
+    let folder = |name: &str| scratch.path().join(name).display().to_string();
+    for (name, flags) in [
+        ("sentry", vec![format!("--issuer-credentials={}", folder("ca")), "--config=/dev/null".into()]),
+        ("placement", vec![format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", free_port())]),
+        (
+            "scheduler",
+            vec![
+                format!("--etcd-data-dir={}", folder("jobs")),
+                format!("--etcd-client-port={}", free_port()),
+                format!("--etcd-initial-cluster=dapr-scheduler-server-0=http://127.0.0.1:{}", free_port()),
+            ],
+        ),
+    ] {
+        let health = free_port();
+        let program = Program::new(name, launcher).args([programs.join(name).display().to_string()]).args(flags);
+        let program = program.args([format!("--port={}", free_port()), format!("--healthz-port={health}")]);
+        processes.0.start(&program.args(["--listen-address=127.0.0.1", "--enable-metrics=false"]))?;
+        let is_healthy = || http::get("127.0.0.1", health, "/healthz?member").is_ok_and(|answer| answer.status == 200);
+        processes.0.wait_ready(name, TIMEOUT, is_healthy)?;
+    }
+    ensure!(scratch.path().join("ca/issuer.crt").exists(), "sentry has written no certificate");
     Ok(())
 }

@@ -11,12 +11,12 @@ use cluster::options::Up;
 use cluster::wait_for;
 use e2e::compat;
 use e2e::compat::replicas::{SCHEDULER, end_scheduler, readiness, voters};
-use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::calls::Caller;
 use e2e::traffic::timeline::now;
+use e2e::traffic::{REPLACED_PODS, Traffic};
 use e2e::trial::Trial;
-use e2e::trial::with_namespace;
+use e2e::trial::with_kept_namespace;
 use quickstart::{applications, jobs, workflows};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -27,7 +27,7 @@ e2e::tests! {
     NEW_INSTALLATION.values(upstreams).with(&[Upstream119]).about(&[Scheduler]) => [
         the_scheduler_takes_the_place_of_upstreams_and_gives_it_back,
     ],
-    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().about(&[Scheduler]) => [
+    WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().in_series(REPLACED_PODS).about(&[Scheduler]) => [
         every_sidecar_gets_its_jobs_while_replicas_are_lost,
     ],
 }
@@ -101,7 +101,7 @@ async fn cut_off(trial: &Trial, leader: &str, follower: &str) -> Result<()> {
 }
 
 async fn every_sidecar_gets_its_jobs_while_replicas_are_lost() -> Result<()> {
-    with_namespace("compat-scheduler", async |trial| {
+    with_kept_namespace(REPLACED_PODS, async |trial| {
         let mut traffic = Traffic::of_all_sidecars(trial).await?;
         for (fault, what, replica, signal) in [
             (Fault::SchedulerFollowerLost, "the leader stops in order", 0, Signal::TERM),

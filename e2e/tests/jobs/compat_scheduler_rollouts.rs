@@ -5,14 +5,14 @@ use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
 use cluster::control_plane::helm::NAMESPACE;
 use e2e::compat::{self};
-use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
-use e2e::trial::{Trial, with_namespace};
+use e2e::traffic::{REPLACED_PODS, Traffic};
+use e2e::trial::{Trial, with_kept_namespace, with_namespace};
 use programs::progress::say;
 use serde_json::{Value, json};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.timed().about(&[Scheduler]) => [
+    WHOLE_CONTROL_PLANE.timed().in_series(REPLACED_PODS).about(&[Scheduler]) => [
         rollouts_and_drains_with_volumes_lose_no_job_and_hardly_delay_one,
     ],
     NEW_INSTALLATION.chart_defaults().values(in_memory).timed().about(&[Scheduler]) => [
@@ -63,7 +63,7 @@ async fn survives_rollouts(trial: &Trial, in_memory: bool) -> Result<()> {
 }
 
 async fn rollouts_and_drains_with_volumes_lose_no_job_and_hardly_delay_one() -> Result<()> {
-    with_namespace("rollouts-on-volumes", async |trial| survives_rollouts(trial, false).await).await
+    with_kept_namespace(REPLACED_PODS, async |trial| survives_rollouts(trial, false).await).await
 }
 
 fn in_memory() -> Value {

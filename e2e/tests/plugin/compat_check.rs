@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 e2e::tests! {
     WHOLE_CONTROL_PLANE.spoiling() => [check_names_each_fault_and_passes_again_afterwards],
-    WHOLE_CONTROL_PLANE.values(small_store) => [
+    WHOLE_CONTROL_PLANE.values(small_store).about(&[Placement, Scheduler, Plugin]) => [
         with_other_values_a_full_store_suspended_backups_and_placements_table_are_seen,
     ],
     WHOLE_CONTROL_PLANE => [commands_show_what_sidecars_have_loaded_own_and_miss],

@@ -3,6 +3,7 @@
 use tempfile::TempDir;
 
 use super::super::inputs::{Inputs, Relevance};
+use super::super::needs::Lane;
 use super::super::snapshot::Snapshot;
 use super::*;
 
@@ -17,17 +18,17 @@ fn code(files: &[&str]) -> Code {
         (test.to_owned(), own.then(Relevance::Indirect, ALL).then(Relevance::Irrelevant, ["page"]))
     };
     let snapshot = Snapshot(files.iter().map(|file| ((*file).to_owned(), 0)).collect());
-    Code { settings: Some(1), snapshot, inputs: ALL.map(inputs).into() }
+    Code { settings: Some(1), snapshot, read_at: None, inputs: ALL.map(inputs).into() }
 }
 
-fn candidates(tests: &[&str], at_once: usize) -> Vec<Candidate> {
-    tests.iter().map(|test| Candidate { name: (*test).to_owned(), at_once }).collect()
+fn candidates(tests: &[&str], lane: Lane) -> Vec<Candidate> {
+    tests.iter().map(|test| Candidate { name: (*test).to_owned(), lane }).collect()
 }
 
 /// Returns the record of a call, and the tests that it has to run.
 fn call(folder: &TempDir, code: &Code, earlier: Earlier, tests: &[&str]) -> (RunRecord, Vec<String>) {
     let mut record = RunRecord::begin("compat", code, earlier, &Cache::at(folder.path().into())).unwrap();
-    let due = record.select(&candidates(tests, 1)).unwrap();
+    let due = record.select(&candidates(tests, Lane::Timed)).unwrap();
     (record, due.into_iter().collect())
 }
 
@@ -139,20 +140,29 @@ fn a_result_is_outdated_while_its_inputs_differ_and_is_dropped_with_its_test() {
 }
 
 #[test]
+fn a_result_does_not_hold_for_a_file_that_was_written_during_the_run() {
+    for (read_at, is_due) in [(SystemTime::now(), false), (SystemTime::UNIX_EPOCH, true)] {
+        let (folder, code) = (tempfile::tempdir().unwrap(), Code { read_at: Some(read_at), ..code(&["Cargo.toml"]) });
+        call(&folder, &code, Earlier::Forget, &ALL).0.add("a::one", true, Duration::ZERO).unwrap();
+        assert_eq!(call(&folder, &code, RESUME, &ALL).1.contains(&"a::one".into()), is_due);
+    }
+}
+
+#[test]
 fn the_selection_names_reasons_and_minutes_and_leaves_the_record_alone() {
     let folder = tempfile::tempdir().unwrap();
     pass(&folder, &[], Earlier::Forget);
     let before = read(&folder, "last-compat/record.json");
-    let list = |files: &[&str], at_once| {
+    let list = |files: &[&str], lane| {
         let mut table = look_up("compat", &code(files), &Cache::at(folder.path().into()));
-        Affected::among(&candidates(&ALL, at_once), &mut table, Relevance::Input).to_string()
+        Affected::among(&candidates(&ALL, lane), &mut table, Relevance::Input).to_string()
     };
     assert_eq!(
-        list(&["a::one", "page"], 4),
+        list(&["a::one", "page"], Lane::SharedCluster),
         "Because a::one changed:\n   120 s  a::one\nTests to run: 1, in about 2 min without builds. Left out: 0 with \
          unchanged inputs, and 2 whose subjects are unchanged, which RESUME=strict would run."
     );
-    let all = list(&["v", "w", "x", "y", "z"], 2);
-    assert!(all.starts_with("Because v, w, x and 2 more changed:") && all.contains("3, in about 3 min"), "{all}");
+    let all = list(&["v", "w", "x", "y", "z"], Lane::Timed);
+    assert!(all.starts_with("Because v, w, x and 2 more changed:") && all.contains("3, in about 6 min"), "{all}");
     assert_eq!(read(&folder, "last-compat/record.json"), before);
 }
