@@ -45,8 +45,8 @@ pub fn go_compiling(verb: &str) -> Command {
     go
 }
 
-/// Flags that turn off the optimisation of large libraries in which a sidecar spends hardly any time. Not for upstream's
-/// services, which the benchmarks measure.
+/// Flags that turn off the optimisation of large libraries in which Dapr spends hardly any time. Not for the
+/// release whose services the benchmarks measure.
 pub fn quick_flags() -> impl Iterator<Item = String> {
     include_str!("../../modules/unoptimised.txt")
         .lines()

@@ -28,7 +28,7 @@ pub struct Release {
     pub version: &'static str,
     /// The folder in `e2e/modules`.
     folder: &'static str,
-    /// Replaces the common version of Go by the release's own, for programs that the benchmarks measure.
+    /// The release's own version of Go, for programs that the benchmarks measure. These are also fully optimised.
     toolchain: Option<&'static str>,
     /// Name of the files `.mod` and `.sum`.
     module_files: &'static str,
@@ -203,7 +203,7 @@ impl Release {
     /// Runs `go vet` on the code of this repository in the parts of this release.
     pub fn vet(&self) -> Result<()> {
         let mut go = go_compiling("vet");
-        go.args(quick_flags().filter(|_| self.parts.contains(&Part::Daprd)));
+        go.args(self.quick_flags());
         self.select_module(&mut go).args(["-tags", self.tags]).args(self.parts.iter().flat_map(|part| part.sources()));
         command::output(go.current_dir(self.module_folder())).map(drop)
     }
@@ -234,9 +234,14 @@ impl Release {
         let flags =
             format!("-s -w -X {BUILD_INFO}.version={version} -X github.com/dapr/kit/logger.DaprVersion={version}");
         let mut go = go_build(&flags, to);
-        go.args(quick_flags().filter(|_| part == Part::Daprd));
+        go.args(self.quick_flags());
         self.select_module(&mut go).args(["-tags", self.tags]).args(part.packages());
         go
+    }
+
+    /// All parts of a release have the same flags, so that they share their compiled packages.
+    fn quick_flags(&self) -> impl Iterator<Item = String> {
+        quick_flags().filter(|_| self.toolchain.is_none())
     }
 
     fn select_module<'a>(&self, go: &'a mut Command) -> &'a mut Command {
