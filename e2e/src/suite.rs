@@ -5,7 +5,7 @@
 //! | `needs`, `program` | what a test can declare |
 //! | `options` | the flags that select tests |
 //! | `plan` | which tests run, in which order, and which side by side |
-//! | `runner` | builds their programs, and runs them |
+//! | `builds`, `runner` | build their programs, and run them |
 //! | `test_bed` | brings the cluster into the state that a test needs |
 //! | `child` | each test is a process, with a log and a time limit |
 //! | `test_programs`, `unit` | build and run the test programs of all crates |
@@ -14,6 +14,7 @@
 //! | `affected` | the tests that a resumed call runs, and why |
 
 mod affected;
+mod builds;
 mod child;
 mod inputs;
 pub mod needs;
@@ -150,8 +151,8 @@ impl<'a> Call<'a> {
             pause::during(lock.state(), || unit::run_all(names, &record))?;
         }
         let ran = programs.map_or(Ok(()), |programs| {
-            let runner = Runner { record: &record, cache: &self.cache, programs };
-            runner.run(&plan::arrange(due, options.shuffle), &mut TestBed::new(&options.up, &lock))
+            let plan = plan::arrange(due, options.shuffle);
+            Runner::new(&plan, &record, programs).run(&mut TestBed::new(&options.up, &lock), &self.cache)
         });
         if options.release && !had_cluster {
             cluster::cleanup::down(lock.state())?;

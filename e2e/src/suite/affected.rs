@@ -53,8 +53,8 @@ fn duration_of(lanes: &BTreeMap<Lane, Vec<Duration>>) -> Duration {
         let shared = times.clone().sum::<Duration>() / u32::try_from(lane.width()).unwrap_or(1);
         times.fold(shared, Duration::max)
     };
-    let untimed = of(Lane::SharedCluster) + of(Lane::WholeCluster).max(of(Lane::Background));
-    of(Lane::Unit) + untimed.max(of(Lane::SpareTime)) + of(Lane::Timed)
+    let without_cluster = of(Lane::Background) + of(Lane::SpareTime);
+    of(Lane::Unit) + of(Lane::SharedCluster) + of(Lane::WholeCluster).max(without_cluster) + of(Lane::Timed)
 }
 
 impl Display for Affected {

@@ -136,7 +136,7 @@ pub enum Lane {
     WholeCluster,
     /// Plain processes, beside [`Self::WholeCluster`].
     Background,
-    /// Computations at the lowest priority, beside all tests without time bounds.
+    /// Computations at the lowest priority, after [`Self::Background`].
     SpareTime,
     /// Nothing else runs.
     Timed,

@@ -16,7 +16,7 @@ use super::options::{Options, Shard};
 pub type Stage = Vec<Test>;
 
 pub struct Plan {
-    /// These tests run one after the other, beside all stages before the first timed one.
+    /// These tests follow those of the background, at the lowest priority.
     pub spare: Vec<Test>,
     /// These need no cluster, and run one after the other.
     pub background: Vec<Test>,

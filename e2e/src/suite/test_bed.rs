@@ -36,15 +36,15 @@ impl<'a> TestBed<'a> {
         self.cluster.is_some()
     }
 
-    /// The needs of the tests differ only in their programs.
-    pub fn provide(&mut self, tests: &[Test]) -> Result<()> {
+    /// The needs of the tests differ only in their programs. Favoured nodes get more CPU time than other programs.
+    pub fn provide(&mut self, tests: &[Test], are_nodes_favoured: bool) -> Result<()> {
         let needs = &tests[0].needs;
         let continues = self.series.take().is_some_and(|series| needs.series == Some(series));
         let cluster = self.cluster.clone().filter(|_| continues).map_or_else(|| self.clean_cluster(needs), Ok)?;
         // Until the tests have passed, because the run may be interrupted.
         reset::demand(cluster.state(), true)?;
         evidence::keep_logs_from_now(&cluster)?;
-        cluster.nodes()?.favour_over_machine(needs.is_timed)?;
+        cluster.nodes()?.favour_over_machine(are_nodes_favoured)?;
         for program in tests.iter().flat_map(|test| test.needs.programs).collect::<BTreeSet<_>>() {
             program.add_to(&cluster)?;
         }
