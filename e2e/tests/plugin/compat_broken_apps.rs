@@ -28,13 +28,15 @@ e2e::tests! {
         pods_that_never_become_ready_or_never_end_are_named,
     ],
     OWN_NAMESPACE.about(&[Operator, Injector, Plugin]) => [
-        components_that_do_not_start_are_named,
-        apps_that_cannot_be_called_are_named,
         sidecars_that_exit_or_are_missing_are_named,
-        messages_and_jobs_that_do_not_arrive_are_named,
-        actors_that_cannot_run_are_named,
         pods_that_the_security_level_refuses_are_named,
         pods_without_their_service_account_are_named,
+    ],
+    OWN_NAMESPACE.about(&[Operator, Plugin]) => [
+        components_that_do_not_start_are_named,
+        apps_that_cannot_be_called_are_named,
+        messages_and_jobs_that_do_not_arrive_are_named,
+        actors_that_cannot_run_are_named,
     ],
 }
 

@@ -19,11 +19,15 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.spoiling() => [check_names_each_fault_and_passes_again_afterwards],
+    WHOLE_CONTROL_PLANE.spoiling().about(&[Operator, Sentry, Placement, Scheduler, Plugin]) => [
+        check_names_each_fault_and_passes_again_afterwards,
+    ],
     WHOLE_CONTROL_PLANE.values(small_store).about(&[Placement, Scheduler, Plugin]) => [
         with_other_values_a_full_store_suspended_backups_and_placements_table_are_seen,
     ],
-    WHOLE_CONTROL_PLANE => [commands_show_what_sidecars_have_loaded_own_and_miss],
+    WHOLE_CONTROL_PLANE.about(&[Operator, Sentry, Placement, Scheduler, Plugin]) => [
+        commands_show_what_sidecars_have_loaded_own_and_miss,
+    ],
 }
 
 const TIMEOUT: Duration = Duration::from_mins(2);
