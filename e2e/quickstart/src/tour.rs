@@ -140,7 +140,7 @@ fn report(record: &ClusterRecord, pods: &[ServicePod], rows: &[Row], counters: &
         out,
         "  kubectl get --raw '/api/v1/namespaces/fuse/pods/<an order-processor pod>:8080/proxy/check/actors'"
     )?;
-    writeln!(out, "  make test    # runs the short tests, also while a pod of each service is replaced")?;
+    writeln!(out, "  make test    # runs the unit tests and the short tests")?;
     writeln!(out, "  make stop    # removes the cluster")?;
     Ok(out)
 }
