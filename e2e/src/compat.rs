@@ -6,6 +6,7 @@ pub mod bundle;
 pub mod interruptions;
 pub mod pages;
 pub mod placement_hosts;
+pub mod registry;
 pub mod replicas;
 pub mod terminal;
 pub mod webhooks;

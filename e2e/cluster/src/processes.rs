@@ -5,18 +5,23 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use programs::progress::say;
+use tempfile::TempDir;
 
+use crate::http;
 use crate::process::Identity;
 use crate::state::State;
 
 const POLL: Duration = Duration::from_millis(50);
+/// Time limit for a server to answer its first request.
+const READY: Duration = Duration::from_mins(1);
 
 /// A program to start.
 #[derive(Debug, Clone)]
@@ -45,6 +50,13 @@ impl Program {
         self.env.push((name.into(), value.into()));
         self
     }
+
+    /// Adds the flags with which a service of the control plane listens at these ports of loopback, without metrics.
+    #[must_use]
+    pub fn on_loopback(self, grpc_port: u16, health_port: u16) -> Self {
+        self.args(["--listen-address=127.0.0.1", "--enable-metrics=false"])
+            .args([format!("--port={grpc_port}"), format!("--healthz-port={health_port}")])
+    }
 }
 
 /// The programs that are recorded in a state folder.
@@ -68,11 +80,6 @@ enum Sessions {
 impl Processes {
     pub fn of(state: &State) -> Result<Self> {
         Self::with_sessions(state, Sessions::Own)
-    }
-
-    /// Likewise, for a command that stops its programs at its end. Ctrl-C stops them too.
-    pub fn of_command(state: &State) -> Result<Self> {
-        Self::with_sessions(state, Sessions::Shared)
     }
 
     fn with_sessions(state: &State, sessions: Sessions) -> Result<Self> {
@@ -106,6 +113,13 @@ impl Processes {
         fs::write(&record, serde_json::to_vec(&identity)?).with_context(|| format!("write {}", record.display()))?;
         reap_in_background(child);
         Ok(())
+    }
+
+    /// Starts a program, and waits until a GET request for this path succeeds at a port of loopback.
+    pub fn start_server(&self, program: &Program, port: u16, path: &str) -> Result<()> {
+        self.start(program)?;
+        let answers = || http::get("127.0.0.1", port, path).is_ok_and(|answer| (200..300).contains(&answer.status));
+        self.wait_ready(&program.name, READY, answers)
     }
 
     /// Returns `None` if the program does not run.
@@ -174,14 +188,37 @@ impl Processes {
     }
 }
 
-/// Stops its programs when dropped, so also if a test fails.
+/// The programs of one test, with a folder for their files. Dropping this stops them and removes the folder, so also if
+/// the test fails. Ctrl-C stops them too.
 #[derive(Debug)]
-pub struct StopOnDrop(pub Processes);
+pub struct TemporaryProcesses {
+    processes: Processes,
+    folder: TempDir,
+}
 
-impl Drop for StopOnDrop {
+impl TemporaryProcesses {
+    pub fn new() -> Result<Self> {
+        let folder = tempfile::tempdir().context("make a folder for the programs of a test")?;
+        Ok(Self { processes: Processes::with_sessions(&State::at(folder.path().into()), Sessions::Shared)?, folder })
+    }
+
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+}
+
+impl Deref for TemporaryProcesses {
+    type Target = Processes;
+
+    fn deref(&self) -> &Processes {
+        &self.processes
+    }
+}
+
+impl Drop for TemporaryProcesses {
     fn drop(&mut self) {
-        for name in self.0.names() {
-            if let Err(error) = self.0.stop(&name) {
+        for name in self.names() {
+            if let Err(error) = self.stop(&name) {
                 say(format!("{name} could not be stopped: {error:#}"));
             }
         }
@@ -201,8 +238,6 @@ fn path_for_children() -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::process::stat_fields;
 
@@ -222,12 +257,13 @@ mod tests {
     }
 
     #[test]
-    fn a_program_can_share_the_session_of_the_command() {
-        let folder = tempfile::tempdir().unwrap();
-        let all = Processes::of_command(&State::at(folder.path().into())).unwrap();
+    fn a_temporary_program_shares_the_session_of_the_test_and_ends_with_it() {
+        let all = TemporaryProcesses::new().unwrap();
         all.start(&Program::new("long", "sleep").args(["1000"])).unwrap();
-        let session = session(all.identity("long").unwrap().pid);
-        all.stop("long").unwrap();
+        let (identity, folder) = (all.identity("long").unwrap(), all.folder().to_owned());
+        let session = session(identity.pid);
+        drop(all);
+        assert!(!identity.is_alive() && !folder.exists());
         assert_eq!(session, self::session(i32::try_from(std::process::id()).unwrap()));
     }
 

@@ -11,9 +11,8 @@ use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster::processes::{Processes, Program, StopOnDrop};
+use cluster::processes::{Program, TemporaryProcesses};
 use cluster::standalone::{StandaloneSidecar, configure_mesh};
-use cluster::state::State;
 use cluster::{http, wait_until};
 use e2e::compat::app_group::RELEASES;
 use programs::cache::Cache;
@@ -36,10 +35,7 @@ const SETTLE: &str = "--root-rotation-settle=5s";
 
 /// The programs and the ports that they have in common.
 struct Mesh {
-    _stop: StopOnDrop,
-    _folder: tempfile::TempDir,
-    root: PathBuf,
-    processes: Processes,
+    processes: TemporaryProcesses,
     ours: PathBuf,
     upstreams: PathBuf,
     application: PathBuf,
@@ -84,16 +80,11 @@ impl Mesh {
         let image = samples::images(&cache)?.into_iter().find(|image| image.entrypoint == "/order-processor");
         let application = image.and_then(|mut image| image.files.remove("/order-processor"));
         let sidecars = RELEASES.map(|release| Ok((release, release.build(&cache, Part::Daprd)?.join("daprd"))));
-        let folder = tempfile::tempdir()?;
-        let root = folder.path().to_owned();
-        std::fs::create_dir(root.join("credentials"))?;
-        configure_mesh(&root, "30s")?;
-        let processes = Processes::of(&State::at(root.clone()))?;
+        let processes = TemporaryProcesses::new()?;
+        std::fs::create_dir(processes.folder().join("credentials"))?;
+        configure_mesh(processes.folder(), "30s")?;
         Ok(Self {
-            _stop: StopOnDrop(processes.clone()),
             processes,
-            _folder: folder,
-            root,
             ours,
             upstreams: V1_18_3.build(&cache, Part::ControlPlane)?.join("sentry"),
             application: application.context("the samples have no order-processor")?,
@@ -105,11 +96,11 @@ impl Mesh {
     }
 
     fn path(&self, name: &str) -> String {
-        self.root.join(name).display().to_string()
+        self.processes.folder().join(name).display().to_string()
     }
 
     fn credential(&self, name: &str) -> PathBuf {
-        self.root.join("credentials").join(name)
+        self.processes.folder().join("credentials").join(name)
     }
 
     fn anchors(&self) -> String {
@@ -120,15 +111,12 @@ impl Mesh {
     fn use_sentry(&self, program: &Path, more: &[&str]) -> Result<()> {
         self.processes.stop("sentry")?;
         let flags = ["--config", &self.path("configuration.yaml"), "--issuer-credentials", &self.path("credentials")];
-        let sentry = Program::new("sentry", program).args(flags).args(more.iter().copied()).args([
-            format!("--port={}", self.sentry_port),
-            "--listen-address=127.0.0.1".into(),
-            format!("--healthz-port={}", self.health_port),
-            "--enable-metrics=false".into(),
-        ]);
-        self.processes.start(&sentry)?;
-        let health = || http::get("127.0.0.1", self.health_port, "/healthz").is_ok_and(|answer| answer.status == 200);
-        self.processes.wait_ready("sentry", READY, health)
+        let sentry = Program::new("sentry", program).args(flags).args(more.iter().copied());
+        self.processes.start_server(
+            &sentry.on_loopback(self.sentry_port, self.health_port),
+            self.health_port,
+            "/healthz",
+        )
     }
 
     /// Starts one sidecar of each version with the current trust anchors.
@@ -154,17 +142,14 @@ impl Mesh {
         let sidecar = StandaloneSidecar {
             app_id: &member.id.to_string(),
             trust_anchors: &member.anchors,
-            folder: &self.root,
+            folder: self.processes.folder(),
             sentry_port: self.sentry_port,
             http_port: member.http,
             grpc_port: free_port(),
             internal: SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, member.id), self.sidecar_port),
         };
         let program = sidecar.program(&name, &member.daprd).args([format!("--app-port={}", member.application)]);
-        self.processes.start(&program)?;
-        let path = "/v1.0/healthz/outbound";
-        let health = || http::get("127.0.0.1", member.http, path).is_ok_and(|answer| answer.status == 204);
-        self.processes.wait_ready(&name, READY, health)
+        self.processes.start_server(&program, member.http, "/v1.0/healthz/outbound")
     }
 
     fn stop_sidecar(&self, member: &GroupMember) -> Result<()> {

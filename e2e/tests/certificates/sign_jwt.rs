@@ -2,7 +2,6 @@
 //! token with a library that sentry does not use. All programs are plain processes on loopback.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,9 +9,8 @@ use anyhow::{Context, Result};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use cluster::http;
-use cluster::processes::{Processes, Program, StopOnDrop};
+use cluster::processes::{Program, TemporaryProcesses};
 use cluster::standalone::StandaloneSidecar;
-use cluster::state::State;
 use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use programs::cache::Cache;
@@ -88,15 +86,12 @@ impl Peer {
 }
 
 /// Starts sentry as an OIDC provider.
-fn start_sentry(processes: &Processes, root: &Path, [grpc, health, oidc]: [u16; 3]) -> Result<()> {
+fn start_sentry(processes: &TemporaryProcesses, [grpc, health, oidc]: [u16; 3]) -> Result<()> {
+    let root = processes.folder();
     let program = Program::new("sentry", programs::ours::programs()?.join("sentry")).args([
         format!("--config={}", root.join("configuration.yaml").display()),
         format!("--issuer-credentials={}", root.join("credentials").display()),
-        format!("--listen-address={HOST}"),
-        format!("--port={grpc}"),
         format!("--healthz-listen-address={HOST}"),
-        format!("--healthz-port={health}"),
-        "--enable-metrics=false".into(),
         "--jwt-enabled".into(),
         format!("--jwt-issuer=http://{HOST}:{oidc}"),
         "--oidc-enabled".into(),
@@ -104,12 +99,11 @@ fn start_sentry(processes: &Processes, root: &Path, [grpc, health, oidc]: [u16; 
         format!("--oidc-server-listen-address={HOST}"),
         format!("--oidc-server-listen-port={oidc}"),
     ]);
-    processes.start(&program)?;
-    let is_healthy = || http::get(HOST, health, "/healthz").is_ok_and(|answer| answer.status == 200);
-    processes.wait_ready("sentry", READY, is_healthy)
+    processes.start_server(&program.on_loopback(grpc, health), health, "/healthz")
 }
 
-fn start_daprd(processes: &Processes, root: &Path, sentry: u16) -> Result<()> {
+fn start_daprd(processes: &TemporaryProcesses, sentry: u16) -> Result<()> {
+    let root = processes.folder();
     let anchors = std::fs::read_to_string(root.join("credentials/ca.crt")).context("read the trust anchors")?;
     let daprd = V1_18.build(&Cache::of_user()?, Part::Daprd)?.join("daprd");
     let [http, grpc, internal] = [(); 3].map(|()| testkit::free_port());
@@ -144,18 +138,17 @@ fn verify(token: &str, provider: u16, audience: &str) -> Result<Claims> {
 
 async fn a_peer_of_daprd_gets_a_jwt_svid_for_its_own_audience_only() -> Result<()> {
     let peer = Peer::start().await?;
-    let folder = tempfile::tempdir()?;
-    let root = folder.path();
+    let processes = TemporaryProcesses::new()?;
+    let root = processes.folder();
     for name in ["credentials", "resources"] {
         std::fs::create_dir(root.join(name))?;
     }
     std::fs::write(root.join("configuration.yaml"), CONFIGURATION)?;
     std::fs::write(root.join("resources/peer.yaml"), peer.resource("shop"))?;
-    let processes = StopOnDrop(Processes::of_command(&State::at(root.into()))?);
     let ports @ [sentry, _, provider] = [(); 3].map(|()| testkit::free_port());
-    start_sentry(&processes.0, root, ports)?;
-    start_daprd(&processes.0, root, sentry)?;
-    processes.0.wait_ready("daprd", READY, || peer.token.get().is_some())?;
+    start_sentry(&processes, ports)?;
+    start_daprd(&processes, sentry)?;
+    processes.wait_ready("daprd", READY, || peer.token.get().is_some())?;
 
     let token = peer.token.get().context("the peer has no token")?;
     let claims = verify(token, provider, "shop")?;

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster::processes::{Processes, Program, StopOnDrop};
-use cluster::state::State;
-use cluster::{http, nodes, wait_for};
+use cluster::processes::TemporaryProcesses;
+use cluster::{nodes, wait_for};
+use e2e::compat::registry;
 use e2e::trial::with_namespace;
 use programs::cache::Cache;
 use programs::command::output;
@@ -38,23 +38,19 @@ fn registries(cache: &Path, port: u16) -> Registries {
 }
 
 /// Starts a registry that has this image.
-fn start_registry(folder: &Path, port: u16, image: &Image) -> Result<StopOnDrop> {
-    let crane = CRANE.install(&Cache::of_user()?)?.join("crane");
-    let processes = StopOnDrop(Processes::of_command(&State::at(folder.into()))?);
-    let address = format!("127.0.0.1:{port}");
-    processes.0.start(&Program::new("registry", &crane).args(["registry", "serve", "--address", &address]))?;
-    processes.0.wait_ready("registry", TIMEOUT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
-    let archive = folder.join("published.tar");
+fn start_registry(port: u16, image: &Image) -> Result<TemporaryProcesses> {
+    let (processes, crane) = (registry::start(port)?, CRANE.install(&Cache::of_user()?)?.join("crane"));
+    let archive = processes.folder().join("published.tar");
     image.write(&archive)?;
     let (_, path) = image.reference.split_once('/').context("the image has no registry")?;
-    output(Command::new(crane).arg("push").arg(archive).arg(format!("{address}/{path}")))?;
+    output(Command::new(crane).arg("push").arg(archive).arg(format!("127.0.0.1:{port}/{path}")))?;
     Ok(processes)
 }
 
 async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assembled() -> Result<()> {
     with_namespace("pulled", async |trial| {
         let (cluster, folder, port) = (&trial.cluster, tempfile::tempdir()?, testkit::free_port());
-        let registry = start_registry(folder.path(), port, &image(PUBLISHED)?)?;
+        let registry = start_registry(port, &image(PUBLISHED)?)?;
         let pull = || registries(folder.path(), port).image(PUBLISHED, |_| bail!("it was not pulled"));
         pull()?;
         let missing = "registry.example.com/tools/true:2";
@@ -78,7 +74,7 @@ async fn a_published_image_is_pulled_once_and_runs_and_a_missing_one_is_assemble
 fn a_program_of_upstream_comes_from_its_image() -> Result<()> {
     let (folder, port) = (tempfile::tempdir()?, testkit::free_port());
     let stand_in = Image::of_program(&V1_18.sidecar_image_name(), "daprd", Path::new("/bin/sh"))?;
-    let _registry = start_registry(folder.path(), port, &stand_in)?;
+    let _registry = start_registry(port, &stand_in)?;
     let daprd = V1_18.get(&registries(folder.path(), port), Part::Daprd)?.join("daprd");
     assert_eq!(output(Command::new(daprd).args(["-c", "echo pulled"]))?, "pulled\n");
     Ok(())

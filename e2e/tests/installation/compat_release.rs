@@ -4,18 +4,15 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cluster::Cluster;
 use cluster::control_plane::helm::{NAMESPACE as SYSTEM, acceptance_values};
 use cluster::options::Up;
-use cluster::processes::{Processes, Program, StopOnDrop};
-use cluster::state::State;
-use cluster::{Cluster, http};
 use e2e::compat::bundle::Bundle;
 use e2e::compat::pages::{README, TUTORIAL};
 use e2e::compat::terminal::Terminal;
-use e2e::compat::{change_control_plane, control_plane_is_rolled_out, values_file};
+use e2e::compat::{change_control_plane, control_plane_is_rolled_out, registry, values_file};
 use e2e::traffic::jobs::JobApp;
 use e2e::trial::with_namespace;
 use programs::cache::Cache;
@@ -42,7 +39,6 @@ e2e::tests! {
     ],
 }
 
-const TIMEOUT: Duration = Duration::from_mins(1);
 const VERIFY: &str = "cosign verify --key cosign.pub --insecure-ignore-tlog";
 
 fn images_of_the_control_plane(cluster: &Cluster) -> Result<Vec<String>> {
@@ -102,15 +98,6 @@ async fn the_static_manifest_installs_the_control_plane() -> Result<()> {
     .await
 }
 
-/// Starts an empty registry on loopback.
-fn start_registry(folder: &Path, port: u16) -> Result<StopOnDrop> {
-    let (processes, crane) = (StopOnDrop(Processes::of_command(&State::at(folder.into()))?), tool(&CRANE, "crane")?);
-    let address = format!("--address=127.0.0.1:{port}");
-    processes.0.start(&Program::new("registry", crane).args(["registry", "serve", &address]))?;
-    processes.0.wait_ready("registry", TIMEOUT, || http::get("127.0.0.1", port, "/v2/").is_ok())?;
-    Ok(processes)
-}
-
 fn tool(package: &programs::conda::Package, name: &str) -> Result<PathBuf> {
     Ok(package.install(&Cache::of_user()?)?.join(name))
 }
@@ -164,7 +151,7 @@ fn a_range_gets_the_newest_revision(terminal: &Terminal, dist: &Dist) -> Result<
 async fn a_published_release_is_signed_and_runs_from_its_registry() -> Result<()> {
     with_namespace("release-published", async |trial| {
         let (cluster, scratch, port) = (&trial.cluster, tempfile::tempdir()?, free_port());
-        let (_running, terminal) = (start_registry(scratch.path(), port)?, Terminal::of(cluster)?);
+        let (_running, terminal) = (registry::start(port)?, Terminal::of(cluster)?);
         terminal.install(&tool(&COSIGN, "cosign")?)?;
         terminal.install(&tool(&CRANE, "crane")?)?;
         terminal.run("COSIGN_PASSWORD= cosign generate-key-pair")?;

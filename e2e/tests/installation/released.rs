@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cluster::Cluster;
 use cluster::control_plane::helm::NAMESPACE as SYSTEM;
 use cluster::kind::loaded_images::IMAGES_FILE;
 use cluster::options::Up;
-use cluster::processes::{Processes, Program, StopOnDrop};
-use cluster::state::State;
-use cluster::{Cluster, http};
+use cluster::processes::{Program, TemporaryProcesses};
 use e2e::compat::change_control_plane;
 use e2e::compat::pages::{README, TUTORIAL};
 use e2e::compat::terminal::Terminal;
@@ -38,8 +36,6 @@ e2e::tests! {
     PROCESSES.released().with(&[OtherArchitecture]) => [the_services_of_the_other_architecture_work_under_qemu],
     EMPTY_CLUSTER.released().with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
 }
-
-const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn the_readme_works_with_the_released_programs() -> Result<()> {
     Terminal::in_release(&Cluster::current()?)?.follow_readme()
@@ -117,10 +113,9 @@ fn work_without_a_cluster(programs: &Path, launcher: &str) -> Result<()> {
     }
     let workload = workspace().join("e2e/acceptance/deployment-order-service.yaml").display().to_string();
     ensure!(run("injector", &["explain", "-f", &workload])?.contains("daprd"));
-    let scratch = tempfile::tempdir()?;
-    fs::create_dir(scratch.path().join("ca"))?;
-    let processes = StopOnDrop(Processes::of_command(&State::at(scratch.path().into()))?);
-    let folder = |name: &str| scratch.path().join(name).display().to_string();
+    let processes = TemporaryProcesses::new()?;
+    fs::create_dir(processes.folder().join("ca"))?;
+    let folder = |name: &str| processes.folder().join(name).display().to_string();
     for (name, flags) in [
         ("sentry", vec![format!("--issuer-credentials={}", folder("ca")), "--config=/dev/null".into()]),
         ("placement", vec![format!("--initial-cluster=dapr-placement-0=127.0.0.1:{}", free_port())]),
@@ -135,11 +130,8 @@ fn work_without_a_cluster(programs: &Path, launcher: &str) -> Result<()> {
     ] {
         let health = free_port();
         let program = Program::new(name, launcher).args([programs.join(name).display().to_string()]).args(flags);
-        let program = program.args([format!("--port={}", free_port()), format!("--healthz-port={health}")]);
-        processes.0.start(&program.args(["--listen-address=127.0.0.1", "--enable-metrics=false"]))?;
-        let is_healthy = || http::get("127.0.0.1", health, "/healthz?member").is_ok_and(|answer| answer.status == 200);
-        processes.0.wait_ready(name, TIMEOUT, is_healthy)?;
+        processes.start_server(&program.on_loopback(free_port(), health), health, "/healthz?member")?;
     }
-    ensure!(scratch.path().join("ca/issuer.crt").exists(), "sentry has written no certificate");
+    ensure!(processes.folder().join("ca/issuer.crt").exists(), "sentry has written no certificate");
     Ok(())
 }

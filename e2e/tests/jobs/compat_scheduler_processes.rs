@@ -18,8 +18,7 @@ use bytes::Bytes;
 use cluster::control_plane::helm::SCHEDULER_VARIABLE;
 use cluster::http::{self, Answer};
 use cluster::process::Suspended;
-use cluster::processes::{Processes, Program, StopOnDrop};
-use cluster::state::State;
+use cluster::processes::{Program, TemporaryProcesses};
 use cluster::wait_for;
 use e2e::trial::holds_for;
 use programs::cache::Cache;
@@ -137,8 +136,7 @@ impl Inbox {
 
 /// The scheduler, placement, a sidecar, and a worker for its workflows.
 struct Stage {
-    stop: StopOnDrop,
-    folder: tempfile::TempDir,
+    processes: TemporaryProcesses,
     inbox: Inbox,
     http_port: u16,
     replicas: [Ports; REPLICAS],
@@ -192,32 +190,22 @@ fn addresses(replicas: &[Ports]) -> String {
 }
 
 fn service(name: &str, program: &Path, ports: Ports) -> Program {
-    Program::new(name, program).env("DAPR_HOST_IP", "127.0.0.1").args([
-        "--listen-address=127.0.0.1".to_owned(),
-        format!("--port={}", ports.grpc),
-        format!("--healthz-port={}", ports.health),
-        "--enable-metrics=false".to_owned(),
-    ])
+    Program::new(name, program).env("DAPR_HOST_IP", "127.0.0.1").on_loopback(ports.grpc, ports.health)
 }
 
 impl Stage {
-    fn processes(&self) -> &Processes {
-        &self.stop.0
-    }
-
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.processes.folder().join(name)
     }
 
     /// Starts all programs. The application listens at this port.
     fn start(app_port: u16, setup: Setup<'_>, worker: Program) -> Result<Self> {
-        let (cache, folder) = (Cache::of_user()?, tempfile::tempdir()?);
-        let stop = StopOnDrop(Processes::of_command(&State::at(folder.path().to_owned()))?);
+        let (cache, processes) = (Cache::of_user()?, TemporaryProcesses::new()?);
         let replicas = std::array::from_fn(|_| Ports::free());
         let (placements, grpc_port) = ((0..setup.placements).map(|_| Ports::free()).collect(), free_port());
         let http_port = free_port();
         let worker = worker.env("DAPR_HTTP_PORT", http_port.to_string()).env("DAPR_GRPC_PORT", grpc_port.to_string());
-        let stage = Self { stop, folder, inbox: Inbox::default(), http_port, replicas, placements, worker };
+        let stage = Self { processes, inbox: Inbox::default(), http_port, replicas, placements, worker };
         (0..REPLICAS).try_for_each(|id| stage.start_replica(id, setup.scheduler, setup.flags))?;
         (0..setup.placements).try_for_each(|id| stage.start_placement(id, setup.placement))?;
         let sidecar = stage.sidecar(&V1_18.build(&cache, Part::Daprd)?.join("daprd"))?.args([
@@ -226,8 +214,8 @@ impl Stage {
             format!("--placement-host-address={}", addresses(&stage.placements)),
             format!("--scheduler-host-address={}", addresses(&replicas)),
         ]);
-        stage.processes().start(&sidecar)?;
-        stage.processes().start(&stage.worker)?;
+        stage.processes.start(&sidecar)?;
+        stage.processes.start(&stage.worker)?;
         Ok(stage)
     }
 
@@ -235,7 +223,7 @@ impl Stage {
     fn start_replica(&self, id: usize, folder: &Path, flags: &[&str]) -> Result<()> {
         let members = self.replicas.iter().enumerate().map(|(id, at)| format!("{id}=http://127.0.0.1:{}", at.raft));
         let program = service(&replica(id), &folder.join("scheduler"), self.replicas[id]).args(flags.iter().copied());
-        self.processes().start(&program.args([
+        self.processes.start(&program.args([
             format!("--id={id}"),
             format!("--etcd-initial-cluster={}", members.collect::<Vec<_>>().join(",")),
             format!("--etcd-client-port={}", free_port()),
@@ -246,7 +234,7 @@ impl Stage {
     /// Starts a replica with placement in this folder.
     fn start_placement(&self, id: usize, folder: &Path) -> Result<()> {
         let members = self.placements.iter().enumerate().map(|(id, at)| format!("{id}=127.0.0.1:{}", at.raft));
-        self.processes().start(&service(&placement(id), &folder.join("placement"), self.placements[id]).args([
+        self.processes.start(&service(&placement(id), &folder.join("placement"), self.placements[id]).args([
             format!("--id={id}"),
             format!("--initial-cluster={}", members.collect::<Vec<_>>().join(",")),
             format!("--raft-logstore-path={}", self.path(&placement(id)).display()),
@@ -321,8 +309,8 @@ impl Stage {
     }
 
     fn print_logs(&self) {
-        for name in self.processes().names() {
-            say(format!("{name}:\n{}", self.processes().log_tail(&name)));
+        for name in self.processes.names() {
+            say(format!("{name}:\n{}", self.processes.log_tail(&name)));
         }
     }
 }
@@ -404,7 +392,7 @@ async fn no_job_is_acknowledged_before_its_fsync_has_returned() -> Result<()> {
 
 /// Suspends all replicas but one. Returns by how much the recurring job was later than the length of the pause.
 async fn delay_beyond_pause(stage: &Stage, spared: usize) -> Result<Duration> {
-    let majority = (0..REPLICAS).filter(|id| *id != spared).map(|id| stage.processes().identity(&replica(id)));
+    let majority = (0..REPLICAS).filter(|id| *id != spared).map(|id| stage.processes.identity(&replica(id)));
     let (began, majority) = (Instant::now(), majority.collect::<Option<_>>().context("a replica has ended")?);
     let suspended = Suspended::suspend(majority)?;
     sleep(PAUSE).await;
@@ -446,7 +434,7 @@ async fn a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_ru
 
 /// Replaces a replica, stores one more job, and reads all earlier ones through each replica.
 async fn replace(stage: &Stage, id: usize, folder: &Path, flags: &[&str], jobs: &mut Vec<String>) -> Result<()> {
-    stage.processes().stop(&replica(id))?;
+    stage.processes.stop(&replica(id))?;
     stage.start_replica(id, folder, flags)?;
     stage.readiness(id).await?;
     let name = format!("kept-{}", jobs.len());
@@ -490,11 +478,11 @@ async fn a_rollback_works_until_the_format_is_raised_and_then_harms_nothing() ->
             }
         }
         stage.all_have_format_2().await?;
-        stage.processes().stop(&replica(0))?;
+        stage.processes.stop(&replica(0))?;
         stage.start_replica(0, &old, &[])?;
-        let has_ended = async || Ok((!stage.processes().is_alive(&replica(0))).then_some(()));
+        let has_ended = async || Ok((!stage.processes.is_alive(&replica(0))).then_some(()));
         wait_for("the former release refuses the store", LIMIT, has_ended).await?;
-        say(format!("the former release said:\n{}", stage.processes().log_tail(&replica(0))));
+        say(format!("the former release said:\n{}", stage.processes.log_tail(&replica(0))));
         replace(stage, 0, &new, &[], &mut jobs).await
     })
     .await

@@ -1,12 +1,11 @@
 //! An API server without controllers for one test or benchmark, which can run beside the local cluster.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use programs::artifacts::ApiArtifacts;
 use programs::cache::Cache;
-use tempfile::TempDir;
 
 use crate::api_server::{Admin, ApiServer, Ports};
-use crate::processes::{Processes, StopOnDrop};
+use crate::processes::TemporaryProcesses;
 use crate::state::State;
 
 /// Stops its processes and removes their files when dropped.
@@ -16,19 +15,17 @@ pub struct TemporaryApiServer {
     /// PEM of the authority of its TLS certificate.
     pub ca: String,
     pub state: State,
-    _processes: StopOnDrop,
-    _folder: TempDir,
+    _processes: TemporaryProcesses,
 }
 
 impl TemporaryApiServer {
     pub fn start(free_port: fn() -> u16) -> Result<Self> {
         let artifacts = ApiArtifacts::install(&Cache::of_user()?)?;
-        let folder = tempfile::tempdir().context("make a folder for the API server")?;
-        let state = State::at(folder.path().into());
-        let processes = StopOnDrop(Processes::of_command(&state)?);
+        let processes = TemporaryProcesses::new()?;
+        let state = State::at(processes.folder().into());
         let ports = Ports { api: free_port(), etcd: free_port(), etcd_peers: free_port() };
-        let ApiServer { admin, authority, .. } = ApiServer::start(&artifacts, &processes.0, &state, ports)?;
+        let ApiServer { admin, authority, .. } = ApiServer::start(&artifacts, &processes, &state, ports)?;
         let (address, ca) = (ports.server(), authority.certificate().to_owned());
-        Ok(Self { admin, address, ca, state, _processes: processes, _folder: folder })
+        Ok(Self { admin, address, ca, state, _processes: processes })
     }
 }

@@ -64,10 +64,7 @@ pub fn start(chart: &Chart, admin: &Admin, binaries: &Binaries, state: &State) -
         let program = program(service, &container, &provided, binaries);
         // `up` applies new programs and values.
         processes.stop(service.name)?;
-        processes.start(&program)?;
-        processes.wait_ready(service.name, READY, || {
-            http::get(LOOPBACK, service.health, "/healthz").is_ok_and(|answer| answer.status == 200)
-        })?;
+        processes.start_server(&program, service.health, "/healthz")?;
     }
     say("the control plane is ready, but the API server does not call its webhooks");
     Ok(())

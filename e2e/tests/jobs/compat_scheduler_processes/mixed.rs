@@ -91,12 +91,12 @@ impl<'a> Mixed<'a> {
 
     /// Stops a replica in order. The load continues meanwhile.
     async fn stop(&self, id: usize) -> Result<()> {
-        let (processes, name) = (self.stage.processes().clone(), self.name(id));
+        let (processes, name) = (self.stage.processes.clone(), self.name(id));
         spawn_blocking(move || processes.stop(&name)).await?
     }
 
     fn kill(&self, id: usize) -> Result<()> {
-        self.stage.processes().identity(&self.name(id)).with_context(|| format!("replica {id} has ended"))?.kill()
+        self.stage.processes.identity(&self.name(id)).with_context(|| format!("replica {id} has ended"))?.kill()
     }
 
     /// Waits until these replicas vote in a cluster of three, and agree that one of them leads. Returns that one.
@@ -146,8 +146,8 @@ impl<'a> Mixed<'a> {
             }
             Service::Placement => {
                 // The sidecar has actor types only while its worker is connected, so the table changes.
-                stage.processes().stop(&stage.worker.name)?;
-                stage.processes().start(&stage.worker)?;
+                stage.processes.stop(&stage.worker.name)?;
+                stage.processes.start(&stage.worker)?;
                 let bytes = self.workflows.get() + 1;
                 self.workflows.set(bytes);
                 wait_for("a workflow starts", LIMIT, async || stage.start_workflow(bytes).await.map(Some)).await?;

@@ -53,7 +53,7 @@ async fn all_go_on_after_a_restart(app: &App, stage: &Stage, setup: Setup<'_>) -
     app.receives("reports/sales", 1, &job).await?;
 
     say("the scheduler and placement restart");
-    (0..REPLICAS).map(replica).chain([placement(0)]).try_for_each(|name| stage.processes().stop(&name))?;
+    (0..REPLICAS).map(replica).chain([placement(0)]).try_for_each(|name| stage.processes.stop(&name))?;
     (0..REPLICAS).try_for_each(|id| stage.start_replica(id, setup.scheduler, setup.flags))?;
     stage.start_placement(0, setup.placement)?;
 
