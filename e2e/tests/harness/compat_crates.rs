@@ -21,9 +21,9 @@ e2e::tests! {
     PROCESSES.with(&[IgnoredTests]).timed().about(SERVICES) => [servers_bear_floods],
     PROCESSES.with(&[IgnoredTests]).timed().about(&[Injector]) => [the_largest_inputs_take_bounded_time],
     PROCESSES.with(&[Simulations]).timed().about(&[Placement]) => [placement_bears_the_whole_floods_of_a_namespace],
-    SPARE_TIME.with(&[IgnoredTests]).about(&[Sentry, Placement, Scheduler]) => [
-        the_costly_properties_hold_in_all_cases,
-    ],
+    PROCESSES.with(&[IgnoredTests]).timed().about(&[Scheduler]) => [a_large_job_takes_turns_with_others],
+    SPARE_TIME.with(&[IgnoredTests]).about(SIDECARS_PEERS) => [the_costly_properties_hold_in_all_cases],
+    SPARE_TIME.with(&[IgnoredTests]).about(&[Placement, Scheduler]) => [raft_and_the_dispatcher_bear_heavy_loads],
     SPARE_TIME.with(&[Simulations]).about(&[Placement]) => [the_simulation_of_placement_plays_all_seeds],
     SPARE_TIME.with(&[Simulations]).about(&[Scheduler]) => [the_simulation_of_the_scheduler_plays_all_seeds],
 }
@@ -90,20 +90,39 @@ fn placement_bears_the_whole_floods_of_a_namespace() -> Result<()> {
     pass_whole(&Program::Simulations.test_program("placement", "hostile_namespaces")?, "")
 }
 
+/// Runs the integration tests that each package has under a name, with all their cases.
+fn pass_each_whole(tests: &[(&str, &str)]) -> Result<()> {
+    let pass =
+        |(package, name): &(&str, &str)| pass_whole(&Program::IgnoredTests.test_program(package, "integration")?, name);
+    tests.iter().try_for_each(pass)
+}
+
 fn the_costly_properties_hold_in_all_cases() -> Result<()> {
-    for (package, module) in [
+    pass_whole(&Program::IgnoredTests.test_program("operator", "lib")?, "event_queue::")?;
+    pass_each_whole(&[
+        ("operator", "evictions::"),
         ("placement", "failover::"),
         ("scheduler", "volume::hostile::"),
         ("sentry", "bundle_decision::"),
         ("sentry", "external_issuer::life::"),
         ("sentry", "root_rotation::simulation::"),
-    ] {
-        pass_whole(&Program::IgnoredTests.test_program(package, "integration")?, module)?;
-    }
-    Ok(())
+    ])
+}
+
+fn raft_and_the_dispatcher_bear_heavy_loads() -> Result<()> {
+    pass_each_whole(&[
+        ("crates/raft", "durable::a_member_that_gets_a_snapshot_for_long"),
+        ("crates/raft", "replication::a_voter_that_gets_a_large_snapshot"),
+        ("crates/raft", "rollouts::"),
+        ("scheduler", "dispatch::windows::jobs_that_wait_for_a_limit"),
+    ])
+}
+
+fn a_large_job_takes_turns_with_others() -> Result<()> {
+    pass_each_whole(&[("scheduler", "service::replicas::a_job_of_64_mebibytes")])
 }
 
 fn the_largest_inputs_take_bounded_time() -> Result<()> {
-    pass_whole(&Program::IgnoredTests.test_program("crates/rules", "integration")?, "cost::")?;
+    pass_each_whole(&[("crates/rules", "cost::")])?;
     pass_whole(&Program::IgnoredTests.test_program("injector", "costly_reviews")?, "")
 }

@@ -100,7 +100,7 @@ fn event() -> impl Strategy<Value = (Event, u32)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(48) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(testkit::few_or_all(12, 48)) })]
 
     #[test]
     fn no_eviction_makes_a_disturbance_worse_and_all_is_mended_after_it(

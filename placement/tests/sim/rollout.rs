@@ -43,6 +43,7 @@ fn stream(index: usize) -> StreamId {
 }
 
 #[test]
+#[ignore = "a heavy load: run `make sim`"]
 fn a_rollout_of_five_hundred_replicas_takes_at_most_sixty_rounds() {
     let sidecar_version = SidecarVersion::V118;
     let new = |index| (stream(index), Sidecar::new(index, sidecar_version, vec!["a".into()], Duration::ZERO));

@@ -80,6 +80,7 @@ async fn load(leader: &Running<Journal>, seconds: u32) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "a heavy load: run `make test-compat`"]
 async fn a_member_that_gets_a_snapshot_for_long_under_load_needs_no_second_one() {
     for has_lost_its_disk in [false, true] {
         let (mut site, mut members) = Site::in_format_2(SHORT).await;

@@ -99,6 +99,7 @@ async fn a_new_member_that_asks_again_does_not_interrupt_its_snapshot() {
 
 /// Voters that do not hear of their leader for 3 s stand for election. The snapshot takes longer.
 #[tokio::test(start_paused = true)]
+#[ignore = "a heavy load: run `make test-compat`"]
 async fn a_voter_that_gets_a_large_snapshot_does_not_replace_its_leader() {
     let (net, disk) = (Net::default(), Disk::default());
     let mut members = Vec::new();

@@ -53,7 +53,7 @@ async fn rollouts_that_go_by_readiness_need_no_dns_and_lose_no_vote_and_no_recor
         }
         whole(&members, 3).await;
         let mut written = Vec::new();
-        for (number, index) in (3..63).zip([2, 1, 0].into_iter().cycle()) {
+        for (number, index) in (3..).zip([2, 1, 0].into_iter().cycle()).take(testkit::few_or_all(12, 60)) {
             written.push(number.to_string());
             leader(&members).await.write(&number.to_string()).await;
             members.remove(index).stop().await;

@@ -156,6 +156,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(testkit::few_or_all(32, 256)))]
+
         #[test]
         fn the_last_state_of_every_object_arrives_and_the_length_is_bounded(
             steps in proptest::collection::vec((0..200_u32, 0..3_u8), 0..1500),

@@ -128,6 +128,7 @@ fn many_actor_types_of_a_namespace_share_a_few_windows() {
 }
 
 #[test]
+#[ignore = "a heavy load: run `make test-compat`"]
 fn jobs_that_wait_for_a_limit_delay_no_others() {
     for (count, size) in [(400, 200_000), (100_000, 500)] {
         let (mut model, target) = (Model::silent(), actor("t", "1"));

@@ -69,6 +69,7 @@ async fn each_of_many_jobs_that_come_at_once_is_stored_or_refused_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a heavy load: run `make test-compat`"]
 async fn a_job_of_64_mebibytes_is_stored_in_turns_with_others_and_delivered_by_a_follower() {
     let _alone = ONE_CLUSTER.lock().await;
     let mut servers = Vec::from(Server::cluster().await);
