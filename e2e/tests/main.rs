@@ -15,6 +15,8 @@ mod resources;
 mod upgrades;
 
 const FILES: &[&[e2e::suite::needs::Test]] = &[
+    // This is the longest of the tests that run side by side, so it starts first.
+    upgrades::compat_hooks::TESTS,
     resources::admit_mistakes::TESTS,
     resources::admit_subscriptions::TESTS,
     compatibility::building_blocks::TESTS,
@@ -35,7 +37,6 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     installation::compat_monitoring::TESTS,
     installation::compat_gitops::TESTS,
     installation::compat_hardened::TESTS,
-    upgrades::compat_hooks::TESTS,
     resources::compat_hot_reload::TESTS,
     resources::compat_hot_reload_older::TESTS,
     injection::compat_injector::TESTS,
