@@ -57,7 +57,13 @@ fn part_of(tests: Vec<Test>, Shard { number, count }: Shard) -> Result<Vec<Test>
 
 pub fn arrange(mut tests: Vec<Test>, shuffle: Option<u64>) -> Plan {
     match shuffle {
-        Some(seed) => tests.shuffle(&mut StdRng::seed_from_u64(seed)),
+        Some(seed) => {
+            tests.shuffle(&mut StdRng::seed_from_u64(seed));
+            // The last test of a series may leave the installation in any state, so no other may follow it.
+            for test in &mut tests {
+                test.needs.series = None;
+            }
+        }
         None => tests.sort_by_cached_key(|Test { needs, .. }| {
             // Other platforms come first or last, so that the usual cluster is created only once.
             let is_late = needs.platform.is_some() == needs.is_timed;
@@ -152,10 +158,12 @@ mod tests {
     }
 
     #[test]
-    fn the_tests_of_a_series_follow_each_other() {
+    fn the_tests_of_a_series_follow_each_other_and_share_nothing_in_a_random_order() {
         let in_series = WHOLE_CONTROL_PLANE.in_series("one");
         let tests = [("a", in_series), ("b", WHOLE_CONTROL_PLANE), ("c", in_series)];
-        let plan = arrange(tests.map(|(function, needs)| test("file", function, needs)).into(), None);
-        assert_eq!(functions(&plan.beside.concat()), "bac");
+        let tests = tests.map(|(function, needs)| test("file", function, needs));
+        assert_eq!(functions(&arrange(tests.into(), None).beside.concat()), "bac");
+        let series: Vec<_> = arrange(tests.into(), Some(7)).beside.concat().iter().map(|it| it.needs.series).collect();
+        assert_eq!(series, [None; 3]);
     }
 }
