@@ -1,6 +1,11 @@
-//! Decides which clients hold something, and which are displaced for a new one.
+//! Admission control for a limited resource: tracks which clients use it, and picks those to evict for a new client.
 //!
-//! A *holder* is one connection, handshake or request, with the amount that it holds. An address may have many holders.
+//! A *holder* is one connection, handshake or request, together with the amount of the resource that it uses. One IP
+//! address may have many holders. To *displace* a holder is to evict it to make room for a *newcomer*.
+//!
+//! If the newcomer's address is at its own limit, the victim comes from that address. If the server is at its total
+//! limit, the victim comes from the address that holds the most and has a holder that may be displaced. If there is no
+//! victim, the newcomer is refused.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -11,34 +16,38 @@ use tokio::time::Instant;
 
 use crate::is_local_proxy;
 
-/// Limits of what clients hold, in the unit of the server.
+/// Max amounts that clients may hold. The server chooses the unit, such as connections or bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// For all addresses together.
+    /// Max amount for all addresses together.
     pub total: usize,
-    /// For all clients of one address together, unless it is that of a [proxy](is_local_proxy).
+    /// Max amount for all clients of one IP address together. The address of a [local proxy](is_local_proxy) is exempt.
     pub per_address: usize,
 }
 
-/// Who may displace a holder.
+/// Which newcomers may displace a holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Displaceable {
-    /// Nobody, not even clients of an address that holds less.
+    /// No newcomer, not even one whose address holds less.
     Never,
-    /// Clients of an address that holds less. For holders that the server works for.
+    /// Only a newcomer whose address would still hold less than the holder's address. Use this while the server is
+    /// working on the client's request.
     ForFairness,
-    /// Everybody, once [`Activity::GRACE_PERIOD`] is over. For holders that the server waits for.
+    /// Like `ForFairness` at first, and any newcomer once [`Activity::GRACE_PERIOD`] is over. Use this while the server
+    /// is waiting for the client.
     Always,
 }
 
-/// What a holder is doing.
+/// The current state of a holder, such as idle or busy, which determines who may displace it.
 pub trait Activity: Copy {
-    /// A holder that keeps the server waiting gives way to new clients of its own address only after this time.
-    /// Without it, honest clients that come faster than they are served displace each other, and none is served. With
-    /// it, silent clients keep others of their address out for as long.
+    /// How long a holder in a [`Displaceable::Always`] state is protected from newcomers of its own address, and of
+    /// other addresses that would hold at least as much.
+    ///
+    /// Without a grace period, honest clients that arrive faster than they are served displace each other, and none is
+    /// served. The cost is that silent clients can lock out others of their address for this long.
     const GRACE_PERIOD: Duration = Duration::ZERO;
 
-    /// Who may displace the holder meanwhile.
+    /// Who may displace a holder while it is in this state.
     fn displaceable(self) -> Displaceable;
 }
 
@@ -48,14 +57,14 @@ impl Activity for Displaceable {
     }
 }
 
-/// A client that wants to hold something.
+/// A client that asks to be admitted as a holder.
 #[derive(Debug, Clone, Copy)]
 pub struct Newcomer<A> {
     /// Address of the client.
     pub address: IpAddr,
-    /// How much it wants to hold.
+    /// The amount that the client needs, in the unit of [`Bounds`].
     pub amount: usize,
-    /// What it does first, which determines who may displace it.
+    /// The client's initial state, which determines who may displace it.
     pub activity: A,
 }
 
@@ -66,13 +75,16 @@ pub struct Id(u64);
 /// The result of [`Holders::admit`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct Outcome<H> {
-    /// `None` if the client was refused, because it may displace nobody.
+    /// Id of the new holder. `None` if the client was refused: it asked for more than a limit allows, or not enough
+    /// holders could be displaced.
     pub id: Option<Id>,
-    /// Handles of the displaced holders, which must be ended. They are already removed here.
+    /// Handles of the displaced holders. They are no longer tracked, and the caller must terminate them, even if the
+    /// client was refused.
     pub displaced: Vec<H>,
 }
 
-/// All holders of a server. `H` is a handle that ends one.
+/// All holders of a server. `A` is their [`Activity`], and `H` is a handle that terminates one, such as a cancellation
+/// token.
 #[derive(Debug)]
 pub struct Holders<A, H> {
     bounds: Bounds,
@@ -80,8 +92,8 @@ pub struct Holders<A, H> {
     /// Sum of the amounts in `entries`.
     held: usize,
     by_address: HashMap<IpAddr, OfAddress>,
-    /// What each address holds, and which of its holders gives way first. Without this index, every newcomer of a flood
-    /// would cost a search of all holders.
+    /// Sorted index with one element per address: the amount that it holds, and the rank of its next victim. Without
+    /// this index, every newcomer in a flood would cost a scan of all holders.
     first_ranks: BTreeSet<(usize, Option<Rank>)>,
     next_id: u64,
 }
@@ -95,8 +107,9 @@ struct Entry<A, H> {
     handle: Option<H>,
 }
 
-/// The greatest of an address gives way first: a holder that the server waits for, and of these the one whose activity
-/// lasts longest.
+/// Eviction order among the holders of one address; the greatest rank is displaced first. Holders that the server waits
+/// for come before those that it works for. Within each group, the one that has been in its current state longest comes
+/// first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     displaceable: Displaceable,
@@ -112,6 +125,7 @@ struct OfAddress {
 }
 
 impl OfAddress {
+    /// The element of `Holders::first_ranks` for this address.
     fn first_rank(&self) -> (usize, Option<Rank>) {
         (self.held, self.ranks.last().copied())
     }
@@ -124,18 +138,18 @@ impl<A: Activity, H> Entry<A, H> {
 }
 
 impl<A: Activity, H> Holders<A, H> {
-    /// Starts without holders.
+    /// Creates an empty set of holders with these limits.
     pub fn new(bounds: Bounds) -> Self {
         let (by_address, first_ranks) = (HashMap::new(), BTreeSet::new());
         Self { bounds, entries: BTreeMap::new(), held: 0, by_address, first_ranks, next_id: 0 }
     }
 
-    /// The sum of what is held.
+    /// Total amount that all holders hold.
     pub fn held(&self) -> usize {
         self.held
     }
 
-    /// Admits a client and removes the holders that it displaces.
+    /// Admits a client if there is room, or if room can be made by displacing other holders.
     pub fn admit(&mut self, newcomer: Newcomer<A>, now: Instant) -> Outcome<H> {
         let Newcomer { address, amount, activity } = newcomer;
         let mut displaced = Vec::new();
@@ -166,24 +180,25 @@ impl<A: Activity, H> Holders<A, H> {
         Outcome { id: Some(id), displaced }
     }
 
-    /// Whether this address holds all that it may.
+    /// Whether this address has reached [`Bounds::per_address`]. Always false for a local proxy.
     pub fn is_at_limit(&self, address: IpAddr) -> bool {
         self.held_by(address) >= self.bounds.per_address && !is_local_proxy(address)
     }
 
-    /// Whether it does, and none of its holders gives way.
+    /// Whether a newcomer from this address would be refused, because the address is at its limit and none of its
+    /// holders can be displaced.
     pub fn refuses(&self, address: IpAddr, now: Instant) -> bool {
         self.is_at_limit(address) && self.first_of(address, now).is_none()
     }
 
-    /// Returns which holder gives way to another one of its address.
+    /// Picks the holder of `address` that a newcomer from the same address may displace, if there is one.
     fn first_of(&self, address: IpAddr, now: Instant) -> Option<Id> {
         let first = self.by_address.get(&address)?.ranks.last()?;
         Self::gives_way(first, now).then_some(first.id)
     }
 
-    /// Returns which holder gives way to a client whose address `would_hold` this amount: one of the address that holds
-    /// most.
+    /// Picks the holder to displace when the total limit is reached, trying the addresses that hold the most first.
+    /// `would_hold` is what the newcomer's address would hold after admission.
     fn first_of_all(&self, would_hold: usize, now: Instant) -> Option<Id> {
         let mut next = self.first_ranks.last();
         while let Some((held, Some(first))) = next {
@@ -191,13 +206,14 @@ impl<A: Activity, H> Holders<A, H> {
             if is_unfair || Self::gives_way(first, now) {
                 return Some(first.id);
             }
-            // No holder of another address with the same amount gives way either.
+            // Skip the other addresses that hold the same amount: their ranks are lower, so they have no victim either.
             next = self.first_ranks.range(..(*held, None::<Rank>)).next_back();
         }
         None
     }
 
-    /// Whether the holder gives way to everybody.
+    /// Whether any newcomer may displace the holder, because it is [`Displaceable::Always`] and its grace period is
+    /// over.
     fn gives_way(rank: &Rank, now: Instant) -> bool {
         rank.displaceable == Displaceable::Always && now - rank.since.0 >= A::GRACE_PERIOD
     }
@@ -228,14 +244,14 @@ impl<A: Activity, H> Holders<A, H> {
         Some(entry)
     }
 
-    /// Sets the handle that ends the holder.
+    /// Sets the handle that is returned if the holder is displaced or times out, so that the caller can terminate it.
     pub fn set_handle(&mut self, id: Id, handle: H) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.handle = Some(handle);
         }
     }
 
-    /// Starts a new activity of the holder.
+    /// Sets the holder's state, and restarts the timer for its grace period and its timeout.
     pub fn set_activity(&mut self, id: Id, activity: A, now: Instant) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let (address, before) = (entry.address, entry.rank(id));
@@ -247,17 +263,18 @@ impl<A: Activity, H> Holders<A, H> {
         });
     }
 
-    /// Current activity and its beginning; `None` if the holder was removed.
+    /// The holder's current state and when it entered that state; `None` if the holder was removed.
     pub fn activity(&self, id: Id) -> Option<(A, Instant)> {
         self.entries.get(&id).map(|entry| (entry.activity, entry.since))
     }
 
-    /// Removes a holder that has ended, unless it was already displaced.
+    /// Removes a holder that has finished, and frees its amount. Does nothing if it was already displaced.
     pub fn release(&mut self, id: Id) {
         self.remove(id);
     }
 
-    /// Removes holders whose activity lasts longer than `limit` allows, and returns their handles.
+    /// Removes the holders that have timed out, and returns their handles. `limit` gives the timeout of each state, or
+    /// `None` for no timeout.
     pub fn remove_overdue(&mut self, now: Instant, limit: impl Fn(A) -> Option<Duration>) -> Vec<H> {
         let is_late = |entry: &Entry<A, H>| limit(entry.activity).is_some_and(|limit| now - entry.since >= limit);
         let late: Vec<Id> = self.entries.iter().filter(|(_, entry)| is_late(entry)).map(|(id, _)| *id).collect();

@@ -1,4 +1,4 @@
-//! State of each tenant or client, such as its share of a queue or of memory, which exists only while it is used.
+//! Per-tenant or per-client state, such as a semaphore for each IP address, that lives only while somebody uses it.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -7,18 +7,19 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-/// Number of keys up to which unused ones are kept.
+/// Map size below which the entries of dropped values are never purged.
 const KEPT: usize = 4096;
 
-/// A value for each key, such as an address or a namespace.
+/// A map of weak references: one shared value for each key, such as an address or a namespace. A value is dropped with
+/// its last `Arc`.
 #[derive(Debug)]
 pub struct InUse<K, V>(Mutex<Known<K, V>>);
 
 #[derive(Debug)]
 struct Known<K, V> {
     of_key: HashMap<K, Weak<V>>,
-    /// Number of keys at which unused ones are forgotten. It grows with the used ones, because otherwise each new key
-    /// would cost a search of them all.
+    /// Map size at which the entries of dropped values are next purged. It is at least twice the number of entries that
+    /// survived the last purge, because otherwise each new key could cost a full scan.
     forget_at: usize,
 }
 
@@ -29,7 +30,8 @@ impl<K, V> Default for InUse<K, V> {
 }
 
 impl<K: Eq + Hash, V> InUse<K, V> {
-    /// All callers with the same key get the same value, as long as one of them holds it.
+    /// Returns the value for `key`, and calls `create` if there is none. All callers with the same key get the same
+    /// value, as long as one of them holds it.
     pub fn get_or(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
         let Known { of_key, forget_at } = &mut *self.0.lock();
         if let Some(known) = of_key.get(&key).and_then(Weak::upgrade) {
@@ -53,12 +55,12 @@ pub struct KeyedSemaphores<K> {
 }
 
 impl<K: Eq + Hash> KeyedSemaphores<K> {
-    /// Each key gets this number of `permits`.
+    /// Creates an empty set in which each key's semaphore has this number of `permits`.
     pub fn new(permits: usize) -> Self {
         Self { permits, in_use: InUse::default() }
     }
 
-    /// All callers with the same key get the same semaphore.
+    /// Returns the semaphore of `key`. All callers with the same key share it, as long as one of them holds it.
     pub fn of(&self, key: K) -> Arc<Semaphore> {
         self.in_use.get_or(key, || Semaphore::new(self.permits))
     }

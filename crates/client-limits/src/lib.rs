@@ -1,8 +1,8 @@
-//! Limits what the clients of a server may hold, and decides who is displaced at the limit.
+//! Limits the resources that the clients of a server may hold, and decides which client is evicted at the limit.
 //!
-//! A server that refuses new clients at its limit can be blocked by anybody who reaches it. Here a new client
-//! displaces an existing one, always of the address that holds most, so a flood displaces itself. The unit depends
-//! on the server: connections, handshakes or bytes.
+//! A server that refuses new clients at its limit can be blocked by anybody who reaches it. With this crate, a new
+//! client *displaces* (evicts) an existing one instead, preferably from the IP address that holds the most. A flood
+//! therefore displaces its own clients. The server chooses the unit: connections, handshakes or bytes.
 //!
 //! ```
 //! use client_limits::{Bounds, Displaceable, Limiter, Newcomer};

@@ -1,4 +1,6 @@
-//! Admits clients from several tasks, with permits that end when they are dropped.
+//! A thread-safe wrapper of [`Holders`]. Each admitted client (a *holder*) gets a permit, which frees the client's
+//! share when it is dropped. Holders that are displaced (evicted for a new client) are terminated through their
+//! handles.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,9 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::holders::{Activity, Bounds, Holders, Id, Newcomer, Outcome};
 
-/// Ends a holder that is displaced or overdue.
+/// Terminates a holder, such as a connection or a request, that was displaced or has timed out.
 pub trait Handle {
-    /// Must not wait for the end.
+    /// Signals the holder to terminate. Must not wait until it has done so.
     fn end(&self);
 }
 
@@ -29,7 +31,7 @@ impl Handle for CancellationToken {
     }
 }
 
-/// [`Holders`] that tasks share. Clones share them too.
+/// [`Holders`] behind a lock, for use from several tasks. Clones share the same state.
 #[derive(Debug)]
 pub struct Limiter<A, H>(Arc<Mutex<Holders<A, H>>>);
 
@@ -39,7 +41,7 @@ impl<A, H> Clone for Limiter<A, H> {
     }
 }
 
-/// Allows a holder to hold its amount. Dropping the permit removes the holder.
+/// Proof that a client was admitted. Dropping the permit removes the holder and frees its amount.
 #[derive(Debug)]
 pub struct Permit<A: Activity, H> {
     limiter: Limiter<A, H>,
@@ -47,33 +49,35 @@ pub struct Permit<A: Activity, H> {
 }
 
 impl<A: Activity, H: Handle> Limiter<A, H> {
-    /// Starts without holders.
+    /// Creates a limiter with these limits and no holders.
     pub fn new(bounds: Bounds) -> Self {
         Self(Arc::new(Mutex::new(Holders::new(bounds))))
     }
 
-    /// The sum of what is held.
+    /// Total amount that all holders hold, in the unit of [`Bounds`].
     pub fn held(&self) -> usize {
         self.0.lock().held()
     }
 
-    /// See [`Holders::is_at_limit`].
+    /// Whether this address has reached its per-address limit. See [`Holders::is_at_limit`].
     pub fn is_at_limit(&self, address: IpAddr) -> bool {
         self.0.lock().is_at_limit(address)
     }
 
-    /// See [`Holders::refuses`].
+    /// Whether this address is at its limit and has no holder that can be displaced. See [`Holders::refuses`].
     pub fn refuses(&self, address: IpAddr) -> bool {
         self.0.lock().refuses(address, Instant::now())
     }
 
-    /// Ends the holders that the client displaces. Returns `None` if it was refused, and the number of those ended.
+    /// Admits a client, and terminates the holders that it displaces. Returns the client's permit, or `None` if it was
+    /// refused, and the number of terminated holders.
     pub fn admit(&self, newcomer: Newcomer<A>) -> (Option<Permit<A, H>>, u64) {
         let Outcome { id, displaced } = self.0.lock().admit(newcomer, Instant::now());
         (id.map(|id| Permit { limiter: self.clone(), id }), Self::end(&displaced))
     }
 
-    /// Ends the holders whose activity lasts longer than `limit` allows, and returns their number.
+    /// Terminates the holders that have timed out, and returns their number. `limit` gives the timeout of each state,
+    /// or `None` for no timeout.
     pub fn end_overdue(&self, limit: impl Fn(A) -> Option<Duration>) -> u64 {
         let overdue = self.0.lock().remove_overdue(Instant::now(), limit);
         Self::end(&overdue)
@@ -86,17 +90,17 @@ impl<A: Activity, H: Handle> Limiter<A, H> {
 }
 
 impl<A: Activity, H> Permit<A, H> {
-    /// Sets the handle that ends the holder.
+    /// Sets the handle that terminates this holder if it is displaced or times out.
     pub fn set_handle(&self, handle: H) {
         self.limiter.0.lock().set_handle(self.id, handle);
     }
 
-    /// Starts a new activity of the holder.
+    /// Sets the holder's state, such as idle or busy, and restarts the timer for its grace period and its timeout.
     pub fn set_activity(&self, activity: A) {
         self.limiter.0.lock().set_activity(self.id, activity, Instant::now());
     }
 
-    /// Current activity and its beginning; `None` if the holder was displaced.
+    /// The holder's current state and when it entered that state; `None` if the holder was displaced or has timed out.
     pub fn activity(&self) -> Option<(A, Instant)> {
         self.limiter.0.lock().activity(self.id)
     }

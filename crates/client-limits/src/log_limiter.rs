@@ -1,7 +1,8 @@
-//! Limits log lines that others can cause.
+//! Rate limits for log lines that somebody outside the process can trigger.
 //!
-//! A tenant, a client or a library can cause the same line at any rate. Each cause gets a number of lines in a time
-//! window. Further lines are dropped and counted, and the next line says how many were `left_out`.
+//! A tenant, a client or a library can trigger the same line at any rate. So each *cause*, such as a client address,
+//! may log only a fixed number of lines per time window. Further lines are dropped and counted, and the next logged
+//! line reports their number in the field `left_out`.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,15 +12,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Default number of lines of one cause within [`WINDOW`].
+/// Default max number of lines per cause within [`WINDOW`].
 const LINES: u32 = 50;
 const WINDOW: Duration = Duration::from_secs(10);
-/// Remembered causes. If there are more within one window, further ones get no line.
+/// Max number of tracked causes. While this many have an open window, a new cause may not log at all.
 const KEPT: usize = 4096;
-/// A longer text that a client chose is cut to this many characters.
+/// Max length, in characters, of client-supplied text in a log line.
 const LONGEST: usize = 256;
 
-/// Counts lines by cause: an address, a namespace, a place in the code.
+/// Rate-limits log lines per cause. `K` identifies a cause, such as an address, a namespace or a call site.
 #[derive(Debug)]
 pub struct LogLimiter<K> {
     most: u32,
@@ -27,7 +28,8 @@ pub struct LogLimiter<K> {
     counts: Mutex<HashMap<K, Count>>,
 }
 
-/// Lines of one cause in the current window.
+/// The rate-limit state of one cause: the start of its window, the lines logged in that window, and the lines dropped
+/// since the last logged one.
 #[derive(Debug)]
 struct Count {
     since: Instant,
@@ -47,14 +49,15 @@ impl<K> LogLimiter<K> {
         Self { most, window, counts: Mutex::default() }
     }
 
-    /// Allows 10 lines of each cause in a minute: for warnings, of which a few tell all.
+    /// Allows 10 lines per cause and minute. Meant for warnings, where a few lines are enough to show the problem.
     pub fn strict() -> Self {
         Self::new(10, Duration::from_mins(1))
     }
 }
 
 impl<K: Eq + Hash> LogLimiter<K> {
-    /// `None` if no line of this cause may be logged now, otherwise the number of lines dropped since its last one.
+    /// Asks whether a line of this cause may be logged now. Returns `None` if it must be dropped, and otherwise the
+    /// number of lines that were dropped since the last logged one.
     pub fn next(&self, cause: K) -> Option<u64> {
         self.next_at(cause, Instant::now())
     }
@@ -80,7 +83,7 @@ impl<K: Eq + Hash> LogLimiter<K> {
     }
 }
 
-/// Counts events for a metric, and allows lines about them as [`LogLimiter::strict`] does.
+/// A counter of events for a metric, which also rate-limits the log lines about them as [`LogLimiter::strict`] does.
 #[derive(Debug)]
 pub struct LoggedCounter(AtomicU64, LogLimiter<()>);
 
@@ -91,7 +94,8 @@ impl Default for LoggedCounter {
 }
 
 impl LoggedCounter {
-    /// Counts an event. The result is that of [`LogLimiter::next`].
+    /// Counts an event. Like [`LogLimiter::next`], returns `None` if it must not be logged, and otherwise the number of
+    /// lines that were dropped since the last logged one.
     pub fn add(&self) -> Option<u64> {
         self.0.fetch_add(1, Ordering::Relaxed);
         self.1.next(())
@@ -103,7 +107,7 @@ impl LoggedCounter {
     }
 }
 
-/// Cuts a text that a client chose.
+/// Truncates client-supplied text to 256 characters, for use in a log line.
 pub fn cut(text: &str) -> &str {
     text.char_indices().nth(LONGEST).map_or(text, |(end, _)| &text[..end])
 }

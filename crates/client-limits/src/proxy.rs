@@ -10,7 +10,8 @@ const PROXIES: [IpAddr; 4] = [
     IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0, 0, 0, 6)),
 ];
 
-/// Whether all clients may have this address, so that limits for one address must not apply to it.
+/// Whether this is the address of a proxy in the server's own pod. All clients may arrive from that one address, so
+/// per-address limits must not apply to it.
 pub fn is_local_proxy(address: IpAddr) -> bool {
     PROXIES.contains(&address.to_canonical())
 }
