@@ -1,9 +1,9 @@
 //! Trust anchors, and the verification of a peer's certificate chain.
 //!
-//! All trust domains share one bundle. A chain is accepted if its leaf is a SPIFFE leaf (exactly one URI SAN with a
-//! valid SPIFFE ID, no CA flag, no key usage for signing certificates or CRLs), and if it leads to an anchor that is
-//! valid now. Extended key usages are ignored. The bytes of the bundle are kept, because webhooks and sidecars must get
-//! exactly them.
+//! All trust domains share one bundle of anchors (root certificates). A chain is accepted if its leaf is a SPIFFE leaf
+//! (exactly one URI SAN with a valid SPIFFE ID, no CA flag, no key usage for signing certificates or CRLs), and if it
+//! leads to an anchor that is valid now. Extended key usages are ignored. The bundle's original PEM is kept, because
+//! webhooks and sidecars must get it byte for byte.
 
 use std::cell::Cell;
 
@@ -16,15 +16,16 @@ use crate::SpiffeUri;
 use crate::crypto::provider;
 use crate::leaf::{Leaf, LeafError, Validity};
 
-/// Certificates that are tried in the search for a path from a leaf to an anchor: as many as webpki's longest path has.
-/// No chain needs more, because all are in order (docs/compatibility/sentry.md#order-of-a-chain). webpki itself allows
-/// 100 signature checks and 200,000 steps, which any client could cause in each handshake.
+/// Max number of certificates to try while building a path from a leaf to an anchor. It equals the length of the
+/// longest path that webpki accepts. A valid chain needs no more, because its certificates are in order
+/// (docs/compatibility/sentry.md#order-of-a-chain). webpki's own budget is 100 signature checks and 200,000 steps,
+/// which any client could make the server spend in each handshake.
 const STEPS: usize = 7;
 
 /// Why a text is not a bundle of trust anchors.
 #[derive(Debug, thiserror::Error)]
 pub enum AnchorsError {
-    /// The text is no valid PEM.
+    /// The text is not valid PEM.
     #[error("trust anchors are not PEM: {reason}")]
     Pem {
         /// Error of the PEM parser.
@@ -49,7 +50,7 @@ pub enum ChainError {
     /// No certificate was presented.
     #[error("peer presented no certificate")]
     Empty,
-    /// The first certificate is no SPIFFE leaf.
+    /// The first certificate is not a valid SPIFFE leaf.
     #[error(transparent)]
     Leaf(#[from] LeafError),
     /// The chain does not lead to a valid anchor.
@@ -96,7 +97,7 @@ impl TrustAnchors {
         &self.pem
     }
 
-    /// The last second of the anchor that lasts longest, in Unix time.
+    /// The latest NotAfter among the anchors, in Unix seconds.
     pub fn not_after(&self) -> i64 {
         self.anchors.iter().map(|anchor| anchor.validity.not_after).max().unwrap_or_default()
     }
@@ -140,8 +141,8 @@ impl Anchor {
     }
 }
 
-/// Accepts every extended key usage, because it has no meaning for SPIFFE. webpki asks about each certificate that it
-/// tries, so this also ends a long search.
+/// Accepts every extended key usage, because it has no meaning for SPIFFE. webpki calls the validator for each
+/// certificate that it tries, so the validator also counts those calls and aborts path building after `STEPS`.
 struct AnyUsage {
     steps_left: Cell<usize>,
 }

@@ -1,11 +1,13 @@
 //! Tests whether one trust bundle contains every certificate of another.
 //!
-//! While trust anchors are rotated, the replicas of a service have different bundles for a while. A replica that finds
-//! a larger bundle keeps it, so that they do not overwrite each other.
+//! During a root rotation, the replicas of a service have different bundles for a while, and each writes its bundle
+//! into the `caBundle` of its webhooks. A replica that finds a superset of its own bundle there leaves it alone, so
+//! that the replicas do not keep overwriting each other.
 
 use std::collections::BTreeSet;
 
-/// Whether `found` contains every certificate of `ours`. Text around the certificates is ignored.
+/// Whether the PEM `found` contains every certificate of the PEM `ours`. False if `ours` has no certificate. Text
+/// around the certificates is ignored.
 pub fn covers(found: &[u8], ours: &[u8]) -> bool {
     let (found, ours) = (certificates(found), certificates(ours));
     !ours.is_empty() && found.is_superset(&ours)

@@ -1,20 +1,20 @@
-//! The client of a request, for authorization.
+//! Identifies the client that sent a request, so that a service can authorize it.
 
 use crate::{Peer, SpiffeId};
 
-/// The client of a server, as far as the server knows it.
+/// What a server knows about the identity of a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
     /// The server runs without mTLS, so the client may claim any identity.
     Unauthenticated,
-    /// The client has no Dapr identity in its certificate.
+    /// The server requires mTLS, but the client has no certificate with a Dapr identity.
     Nameless,
     /// The client's certificate has this identity.
     Named(SpiffeId),
 }
 
 impl Caller {
-    /// `mtls`: whether the server requires certificates.
+    /// Identifies the client of a connection. `mtls` says whether the server requires client certificates.
     pub fn of(peer: Option<&Peer>, mtls: bool) -> Self {
         if !mtls {
             return Self::Unauthenticated;

@@ -20,10 +20,10 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use tonic::transport::{Channel, Endpoint};
 use tower::Service;
 
-/// Time limit for one connection, including DNS and TLS handshake.
+/// Timeout for establishing a connection, including the DNS lookup and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An address is not `host:port`.
+/// Error for an address that does not have the form `host:port`.
 #[derive(Debug, thiserror::Error)]
 #[error("address {address:?} is not host:port: {reason}")]
 pub struct AddressError {
@@ -52,19 +52,19 @@ pub fn channel(address: &str, tls: Option<Arc<ClientConfig>>) -> Result<Channel,
     Ok(endpoint(address)?.connect_with_connector_lazy(Connector::new(tls)))
 }
 
-/// Opens connections for channels of tonic.
+/// Opens the TCP connections of a tonic channel, and does their TLS handshakes.
 #[derive(Clone)]
 pub struct Connector {
     tls: Option<TlsConnector>,
 }
 
 impl Connector {
-    /// `None` connects in plaintext.
+    /// Creates a connector that uses this TLS configuration, or plaintext if `tls` is `None`.
     pub fn new(tls: Option<Arc<ClientConfig>>) -> Self {
         Self { tls: tls.map(TlsConnector::from) }
     }
 
-    /// Does the TLS handshake with `host` on an open connection.
+    /// Does the TLS handshake with `host` on an open connection. A plaintext connector returns the connection as it is.
     pub async fn over(&self, tcp: TcpStream, host: String) -> io::Result<ClientIo> {
         use tokio_util::either::Either;
         let Some(tls) = &self.tls else {
@@ -78,7 +78,7 @@ impl Connector {
         Ok(TokioIo::new(Either::Right(TlsStream::Client(stream))))
     }
 
-    /// Opens a TCP connection to the `host:port` of `uri`.
+    /// Opens a TCP connection to the `host:port` of `uri`. Also returns the host, for SNI.
     async fn tcp(uri: &Uri) -> io::Result<(TcpStream, String)> {
         let missing = || io::Error::new(io::ErrorKind::InvalidInput, "host or port is missing");
         let host = uri.host().ok_or_else(missing)?;
@@ -90,7 +90,7 @@ impl Connector {
     }
 }
 
-/// A connection of a client.
+/// An established client connection, in plaintext or with TLS.
 pub type ClientIo = TokioIo<tokio_util::either::Either<TcpStream, TlsStream<TcpStream>>>;
 
 impl Service<Uri> for Connector {

@@ -32,7 +32,7 @@ impl ControlPlaneService {
     /// All services, in the order of the enum.
     pub const ALL: [Self; 5] = [Self::Operator, Self::Placement, Self::Injector, Self::Sentry, Self::Scheduler];
 
-    /// Value of the annotation `dapr.io/control-plane`.
+    /// The short name, such as `operator`, which is the value of the pod annotation `dapr.io/control-plane`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Operator => "operator",

@@ -1,4 +1,4 @@
-//! Cryptography of TLS and of certificates.
+//! Selects the crypto library (aws-lc-rs) for TLS and for the verification of certificates.
 
 use std::sync::{Arc, OnceLock};
 

@@ -10,7 +10,7 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::{NameError, SpiffeUri};
 
-/// Why a certificate is no SPIFFE leaf.
+/// Why a certificate is not a valid SPIFFE leaf.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LeafError {
     /// The certificate cannot be read.
@@ -25,7 +25,7 @@ pub enum LeafError {
     /// There are several URI SANs.
     #[error("certificate contains more than one URI SAN")]
     SeveralUris,
-    /// The URI SAN is no SPIFFE ID.
+    /// The URI SAN is not a valid SPIFFE ID.
     #[error("certificate's URI SAN {found:?} is no SPIFFE ID: {source}")]
     Name {
         /// The URI SAN as the certificate has it.
@@ -77,6 +77,7 @@ impl Validity {
         }
     }
 
+    /// Whether the certificate is valid at this time.
     pub(crate) fn holds_at(self, unix_seconds: u64) -> bool {
         i64::try_from(unix_seconds).is_ok_and(|now| (self.not_before..=self.not_after).contains(&now))
     }
@@ -121,6 +122,7 @@ fn unreadable(error: impl std::fmt::Display) -> LeafError {
     LeafError::Unreadable { reason: error.to_string() }
 }
 
+/// Returns the SPIFFE ID in the certificate's URI SAN. Fails unless there is exactly one URI SAN.
 fn only_uri(certificate: &X509Certificate<'_>) -> Result<SpiffeUri, LeafError> {
     let names = certificate.subject_alternative_name().map_err(unreadable)?;
     let mut uris = names.iter().flat_map(|extension| &extension.value.general_names).filter_map(|name| match name {

@@ -1,6 +1,6 @@
-//! Errors of all names in a SPIFFE ID.
+//! The error of parsing a SPIFFE ID or one of its parts.
 
-/// Why a text is no SPIFFE ID, trust domain or path segment. The texts are those of go-spiffe.
+/// Why a text is not a valid SPIFFE ID, trust domain or path segment. The messages are those of go-spiffe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The text is empty.
@@ -27,7 +27,7 @@ pub enum NameError {
     /// The path ends in a slash.
     #[error("path cannot have a trailing slash")]
     TrailingSlash,
-    /// The path does not have Dapr's form.
+    /// The path does not have Dapr's form, `/ns/<namespace>/<app id>`.
     #[error("path must be /ns/<namespace>/<app id>")]
     Shape,
 }

@@ -1,4 +1,4 @@
-//! mTLS, or plaintext if TLS is switched off.
+//! Chooses between mTLS and plaintext for a service's gRPC servers and clients, behind one interface.
 
 use std::sync::Arc;
 
@@ -11,18 +11,19 @@ use crate::{PeerRule, SpiffeId, Workload};
 /// How a service secures its gRPC connections.
 #[derive(Debug, Clone)]
 pub enum Security {
-    /// With a certificate from sentry.
+    /// Mutual TLS, with a certificate from sentry.
     Mtls(Workload),
-    /// In plaintext; peers have no identity.
+    /// No TLS, so peers have no identity.
     Plaintext,
 }
 
-/// Renews the certificate. The service must run it.
+/// The background task that requests and renews the service's certificate. The service must run it.
 #[derive(Debug)]
 pub struct Task(Option<workload::Task>);
 
 impl Security {
-    /// `None` selects plaintext. Otherwise the returned task requests the certificate.
+    /// Sets up mTLS with these options, or plaintext if they are `None`. The certificate is requested only when the
+    /// returned task runs.
     pub fn start(options: Option<WorkloadOptions>) -> Result<(Self, Task), OptionsError> {
         let Some(options) = options else {
             return Ok((Self::Plaintext, Task(None)));
@@ -39,12 +40,12 @@ impl Security {
         }
     }
 
-    /// Last valid second of the current certificate, in Unix time. `None` in plaintext.
+    /// NotAfter of the current certificate, in Unix seconds. `None` in plaintext, and before the first certificate.
     pub fn not_after(&self) -> Option<i64> {
         self.workload().and_then(Workload::not_after)
     }
 
-    /// TLS for [`crate::server::Incoming`]. Clients must match `rule`.
+    /// The TLS configuration for [`crate::server::Incoming`], or `None` in plaintext. Clients must match `rule`.
     pub fn server(&self, rule: PeerRule) -> Option<Arc<ServerConfig>> {
         match self {
             Self::Mtls(workload) => Some(workload.server(rule)),
@@ -52,7 +53,8 @@ impl Security {
         }
     }
 
-    /// TLS for [`crate::client::channel`]. The server must have the SPIFFE ID `expected`.
+    /// The TLS configuration for [`crate::client::channel`], or `None` in plaintext. The server must have the SPIFFE ID
+    /// `expected`.
     pub fn client(&self, expected: SpiffeId) -> Option<Arc<ClientConfig>> {
         match self {
             Self::Mtls(workload) => Some(workload.client(expected)),
@@ -60,7 +62,7 @@ impl Security {
         }
     }
 
-    /// `None` in plaintext.
+    /// The service's certificate and trust anchors; `None` in plaintext.
     pub fn workload(&self) -> Option<&Workload> {
         match self {
             Self::Mtls(workload) => Some(workload),
@@ -70,7 +72,7 @@ impl Security {
 }
 
 impl Task {
-    /// Renews the certificate until stopped. In plaintext it only waits.
+    /// Requests and renews the certificate until `stop` is cancelled. In plaintext it only waits for `stop`.
     pub async fn run(self, stop: CancellationToken) -> Result<(), WorkloadError> {
         if let Some(task) = self.0 {
             return task.run(stop).await;

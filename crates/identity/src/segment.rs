@@ -33,7 +33,8 @@ macro_rules! segment {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Fails if `text` is no valid path segment.
+            /// Fails if `text` is not a valid path segment: letters, digits, `.`, `-` and `_`, but not empty, `.` or
+            /// `..`.
             pub fn parse(text: &str) -> Result<Self, NameError> {
                 check_segment(text).map(|()| Self(text.into()))
             }
@@ -43,7 +44,7 @@ macro_rules! segment {
                 &self.0
             }
 
-            /// For constants and segments that were checked before.
+            /// Creates the name without validation, for constants and for segments that were already checked.
             pub(crate) fn from_legal(text: &str) -> Self {
                 debug_assert!(check_segment(text).is_ok());
                 Self(text.into())

@@ -1,10 +1,11 @@
 //! Accepts connections for servers of tonic and hyper, with TLS or in plaintext.
 //!
-//! Handshakes run concurrently, each with a time limit. Their number is limited as well. At this limit, a new handshake
-//! replaces one of the address with the most: the one that has waited longest for its client. So silent clients cannot
-//! keep others out. A client may send only a limited number of bytes in its handshake. Failed handshakes are counted
-//! and dropped; the stream of connections never ends. Dropping the listener closes the socket and aborts running
-//! handshakes.
+//! Handshakes run concurrently, each with a timeout and a limit on the bytes that the client may send. Their number is
+//! limited too. At that limit, a new handshake displaces (aborts) one from the IP address that has the most, preferably
+//! the one that has waited longest for its client. So silent clients cannot lock others out.
+//!
+//! Failed handshakes are counted and dropped; the stream of connections never ends. Dropping the listener closes the
+//! socket and aborts the handshakes in flight.
 
 mod connection;
 mod counters;
@@ -34,30 +35,36 @@ pub use listener::Listener;
 use refused::open_file_limit;
 pub use refused::refusal_delay;
 
-/// Limits of concurrent handshakes. Ten thousand sidecars may reconnect at once, and a whole node may share an address.
+/// Max number of concurrent handshakes. The limits are high because ten thousand sidecars may reconnect at once, and
+/// all pods of a node may share an address.
 const HANDSHAKES: Bounds = Bounds { total: 12_288, per_address: 1024 };
-/// Memory of a handshake whose client sends all that it may, and then waits.
+/// Worst-case memory of one handshake, in bytes: the client sends as much as it is allowed to, and then stalls.
 const HANDSHAKE_MEMORY: u64 = 64 << 10;
-/// Handshakes take at most this part of the memory limit. A service has up to three ports with TLS.
+/// The handshakes of one listener may use at most `1 / MEMORY_PART` of the container's memory limit. A service has up
+/// to three ports with TLS.
 const MEMORY_PART: u64 = 8;
-/// Limit of connections that have sent nothing yet. Each needs about 1 KiB, so they need not displace handshakes.
-/// They get at most a quarter of the open files.
+/// Max number of connections that have sent nothing yet, further capped at a quarter of the open-file limit. Each needs
+/// only about 1 KiB, so they have a limit of their own and do not displace handshakes.
 const SILENT: usize = 8192;
 
-/// The limits of handshakes for a container with this `memory_limit` in bytes. Clients need no certificate to begin one.
+/// Scales the limits of concurrent handshakes to the container's `memory_limit` in bytes. Anybody can cause this use of
+/// memory, because a client needs no certificate to begin a handshake.
 fn handshakes_within(memory_limit: Option<u64>) -> Bounds {
     let fitting = memory_limit.and_then(|limit| usize::try_from(limit / MEMORY_PART / HANDSHAKE_MEMORY).ok());
     Bounds { total: fitting.unwrap_or(usize::MAX).clamp(HANDSHAKES.per_address, HANDSHAKES.total), ..HANDSHAKES }
 }
 
-/// A listener that does the handshakes.
+/// A listener that does the TLS handshakes itself, and yields connections that are ready for use.
 pub struct Incoming {
     listener: Listener,
+    /// Connections that wait for the client's first byte.
     silent: Stage<AcceptedConnection>,
+    /// Connections whose TLS handshake is in flight.
     handshakes: Stage<Connection>,
 }
 
-/// A limited number of tasks, each of which takes a connection one step further.
+/// One stage of connection setup: waiting for the first byte, or the handshake. It runs one task per connection, and
+/// limits their number.
 struct Stage<T> {
     tasks: JoinSet<Option<T>>,
     limiter: Limiter<Displaceable, AbortHandle>,
@@ -68,6 +75,7 @@ impl<T: 'static> Stage<T> {
         Self { tasks: JoinSet::new(), limiter: Limiter::new(bounds) }
     }
 
+    /// Reserves a slot in this stage, displacing another connection if necessary. `None` if there is no room.
     fn admit(&self, accepted: &AcceptedConnection) -> Option<Arc<Permit<Displaceable, AbortHandle>>> {
         let newcomer = Newcomer { address: accepted.address(), amount: 1, activity: Displaceable::Always };
         let (permit, displaced) = self.limiter.admit(newcomer);
@@ -80,7 +88,7 @@ impl<T: 'static> Stage<T> {
         permit.map(Arc::new)
     }
 
-    /// The next connection that has passed this stage, if there is one by now.
+    /// Returns the next connection that has completed this stage, or `None` if none is ready yet.
     fn passed(&mut self, cx: &mut Context<'_>) -> Option<T> {
         while let Poll::Ready(Some(done)) = self.tasks.poll_join_next(cx) {
             match done {
@@ -95,7 +103,7 @@ impl<T: 'static> Stage<T> {
 }
 
 impl Incoming {
-    /// `tls`: `None` accepts plaintext.
+    /// Accepts connections from `listener`. If `tls` is `None`, they are in plaintext.
     pub fn new(listener: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
         let total = SILENT.min(open_file_limit() / 4);
         let silent = Stage::new(Bounds { total, per_address: total });
@@ -119,7 +127,7 @@ impl Incoming {
         Arc::clone(&self.listener.counters)
     }
 
-    /// Time limit of a handshake; 20 s by default.
+    /// Sets the timeout of a handshake, counted from the moment the connection is accepted. The default is 20 s.
     #[must_use]
     pub fn handshake_limit(mut self, limit: Duration) -> Self {
         self.listener.handshake_limit = limit;
@@ -141,7 +149,8 @@ impl Incoming {
         self.accept_unless(|_| false).await
     }
 
-    /// The same, but spends no handshake on a client whose address `is_refused` at the moment.
+    /// Like [`Self::accept`], but closes a TLS connection without a handshake if `is_refused` returns true for the
+    /// client's address. Plaintext connections are not checked.
     pub async fn accept_unless(&mut self, is_refused: impl Fn(IpAddr) -> bool) -> Connection {
         poll_fn(|cx| self.poll_accept(cx, &is_refused)).await
     }
@@ -165,6 +174,7 @@ impl Incoming {
         }
     }
 
+    /// Starts a task that waits for the client's first byte, or refuses the connection if there is no room.
     fn listen_to(&mut self, accepted: AcceptedConnection) {
         let Some(permit) = self.silent.admit(&accepted) else { return self.listener.refuse(accepted) };
         let held = Arc::clone(&permit);

@@ -53,7 +53,8 @@ impl SpiffeId {
         }
     }
 
-    /// Accepts further path segments after the app id.
+    /// Parses the ID in a peer's certificate. Unlike [`Self::parse`], it allows further path segments after the app id,
+    /// and drops them.
     pub fn parse_peer(text: &str) -> Result<Self, MalformedPeer> {
         SpiffeUri::parse(text)
             .ok()

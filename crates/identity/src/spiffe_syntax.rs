@@ -27,7 +27,7 @@ pub(crate) fn check_trust_domain(text: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// Returns the first fault of the path.
+/// Validates the path of a SPIFFE ID, and returns the first error in it. An empty path is valid.
 fn check_path(path: &str) -> Result<(), NameError> {
     let Some(path) = path.strip_prefix('/') else {
         return Ok(());

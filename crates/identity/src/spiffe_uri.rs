@@ -28,7 +28,7 @@ impl SpiffeUri {
         &self.trust_domain
     }
 
-    /// Empty, or starts with a slash.
+    /// The path after the trust domain. It is either empty or starts with a slash.
     pub fn path(&self) -> &str {
         &self.path
     }

@@ -1,4 +1,5 @@
-//! An X.509 SVID: a certificate chain, leaf first, with the private key of the leaf.
+//! An X.509 SVID (SPIFFE Verifiable Identity Document): a certificate chain, leaf first, with the private key of the
+//! leaf.
 //!
 //! An [`Svid`] always has the matching key and a Dapr identity. `Debug` does not print the key.
 
@@ -14,13 +15,13 @@ use crate::SpiffeId;
 use crate::crypto::provider;
 use crate::leaf::{Leaf, LeafError, LeafKey, Validity};
 
-/// The current SVID of a service; `None` before the first one.
+/// Watch channel with the current SVID of a service. It holds `None` until the first one is issued.
 pub type SvidRx = watch::Receiver<Option<Arc<Svid>>>;
 
-/// Why chain and key are no valid SVID.
+/// Why a chain and a key do not form a valid SVID.
 #[derive(Debug, thiserror::Error)]
 pub enum SvidError {
-    /// The chain is no valid PEM.
+    /// The chain is not valid PEM.
     #[error("certificate chain is not PEM: {reason}")]
     Pem {
         /// Error of the PEM parser.
@@ -29,10 +30,10 @@ pub enum SvidError {
     /// The chain is empty.
     #[error("certificate chain is empty")]
     Empty,
-    /// The first certificate is no SPIFFE leaf.
+    /// The first certificate is not a valid SPIFFE leaf.
     #[error(transparent)]
     Leaf(#[from] LeafError),
-    /// The SPIFFE ID is no Dapr identity.
+    /// The SPIFFE ID does not have Dapr's form, `spiffe://<trust domain>/ns/<namespace>/<app id>`.
     #[error("certificate names {found}, which is no Dapr identity")]
     Identity {
         /// The SPIFFE ID of the first certificate.
@@ -46,7 +47,7 @@ pub enum SvidError {
     },
 }
 
-/// Identity of a workload, with its private key.
+/// The certificate chain and private key with which a workload proves its identity.
 pub struct Svid {
     id: SpiffeId,
     validity: Validity,
@@ -55,7 +56,7 @@ pub struct Svid {
 }
 
 impl Svid {
-    /// `chain`: leaf first. Fails unless the leaf has a Dapr identity and belongs to `key`.
+    /// Creates an SVID from a DER chain, leaf first. Fails unless the leaf has a Dapr identity and matches `key`.
     pub fn try_new(chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> Result<Self, SvidError> {
         let leaf = Leaf::read(chain.first().ok_or(SvidError::Empty)?)?;
         let id = SpiffeId::from_peer(leaf.id()).ok_or_else(|| SvidError::Identity { found: leaf.id().to_string() })?;
@@ -64,7 +65,7 @@ impl Svid {
         Ok(Self { id, validity: leaf.validity, key_kind: leaf.key, certified: Arc::new(certified) })
     }
 
-    /// `chain`: PEM, leaf first.
+    /// Like [`Self::try_new`], for a chain in PEM.
     pub fn from_pem(chain: &[u8], key: PrivateKeyDer<'static>) -> Result<Self, SvidError> {
         let chain = CertificateDer::pem_slice_iter(chain)
             .collect::<Result<Vec<_>, _>>()

@@ -39,31 +39,33 @@ impl Alpn {
     }
 }
 
-/// For a gRPC server that requires client certificates.
+/// Configuration for a gRPC server that requires client certificates. Clients must match `rule`.
 pub fn server_mtls(svid: SvidRx, anchors: AnchorsRx, rule: PeerRule) -> Arc<ServerConfig> {
     let verifier = Arc::new(SpiffeVerifier::new(anchors, rule));
     let config = server_builder().with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(CurrentSvid(svid)));
     finish_server(config, Alpn::H2)
 }
 
-/// For a server without client certificates.
+/// Configuration for a server that does not ask for client certificates.
 pub fn server_auth_only(svid: SvidRx, alpn: Alpn) -> Arc<ServerConfig> {
     let config = server_builder().with_no_client_auth().with_cert_resolver(Arc::new(CurrentSvid(svid)));
     finish_server(config, alpn)
 }
 
-/// For a gRPC client with a certificate. The server must match `rule`.
+/// Configuration for a gRPC client that presents its certificate. The server must match `rule`.
 pub fn client_mtls(svid: SvidRx, anchors: AnchorsRx, rule: PeerRule) -> Arc<ClientConfig> {
     let config = client_builder(anchors, rule).with_client_cert_resolver(Arc::new(CurrentSvid(svid)));
     finish_client(config)
 }
 
-/// For a gRPC client without a certificate, such as one of sentry. The server must match `rule`.
+/// Configuration for a gRPC client that presents no certificate, as when it asks sentry for one. The server must match
+/// `rule`.
 pub fn client_anonymous(anchors: AnchorsRx, rule: PeerRule) -> Arc<ClientConfig> {
     finish_client(client_builder(anchors, rule).with_no_client_auth())
 }
 
-/// Verifies servers for a client with its own TLS settings. The server must match `rule`.
+/// The verifier of server certificates alone, for a client that builds its own TLS configuration. The server must match
+/// `rule`.
 pub fn server_verifier(anchors: AnchorsRx, rule: PeerRule) -> Arc<dyn ServerCertVerifier> {
     Arc::new(SpiffeVerifier::new(anchors, rule))
 }

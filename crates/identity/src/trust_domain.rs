@@ -21,7 +21,7 @@ impl TrustDomain {
     /// Trust domain of workloads whose Configuration names none.
     pub const DEFAULT_WORKLOAD: &'static str = "public";
 
-    /// Accepts a trust domain or a whole SPIFFE ID.
+    /// Parses a trust domain such as `example.org`, or extracts it from a whole SPIFFE ID.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         if text.is_empty() {
             return Err(NameError::MissingTrustDomain);
@@ -32,7 +32,7 @@ impl TrustDomain {
         Self::parse_bare(text)
     }
 
-    /// Accepts only a trust domain.
+    /// Parses a trust domain alone, and rejects a whole SPIFFE ID.
     pub(crate) fn parse_bare(text: &str) -> Result<Self, NameError> {
         check_trust_domain(text)?;
         Ok(Self(text.into()))

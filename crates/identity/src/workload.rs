@@ -1,8 +1,9 @@
 //! The certificate of a control-plane service: requested from sentry and renewed.
 //!
-//! [`Workload`] gives access to the current SVID and trust anchors. [`Task`] updates them: it follows the trust anchors
-//! and renews the SVID after half of its life, or at once when the anchors change. An invalid SVID or bundle never
-//! replaces a valid one. The task fails only if sentry permanently refuses the first SVID.
+//! [`Workload`] gives access to the current SVID (the certificate with its key) and the trust anchors. [`Task`] keeps
+//! them up to date: it reloads the trust anchors when they change, and renews the SVID after half of its lifetime, or
+//! at once when the anchors change. An invalid SVID or bundle never replaces a valid one. The task fails only if the
+//! request for the first SVID fails permanently.
 
 mod anchor_file;
 mod csr;
@@ -38,7 +39,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Does nothing until the returned task runs.
+    /// Checks the options, and returns the handle together with the [`Task`] that fills it. No certificate is requested
+    /// until that task runs.
     pub fn start(options: WorkloadOptions) -> Result<(Self, Task), OptionsError> {
         options.check()?;
         let (svid_tx, svid) = watch::channel(None);
@@ -59,12 +61,12 @@ impl Workload {
         self.svid.borrow().clone()
     }
 
-    /// Last valid second of the current SVID, in Unix time.
+    /// NotAfter of the current SVID, in Unix seconds; `None` before the first one.
     pub fn not_after(&self) -> Option<i64> {
         self.svid.borrow().as_ref().map(|svid| svid.not_after())
     }
 
-    /// Changes with each new SVID.
+    /// A watch channel that receives each new SVID.
     pub fn svid_rx(&self) -> SvidRx {
         self.svid.clone()
     }
@@ -74,27 +76,27 @@ impl Workload {
         self.anchors.borrow().clone()
     }
 
-    /// Changes with the trust anchors.
+    /// A watch channel that receives each change of the trust anchors.
     pub fn trust_anchors_rx(&self) -> AnchorsRx {
         self.anchors.clone()
     }
 
-    /// TLS for a gRPC server that accepts any valid SPIFFE ID.
+    /// TLS configuration for a gRPC server that accepts clients with any valid SPIFFE ID.
     pub fn server_mtls(&self) -> Arc<ServerConfig> {
         self.server(PeerRule::AnySpiffeId)
     }
 
-    /// TLS for a gRPC server whose clients must match `rule`.
+    /// TLS configuration for a gRPC server whose clients must match `rule`.
     pub fn server(&self, rule: PeerRule) -> Arc<ServerConfig> {
         tls::server_mtls(self.svid_rx(), self.trust_anchors_rx(), rule)
     }
 
-    /// TLS for a server without client certificates, such as a webhook.
+    /// TLS configuration for a server that does not ask for client certificates, such as a webhook.
     pub fn server_auth_only(&self, alpn: Alpn) -> Arc<ServerConfig> {
         tls::server_auth_only(self.svid_rx(), alpn)
     }
 
-    /// TLS for a gRPC client. The server must have the SPIFFE ID `expected`.
+    /// TLS configuration for a gRPC client. The server must have the SPIFFE ID `expected`.
     pub fn client(&self, expected: SpiffeId) -> Arc<ClientConfig> {
         let rule = PeerRule::Exactly(expected);
         tls::client_mtls(self.svid_rx(), self.trust_anchors_rx(), rule)

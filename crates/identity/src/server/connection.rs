@@ -21,7 +21,8 @@ pub struct Connection {
     peer: Peer,
 }
 
-/// A TCP connection from which only a limited number of bytes can be read.
+/// A TCP connection with a limit on the bytes that can be read. The limit applies during the TLS handshake, and is
+/// lifted afterwards.
 pub(super) type Metered = Join<Take<OwnedReadHalf>, OwnedWriteHalf>;
 
 impl Connection {

@@ -15,16 +15,19 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Number of handshakes that run at the moment. The other values only grow.
+    /// Number of handshakes in flight, including connections that still wait for the client's first byte. This is a
+    /// gauge; the other values are counters that only grow.
     pub fn under_way(&self) -> u64 {
         self.under_way.load(Ordering::Relaxed)
     }
 
+    /// Counts a handshake as in flight until the returned guard is dropped.
     pub(super) fn begin(&self) -> UnderWay<'_> {
         self.under_way.fetch_add(1, Ordering::Relaxed);
         UnderWay(self)
     }
 
+    /// Counts and logs a handshake that has timed out.
     pub(super) fn time_out(&self, remote: SocketAddr) {
         if let Some(left_out) = self.timed_out.add() {
             tracing::info!(%remote, left_out, "TLS handshake timed out");
@@ -33,23 +36,23 @@ impl Counters {
         }
     }
 
-    /// Handshakes that one of the two sides refused.
+    /// Number of handshakes that the client or the server rejected.
     pub fn failed(&self) -> u64 {
         self.failed.get()
     }
 
-    /// Handshakes that timed out.
+    /// Number of handshakes that timed out.
     pub fn timed_out(&self) -> u64 {
         self.timed_out.get()
     }
 
-    /// Handshakes that were closed because there were too many.
+    /// Number of handshakes that were aborted or refused because too many were in flight.
     pub fn displaced(&self) -> u64 {
         self.displaced.get()
     }
 }
 
-/// A running handshake. It ends when this is dropped.
+/// Guard that counts one handshake as in flight until it is dropped.
 pub(super) struct UnderWay<'a>(&'a Counters);
 
 impl Drop for UnderWay<'_> {

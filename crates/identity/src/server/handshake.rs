@@ -21,9 +21,10 @@ use tokio_rustls::server::TlsStream;
 use super::connection::{Connection, Metered};
 use super::counters::Counters;
 
-/// Bytes that are read from a client during its handshake. Certificate and signature need about 3 KiB, but TLS allows
-/// 64 KiB for each message, which would stay in memory until the message is complete. The limit leaves room for one TLS
-/// record (16 KiB) of application data, because the client may send it right after its last handshake message.
+/// Max number of bytes that are read from a client during its handshake. Certificate and signature need about 3 KiB,
+/// but TLS allows 64 KiB for each message, which would stay in memory until the message is complete. The limit leaves
+/// room for one TLS record (16 KiB) of application data, because the client may send it right after its last handshake
+/// message.
 const HANDSHAKE_BYTES: u64 = 34 << 10;
 
 /// An accepted connection before its handshake.
@@ -42,24 +43,27 @@ impl AcceptedConnection {
         self.remote
     }
 
-    /// Address for limits. An IPv4 address is the same on an IPv6 socket.
+    /// The client's IP address, as the key for per-address limits. An IPv4-mapped IPv6 address is converted to IPv4.
     pub fn address(&self) -> IpAddr {
         self.remote.ip().to_canonical()
     }
 
-    /// Waits for the client's first byte, for at least half the time limit of the handshake.
+    /// Waits for the client's first byte, without consuming it. Returns `None` on a timeout, which comes after a random
+    /// 50 to 100 % of the time that is left for the handshake.
     pub(super) async fn until_heard(self) -> Option<Self> {
         let under_way = self.counters.begin();
-        // It varies, so that a crowd of silent clients does not return at the same moment.
+        // The jitter keeps a crowd of silent clients from all reconnecting at the same moment.
         let limit = (self.deadline - Instant::now()).mul_f64(rand::random_range(0.5..1.0));
         let heard = timeout(limit, self.tcp.peek(&mut [0])).await;
         drop(under_way);
         heard.map_err(|_elapsed| self.counters.time_out(self.remote)).ok().map(|_| self)
     }
 
-    /// Does the handshake within the listener's time limit. Returns `None` if it fails, after counting and logging
-    /// that. Calls `tell` with [`Displaceable::ForFairness`] when the client begins to wait for the server, and with
-    /// [`Displaceable::Always`] when it no longer does.
+    /// Does the handshake within the listener's timeout. A failure is counted and logged, and returns `None`.
+    ///
+    /// `tell` reports which side is waiting, so that a limiter can choose which handshake to abort. It is called with
+    /// [`Displaceable::ForFairness`] when the client begins to wait for the server, and with [`Displaceable::Always`]
+    /// when the server waits for the client again.
     pub async fn handshake(self, tell: impl Fn(Displaceable)) -> Option<Connection> {
         let cpu_permits = self.cpu_permits.of(self.address());
         let Self { tcp, remote, tls, deadline, counters, .. } = self;
@@ -90,8 +94,9 @@ impl AcceptedConnection {
 
 /// Does the server's part of a handshake.
 ///
-/// Signatures take most of its CPU time: the server makes one, and checks those of the client's certificates. Only a
-/// few handshakes of one address continue before other tasks run. So a flood of handshakes delays only its own address.
+/// Most of the CPU time goes into signatures: the server makes one, and verifies those of the client's certificates. So
+/// before each step, the handshake acquires one of the `cpu_permits` of its address and yields to the runtime. Only a
+/// few handshakes of one address then run before other tasks do, and a flood delays only its own address.
 async fn accept(
     tcp: Metered,
     tls: Arc<ServerConfig>,
@@ -100,7 +105,7 @@ async fn accept(
 ) -> io::Result<TlsStream<Metered>> {
     let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
     let mut rest = pin!(async {
-        // This signs before it returns, so it needs a permit, too.
+        // `into_stream` already makes the server's signature, so it too must run under a CPU permit.
         let signed = hello.into_stream(tls);
         signed.await
     });

@@ -17,20 +17,22 @@ use super::counters::Counters;
 use super::handshake::AcceptedConnection;
 use super::refused::Refused;
 
-/// Time limit of a handshake. It normally takes milliseconds. If all sidecars reconnect at once, they wait for their
-/// turn, and give up after 20 s.
+/// Default timeout of a handshake. One normally takes milliseconds, but if all sidecars reconnect at once, their
+/// handshakes queue up. A sidecar itself gives up after 20 s.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Handshakes of one address that continue before other tasks run. With fewer, a crowd of honest clients would wait for
-/// too long.
+/// Max number of handshakes from one IP address that may do a step of CPU work before other tasks get to run. With a
+/// lower value, a crowd of honest clients would wait too long.
 const CPU_PERMITS: usize = 16;
-/// Pause after `accept` failed because there are no free file descriptors.
+/// Backoff after `accept` failed for a reason other than a broken connection, such as a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A listener that leaves the handshake to the caller.
+/// A listener that yields TCP connections before their TLS handshake. The caller decides whether to do the handshake or
+/// to refuse the connection.
 pub struct Listener {
     pub(super) tcp: TcpListener,
     tls: Option<Arc<ServerConfig>>,
-    /// Limits how many handshakes of one address continue before other tasks run.
+    /// A semaphore with `CPU_PERMITS` for each client address, so that one address cannot monopolize the CPU with
+    /// handshakes.
     cpu_permits: Arc<KeyedSemaphores<IpAddr>>,
     pause: Option<Pin<Box<Sleep>>>,
     refused: Refused,
@@ -39,7 +41,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// `tls`: `None` accepts plaintext.
+    /// Accepts connections from `tcp`. If `tls` is `None`, they are in plaintext.
     pub fn new(tcp: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
         let (cpu_permits, counters) = (Arc::new(KeyedSemaphores::new(CPU_PERMITS)), Arc::default());
         Self {
@@ -58,7 +60,7 @@ impl Listener {
         poll_fn(|cx| self.poll_accept(cx)).await
     }
 
-    /// Closes a connection after [a delay](super::refusal_delay).
+    /// Closes a connection after [a delay](super::refusal_delay), so that its client cannot retry in a tight loop.
     pub fn refuse(&mut self, accepted: AcceptedConnection) {
         self.refused.add(accepted.tcp);
     }

@@ -1,4 +1,5 @@
-//! Delays refusals. A client that tries again at once would otherwise flood the server, ahead of all others.
+//! Keeps refused connections open for a short time before closing them. A client that reconnects at once would
+//! otherwise flood the server, and crowd out all other clients.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -8,12 +9,15 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Refused connections that stay open, with at most a sixteenth of the open files. Further ones are closed at once.
+/// Max number of refused connections that are kept open, further capped at a sixteenth of the open-file limit. Any
+/// further ones are closed at once.
 const CONNECTIONS: usize = 2048;
-/// A client that sends more than its first message of TLS is closed at once.
+/// Bytes allowed for the TLS ClientHello of a refused client. Once it has sent this much, its connection is closed
+/// without further delay.
 const HELLO_BYTES: usize = 4096;
 
-/// How long a client waits for a refusal. It varies, so that a crowd does not return at the same moment.
+/// How long to delay a refusal: a random time between 1 and 2 s. The jitter keeps a crowd of refused clients from
+/// retrying at the same moment.
 pub fn refusal_delay() -> Duration {
     Duration::from_millis(rand::random_range(1000..2000))
 }
@@ -22,7 +26,7 @@ pub fn open_file_limit() -> usize {
     getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
 }
 
-/// Connections that wait for their refusal.
+/// The refused connections that are kept open until their delay is over.
 pub struct Refused {
     waiting: JoinSet<()>,
     limit: usize,
@@ -41,7 +45,8 @@ impl Refused {
     }
 }
 
-/// Reads, because the kernel would otherwise keep all that the client sends.
+/// Reads and discards what the client sends, because the kernel would otherwise buffer all of it. Returns when the
+/// client has closed the connection or has sent `HELLO_BYTES`.
 async fn discard_hello(tcp: TcpStream) {
     let mut received = 0;
     while received < HELLO_BYTES && tcp.readable().await.is_ok() {

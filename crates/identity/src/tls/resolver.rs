@@ -1,4 +1,5 @@
-//! Selects the current SVID at each handshake.
+//! Gives rustls the service's current certificate and key (its SVID) at each handshake, so that a renewed certificate
+//! is used without a restart.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Verifies the peer in a handshake: its chain against the current trust anchors, then the rule. Host names are
-//! ignored.
+//! Verifies the peer's certificate in a TLS handshake. Its chain must lead to one of the current trust anchors, and its
+//! SPIFFE ID must match a [`PeerRule`]. Host names are ignored.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::anchors::ChainError;
 use crate::crypto::provider;
 use crate::{SpiffeId, SpiffeUri, TrustAnchors};
 
-/// The chain is valid, but the peer is another one than expected.
+/// The chain is valid, but the peer's SPIFFE ID is not the expected one.
 #[derive(Debug, thiserror::Error)]
 #[error("peer is {found}, not {expected}")]
 struct WrongPeer {
@@ -145,7 +145,7 @@ impl ClientCertVerifier for SpiffeVerifier {
     }
 }
 
-/// The current trust anchors; `None` before they were read.
+/// Watch channel with the current trust anchors. It holds `None` until they are first loaded.
 pub type AnchorsRx = watch::Receiver<Option<Arc<TrustAnchors>>>;
 
 /// Which peers are accepted. Their certificate chain must be valid in any case.

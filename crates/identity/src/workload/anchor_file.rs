@@ -1,7 +1,7 @@
-//! Reads the file with the trust anchors again and again.
+//! Polls the file with the trust anchors, and publishes each change.
 //!
-//! The file may not exist yet, because sentry fills the ConfigMap behind it. Unreadable content never replaces valid
-//! anchors. Each new fault is logged once.
+//! The file may not exist yet, because it is mounted from a ConfigMap that sentry fills. Unreadable or invalid content
+//! never replaces valid anchors. Each new error is logged once.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +14,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::TrustAnchors;
 
-/// A missing file is logged once in this number of checks.
+/// While the file has not appeared yet, only one poll in this many logs that it is missing.
 const CHECKS_PER_REPORT: u32 = 30;
 
 /// Result of the last check, so that an unchanged state is not logged again.
@@ -25,7 +25,7 @@ enum Seen {
     Fault(String),
 }
 
-/// Sends every new valid content of `path` to `anchors`. Never returns.
+/// Reads `path` once per `poll` interval, and sends each new valid content to `anchors`. Never returns.
 pub(super) async fn follow(
     path: &Path,
     poll: Duration,
@@ -62,6 +62,7 @@ pub(super) async fn follow(
     }
 }
 
+/// Parses `content`, and publishes it if it is valid and differs from the current anchors.
 fn take(content: &Bytes, path: &Path, anchors: &watch::Sender<Option<Arc<TrustAnchors>>>) {
     let path = path.display();
     match TrustAnchors::parse(content.clone()) {
@@ -69,7 +70,7 @@ fn take(content: &Bytes, path: &Path, anchors: &watch::Sender<Option<Arc<TrustAn
             tracing::error!(%error, %path, "trust anchors file is invalid, keeping the old ones");
         }
         Ok(new) => {
-            // After a fault the old content may return, which is no change.
+            // After an error, the file may have its previous content again. That must not count as a change.
             let changed = anchors.send_if_modified(|current| {
                 let same = current.as_ref().is_some_and(|old| old.pem() == new.pem());
                 if !same {

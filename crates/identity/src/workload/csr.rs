@@ -8,16 +8,16 @@ use crate::ControlPlaneService;
 /// Type of a service's private key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyKind {
-    /// For services that the API server does not call.
+    /// Ed25519, for services that the API server does not call.
     Ed25519,
-    /// For servers that the API server calls.
+    /// RSA with 2048 bits, for the webhook servers that the API server calls.
     Rsa2048,
     /// ECDSA on P-256, as in daprd 1.16 and 1.17. No service uses it.
     P256,
 }
 
 impl KeyKind {
-    /// The type that each service uses.
+    /// The key type that this service uses.
     pub const fn of_service(service: ControlPlaneService) -> Self {
         match service {
             ControlPlaneService::Operator | ControlPlaneService::Injector => Self::Rsa2048,
@@ -42,7 +42,7 @@ pub(super) struct Request {
     pub(super) csr_pem: String,
 }
 
-/// Slow for RSA: call it on a blocking thread.
+/// Generates a key and a CSR for it. Generating an RSA key is slow, so call this on a blocking thread.
 pub(super) fn new_request(kind: KeyKind) -> Result<Request, rcgen::Error> {
     let pair = kind.generate()?;
     let mut params = CertificateParams::default();

@@ -1,7 +1,7 @@
-//! Requests an SVID from sentry, with a new key and on a new connection.
+//! Requests an SVID (a certificate for this service) from sentry, each time with a new key and on a new connection.
 //!
-//! Connecting is repeated until it succeeds, because sentry may start later, and an untrusted server must not get the
-//! token. The request itself is repeated a few times, if another attempt can succeed.
+//! Connecting is retried until it succeeds, because sentry may start later than this service. The token is sent only to
+//! a server that has proved to be sentry. The request itself is retried a few times after a transient error.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,15 +20,15 @@ use crate::{ChainError, SpiffeId, Svid, SvidError, TrustAnchors};
 use super::csr::{self, Request};
 use super::{TokenError, WorkloadOptions};
 
-/// Time limit of one attempt.
+/// Timeout of one `SignCertificate` call.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 const ATTEMPTS: u32 = 5;
-/// Pause after the first attempt. It grows by this with each further one, and varies by a tenth.
+/// Backoff between calls. It grows linearly (50 ms, 100 ms, ...), with a jitter of 10 %.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// First and longest pause between connection attempts.
+/// Initial and max backoff between connection attempts. It doubles after each failure.
 const DIAL_BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 
-/// Why there is no SVID.
+/// Why a request for an SVID failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// The token is unreadable.
@@ -52,7 +52,7 @@ pub enum FetchError {
     /// The signed certificate is unusable.
     #[error("sentry returned an unusable certificate: {0}")]
     Svid(#[from] SvidError),
-    /// The signed certificate has another identity than requested.
+    /// The signed certificate has a different identity from the requested one.
     #[error("sentry returned a certificate for {found} instead of {expected}")]
     OtherIdentity {
         /// The requested SPIFFE ID. Its trust domain is `<any>` if none was requested.
@@ -66,7 +66,7 @@ pub enum FetchError {
 }
 
 impl FetchError {
-    /// Whether the same request may succeed later.
+    /// Whether the error is temporary, so that the same request may succeed later.
     pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::Refused(status) => is_retryable(status),
@@ -94,8 +94,8 @@ impl WorkloadOptions {
     }
 }
 
-/// Whether another attempt may succeed. A status with a source does not come from sentry but from a broken connection,
-/// for which tonic uses several codes.
+/// Whether a call that failed with this status is worth retrying. Any status that has a source error counts, whatever
+/// its code: it comes from a broken connection and not from sentry, and tonic uses several codes for that.
 fn is_retryable(status: &Status) -> bool {
     let is_temporary = matches!(status.code(), Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded);
     is_temporary || std::error::Error::source(status).is_some()
@@ -131,7 +131,7 @@ async fn request(options: &WorkloadOptions, csr_pem: String) -> Result<SignCerti
     })
 }
 
-/// Connects to sentry, without a time limit.
+/// Connects to sentry, and retries with backoff until that succeeds. Fails only if the address is invalid.
 async fn dial(address: &str, tls: &Arc<ClientConfig>) -> Result<Channel, AddressError> {
     let endpoint = client::endpoint(address)?;
     let (mut wait, longest) = DIAL_BACKOFF;
@@ -144,24 +144,25 @@ async fn dial(address: &str, tls: &Arc<ClientConfig>) -> Result<Channel, Address
                 tracing::warn!(error, address, "waiting for a connection to sentry");
             }
         }
-        // No event signals that sentry has started.
+        // Poll, because no event signals that sentry has started.
         sleep(jittered(wait)).await;
         wait = (wait * 2).min(longest);
     }
 }
 
+/// Calls `SignCertificate` up to `ATTEMPTS` times, and returns the certificate chain in PEM.
 async fn call(channel: Channel, request: SignCertificateRequest) -> Result<Vec<u8>, FetchError> {
     let mut client = CaClient::new(channel);
     let mut tried = 0;
     loop {
         tried += 1;
-        // A silent replica is not asked again: the next fetch has a new connection, which may reach another one.
+        // A timeout is not retried here: the next fetch opens a new connection, which may reach another replica.
         let answer = timeout(ATTEMPT_TIMEOUT, client.sign_certificate(request.clone())).await;
         match answer.map_err(|_elapsed| FetchError::Late)? {
             Ok(response) => return Ok(response.into_inner().workload_certificate),
             Err(status) if tried < ATTEMPTS && is_retryable(&status) => {
                 tracing::debug!(code = %status.code(), error = status.message(), tried, "call failed, trying again");
-                // Otherwise a crowd that was refused together would return together.
+                // The jitter keeps clients that were refused together from retrying together.
                 sleep(jittered(BACKOFF * tried)).await;
             }
             Err(status) => return Err(FetchError::Refused(Box::new(status))),
@@ -169,7 +170,7 @@ async fn call(channel: Channel, request: SignCertificateRequest) -> Result<Vec<u
     }
 }
 
-/// Varies `wait` by up to a tenth.
+/// Adds a random jitter of up to 10 % to `wait`, in either direction.
 fn jittered(wait: Duration) -> Duration {
     wait.mul_f64(rand::random_range(0.9..=1.1))
 }

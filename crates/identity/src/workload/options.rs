@@ -1,4 +1,5 @@
-//! Options of a workload's identity. The services read the flags and environment variables.
+//! The settings with which a service gets its certificate from sentry. Each service fills them in from its own flags
+//! and environment variables.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,7 +21,8 @@ pub enum AnchorSource {
 }
 
 impl AnchorSource {
-    /// Fails unless exactly one of the two is given and not empty.
+    /// Chooses between inline PEM and a file. Fails unless exactly one of them is given; an empty value counts as not
+    /// given.
     pub fn exactly_one(inline: Option<String>, file: Option<PathBuf>) -> Result<Self, OptionsError> {
         let inline = inline.filter(|pem| !pem.is_empty());
         let file = file.filter(|path| !path.as_os_str().is_empty());
@@ -33,19 +35,21 @@ impl AnchorSource {
     }
 }
 
-/// Intervals. Tests shorten the defaults.
+/// Intervals and timeouts of the renewal task. Tests shorten the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Interval of reading the trust anchors file. Watching the file would miss changes, because the kubelet replaces a
-    /// symlink.
+    /// How often the trust anchors file is polled. Watching the file would miss changes, because the kubelet updates it
+    /// by replacing a symlink.
     pub anchors_poll: Duration,
-    /// Time limit of a renewal, also of connecting to sentry.
+    /// Timeout of one renewal attempt, including the time to connect to sentry.
     pub renewal_limit: Duration,
-    /// Pause after a failed renewal.
+    /// Backoff after a failed renewal.
     pub renewal_retry: Duration,
-    /// Longest time between checks of the wall clock, which may jump.
+    /// Max time between two checks of whether the renewal is due. One long timer would not notice a jump of the wall
+    /// clock.
     pub clock_check: Duration,
-    /// Shortest time between two requests, in case an SVID is already past half of its life.
+    /// Min time between two requests. It prevents a busy loop if a new certificate is already past half of its
+    /// lifetime.
     pub min_request_interval: Duration,
 }
 
@@ -64,11 +68,11 @@ impl Default for Timing {
 /// How a service of the control plane reaches sentry.
 #[derive(Debug, Clone)]
 pub struct SentryAccess {
-    /// `host:port`; empty means the Service of sentry in the service's own namespace.
+    /// `host:port` of sentry. If it is empty, the Service `dapr-sentry` in the caller's own namespace is used.
     pub address: String,
     /// Where the trust anchors come from.
     pub trust_anchors: AnchorSource,
-    /// The token for sentry.
+    /// Where the token comes from with which the service authenticates to sentry.
     pub token: TokenSource,
 }
 
@@ -87,7 +91,7 @@ pub struct WorkloadOptions {
     pub app_id: AppId,
     /// Where the trust anchors come from.
     pub trust_anchors: AnchorSource,
-    /// The token for sentry.
+    /// Where the token comes from with which the service authenticates to sentry.
     pub token: TokenSource,
     /// Type of the private key.
     pub key: KeyKind,
@@ -113,8 +117,8 @@ pub enum OptionsError {
 }
 
 impl WorkloadOptions {
-    /// Options of a control-plane service. Services that the API server calls get RSA keys, because some clouds refuse
-    /// Ed25519 there.
+    /// Options for a control-plane service. Services that the API server calls get RSA keys, because some cloud
+    /// providers refuse Ed25519 for webhooks.
     pub fn control_plane(
         service: ControlPlaneService,
         trust_domain: TrustDomain,
@@ -141,7 +145,7 @@ impl WorkloadOptions {
         SpiffeId::sentry(self.control_plane_trust_domain.clone(), self.control_plane_namespace.clone())
     }
 
-    /// The trust domain in the request. Only the control plane requests one.
+    /// The trust domain to ask sentry for. `None` unless this workload is a service of the control plane.
     pub(super) fn requested_trust_domain(&self) -> Option<&TrustDomain> {
         let is_control_plane = ControlPlaneService::from_app_id(self.app_id.as_str()).is_some()
             && self.namespace == self.control_plane_namespace;

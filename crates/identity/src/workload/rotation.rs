@@ -1,5 +1,6 @@
-//! Decides when to renew an SVID: after half of its life by the wall clock, or at once if it is not valid yet, because
-//! then the clock was ahead when it was signed.
+//! Decides when to renew the service's certificate (its SVID): after half of its lifetime by the wall clock. A
+//! certificate that is not valid yet is renewed at once, because that means that the clock was ahead when it was
+//! signed.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,7 +15,8 @@ pub(super) fn until_next_check(now: SystemTime, svid: Validity, longest: Duratio
     at(i64::midpoint(not_before, not_after)).duration_since(now).unwrap_or(Duration::ZERO).min(longest)
 }
 
-/// The last second is still valid.
+/// Whether `now` is after `not_after`, which is in Unix seconds. At exactly `not_after`, the certificate is still
+/// valid.
 pub(super) fn expired(now: SystemTime, not_after: i64) -> bool {
     at(not_after) < now
 }

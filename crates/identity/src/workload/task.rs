@@ -1,8 +1,8 @@
-//! Updates the SVID and the trust anchors of a workload.
+//! The background task that keeps a service's SVID (its certificate and key) and its trust anchors up to date.
 //!
-//! One loop follows the trust anchors, another requests and renews the SVID. They run concurrently, because new anchors
-//! may be what the other loop needs to trust sentry. Both end when stopped; the second also fails if the first SVID is
-//! refused.
+//! One loop reloads the trust anchors, and another requests and renews the SVID. They run concurrently, because the
+//! second loop may need new anchors before it can trust sentry. Both end on `stop`. The second also ends the task if
+//! the request for the first SVID fails permanently.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -21,7 +21,7 @@ use super::{AnchorSource, FetchError, Timing, WorkloadOptions, anchor_file};
 /// Why the identity task failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkloadError {
-    /// Sentry refused the first SVID.
+    /// The request for the first SVID failed permanently, for example because sentry refused it.
     #[error("failed to retrieve the initial identity: {0}")]
     InitialIdentity(#[from] FetchError),
     /// The inline trust anchors are invalid.
@@ -54,7 +54,7 @@ impl Task {
         Self { options, svid, anchors, on_ready: None }
     }
 
-    /// `call` is called once, after the first SVID.
+    /// Registers a callback that runs once, when the first SVID is available.
     #[must_use]
     pub fn on_ready(mut self, call: impl FnOnce() + Send + 'static) -> Self {
         self.on_ready = Some(Box::new(call));
@@ -121,17 +121,17 @@ impl<'a> Renewal<'a> {
         }
     }
 
-    /// Waits for the first SVID. Temporary errors do not end the process: it is not ready, and a restart would not
-    /// help.
+    /// Requests the first SVID, and retries after transient errors. These do not end the process: it stays unready, and
+    /// a restart would not help.
     async fn first(&mut self) -> Result<Arc<Svid>, FetchError> {
-        // The sender lives in this task, so the channel is open.
+        // This cannot fail: the sender lives in the same task, so the channel stays open.
         let _ = self.anchors.wait_for(Option::is_some).await;
         loop {
             match self.fetch().await {
                 Ok(svid) => return Ok(svid),
                 Err(error) if error.is_transient() => {
                     tracing::warn!(%error, "sentry has not issued the first certificate yet, trying again");
-                    // Short, because the service cannot start without a certificate.
+                    // The backoff is short, because the service cannot start without a certificate.
                     sleep(self.timing.min_request_interval).await;
                 }
                 Err(error) => return Err(error),
@@ -139,7 +139,7 @@ impl<'a> Renewal<'a> {
         }
     }
 
-    /// Waits for the next SVID. The old one remains in use meanwhile.
+    /// Requests the next SVID, and retries until that succeeds. The old one remains in use meanwhile.
     async fn next(&mut self, old: &Svid) -> Arc<Svid> {
         loop {
             let renewed = timeout(self.timing.renewal_limit, self.fetch()).await;
@@ -151,15 +151,16 @@ impl<'a> Renewal<'a> {
                     } else {
                         tracing::warn!(%error, "certificate cannot be renewed yet, the old one is still valid");
                     }
-                    // Longer, because the old certificate normally lasts for hours.
+                    // The backoff is longer than for the first SVID, because the old certificate normally lasts for
+                    // hours.
                     sleep(self.timing.renewal_retry).await;
                 }
             }
         }
     }
 
-    /// Requests an SVID, verifies it like a peer would, and publishes it. Later changes of the anchors require a new
-    /// one.
+    /// Requests an SVID, verifies it as a peer would, and publishes it. The current anchors are first marked as seen,
+    /// so that only a later change of them triggers another renewal.
     async fn fetch(&mut self) -> Result<Arc<Svid>, FetchError> {
         let anchors = self.anchors.borrow_and_update().clone();
         let svid = Arc::new(fetch(self.options, &self.tls).await?);
@@ -170,7 +171,8 @@ impl<'a> Renewal<'a> {
         Ok(svid)
     }
 
-    /// Waits for half of the SVID's life, or for new trust anchors.
+    /// Waits until half of the SVID's lifetime has passed or the trust anchors change, but at least for
+    /// `min_request_interval`.
     async fn until_due(&mut self, svid: &Svid) {
         let least = Instant::now() + self.timing.min_request_interval;
         loop {
@@ -186,7 +188,7 @@ impl<'a> Renewal<'a> {
                     }
                     break;
                 }
-                // Not until the renewal itself, because a timer does not notice when the wall clock jumps.
+                // Sleep only until the next check, because a timer does not notice when the wall clock jumps.
                 () = sleep(wait) => {}
             }
         }

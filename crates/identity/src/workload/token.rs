@@ -1,4 +1,4 @@
-//! The token for sentry, which is read again for each request.
+//! The token with which a service authenticates to sentry. Its file is read again for each certificate request.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use proto::sentry::v1::sign_certificate_request::TokenValidator as WireValidator
 
 /// Mount path of the projected token with sentry as audience.
 const SENTRY_TOKEN: &str = "/var/run/secrets/dapr.io/sentrytoken/token";
-/// The service account's own token, for pods without the projected one.
+/// Path of the service account's default token, the fallback for pods without the projected one.
 const SERVICE_ACCOUNT_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// Which validator of sentry checks the token.
@@ -18,7 +18,7 @@ pub enum TokenValidator {
     Unspecified,
     /// Kubernetes checks the token in a TokenReview.
     Kubernetes,
-    /// The JWKS that sentry is configured with.
+    /// Sentry verifies the token with its configured JSON Web Key Set.
     Jwks,
 }
 
@@ -35,9 +35,10 @@ impl TokenValidator {
 /// Where the token comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TokenSource {
-    /// No token, for sentry outside Kubernetes without validators.
+    /// No token. This is for a sentry outside Kubernetes that has no validator configured.
     None,
-    /// The token files of a Kubernetes pod, if one exists.
+    /// The pod's projected token for sentry, or else the default token of its service account. If neither file exists,
+    /// no token is sent.
     KubernetesPod,
     /// A file that the environment variable `DAPR_SENTRY_TOKEN_FILE` names.
     File {
@@ -80,7 +81,8 @@ pub enum Host {
 }
 
 impl TokenSource {
-    /// `token_file`: value of the environment variable `DAPR_SENTRY_TOKEN_FILE`.
+    /// Chooses the source of the token. `token_file` is the value of the environment variable `DAPR_SENTRY_TOKEN_FILE`,
+    /// and takes precedence over the pod's token.
     pub fn choose(host: Host, token_file: Option<&str>) -> Result<Self, TokenError> {
         match (token_file, host) {
             (Some(""), _) => Err(TokenError::EmptyVariable),
