@@ -1,8 +1,8 @@
 //! A cache for built and downloaded programs, outside the repository.
 //!
-//! The key of an entry changes with its recipe. An entry is built in another folder and renamed when it is complete, so
-//! an interrupted build leaves no entry. Each entry has a lock, so two commands never build the same one at the same
-//! time.
+//! An entry's folder is named after a hash of its *recipe*, the inputs of its build, so a changed input gives a new
+//! entry. An entry is built in a temporary folder and renamed when it is complete, so an interrupted build leaves no
+//! entry. Each entry has a file lock, so two commands never build the same one at the same time.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,8 @@ use aws_lc_rs::digest::{SHA256, digest};
 use crate::progress::{say, step};
 use crate::retry::retried;
 
-/// Folder of the cache, instead of `${XDG_CACHE_HOME:-$HOME/.cache}/dapr-control-plane`.
+/// Environment variable that overrides the cache's folder. The default is
+/// `${XDG_CACHE_HOME:-$HOME/.cache}/dapr-control-plane`.
 pub const CACHE_VARIABLE: &str = "DAPRCP_CACHE";
 
 #[derive(Debug, Clone)]
@@ -24,9 +25,9 @@ pub struct Cache {
 /// Identifies the result of a build.
 #[derive(Debug)]
 pub struct Entry<'a> {
-    /// A part of the folder's name.
+    /// Name of the program or package, which is the first part of the folder's name.
     pub name: &'a str,
-    /// A part of the folder's name.
+    /// Version of the program or package, which is the second part of the folder's name.
     pub version: &'a str,
     /// Everything else that affects the result: module files, flags, file lists.
     pub recipe: &'a [u8],
@@ -66,7 +67,8 @@ impl Cache {
 
     /// Returns the folder of an entry, which `build` creates if it does not exist.
     ///
-    /// `build` gets an empty folder, and a log file for the output of its programs. It is called again after a timeout.
+    /// `build` gets an empty folder, and a log file for the output of its programs. It is retried after a temporary
+    /// error, such as a timeout or a lost connection.
     pub fn get(&self, entry: &Entry<'_>, build: impl Fn(&Path, &Path) -> Result<()>) -> Result<PathBuf> {
         let key = entry.key();
         let place = self.root.join(&key);

@@ -13,28 +13,30 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::retry::Permanent;
 
-/// Bytes of the output in an error.
+/// Max number of bytes, from the end of a program's output, that are quoted in an error.
 const ERROR_TAIL: usize = 4_000;
 const POLL: Duration = Duration::from_millis(50);
 
+/// The error that `abandon` was first called with. Once it is set, all threads terminate their long-running programs.
 static ABANDONED: OnceLock<String> = OnceLock::new();
 
-/// Returns the standard output.
+/// Runs the command, and returns its standard output. Fails if the command does not exit successfully.
 pub fn output(command: &mut Command) -> Result<String> {
     finish(command, None)
 }
 
-/// Writes `input` to the standard input, and returns the standard output.
+/// Like [`output`], but writes `input` to the command's standard input.
 pub fn output_with_input(command: &mut Command, input: &str) -> Result<String> {
     finish(command, Some(input))
 }
 
-/// Appends the output to the file `log`. For programs that take long: they end if the work is [abandoned](abandon).
+/// Runs a long-running command, and appends its standard output and error to the file `log`. The command is terminated
+/// if any thread calls [`abandon`].
 pub fn logged(command: &mut Command, log: &Path) -> Result<()> {
     logged_while(command, log, || Ok(()))
 }
 
-/// The same, but also ends the program as soon as `check` fails, which is called twenty times a second.
+/// Like [`logged`], but also calls `check` twenty times a second, and terminates the command as soon as `check` fails.
 pub fn logged_while(command: &mut Command, log: &Path, check: impl FnMut() -> Result<()>) -> Result<()> {
     let file =
         File::options().create(true).append(true).open(log).with_context(|| format!("open log {}", log.display()))?;
@@ -48,7 +50,8 @@ pub fn logged_while(command: &mut Command, log: &Path, check: impl FnMut() -> Re
     Ok(())
 }
 
-/// The same for a command whose output the caller has redirected.
+/// Runs a command whose output the caller has redirected, and returns its exit status. Terminates the command and fails
+/// if `check` fails or any thread calls [`abandon`].
 pub fn status_while(command: &mut Command, mut check: impl FnMut() -> Result<()>) -> Result<ExitStatus> {
     let shown = shown(command);
     let mut child = command.stdin(Stdio::null()).spawn().with_context(|| format!("start `{shown}`"))?;
@@ -66,7 +69,8 @@ pub fn status_while(command: &mut Command, mut check: impl FnMut() -> Result<()>
     }
 }
 
-/// Ends the long programs of all threads, because this process will fail anyway. Returns the first such cause.
+/// Makes all threads terminate the commands that they run with [`status_while`] or [`logged`], because this process
+/// will fail anyway. Returns the `cause` of the first call, as an error that is not retried.
 pub fn abandon(cause: &Error) -> Error {
     Error::msg(Permanent(ABANDONED.get_or_init(|| format!("{cause:#}")).clone()))
 }
@@ -81,7 +85,7 @@ pub fn succeeds(command: &mut Command) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Searches `PATH` and the folders for administrators.
+/// Looks for `program` in `PATH`, and then in the `sbin` folders.
 pub fn find(program: &str) -> Option<std::path::PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
@@ -106,6 +110,7 @@ fn finish(command: &mut Command, input: Option<&str>) -> Result<String> {
     String::from_utf8(stdout).with_context(|| format!("`{shown}` wrote invalid UTF-8"))
 }
 
+/// The command line for error messages, without the program's folder.
 fn shown(command: &Command) -> String {
     let program = Path::new(command.get_program());
     let mut text = program.file_name().unwrap_or_default().to_string_lossy().into_owned();

@@ -16,13 +16,13 @@ const CLIENTS: [&str; 3] = ["micromamba", "mamba", "conda"];
 pub struct Package {
     name: &'static str,
     pub version: &'static str,
-    /// Further packages of the same version.
+    /// Further packages that are installed along with this one, in the same version.
     with: &'static [&'static str],
 }
 
 /// `kubeadm`, `kubelet`, `kube-proxy`, the API server, the controller manager and the scheduler.
 pub const KUBERNETES: Package = Package::of("kubernetes-server", "1.34.3");
-/// The oldest release that `docs/support.md` promises.
+/// The oldest Kubernetes release that `docs/support.md` lists as supported.
 pub const OLDEST_KUBERNETES: Package = Package { version: "1.30.3", ..KUBERNETES };
 pub const KUBECTL: Package = Package { name: "kubernetes-client", ..KUBERNETES };
 pub const HELM: Package = Package::of("kubernetes-helm", "3.19.0");
@@ -32,9 +32,9 @@ pub const ETCD: Package = Package::of("etcd", "3.4.16");
 pub const COREDNS: Package = Package::of("coredns", "1.8.4");
 pub const MINIO: Package = Package::of("minio-server", "2025.01.20.14.49.07");
 pub const VALKEY: Package = Package::of("valkey-server", "9.1.0");
-/// Only the server: this package has no `promtool`.
+/// The Prometheus server alone: this package has no `promtool`.
 pub const PROMETHEUS: Package = Package::of("prometheus", "2.34.0");
-/// A registry and its client.
+/// `crane`, which is both a client for container registries and a small registry.
 pub const CRANE: Package = Package::of("crane", "0.21.6");
 pub const COSIGN: Package = Package::of("cosign", "3.0.4");
 pub const PYTHON: Package = Package::of("python", "3.12.15");
@@ -52,7 +52,7 @@ impl Package {
 
     /// Returns the folder with the programs, and installs the package if it is not in the cache.
     pub fn install(&self, cache: &Cache) -> Result<PathBuf> {
-        // The installations share their downloads.
+        // Only one installation runs at a time, because they share one download folder.
         static TURN: Mutex<()> = Mutex::new(());
         let entry = Entry { name: self.name, version: self.version, recipe: b"conda-forge" };
         let installed = cache.get(&entry, |to, log| {

@@ -1,4 +1,5 @@
-//! Packages that the machine needs. Installs them where possible.
+//! The Debian packages that tests and releases need on the machine. Missing ones are installed with `apt-get` where
+//! possible.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,20 +18,20 @@ pub struct Need {
     is_there: fn() -> bool,
 }
 
-/// For every cluster.
+/// Packages that every kind of local test cluster needs.
 pub const CLUSTER: &[Need] = &[
     Need { package: "golang-go", is_there: || find("go").is_some() },
     Need { package: "make", is_there: || find("make").is_some() },
     Need { package: "curl", is_there: || find("curl").is_some() },
 ];
 
-/// For the commands in the documentation, which a test runs.
+/// Packages for the shell commands in the documentation, which a test runs.
 pub const DOCUMENTS: &[Need] = &[
     Need { package: "jq", is_there: || find("jq").is_some() },
     Need { package: "openssl", is_there: || find("openssl").is_some() },
 ];
 
-/// For Podman in a network namespace.
+/// Packages to run Podman in a network namespace.
 pub const PODMAN: &[Need] = &[
     Need { package: "podman", is_there: || find("podman").is_some() },
     Need { package: "netavark", is_there: || is_helper_of_podman("netavark") },
@@ -41,7 +42,7 @@ pub const PODMAN: &[Need] = &[
     Need { package: "util-linux", is_there: || find("nsenter").is_some() },
 ];
 
-/// For root file systems from Debian's packages.
+/// Packages to build a Debian root file system.
 pub const BOOTSTRAP: &[Need] = &[
     Need { package: "mmdebstrap", is_there: || find("mmdebstrap").is_some() },
     Need {
@@ -50,10 +51,10 @@ pub const BOOTSTRAP: &[Need] = &[
     },
 ];
 
-/// For the pages of `kubectl dapr ui`.
+/// The browser that tests the pages of `kubectl dapr ui`.
 pub const BROWSER: &[Need] = &[Need { package: "chromium", is_there: || find("chromium").is_some() }];
 
-/// For programs of the other architecture.
+/// Cross compiler and C library for building arm64 programs.
 pub const CROSS_TO_ARM64: &[Need] = &[
     Need { package: "gcc-aarch64-linux-gnu", is_there: || find("aarch64-linux-gnu-gcc").is_some() },
     Need { package: "libc6-dev-arm64-cross", is_there: || Path::new("/usr/aarch64-linux-gnu/lib/libc.a").exists() },
@@ -63,7 +64,7 @@ pub const CROSS_TO_AMD64: &[Need] = &[
     Need { package: "libc6-dev-amd64-cross", is_there: || Path::new("/usr/x86_64-linux-gnu/lib/libc.a").exists() },
 ];
 
-/// Runs the programs of the other architecture.
+/// The emulator that runs programs built for another CPU architecture.
 pub const QEMU: &[Need] = &[Need { package: "qemu-user", is_there: || find("qemu-aarch64").is_some() }];
 
 pub const MAVEN: &[Need] = &[Need { package: "maven", is_there: || find("mvn").is_some() }];
@@ -85,7 +86,8 @@ pub fn are_available(needs: &[Need]) -> bool {
 
 /// Installs missing packages if the user is root and there is `apt-get`. Otherwise the error lists them.
 pub fn ensure(needs: &[Need]) -> Result<()> {
-    // A second `apt-get` would fail at the lock of the first.
+    // The lock serializes the calls, because a second `apt-get` would fail on the lock of the first. The flag says
+    // whether `apt-get update` has already run.
     static HAS_LISTS: Mutex<bool> = Mutex::new(false);
     let mut has_lists = HAS_LISTS.lock().unwrap_or_else(PoisonError::into_inner);
     let missing: Vec<&str> = needs.iter().filter(|need| !(need.is_there)()).map(|need| need.package).collect();

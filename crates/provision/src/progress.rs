@@ -1,15 +1,16 @@
-//! Prints progress with the elapsed time.
+//! Prints progress lines with the elapsed time, and runs steps in parallel threads.
 
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
-/// Interval of the lines that list the running steps.
+/// How often a reminder is printed that lists the steps that are still running.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
 
-/// The seconds that `e2e/run` has taken before it started this program.
+/// Environment variable with the seconds that the script `e2e/run` had already used before it started this program.
+/// They are added to the elapsed time.
 pub const ELAPSED_VARIABLE: &str = "DAPRCP_ELAPSED";
-/// The number of steps of a command that numbers them.
+/// Environment variable with the total number of steps, as in "Step 3 of 7". Without it, no headings are printed.
 const STEPS_VARIABLE: &str = "DAPRCP_STEPS";
 
 static STARTED: LazyLock<Instant> = LazyLock::new(|| {
@@ -31,7 +32,7 @@ pub fn start() {
     });
 }
 
-/// Prints a line after the seconds since [`start`].
+/// Prints a line, prefixed with the seconds since [`start`].
 pub fn say(line: impl AsRef<str>) {
     println!("[{:>6.1}s] {}", elapsed().as_secs_f32(), line.as_ref());
 }
@@ -40,14 +41,15 @@ pub fn elapsed() -> Duration {
     STARTED.elapsed()
 }
 
-/// Announces one of the numbered steps of `make run`. `e2e/run` takes the first two.
+/// Prints the heading of one of the numbered steps of `make run`. The script `e2e/run` prints those of steps 1 and 2.
 pub fn heading(number: u8, doing: &str) {
     if let Ok(steps) = std::env::var(STEPS_VARIABLE) {
         say(format!("== Step {number} of {steps}: {doing}"));
     }
 }
 
-/// Announces work that may take long, and does it. `doing` is like "building daprd".
+/// Announces a step that may take long, runs it, and lists it in the reminders meanwhile. `doing` describes it, for
+/// example "building daprd".
 pub fn step<T>(doing: &str, work: impl FnOnce() -> T) -> T {
     say(doing);
     running().push(doing.to_owned());
@@ -56,12 +58,12 @@ pub fn step<T>(doing: &str, work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Returns the result of a step that ran beside others.
+/// Joins a scoped thread and returns its result. A panic of the thread is resumed in the caller.
 pub fn finished<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Does the work for all items side by side, and returns the results in their order.
+/// Runs `work` for all items in parallel, with one thread for each, and returns the results in the order of the items.
 pub fn side_by_side<I: Send, T: Send>(
     items: impl IntoIterator<Item = I>,
     work: impl Fn(I) -> anyhow::Result<T> + Sync,
@@ -73,7 +75,7 @@ pub fn side_by_side<I: Send, T: Send>(
     })
 }
 
-/// The same with at most `at_once` items at a time. The results are in any order.
+/// Runs `work` for all items on `at_once` threads. The results are in no particular order.
 pub fn in_turns<I: Sync, T: Send>(
     items: &[I],
     at_once: usize,

@@ -8,10 +8,11 @@ use anyhow::{Error, Result};
 
 use crate::progress::say;
 
-/// The pause before each further attempt, in seconds.
+/// Backoff before each retry, in seconds.
 const PAUSES: [u64; 4] = [2, 5, 15, 30];
 
-/// How programs report a timeout or a lost connection, in lower case. "timeout" alone is also in their flags.
+/// Lowercase substrings by which programs report a timeout or a lost connection. The bare word "timeout" is not listed,
+/// because errors quote command lines, whose flags may contain it.
 const TEMPORARY: [&str; 27] = [
     // Any program.
     "timed out",
@@ -47,7 +48,7 @@ const TEMPORARY: [&str; 27] = [
     ": not within ",
 ];
 
-/// The context of an error that no further attempt mends, whatever its text says.
+/// Marks an error as not worth retrying, even if its text looks like that of a temporary one.
 #[derive(Debug)]
 pub struct Permanent(pub String);
 
@@ -57,12 +58,13 @@ impl Display for Permanent {
     }
 }
 
-/// Returns the line of an error's text that tells of a timeout or a lost connection.
+/// Returns the last line of an error's text that reports a timeout or a lost connection, if there is one.
 pub fn temporary_cause(text: &str) -> Option<&str> {
     text.lines().rfind(|line| TEMPORARY.iter().any(|words| line.to_lowercase().contains(words)))
 }
 
-/// Takes a step until it succeeds, up to five times. Any other error than a temporary one is returned at once.
+/// Runs `step` up to five times, with backoff, until it succeeds. Only timeouts and lost connections are retried; any
+/// other error is returned at once.
 pub fn retried<T>(step: impl FnMut() -> Result<T>) -> Result<T> {
     with_pauses(&PAUSES, step)
 }
